@@ -6,13 +6,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ring_core::ids::Token;
 use ring_core::time::Instant;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 /// All that a node holds, by holder.
 #[derive(Debug, Default)]
@@ -25,8 +25,9 @@ pub(crate) struct Table {
 pub(crate) struct Held {
     pub(crate) token: Token,
     until: AtomicU64,
-    /// Whether it is lost.
-    lost: watch::Sender<bool>,
+    is_lost: AtomicBool,
+    /// Wakes those who wait for its loss.
+    loss: Notify,
 }
 
 impl Held {
@@ -37,14 +38,17 @@ impl Held {
 
     /// Resolves when it is lost.
     pub(crate) async fn lost(&self) {
-        let mut lost = self.lost.subscribe();
-        // The sender is in this very struct: it is not gone.
-        let _: Result<_, watch::error::RecvError> = lost.wait_for(|lost| *lost).await;
+        // Made before the flag is read, so that it hears of a loss that comes in between.
+        let loss = self.loss.notified();
+        if !self.is_lost.load(Ordering::SeqCst) {
+            loss.await;
+        }
     }
 
     fn lose(&self) {
         self.until.store(0, Ordering::Release);
-        self.lost.send_replace(true);
+        self.is_lost.store(true, Ordering::SeqCst);
+        self.loss.notify_waiters();
     }
 }
 
@@ -52,8 +56,8 @@ impl Table {
     /// Something is held from now on. Called where core answers, so that nothing is missed that
     /// core says of it later.
     pub(crate) fn add(&self, holder: Bytes, token: Token, until: Instant) -> Arc<Held> {
-        let held = Held { token, until: AtomicU64::new(until.0), lost: watch::Sender::new(false) };
-        let held = Arc::new(held);
+        let (until, is_lost) = (AtomicU64::new(until.0), AtomicBool::new(false));
+        let held = Arc::new(Held { token, until, is_lost, loss: Notify::new() });
         self.all.lock().insert(holder, Arc::clone(&held));
         held
     }

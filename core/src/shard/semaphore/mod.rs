@@ -49,8 +49,8 @@ pub(super) struct Semaphores {
     ends: BTreeSet<(u64, Token)>,
     /// Rows that the store does not have as they are here.
     touched: BTreeSet<Token>,
-    /// Whether it lacks the last token.
-    is_last_touched: bool,
+    /// The last token that it knows of. It has no row of a later one.
+    last_written: Token,
     /// What the entries applied since the last look decided.
     news: News,
 }
@@ -170,7 +170,7 @@ impl Semaphores {
     }
 
     pub(super) fn restore_last(&mut self, last: Token) {
-        self.last = last;
+        (self.last, self.last_written) = (last, last);
     }
 
     pub(super) fn last(&self) -> Token {
@@ -198,7 +198,7 @@ impl Semaphores {
         for token in mem::take(&mut self.touched) {
             put(Some(token), self.rows.get(&token).map(encode));
         }
-        if mem::take(&mut self.is_last_touched) {
+        if mem::replace(&mut self.last_written, self.last) != self.last {
             put(None, Some(postcard::to_allocvec(&self.last).expect("memory does not fail")));
         }
     }
@@ -249,7 +249,11 @@ impl Semaphores {
     fn remove(&mut self, token: Token) -> Bytes {
         let row = self.rows.remove(&token).expect("only rows are removed");
         self.ends.remove(&(row.ends, token));
-        self.touched.insert(token);
+        if token > self.last_written {
+            self.touched.remove(&token);
+        } else {
+            self.touched.insert(token);
+        }
         self.news.decided.push(token);
         let queue = self.queues.get_mut(&row.name).expect("a row has a queue");
         queue.holders.remove(&row.holder);
@@ -296,7 +300,6 @@ impl Semaphores {
             return Entered::Full;
         }
         self.last = self.last.next();
-        self.is_last_touched = true;
         let token = self.last;
         let queue = self.queues.entry(name.clone()).or_insert_with(|| Queue::new(kind, permits));
         queue.holders.insert(row.holder.clone(), token);
