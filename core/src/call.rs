@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::ids::{CursorId, GroupId, MemberId, Revision, Token};
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
+use crate::shard::transaction::command::{Op, OpenTransactions, TransactionOutcome};
 use crate::time::Instant;
 use crate::wire::message::MemberStatus;
 
@@ -113,6 +114,8 @@ pub enum Action {
     },
     /// Something about a semaphore, a lock or an election.
     Semaphore(SemaphoreAction),
+    /// Something about transactions (the call's partition is ignored).
+    Transaction(TransactionAction),
     /// What a member says of itself (the call's partition is ignored). Answered with
     /// `Reply::Status`.
     Status {
@@ -191,6 +194,46 @@ pub enum SemaphoreAction {
     },
 }
 
+/// What is asked about transactions.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum TransactionAction {
+    /// Makes all changes or none. Answered with `Reply::Committed` or `Reply::Conflict`.
+    Commit {
+        /// Conditions and changes, in any shards.
+        ops: Vec<Op<Bytes>>,
+    },
+    /// The transactions that are open in a shard. Answered with `Reply::Transactions`.
+    Open {
+        /// The shard.
+        shard: GroupId,
+    },
+}
+
+/// A condition of a transaction that does not hold.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Conflict {
+    /// Its place among the transaction's operations, from 0.
+    pub op: u32,
+    /// The partition, or the semaphore of a release.
+    pub partition: String,
+    /// The key, the first key of a range, or the holder of a release.
+    pub key: Bytes,
+}
+
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "conflict at \"{}\" in \"{}\": it is not as the transaction has read or expected it. \
+             Nothing changed: read it again",
+            self.key.escape_ascii(),
+            self.partition
+        )
+    }
+}
+
+impl core::error::Error for Conflict {}
+
 /// How long a key lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum KeyLife {
@@ -241,7 +284,7 @@ pub enum Reply {
         found: Option<(Bytes, Revision)>,
         /// How stale it can be: every write that was acknowledged longer than this ago is seen.
         /// None: the replica does not know, because it has not reached its leader since it was
-        /// started.
+        /// started, or because a transaction in doubt writes the key.
         age: Option<Duration>,
     },
     /// Scan.
@@ -287,6 +330,14 @@ pub enum Reply {
     Semaphore(SemaphoreOutcome),
     /// What was found about a semaphore.
     SemaphoreAnswer(Box<SemaphoreAnswer>),
+    /// A transaction has made all its changes.
+    Committed,
+    /// A transaction has made none.
+    Conflict(Box<Conflict>),
+    /// The transactions that are open in a shard.
+    Transactions(Box<OpenTransactions>),
+    /// What became of one step of a transaction. Only the node's own calls get it.
+    Step(TransactionOutcome),
 }
 
 /// A call that was accepted and not done.
@@ -302,6 +353,8 @@ pub enum Failure {
     Interrupted,
     /// Some members still run an older release, which does not know such calls. It did not happen.
     Older,
+    /// Another transaction kept a key locked for too long. It did not happen.
+    Locked,
     /// The shard refused it as malformed: another version of libring, or a damaged message.
     Malformed,
     /// The node halted or was closed. It may have happened only if `maybe`.
@@ -365,6 +418,10 @@ impl fmt::Display for Failure {
             Self::Older => {
                 "the cluster still has members of an older release, which cannot do this: upgrade or remove them"
             }
+            Self::Locked => {
+                "a transaction keeps a key locked; it did not happen: try again, and see in \
+                 `ring status` which shard the transaction waits for"
+            }
             Self::Malformed => "the shard refused the command as malformed",
             Self::Closed { maybe: true } => "the node closed: it may or may not have happened",
             Self::Closed { maybe: false } => "the node closed; it did not happen",
@@ -383,6 +440,7 @@ impl Action {
             // Without them nothing is held.
             Self::Semaphore(SemaphoreAction::ReleaseAll) => 1,
             Self::PutLiving { .. } | Self::Semaphore(_) => 2,
+            Self::Transaction(_) => 3,
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -407,6 +465,7 @@ impl Action {
             | Self::CompareAndSet { .. }
             | Self::Batch { .. }
             | Self::PutLiving { .. } => true,
+            Self::Transaction(action) => matches!(action, TransactionAction::Commit { .. }),
             Self::Semaphore(action) => match action {
                 SemaphoreAction::Read
                 | SemaphoreAction::Leader { .. }
@@ -451,6 +510,9 @@ impl Action {
             Self::Semaphore(SemaphoreAction::Acquire { holder, value, .. }) => {
                 holder.len() + value.len()
             }
+            Self::Transaction(TransactionAction::Commit { ops }) => {
+                ops.iter().map(Op::weight).sum()
+            }
             Self::Delete { key } | Self::Get { key, .. } => key.len(),
             Self::CompareAndSet { key, expect, value } => {
                 let expected = match expect {
@@ -467,6 +529,7 @@ impl Action {
             | Self::ScanClose { .. }
             | Self::Info
             | Self::Semaphore(_)
+            | Self::Transaction(TransactionAction::Open { .. })
             | Self::Status { .. }
             | Self::Leave { .. } => 0,
         }

@@ -1,6 +1,8 @@
 //! One replica of a shard on its member: the Raft replica, what its leader gathers for the next entry, who waits
 //! for what, and where the store stands.
 
+mod blocked;
+
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::mem;
@@ -8,6 +10,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use self::blocked::Blocked;
 use crate::ids::{
     GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, Seq, SessionId, Term, len_u64,
 };
@@ -32,7 +35,7 @@ pub(crate) struct Group {
     /// The version of the entries that it writes while it leads: at least that of every one in its log.
     version: u8,
     /// What the store said last.
-    news: News,
+    pub(crate) news: News,
     /// Greatest shard time in the store.
     pub(crate) stamp: u64,
     /// Hash over the applied history, as the store says.
@@ -49,6 +52,7 @@ pub(crate) struct Group {
     proposed_bytes: usize,
     /// Commands in `staged` and `proposed`, so that a repeated one is not proposed twice at once.
     in_flight: BTreeSet<(SessionId, Seq)>,
+    pub(crate) blocked: Blocked,
     /// Shard time at the moment when this replica became leader, and that moment.
     clock: (u64, Instant),
     /// Since when the store has been handed all that was acknowledged before.
@@ -107,7 +111,7 @@ impl Group {
         Self {
             raft,
             version,
-            news: News { version, due: None },
+            news: News { version, ..News::default() },
             last_record,
             applied,
             applying: 0,
@@ -121,6 +125,7 @@ impl Group {
             proposed: VecDeque::new(),
             proposed_bytes: 0,
             in_flight: BTreeSet::new(),
+            blocked: Blocked::default(),
             clock: (0, Instant(0)),
             freshness: Freshness::default(),
             confirming: BTreeSet::new(),
@@ -178,6 +183,10 @@ impl Group {
     ) -> bool {
         // It is on its way already: its outcome answers this one too.
         if self.in_flight.contains(&(session, seq)) {
+            return true;
+        }
+        // The answer that is held back makes it come again.
+        if self.blocked.is_behind(session, seq) {
             return true;
         }
         let bytes = command.len() + ITEM_OVERHEAD;
@@ -322,7 +331,8 @@ impl Group {
         let staged = self.staged.drain(..).map(|staged| staged.waiter.member);
         let proposed =
             self.proposed.drain(..).flat_map(|proposed| proposed.waiters).map(|w| w.member);
-        let members = staged.chain(proposed).collect();
+        let blocked = mem::take(&mut self.blocked).into_members();
+        let members = staged.chain(proposed).chain(blocked).collect();
         self.staged_bytes = 0;
         self.proposed_bytes = 0;
         self.in_flight.clear();
@@ -337,14 +347,15 @@ impl Group {
     /// The store has applied entries. Appends the answers for those who wait.
     pub(crate) fn on_applied(
         &mut self,
+        now: Instant,
         id: GroupId,
         index: LogIndex,
         outcomes: Vec<Vec<ItemOutcome>>,
         news: News,
         answers: &mut Vec<(MemberId, Message)>,
     ) {
-        self.news = news;
         self.version = self.version.max(news.version);
+        self.news = news;
         assert!(index > self.applied, "the applied index rises");
         self.applied = index;
         self.applying -= 1;
@@ -368,6 +379,9 @@ impl Group {
                     (Awaited::Open { .. }, _) => {}
                     (Awaited::Command { session, seq }, outcome) => {
                         self.in_flight.remove(&(session, seq));
+                        if self.blocked.holds_back(now, (waiter.member, session, seq), &outcome) {
+                            continue;
+                        }
                         sessions.entry((waiter.member, session)).or_default().push((seq, outcome));
                     }
                 }
@@ -376,6 +390,7 @@ impl Group {
         for ((member, session), outcomes) in sessions {
             answers.push((member, Message::Proposed { group: id, session, outcomes }));
         }
+        self.blocked.let_go(now, id, self.news.transactions.freed, answers);
     }
 
     /// A read that may be answered once `index` is with the store.

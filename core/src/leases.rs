@@ -13,6 +13,8 @@
 //! 3. A place that was not kept in time is asked for again, at the queue's end. If the semaphore
 //!    was removed meanwhile, the caller hears that there is none: it is not made anew.
 
+mod transactions;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
@@ -44,6 +46,8 @@ pub(crate) struct Leases {
     lives: BTreeMap<GroupId, Lives>,
     /// Who wants to know when all is given back, and how much is left.
     releasing: Option<(RequestId, usize)>,
+    /// The leases that transactions under way give back.
+    transacted: BTreeSet<(RequestId, u64)>,
     steps: Vec<Step>,
 }
 
@@ -535,6 +539,10 @@ impl Leases {
             let lease = self.all.get_mut(&id).expect("a token has its lease");
             match lease.stage {
                 Stage::Waiting(_) if is_lost => self.ask_again(now, id),
+                // The end of its transaction says whether it was lost or given back.
+                Stage::Held(..) if is_lost && self.transacted.iter().any(|&(_, of)| of == id) => {
+                    (lease.sent, lease.at) = (sent, at);
+                }
                 Stage::Held(..) if is_lost => self.lose(id),
                 Stage::Held(_, before) => {
                     let until = before.max(sent + countable(lease.wish.lease));

@@ -12,6 +12,8 @@
 //! | [`membership`] | who is alive: SWIM with Lifeguard |
 //! | `router` | calls of the application on their way |
 //! | `leases` | what this node holds of semaphores, locks and elections |
+//! | `coordinator` | transactions that this node commits |
+//! | `resolver` | steps of transactions that no caller takes |
 //! | `group` | one replica, with the calls that wait for it |
 //! | [`raft`] | one replicated log |
 //! | [`storage`] | the member's own log: records, segments, recovery |
@@ -36,6 +38,7 @@ extern crate alloc;
 mod budget;
 pub mod call;
 pub mod config;
+mod coordinator;
 pub mod directory;
 pub mod event;
 mod founding;
@@ -50,6 +53,7 @@ pub mod membership;
 pub mod node;
 pub mod raft;
 pub mod request;
+mod resolver;
 pub mod ring;
 pub mod rng;
 mod router;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use ring_core::config::ConfigError;
 use ring_core::directory::ChangeRefused;
-use ring_core::io::{Failure, Halt, Refused};
+use ring_core::io::{Conflict, Failure, Halt, Refused};
 use ring_core::node::StartError;
 use ring_core::request;
 use ring_core::ring::TrackError;
@@ -32,6 +32,8 @@ pub enum Error {
     Track(TrackError),
     /// A semaphore, lock or election says no.
     Semaphore(SemaphoreError),
+    /// A key is not as a transaction has read or expected it; nothing happened.
+    Conflict(Box<Conflict>),
 }
 
 /// Why a semaphore, a lock or an election was not what was asked for.
@@ -95,13 +97,18 @@ impl Error {
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Self::Refused(_) | Self::Leave(_) | Self::Track(_) | Self::Semaphore(_) => false,
+            Self::Refused(_)
+            | Self::Leave(_)
+            | Self::Track(_)
+            | Self::Semaphore(_)
+            | Self::Conflict(_) => false,
             Self::Request(failure) => failure.is_outcome_unknown(),
             Self::Failed(failure) => match failure {
                 Failure::OutcomeUnknown | Failure::Closed { maybe: true } => true,
                 Failure::Deadline
                 | Failure::Interrupted
                 | Failure::Older
+                | Failure::Locked
                 | Failure::Malformed
                 | Failure::Closed { maybe: false } => false,
             },
@@ -124,6 +131,7 @@ impl fmt::Display for Error {
             Self::Leave(reason) => write!(f, "the member cannot leave: {reason}"),
             Self::Track(error) => error.fmt(f),
             Self::Semaphore(error) => error.fmt(f),
+            Self::Conflict(conflict) => conflict.fmt(f),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! that a process that was stopped for a while sees by the clock alone that its time is over.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -64,6 +65,15 @@ impl Table {
 
     pub(crate) fn remove(&self, holder: &Bytes) {
         self.all.lock().remove(holder);
+    }
+
+    /// A transaction has given it back. That is no loss: what runs under it is not cancelled.
+    pub(crate) fn end(&self, holder: Bytes, token: Token) {
+        if let Entry::Occupied(held) = self.all.lock().entry(holder)
+            && held.get().token == token
+        {
+            held.remove().until.store(0, Ordering::Release);
+        }
     }
 
     /// Until when a holder may rely on what it has.

@@ -85,6 +85,7 @@
 //! | `node`, `view`, `submit` | the node: its handle, what it sees, what bindings call |
 //! | `partition`, `scan`, `watch` | replicated maps |
 //! | `semaphore` | semaphores, locks and elections |
+//! | `transaction` | changes that happen together |
 //! | `ring` | who owns a key, and word of when that changes |
 //! | `bench` | parts for the library's own benchmarks |
 
@@ -126,6 +127,7 @@ mod shared;
 mod store;
 mod submit;
 mod threads;
+mod transaction;
 mod transport;
 mod view;
 mod watch;
@@ -155,8 +157,8 @@ pub use ring_core::ids::{
     Token,
 };
 pub use ring_core::io::{
-    Action, Consistency, Event, Failure, Halt, KeyLife, MemberChange, Peer, Refused, Reply,
-    SemaphoreAction,
+    Action, Conflict, Consistency, Event, Failure, Halt, KeyLife, MemberChange, Peer, Refused,
+    Reply, SemaphoreAction, TransactionAction,
 };
 pub use ring_core::membership::{Counters as GossipCounts, State as MemberState};
 pub use ring_core::raft::Loss;
@@ -169,12 +171,15 @@ pub use ring_core::shard::command::{Change, Changed, Expect};
 pub use ring_core::shard::semaphore::command::{
     Holder, Kind, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
 };
+pub use ring_core::shard::transaction::TransactionCounts;
+pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
 pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal, Role};
 pub use scan::{Item, Range, Scan};
 pub use security::{Keys, KeysError};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use tracing::Dispatch;
+pub use transaction::Transaction;
 pub use transport::{Acceptor, Connection, Pending, Transport};
 pub use view::{Member, View};
 pub use watch::{Watch, WatchError};

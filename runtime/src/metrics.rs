@@ -14,6 +14,7 @@ use ring_core::ids::len_u64;
 use ring_core::io::Failure;
 use ring_core::membership::{self, State};
 use ring_core::node::View;
+use ring_core::shard::transaction::TransactionCounts;
 use ring_core::time::Instant;
 use ring_core::wire::message::{MemberStatus, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -59,6 +60,8 @@ pub struct Metrics {
     pub batches_stored: u64,
     /// When this node's certificate expires, in seconds since 1970; none without keys.
     pub certificate_expires: Option<u64>,
+    /// The transactions that are open in this member's replicas.
+    pub transactions: TransactionCounts,
 }
 
 /// What core says for a snapshot.
@@ -71,6 +74,7 @@ struct Measured {
     requests: (usize, usize),
     peer_faults: u64,
     batches_stored: u64,
+    transactions: TransactionCounts,
 }
 
 impl Measured {
@@ -83,6 +87,7 @@ impl Measured {
             requests: view.requests(),
             peer_faults: view.peer_faults(),
             batches_stored: view.stored().0,
+            transactions: view.transactions(),
         }
     }
 }
@@ -94,8 +99,16 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
     let look = move |view: View<'_>, now| drop(answer.send(Measured::of(view, now)));
     shared.inbox.put(Item::Look(Box::new(look)), 0).map_err(|_| closed())?;
     let measured: Measured = answered.await.map_err(|_| closed())?;
-    let Measured { status, registered, alive, gossip, requests, peer_faults, batches_stored } =
-        measured;
+    let Measured {
+        status,
+        registered,
+        alive,
+        gossip,
+        requests,
+        peer_faults,
+        batches_stored,
+        transactions,
+    } = measured;
     Ok(Metrics {
         status,
         registered,
@@ -110,6 +123,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         peer_faults,
         batches_stored,
         certificate_expires: shared.options.keys.as_ref().map(Keys::expires_at),
+        transactions,
     })
 }
 
@@ -148,6 +162,7 @@ impl Metrics {
             "Messages that broke the protocol",
             self.peer_faults,
         );
+        self.transactions(&mut text);
         self.network(&mut text);
         text.0
     }
@@ -169,6 +184,18 @@ impl Metrics {
         text.gauge("ring_apply_lag_entries_max", "The same of the worst shard", most);
         let applied = groups.iter().map(|group| group.applied.0).sum();
         text.gauge("ring_applied_entries", "Applied entries, all shards", applied);
+    }
+
+    fn transactions(&self, text: &mut Text) {
+        let TransactionCounts { prepared, oldest, decided, turned_away } = self.transactions;
+        let help = "Prepared parts of transactions that wait for their decision";
+        text.gauge("ring_transactions_in_doubt", help, prepared.into());
+        let help = "Age of the oldest of them";
+        text.gauge("ring_transactions_in_doubt_oldest_seconds", help, oldest / NANOS);
+        let help = "Decisions that are kept for other shards";
+        text.gauge("ring_transactions_decided", help, decided.into());
+        let help = "Commands that met the lock of a transaction";
+        text.counter("ring_transactions_turned_away_total", help, turned_away);
     }
 
     fn network(&self, text: &mut Text) {

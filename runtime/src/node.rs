@@ -334,7 +334,7 @@ impl Inner {
     }
 
     /// A timer of the node's own, so that the caller may use any executor.
-    fn alarm(&self, after: std::time::Duration) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn alarm(&self, after: std::time::Duration) -> impl Future<Output = ()> + use<> {
         let (ring, rung) = oneshot::channel();
         if let Some(threads) = &*self.threads.lock() {
             threads.spawn(async move {

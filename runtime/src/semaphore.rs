@@ -398,6 +398,12 @@ impl Observer {
 }
 
 impl Lease {
+    /// The name of the semaphore, lock or election.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// A fencing token: greater than that of any holder before.
     #[must_use]
     pub fn token(&self) -> Token {

@@ -1,11 +1,13 @@
 //! The node for a binding to another language: calls that end in a completion instead of a future,
 //! and an end that blocks. A program in Rust wants [`crate::Partition`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::ids::{RequestId, Token};
-use ring_core::io::{Action, Event, Failure, Halt, Reply};
+use ring_core::io::{Action, Event, Failure, Halt, Reply, TransactionAction};
+use ring_core::shard::transaction::command::Op;
 use ring_core::time::Instant;
 
 use crate::error::Error;
@@ -31,6 +33,35 @@ impl Node {
         let shared = &self.inner.shared;
         let deadline = deadline.unwrap_or(shared.options.deadline);
         shared.calls.begin(partition, action, deadline, Box::new(done))
+    }
+
+    /// As [`Node::submit`], for a transaction. Its commit ends the leases that it releases.
+    ///
+    /// # Errors
+    /// As [`Node::submit`].
+    pub fn submit_transaction(
+        &self,
+        ops: Vec<Op<Bytes>>,
+        deadline: Option<Duration>,
+        done: impl FnOnce(RequestId, Result<Reply, Error>) + Send + 'static,
+    ) -> Result<RequestId, Error> {
+        let released = ops.iter().filter_map(|op| {
+            let Op::Release { holder, token, .. } = op else { return None };
+            Some((holder.clone(), *token))
+        });
+        let released: Vec<(Bytes, Token)> = released.collect();
+        let shared = Arc::clone(&self.inner.shared);
+        let action = Action::Transaction(TransactionAction::Commit { ops });
+        self.submit("", action, deadline, move |request, result| {
+            for (holder, token) in released {
+                if result == Ok(Reply::Committed) {
+                    shared.events.held.end(holder, token);
+                } else if result.as_ref().is_err_and(Error::is_outcome_unknown) {
+                    shared.events.held.lose(&holder, token);
+                }
+            }
+            done(request, result);
+        })
     }
 
     /// Ends a call for its caller, on the caller's thread: its completion is told

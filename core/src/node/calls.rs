@@ -4,10 +4,12 @@ use alloc::boxed::Box;
 
 use bytes::Bytes;
 
-use super::{Node, leases};
+use super::{Node, leases, transactions};
 use crate::config::Limits;
 use crate::ids::RequestId;
-use crate::io::{Action, Call, Consistency, Failure, Output, Refused, SemaphoreAction};
+use crate::io::{
+    Action, Call, Consistency, Failure, Output, Refused, SemaphoreAction, TransactionAction,
+};
 use crate::leases::LivingKey;
 use crate::ring::shard_of;
 use crate::shard::command::{Command, Query, Scan, Watch};
@@ -29,13 +31,19 @@ impl Node {
         if let Some((what, limit)) = self.router.full(bytes) {
             return Err(Refused::Full { what, limit: crate::ids::len_u64(limit) });
         }
-        if self.leases.len() + self.versions.early.len() >= self.config.limits.calls {
+        let open = self.leases.len() + self.coordinator.len() + self.versions.early.len();
+        if open >= self.config.limits.calls {
             let limit = crate::ids::len_u64(self.config.limits.calls);
             return Err(Refused::Full { what: "what this node holds and waits for", limit });
         }
         // The number of shards is part of what a client has yet to learn; a member knows it.
         if self.genesis.is_none() && self.config.client {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
+        }
+        if let Action::Transaction(TransactionAction::Open { shard }) = call.action
+            && !(1..=self.shards()).contains(&shard.0)
+        {
+            return Err(Refused::Invalid { what: "a shard that the cluster does not have" });
         }
         if call.action.since() > self.versions.cluster {
             self.wait_for_version(request, call);
@@ -47,10 +55,9 @@ impl Node {
 
     /// A call that was accepted goes to its shard.
     pub(super) fn route(&mut self, now: Instant, request: RequestId, call: Call) {
-        let shards = self.genesis.as_ref().map_or(self.config.shards, |genesis| genesis.shards);
         let is_semaphore = matches!(call.action, Action::Semaphore(_));
         let home = if is_semaphore { leases::home(&call.partition) } else { &call.partition };
-        let group = shard_of(home.as_bytes(), shards);
+        let group = shard_of(home.as_bytes(), self.shards());
         let deadline = call.deadline;
         let partition = Bytes::from(call.partition.into_bytes());
         let linear = |consistency| consistency == Consistency::Linearizable;
@@ -94,6 +101,7 @@ impl Node {
             Action::Semaphore(action) => {
                 self.route_semaphore(now, (request, deadline, group), partition, action);
             }
+            Action::Transaction(action) => self.route_transaction(now, request, deadline, action),
             Action::Status { member } => {
                 self.router.status(now, request, deadline, member, Leave::No);
             }
@@ -102,6 +110,11 @@ impl Node {
                 self.router.status(now, request, deadline, member, leave);
             }
         }
+    }
+
+    /// How many shards the cluster has.
+    pub(super) fn shards(&self) -> u32 {
+        self.genesis.as_ref().map_or(self.config.shards, |genesis| genesis.shards)
     }
 
     fn next_page(
@@ -119,15 +132,17 @@ impl Node {
     }
 }
 
+/// A length, if it is within its limit.
+pub(super) fn within(what: &'static str, len: usize, limit: usize) -> Result<usize, Refused> {
+    if len > limit {
+        let (len, limit) = (crate::ids::len_u64(len), crate::ids::len_u64(limit));
+        return Err(Refused::TooLarge { what, len, limit });
+    }
+    Ok(len)
+}
+
 /// Checks every length of a call; returns the bytes it holds.
 fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
-    let within = |what, len: usize, limit: usize| {
-        if len > limit {
-            let (len, limit) = (crate::ids::len_u64(len), crate::ids::len_u64(limit));
-            return Err(Refused::TooLarge { what, len, limit });
-        }
-        Ok(len)
-    };
     let key = |key: &Bytes| within("key", key.len(), limits.key_bytes);
     let value = |value: &Bytes| within("value", value.len(), limits.value_bytes);
     let name = within("partition name", call.partition.len(), limits.name_bytes)?;
@@ -137,6 +152,7 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
             | Action::Leave { .. }
             | Action::ScanNext { .. }
             | Action::ScanClose { .. }
+            | Action::Transaction(_)
             | Action::Semaphore(SemaphoreAction::Busiest { .. } | SemaphoreAction::ReleaseAll)
     );
     if name == 0 && needs_name {
@@ -152,6 +168,7 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
             leases::check(action)?;
             call.action.weight()
         }
+        Action::Transaction(TransactionAction::Commit { ops }) => transactions::check(ops, limits)?,
         Action::Delete { key: k } | Action::Get { key: k, .. } => key(k)?,
         Action::CompareAndSet { key: k, expect, value: v } => {
             let expected = match expect {
@@ -176,6 +193,7 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
         Action::ScanNext { .. }
         | Action::ScanClose { .. }
         | Action::Info
+        | Action::Transaction(TransactionAction::Open { .. })
         | Action::Leave { .. }
         | Action::Status { .. } => 0,
     };

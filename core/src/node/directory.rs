@@ -9,6 +9,7 @@ use core::cell::OnceCell;
 
 use bytes::Bytes;
 
+use super::transactions::outcome_of;
 use super::{Departure, Node, Purpose};
 use crate::config::TEXT_MAX;
 use crate::directory::{
@@ -143,6 +144,12 @@ impl Node {
                 Some(Purpose::ReadTable) => self.on_table_read(now, result),
                 Some(Purpose::WriteTable) => self.on_table_written(now, &result),
                 Some(Purpose::Lease(asked)) => self.leases.on_answer(now, asked, result),
+                Some(Purpose::Transaction(asked)) => {
+                    self.coordinator.on_answer(now, asked, outcome_of(result));
+                }
+                Some(Purpose::Chore(asked)) => {
+                    self.resolver.on_answer(now, asked, &outcome_of(result));
+                }
                 None => {}
             }
         }

@@ -316,16 +316,20 @@ impl Node {
         id: GroupId,
         index: LogIndex,
         outcomes: Vec<Vec<ItemOutcome>>,
-        (digest, stamp, news): (u64, u64, News),
+        (digest, stamp, mut news): (u64, u64, News),
     ) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let mut answers = Vec::new();
         group.digest = digest;
         group.stamp = group.stamp.max(stamp);
-        group.on_applied(id, index, outcomes, news, &mut answers);
+        for chore in mem::take(&mut news.transactions.chores) {
+            self.resolver.on_chore(now, id, group.raft.is_leader(), chore);
+        }
+        let version = news.version;
+        group.on_applied(now, id, index, outcomes, news, &mut answers);
         self.dirty.insert(id);
-        if news.version > self.versions.cluster {
-            self.learn_version(now, news.version);
+        if version > self.versions.cluster {
+            self.learn_version(now, version);
         }
         for (member, message) in answers {
             self.send(member, message);

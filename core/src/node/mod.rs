@@ -15,6 +15,7 @@
 //! | `reads.rs` | questions that were asked of this member |
 //! | `ring.rs` | who owns a key |
 //! | `requests.rs` | requests to owners and leaders |
+//! | `transactions.rs` | the steps of transactions |
 //! | `transfer.rs` | how fast snapshots are sent |
 //! | `turn.rs` | the end of a turn: timers, the log's batch, what is sent |
 //! | `version.rs` | which version of entries all members understand |
@@ -35,6 +36,7 @@ mod requests;
 mod ring;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod transfer;
 mod turn;
 mod version;
@@ -49,6 +51,7 @@ use alloc::vec::Vec;
 
 use self::reads::Reads;
 use crate::config::{Config, ConfigError, validate};
+use crate::coordinator::{self, Coordinator};
 use crate::directory::{ChangeRefused, Director, DirectorSettings, Table, is_called};
 use crate::founding::Founding;
 use crate::gathering::Gathering;
@@ -61,6 +64,7 @@ use crate::link::{Links, flap};
 use crate::raft::Loss;
 use crate::raft::message::{Beat, BeatAnswer};
 use crate::request::Requests;
+use crate::resolver::{self, Resolver};
 use crate::ring::RingView;
 use crate::rng::Rng;
 use crate::router::Router;
@@ -212,6 +216,8 @@ pub struct Node {
     alive: Alive,
     losses: Losses,
     leases: Leases,
+    coordinator: Coordinator,
+    resolver: Resolver,
     versions: Versions,
 }
 
@@ -232,6 +238,10 @@ enum Purpose {
     WriteTable,
     /// Something about a lease.
     Lease(Asked),
+    /// A step of a transaction of this node.
+    Transaction(coordinator::Asked),
+    /// A step that one of its replicas has asked for.
+    Chore(resolver::Asked),
 }
 
 impl Purpose {
@@ -358,6 +368,8 @@ impl Node {
             director: director(&config),
             directory_due: false,
             leases: Leases::default(),
+            coordinator: Coordinator::new(rng.fork(7)),
+            resolver: Resolver::default(),
             versions: Versions::of(&store),
             own: OwnCalls { next: rng.next() >> 8, asked: BTreeMap::new() },
             guests: BTreeMap::new(),
@@ -474,7 +486,8 @@ impl Node {
             return None;
         }
         if self.awake_at.is_some() {
-            let call = [self.router.expires(), self.early_deadline()].into_iter().flatten().min();
+            let calls = [self.router.expires(), self.early_deadline(), self.coordinator.deadline()];
+            let call = calls.into_iter().flatten().min();
             let call = call.map(|at| (at, Timer::Call));
             let request = self.requests.expires().map(|at| (at, Timer::Request));
             let (at, timer) = [call, request].into_iter().flatten().min()?;
@@ -483,7 +496,13 @@ impl Node {
         let raft = self.deadlines.first().map(|&(at, group)| (at, Timer::Raft(group)));
         let beat = Some((self.next_beat, Timer::Beat));
         let link = self.links.deadline().map(|at| (at, Timer::Link));
-        let call = [self.router.deadline(), self.early_deadline()].into_iter().flatten().min();
+        let calls = [
+            self.router.deadline(),
+            self.early_deadline(),
+            self.coordinator.deadline(),
+            self.resolver.deadline(),
+        ];
+        let call = calls.into_iter().flatten().min();
         let call = call.map(|at| (at, Timer::Call));
         let lease = self.leases.deadline().map(|at| (at, Timer::Lease));
         let request = self.requests.deadline().map(|at| (at, Timer::Request));
@@ -518,6 +537,7 @@ impl Node {
         self.halted = true;
         self.router.close(&mut self.outputs.0);
         self.close_leases();
+        self.close_transactions();
         self.requests.close();
         self.outputs.0.extend(self.requests.effects().map(Output::Request));
         self.held.clear();
@@ -557,6 +577,7 @@ impl Node {
                     self.send(read.asker, answer);
                 }
             }
+            StoreDone::Locked { read } => self.on_read_locked(now, read),
             StoreDone::Persisted { groups } => self.on_persisted(now, &groups),
             StoreDone::Loaded { id, chunk, data, last, state } => {
                 self.transfers.on_loaded(now, data.len());

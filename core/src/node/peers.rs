@@ -294,10 +294,7 @@ impl Node {
             if self.founding.is_founded() || self.config.client {
                 self.send(member, Message::TableVersion(self.table_version()));
             }
-            let tells = self.versions.cluster > 1 && !self.config.client;
-            if tells && self.links.speaks_of(member) >= Some(2) {
-                self.send(member, Message::Version(self.versions.cluster));
-            }
+            self.send_version(member);
             self.gather_with(member);
             if member.is_founder() && self.me.is_founder() {
                 let said = self.founding.say();

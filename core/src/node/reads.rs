@@ -45,7 +45,11 @@ impl Node {
         let cursor = match &query {
             Query::Scan(scan) => Some(scan.cursor),
             Query::ScanNext { cursor, .. } | Query::ScanClose { cursor } => Some(*cursor),
-            Query::Get { .. } | Query::Info { .. } | Query::Watch(_) | Query::Semaphore(_) => None,
+            Query::Get { .. }
+            | Query::Info { .. }
+            | Query::Watch(_)
+            | Query::Semaphore(_)
+            | Query::Transactions => None,
         };
         if let Some(cursor) = cursor {
             self.cursors.insert(cursor, now + self.config.timers.cursor_ttl);
@@ -62,6 +66,7 @@ impl Node {
             is_watch,
             waits,
             is_local,
+            is_locked: false,
             known,
             stage,
         };
@@ -158,6 +163,46 @@ impl Node {
         }
     }
 
+    /// A read waits for a transaction's lock. A follower may hear a whole beat later than its
+    /// leader that the lock is freed, so it sends the asker there, too.
+    pub(super) fn on_read_locked(&mut self, now: Instant, read: ReadId) {
+        let Some(pending) = self.reads.get_mut(read) else { return };
+        (pending.is_locked, pending.since) = (true, now);
+        let (asker, call) = (pending.asker, pending.call);
+        let leader = self.groups.get(&pending.group).and_then(|group| group.raft.leader());
+        if let Some(leader) = leader.map(|leader| leader.member).filter(|&at| at != self.me)
+            && !pending.is_local
+            && (asker == self.me || self.links.speaks_of(asker) >= Some(3))
+        {
+            self.send(asker, Message::Answer { call, result: Err(AskError::Locked { leader }) });
+        }
+    }
+
+    /// A local read takes the value from before the lock after two beats. Any other is asked
+    /// again by its router, and must not keep its place here for as long as a part is stuck.
+    pub(super) fn give_up_locked_reads(&mut self, now: Instant) {
+        let short = self.config.timers.heartbeat * 2;
+        let long = short + self.config.timers.retry;
+        let mut over = Vec::new();
+        for (&read, pending) in self.reads.iter_mut().filter(|(_, read)| read.is_locked) {
+            let waited = now.since(pending.since);
+            let answers = waited < long;
+            if !answers {
+                over.push(read);
+            } else if pending.is_local && waited >= short {
+                pending.known = None;
+            } else {
+                continue;
+            }
+            let task = StoreTask::CloseLocked { read, group: pending.group, answers };
+            self.outputs.0.push(Output::Store(task));
+        }
+        for read in over {
+            let PendingRead { asker, call, .. } = self.reads.remove(read).expect("just listed");
+            self.send(asker, Message::Answer { call, result: Err(AskError::Busy) });
+        }
+    }
+
     /// Scans that nobody continues: their snapshots would keep old versions of the store's data alive.
     pub(super) fn close_idle_cursors(&mut self, now: Instant) {
         let idle: Vec<CursorId> =
@@ -184,7 +229,9 @@ pub(super) struct PendingRead {
     pub(super) waits: bool,
     /// Whether it is a read of what this replica has.
     pub(super) is_local: bool,
-    /// Of such a read: everything that was acknowledged before this moment was handed to the store before it.
+    /// Whether the store lets it wait for a transaction's lock.
+    pub(super) is_locked: bool,
+    /// Of a local read: everything that was acknowledged before this moment was handed to the store before it.
     pub(super) known: Option<Instant>,
     pub(super) stage: ReadStage,
 }

@@ -177,10 +177,6 @@ impl Node {
         self.outputs.0.extend(self.requests.effects().map(Output::Request));
     }
 
-    fn shards(&self) -> u32 {
-        self.genesis.as_ref().map_or(self.config.shards, |genesis| genesis.shards)
-    }
-
     fn with_requests<T>(&mut self, act: impl FnOnce(&mut Requests, &Responsible<'_>) -> T) -> T {
         let shards = self.shards();
         let reach = Responsible {

@@ -65,6 +65,11 @@ impl Node {
             self.tell_ready();
         } else {
             self.router.expire(now, &mut self.outputs.0);
+            if !self.halted {
+                // Their steps wait in the router, and end at their deadlines.
+                self.on_own_answers(now);
+                self.drive_transactions(now);
+            }
             self.expire_early(now);
             self.expire_requests(now);
         }
@@ -121,6 +126,8 @@ impl Node {
         self.directory_tick(now);
         self.drive_local_reads(now);
         self.give_up_old_reads(now);
+        self.give_up_locked_reads(now);
+        self.let_blocked_writes_go(now);
         self.close_idle_cursors(now);
         if now >= self.next_hand_over {
             self.next_hand_over = now + self.config.timers.election_max * 2;
@@ -146,7 +153,7 @@ impl Node {
                 self.send(to, message);
             }
             self.on_own_answers(now);
-            if self.drive_leases(now) {
+            if self.drive_leases(now) | self.drive_transactions(now) {
                 continue;
             }
             if self.directory_due {

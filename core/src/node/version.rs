@@ -58,13 +58,26 @@ impl Node {
             return;
         }
         let Some(table) = self.director.settled_table() else { return };
-        let speaks =
-            |member: MemberId| member == self.me || self.links.speaks_of(member) >= Some(2);
-        let mut replicas = table.groups.iter().flat_map(|assignment| assignment.replicas());
-        if table.members.iter().all(|member| speaks(member.id))
-            && replicas.all(|replica| speaks(replica.member))
-        {
-            self.versions.next = PAYLOAD_VERSION;
+        let replicas = table.groups.iter().flat_map(|assignment| assignment.replicas());
+        let registered = table.members.iter().map(|member| member.id);
+        let all = registered.chain(replicas.map(|replica| replica.member));
+        self.versions.next = all.map(|member| self.version_of(member)).min().unwrap_or(1);
+    }
+
+    /// The newest version that a node is known to understand.
+    fn version_of(&self, member: MemberId) -> u8 {
+        if member == self.me {
+            return PAYLOAD_VERSION;
+        }
+        let speaks = self.links.speaks_of(member).unwrap_or(1);
+        u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
+    }
+
+    /// Tells a node the cluster's version. An older client hears the newest one that it knows.
+    pub(super) fn send_version(&mut self, to: MemberId) {
+        let version = self.versions.cluster.min(self.version_of(to));
+        if version > 1 && !self.config.client {
+            self.send(to, Message::Version(version));
         }
     }
 
@@ -80,13 +93,14 @@ impl Node {
             false => self.links.connected().collect(),
         };
         for member in connected {
-            if self.links.speaks_of(member) >= Some(2) {
-                self.send(member, Message::Version(version));
-            } else if !member.is_client() {
+            if member.is_client() || self.version_of(member) >= version {
+                self.send_version(member);
+            } else {
                 self.let_go(now, member);
             }
         }
-        for (request, call) in core::mem::take(&mut self.versions.early) {
+        let known = self.versions.early.extract_if(.., |_, call| call.action.since() <= version);
+        for (request, call) in known.collect::<Vec<_>>() {
             self.route(now, request, call);
         }
     }
@@ -102,17 +116,17 @@ impl Node {
     /// A call that not all members may understand yet. It waits, unless one of them is known not
     /// to.
     pub(super) fn wait_for_version(&mut self, request: RequestId, call: Call) {
-        if self.knows_older() {
+        if self.knows_older(&call) {
             self.outputs.0.push(Output::Reply { request, result: Err(Failure::Older) });
         } else {
             self.versions.early.insert(request, call);
         }
     }
 
-    /// Whether a member is connected that does not understand the newest entries.
-    fn knows_older(&self) -> bool {
+    /// Whether a member is connected that does not understand a call.
+    fn knows_older(&self, call: &Call) -> bool {
         let is_old =
-            |member: MemberId| !member.is_client() && self.links.speaks_of(member) == Some(1);
+            |member: MemberId| !member.is_client() && self.version_of(member) < call.action.since();
         self.links.connected().any(is_old)
     }
 
@@ -127,9 +141,9 @@ impl Node {
         }
         let is_over = |_: &RequestId, call: &mut Call| call.deadline <= now;
         let over: Vec<(RequestId, Call)> = self.versions.early.extract_if(.., is_over).collect();
-        let failure = if self.knows_older() { Failure::Older } else { Failure::Deadline };
-        for (request, _) in over {
-            self.outputs.0.push(Output::Reply { request, result: Err(failure.clone()) });
+        for (request, call) in over {
+            let failure = if self.knows_older(&call) { Failure::Older } else { Failure::Deadline };
+            self.outputs.0.push(Output::Reply { request, result: Err(failure) });
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId};
 use crate::io::Peer;
 use crate::membership::Membership;
 use crate::raft::Raft;
+use crate::shard::transaction::TransactionCounts;
 use crate::time::Instant;
 use crate::wire::message::MemberStatus;
 
@@ -129,6 +130,18 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn status(&self, now: Instant) -> MemberStatus {
         self.0.status(now)
+    }
+
+    /// The transactions that are open in this member's replicas.
+    #[must_use]
+    pub fn transactions(&self) -> TransactionCounts {
+        let counts = self.0.groups.values().map(|group| group.news.transactions.counts);
+        counts.fold(TransactionCounts::default(), |all, one| TransactionCounts {
+            prepared: all.prepared.saturating_add(one.prepared),
+            oldest: all.oldest.max(one.oldest),
+            decided: all.decided.saturating_add(one.decided),
+            turned_away: all.turned_away + one.turned_away,
+        })
     }
 
     /// Calls of the application under way.

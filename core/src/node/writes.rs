@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::Node;
 use crate::ids::{GroupId, MemberId, Seq, SessionId};
 use crate::shard::command::version_of;
+use crate::time::Instant;
 use crate::wire::message::Message;
 
 /// No command is longer: with its entry it must fit one message.
@@ -56,6 +57,17 @@ impl Node {
             }
         }
         self.dirty.insert(id);
+    }
+
+    /// With each beat: writes that have waited for a lock for long try again.
+    pub(super) fn let_blocked_writes_go(&mut self, now: Instant) {
+        let mut answers = Vec::new();
+        for (&id, group) in &mut self.groups {
+            group.blocked.let_go(now, id, false, &mut answers);
+        }
+        for (member, message) in answers {
+            self.send(member, message);
+        }
     }
 
     /// How many bytes of proposals a group may hold, given what the others do.

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{At, PAUSE, Reach, Router, choose_replica};
+use super::{At, PAUSE, Reach, Router, choose_replica, leader_of};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
 use crate::io::{Failure, Output, Reply};
 use crate::shard::command::{Answer, Page, Query, WATCH_WAIT};
@@ -19,6 +19,8 @@ pub(super) struct Ask {
     pub(super) what: What,
     pub(super) turn: usize,
     pub(super) target: Option<MemberId>,
+    /// The leader, if the last target has said that the question is better asked there.
+    pub(super) hint: Option<MemberId>,
     pub(super) begun: Instant,
     pub(super) due: Instant,
 }
@@ -112,7 +114,8 @@ impl Router {
         let id = self.next_ask;
         self.next_ask += 1;
         self.add_call(request, deadline, 64, At::Ask(id));
-        self.asks.insert(id, Ask { request, what, turn: 0, target: None, begun: now, due: now });
+        let ask = Ask { request, what, turn: 0, target: None, hint: None, begun: now, due: now };
+        self.asks.insert(id, ask);
         self.ask_due.insert((now, id));
     }
 
@@ -129,13 +132,20 @@ impl Router {
         let mut wait = self.timers.retry;
         match &ask.what {
             What::Query { group, query, linearizable } => {
+                let hint = ask.hint.take();
+                if hint.is_some_and(|leader| !reach.is_connected(leader)) {
+                    // The replica that gave the hint keeps the question.
+                    ask.due = now + wait;
+                    self.ask_due.insert((ask.due, id));
+                    return;
+                }
                 // First the own replica, else the leader; then one after the other. A turn at a semaphore is known to
                 // the leader first.
-                let leader = routes.get(group).and_then(|route| route.leader);
+                let leader = leader_of(routes, *group);
                 let own = reach.local_replica(*group);
                 let is_turn = matches!(query, Query::Semaphore(SemaphoreQuery::Await { .. }));
                 let first = if is_turn { leader.or(own) } else { own.or(leader) };
-                let first = first.filter(|_| ask.turn == 0);
+                let first = hint.or(first.filter(|_| ask.turn == 0));
                 ask.target = choose_replica(*group, ask.turn, first, reach);
                 ask.turn += 1;
                 if let Some(target) = ask.target {
@@ -194,6 +204,9 @@ impl Router {
             if ask.target == Some(from) && matches!(ask.what, What::Query { .. }) {
                 self.ask_due.remove(&(ask.due, id));
                 ask.due = now + PAUSE;
+                if let Err(AskError::Locked { leader }) = result {
+                    (ask.hint, ask.due) = (Some(leader), now);
+                }
                 self.ask_due.insert((ask.due, id));
             }
             return;
@@ -210,6 +223,7 @@ impl Router {
             Answer::Compacted { first } => Ok(Reply::Compacted { first }),
             Answer::NoCursor => Err(Failure::Interrupted),
             Answer::Semaphore(answer) => Ok(Reply::SemaphoreAnswer(answer)),
+            Answer::Transactions(open) => Ok(Reply::Transactions(open)),
             Answer::Page(page) => {
                 let cursor = self.note_cursor(now, from, &ask.what, &page);
                 Ok(Reply::Page { page, cursor, age: None })
@@ -245,6 +259,7 @@ impl Router {
             | Answer::Changes { .. }
             | Answer::Compacted { .. }
             | Answer::Semaphore(_)
+            | Answer::Transactions(_)
             | Answer::NoCursor => Err(Failure::Malformed),
         };
         self.end_call(ask.request, result, out);

@@ -2,7 +2,7 @@
 //! elsewhere until there is an answer or the deadline has come.
 //!
 //! Writes are exactly-once by sessions (Lee et al., *Implementing Linearizability at Large Scale and Low Latency*,
-//! SOSP 2015, "RIFL"): this node has one session with each group it writes to; every command has a number in it,
+//! SOSP 2015, "RIFL"): this node has a session for each [`Lane`] it writes to; every command has a number in it,
 //! and is sent again under that number until it is answered. What keeps that right:
 //!
 //! 1. A number is never given to another command, with one exception: a caller that gave up leaves its number to a
@@ -34,7 +34,7 @@ use crate::shard::command::Command;
 use crate::time::Instant;
 use crate::wire::message::Message;
 use ask::{Ask, Cursor};
-use route::{Route, Session, encode};
+use route::{Lane, Route, Session, encode};
 
 /// Whom this node can reach, as the router sees it.
 pub(crate) trait Reach {
@@ -57,9 +57,9 @@ pub(crate) struct Router {
     calls: BTreeMap<RequestId, Call>,
     calls_bytes: usize,
     deadlines: BTreeSet<(Instant, RequestId)>,
-    routes: BTreeMap<GroupId, Route>,
+    routes: BTreeMap<Lane, Route>,
     /// Routes that have something to send or to wait for.
-    active: BTreeSet<GroupId>,
+    active: BTreeSet<Lane>,
     asks: BTreeMap<u64, Ask>,
     ask_due: BTreeSet<(Instant, u64)>,
     next_ask: u64,
@@ -78,8 +78,8 @@ struct Call {
 /// Where a call is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum At {
-    Queue(GroupId),
-    Window(GroupId, Seq),
+    Queue(Lane),
+    Window(Lane, Seq),
     Ask(u64),
 }
 
@@ -133,11 +133,12 @@ impl Router {
         group: GroupId,
         command: &Command<Bytes>,
     ) {
+        let lane = Lane::of(group, command);
         let command = Bytes::from(encode(command));
-        self.add_call(request, deadline, command.len(), At::Queue(group));
-        let route = self.routes.entry(group).or_insert_with(|| Route::new(now));
+        self.add_call(request, deadline, command.len(), At::Queue(lane));
+        let route = self.routes.entry(lane).or_insert_with(|| Route::new(now));
         route.queue.push_back((request, command));
-        self.active.insert(group);
+        self.active.insert(lane);
     }
 
     fn add_call(&mut self, request: RequestId, deadline: Instant, bytes: usize, at: At) {
@@ -187,9 +188,9 @@ impl Router {
         out: &mut Vec<Output>,
     ) {
         self.expire(now, out);
-        let groups: Vec<GroupId> = self.active.iter().copied().collect();
-        for group in groups {
-            self.drive_route(now, group, reach, send);
+        let lanes: Vec<Lane> = self.active.iter().copied().collect();
+        for lane in lanes {
+            self.drive_route(now, lane, reach, send);
         }
         while let Some(&(due, id)) = self.ask_due.first() {
             if due > now {
@@ -207,7 +208,7 @@ impl Router {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let call = self.expires();
         let ask = self.ask_due.first().map(|&(at, _)| at);
-        let routes = self.active.iter().filter_map(|group| self.routes.get(group));
+        let routes = self.active.iter().filter_map(|lane| self.routes.get(lane));
         let route = routes.map(|route| route.retry_at.max(route.pause_until)).min();
         [call, ask, route].into_iter().flatten().min()
     }
@@ -215,14 +216,14 @@ impl Router {
     fn on_deadline(&mut self, request: RequestId, out: &mut Vec<Output>) {
         let Some(call) = self.calls.get(&request) else { return };
         let failure = match call.at {
-            At::Queue(group) => {
-                if let Some(route) = self.routes.get_mut(&group) {
+            At::Queue(lane) => {
+                if let Some(route) = self.routes.get_mut(&lane) {
                     route.queue.retain(|&(queued, _)| queued != request);
                 }
                 Failure::Deadline
             }
-            At::Window(group, seq) => {
-                let write = self.routes.get_mut(&group).and_then(|r| r.window.get_mut(&seq));
+            At::Window(lane, seq) => {
+                let write = self.routes.get_mut(&lane).and_then(|r| r.window.get_mut(&seq));
                 let write = write.expect("a numbered call is in its window");
                 write.request = None;
                 write.command = Bytes::from(encode(&Command::<Bytes>::Skip));
@@ -270,8 +271,8 @@ impl Router {
             self.calls.iter().map(|(&id, call)| (id, call.at)).collect();
         for (request, at) in calls {
             let maybe = match at {
-                At::Window(group, seq) => {
-                    let route = self.routes.get(&group);
+                At::Window(lane, seq) => {
+                    let route = self.routes.get(&lane);
                     route.and_then(|r| r.window.get(&seq)).is_some_and(|write| write.ever_sent)
                 }
                 At::Queue(_) | At::Ask(_) => false,
@@ -291,20 +292,26 @@ impl Router {
 
     /// Who leads a group, as far as this node has learned from answers.
     pub(crate) fn leader(&self, group: GroupId) -> Option<MemberId> {
-        self.routes.get(&group).and_then(|route| route.leader)
+        leader_of(&self.routes, group)
     }
 
     pub(crate) fn check(&self) {
         let bytes: usize = self.calls.values().map(|call| call.bytes).sum();
         assert_eq!(bytes, self.calls_bytes, "bytes of calls add up");
         assert_eq!(len_u64(self.calls.len()), len_u64(self.deadlines.len()), "a deadline each");
-        for (group, route) in &self.routes {
+        for (lane, route) in &self.routes {
             let idle = route.window.is_empty() && route.queue.is_empty();
-            assert!(idle || self.active.contains(group), "a route with work is active");
+            assert!(idle || self.active.contains(lane), "a route with work is active");
             let open = matches!(route.session, Session::Open(_));
             assert!(open || route.window.is_empty(), "numbers belong to an open session");
         }
     }
+}
+
+/// The leader of a group, by the lane that was answered last.
+fn leader_of(routes: &BTreeMap<Lane, Route>, group: GroupId) -> Option<MemberId> {
+    let led = routes.range(Lane::both(group)).filter_map(|(_, r)| Some((r.used, r.leader?)));
+    led.max().map(|(_, leader)| leader)
 }
 
 /// Whom to ask: the one preferred if it can be reached; else, by turns, the replicas that can.

@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -13,6 +14,28 @@ use crate::rng::Rng;
 use crate::shard::command::{Command, ItemOutcome, Outcome};
 use crate::time::Instant;
 use crate::wire::message::Message;
+
+/// One of the two sessions that a node may have with a group.
+///
+/// A plain write may wait for a transaction's lock, and its session waits with it. Steps of
+/// transactions and leases never wait, and have a session of their own. Otherwise the step that
+/// frees a lock could stand behind a write that waits for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Lane {
+    group: GroupId,
+    may_wait: bool,
+}
+
+impl Lane {
+    pub(super) fn of(group: GroupId, command: &Command<Bytes>) -> Self {
+        let may_wait = !matches!(command, Command::Semaphore(_) | Command::Transaction(_));
+        Self { group, may_wait }
+    }
+
+    pub(super) fn both(group: GroupId) -> RangeInclusive<Self> {
+        Self { group, may_wait: false }..=Self { group, may_wait: true }
+    }
+}
 
 /// The way to one group's leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -61,14 +84,14 @@ impl Router {
     pub(super) fn drive_route(
         &mut self,
         now: Instant,
-        group: GroupId,
+        lane: Lane,
         reach: &impl Reach,
         send: &mut Vec<(MemberId, Message)>,
     ) {
-        let window_max = self.window_max;
-        let route = self.routes.get_mut(&group).expect("an active route exists");
+        let (group, window_max) = (lane.group, self.window_max);
+        let route = self.routes.get_mut(&lane).expect("an active route exists");
         if route.window.is_empty() && route.queue.is_empty() {
-            self.active.remove(&group);
+            self.active.remove(&lane);
             return;
         }
         if now < route.pause_until {
@@ -101,7 +124,7 @@ impl Router {
                         Write { request: Some(request), command, ever_sent: false, sent: false };
                     route.window.insert(seq, write);
                     let call = self.calls.get_mut(&request).expect("a queued call is under way");
-                    call.at = At::Window(group, seq);
+                    call.at = At::Window(lane, seq);
                 }
                 let idle = !route.awaits();
                 let parts = route.take_unsent();
@@ -131,16 +154,15 @@ impl Router {
         nonce: u64,
         session: SessionId,
     ) {
-        let Some(route) = self.routes.get_mut(&group) else { return };
-        if !matches!(route.session, Session::Opening { nonce: asked, .. } if asked == nonce) {
-            return;
-        }
+        let is_it = |session| matches!(session, Session::Opening { nonce: n, .. } if n == nonce);
+        let mut routes = self.routes.range_mut(Lane::both(group));
+        let Some((&lane, route)) = routes.find(|(_, route)| is_it(route.session)) else { return };
         assert!(route.window.is_empty(), "numbers belong to one session");
         route.session = Session::Open(session);
         route.next_seq = Seq(1);
         route.used = now;
         route.leader = Some(from);
-        self.active.insert(group);
+        self.active.insert(lane);
     }
 
     /// What became of commands.
@@ -152,10 +174,12 @@ impl Router {
         outcomes: Vec<(Seq, ItemOutcome)>,
         out: &mut Vec<Output>,
     ) {
-        let Some(route) = self.routes.get_mut(&group) else { return };
-        if route.session != Session::Open(session) {
+        let mut routes = self.routes.range_mut(Lane::both(group));
+        let Some((&lane, route)) =
+            routes.find(|(_, route)| route.session == Session::Open(session))
+        else {
             return;
-        }
+        };
         route.used = now;
         route.retry_at = now + self.timers.retry;
         let mut done: Vec<(RequestId, Result<Reply, Failure>)> = Vec::new();
@@ -198,12 +222,12 @@ impl Router {
                     done.push((request, Err(Failure::OutcomeUnknown)));
                 } else {
                     let call = self.calls.get_mut(&request).expect("a numbered call is under way");
-                    call.at = At::Queue(group);
+                    call.at = At::Queue(lane);
                     route.queue.push_front((request, write.command));
                 }
             }
         }
-        self.active.insert(group);
+        self.active.insert(lane);
         for (request, result) in done {
             self.end_call(request, result, out);
         }
@@ -217,37 +241,40 @@ impl Router {
         group: GroupId,
         hint: Option<MemberId>,
     ) {
-        let Some(route) = self.routes.get_mut(&group) else { return };
-        if route.target != Some(from) {
-            return;
-        }
-        route.lose_target();
-        route.leader = hint.filter(|&hint| hint != from);
-        // With a leader's name at once; without, when one may have been elected.
-        if route.leader.is_none() {
-            route.pause_until = now + PAUSE;
+        for (_, route) in self.routes.range_mut(Lane::both(group)) {
+            if route.target != Some(from) {
+                continue;
+            }
+            route.lose_target();
+            route.leader = hint.filter(|&hint| hint != from);
+            // With a leader's name at once; without, when one may have been elected.
+            if route.leader.is_none() {
+                route.pause_until = now + PAUSE;
+            }
         }
     }
 
     /// A replica on this member knows who leads.
     pub(crate) fn on_leader(&mut self, group: GroupId, leader: MemberId) {
-        let Some(route) = self.routes.get_mut(&group) else { return };
-        if route.leader == Some(leader) {
-            return;
+        for (_, route) in self.routes.range_mut(Lane::both(group)) {
+            if route.leader == Some(leader) {
+                continue;
+            }
+            if route.target != Some(leader) {
+                route.lose_target();
+            }
+            route.leader = Some(leader);
+            route.pause_until = Instant(0);
         }
-        if route.target != Some(leader) {
-            route.lose_target();
-        }
-        route.leader = Some(leader);
-        route.pause_until = Instant(0);
     }
 
     /// The leader has no room now.
     pub(crate) fn on_busy(&mut self, now: Instant, from: MemberId, group: GroupId) {
-        let Some(route) = self.routes.get_mut(&group) else { return };
-        if route.target == Some(from) {
-            route.resend();
-            route.pause_until = now + PAUSE;
+        for (_, route) in self.routes.range_mut(Lane::both(group)) {
+            if route.target == Some(from) && route.awaits() {
+                route.resend();
+                route.pause_until = now + PAUSE;
+            }
         }
     }
 }
@@ -356,7 +383,8 @@ fn reply_of(outcome: Outcome) -> Result<Reply, Failure> {
         Outcome::Compared { swapped, revision } => Ok(Reply::Compared { swapped, revision }),
         Outcome::Semaphore(outcome) => Ok(Reply::Semaphore(outcome)),
         Outcome::Malformed => Err(Failure::Malformed),
-        // The caller of a skipped command has been answered long ago; a late original cannot be told from it.
-        Outcome::Skipped => Err(Failure::OutcomeUnknown),
+        Outcome::Transaction(outcome) => Ok(Reply::Step(outcome)),
+        // No skip is sent while the caller waits, so the shard itself has passed the command over.
+        Outcome::Skipped => Err(Failure::Locked),
     }
 }

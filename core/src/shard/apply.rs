@@ -18,13 +18,14 @@ use super::command::{Command, Item, ItemOutcome, Outcome, Payload};
 use super::pending::Pending;
 use super::session::Turn;
 use super::state::State;
+use super::transaction::Passage;
 use super::{key, partition};
 use crate::ids::{SessionId, len_u64};
 use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
 
 /// The newest version of payloads that this library applies. It applies all before, too.
-pub const PAYLOAD_VERSION: u8 = 2;
+pub const PAYLOAD_VERSION: u8 = 3;
 
 /// Why nothing more can be applied: the store failed, or an entry is beyond this library. The
 /// member halts.
@@ -91,7 +92,10 @@ impl<V: View> Applier<'_, V> {
         self.gone.clear();
         let begin = self.pending.writes().len();
         match &entry.body {
-            EntryBody::Noop => self.trail.push(0),
+            EntryBody::Noop => {
+                self.trail.push(0);
+                self.state.transactions.on_new_leader();
+            }
             EntryBody::Membership(membership) => {
                 self.trail.push(1);
                 note(&mut self.trail, membership);
@@ -132,6 +136,7 @@ impl<V: View> Applier<'_, V> {
         meta.version = meta.version.max(payload.version);
         self.trail.extend_from_slice(&meta.stamp.to_be_bytes());
         self.state.sessions.expire(meta.stamp, &meta.rules, &mut self.gone);
+        self.state.transactions.expire(meta.stamp);
         self.expire_semaphores();
         self.expire_keys();
         self.outcomes.reserve(payload.items.len());
@@ -142,6 +147,7 @@ impl<V: View> Applier<'_, V> {
         }
         // Of leases that were given back: nobody waits for the next entry to see their keys end.
         self.expire_keys();
+        self.state.transactions.on_sessions_gone(&self.gone);
         Ok(())
     }
 
@@ -162,7 +168,9 @@ impl<V: View> Applier<'_, V> {
                     Turn::Before(Some(outcome)) => Ok(ItemOutcome::Done(outcome)),
                     Turn::Before(None) => Ok(ItemOutcome::Forgotten),
                     Turn::Now => {
-                        let outcome = self.apply_command(command)?;
+                        let Some(outcome) = self.apply_command(session, command)? else {
+                            return Ok(ItemOutcome::Gap { next: seq });
+                        };
                         let State { sessions, meta, .. } = &mut *self.state;
                         sessions.record(session, first, outcome.clone(), &meta.rules);
                         Ok(ItemOutcome::Done(outcome))
@@ -172,14 +180,24 @@ impl<V: View> Applier<'_, V> {
         }
     }
 
-    fn apply_command(&mut self, command: &[u8]) -> Result<Outcome, Stop> {
-        let Ok((command, [])) = postcard::take_from_bytes::<Command<&[u8]>>(command) else {
-            return Ok(Outcome::Malformed);
+    /// None: it has to wait for a lock.
+    fn apply_command(
+        &mut self,
+        session: SessionId,
+        encoded: &[u8],
+    ) -> Result<Option<Outcome>, Stop> {
+        let Ok((command, [])) = postcard::take_from_bytes::<Command<&[u8]>>(encoded) else {
+            return Ok(Some(Outcome::Malformed));
         };
         if command.since() > self.state.meta.version || !partition::is_within_limits(&command) {
-            return Ok(Outcome::Malformed);
+            return Ok(Some(Outcome::Malformed));
         }
-        match command {
+        match self.state.transactions.pass(&command, self.state.meta.stamp) {
+            Passage::Free => {}
+            Passage::Waits => return Ok(None),
+            Passage::Fails => return Ok(Some(Outcome::Skipped)),
+        }
+        let outcome = match command {
             Command::Skip => Ok(Outcome::Skipped),
             Command::Put { partition, key, value } => Ok(self.put(partition, key, value)),
             Command::Delete { partition, key } => self.delete(partition, key),
@@ -191,7 +209,11 @@ impl<V: View> Applier<'_, V> {
             Command::PutLiving { partition, key, value, life } => {
                 Ok(self.put_living(partition, key, value, life))
             }
-        }
+            Command::Transaction(command) => {
+                self.apply_transaction(command, session, encoded).map(Outcome::Transaction)
+            }
+        };
+        outcome.map(Some)
     }
 
     /// The digest of the history that ends with the present entry, whose writes begin at `begin`.

@@ -14,6 +14,7 @@ use super::ending::Life;
 use super::semaphore::command::{
     SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, SemaphoreQuery,
 };
+use super::transaction::command::{OpenTransactions, TransactionCommand, TransactionOutcome};
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 use crate::wire::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
 
@@ -104,6 +105,8 @@ pub enum Command<B> {
         /// For how long.
         life: Life,
     },
+    /// A step of a transaction. Since version 3.
+    Transaction(TransactionCommand<B>),
 }
 
 impl<B> Command<B> {
@@ -117,6 +120,7 @@ impl<B> Command<B> {
             | Self::CompareAndSet { .. }
             | Self::Batch { .. } => 1,
             Self::Semaphore(_) | Self::PutLiving { .. } => 2,
+            Self::Transaction(_) => 3,
         }
     }
 }
@@ -124,11 +128,17 @@ impl<B> Command<B> {
 /// The version of entries that a command needs, by its encoded form: the first byte counts the variants.
 #[must_use]
 pub fn version_of(command: &[u8]) -> u8 {
-    if command.first().is_some_and(|&variant| variant >= FIRST_OF_2) { 2 } else { 1 }
+    match command.first() {
+        Some(FIRST_OF_3..) => 3,
+        Some(FIRST_OF_2..) => 2,
+        Some(_) | None => 1,
+    }
 }
 
 /// The first variant of [`Command`] that came with version 2.
 const FIRST_OF_2: u8 = 5;
+/// The first one that came with version 3.
+const FIRST_OF_3: u8 = 7;
 
 /// What a compare-and-set expects.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -151,7 +161,7 @@ pub struct Change<B> {
 /// What a command did. Kept with its session, so that a repeated command gets the same answer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Outcome {
-    /// A skip applied: the command it stands for never will.
+    /// A skip applied, or a write met the lock of a stuck transaction. The command never applies.
     Skipped,
     /// Put or batch: done at this revision.
     Written {
@@ -176,6 +186,8 @@ pub enum Outcome {
     Malformed,
     /// What became of a command about a semaphore, or of a key that was to live as long as a lease.
     Semaphore(SemaphoreOutcome),
+    /// What became of a step of a transaction.
+    Transaction(TransactionOutcome),
 }
 
 /// What became of one item of an applied entry.
@@ -186,6 +198,7 @@ pub enum ItemOutcome {
     /// The command was applied, now or when it came first.
     Done(Outcome),
     /// Commands before this one are missing: send again from `next` on. Not applied.
+    /// A write that has met a transaction's lock gets its own number here.
     Gap {
         /// The seq that the session expects.
         next: Seq,
@@ -236,6 +249,8 @@ pub enum Query {
     Watch(Box<Watch>),
     /// Something about a semaphore, a lock or an election. Answered with [`Answer::Semaphore`].
     Semaphore(SemaphoreQuery),
+    /// The transactions that are open in the shard. Answered with [`Answer::Transactions`].
+    Transactions,
 }
 
 impl Query {
@@ -252,6 +267,7 @@ impl Query {
             | Self::ScanNext { .. }
             | Self::ScanClose { .. }
             | Self::Info { .. }
+            | Self::Transactions
             | Self::Semaphore(_) => false,
         }
     }
@@ -320,6 +336,8 @@ pub enum Answer {
     },
     /// What was found about a semaphore.
     Semaphore(Box<SemaphoreAnswer>),
+    /// The transactions that are open in the shard.
+    Transactions(Box<OpenTransactions>),
 }
 
 /// A change of a key.

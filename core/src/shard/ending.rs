@@ -3,7 +3,7 @@
 //! Beside the value of such a key stands a row that says when it ends. Any later write of the key
 //! takes the row away. A key that is over is removed as any other is, at a revision of its own, so
 //! that watchers see it end. It is never gone early, and may be there a little longer: until the
-//! next entry.
+//! next entry, or until no transaction has it locked.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -44,6 +44,8 @@ pub(super) struct Endings {
     order: BTreeSet<(End, Bytes)>,
     /// Leases that are over, and have keys.
     over: BTreeSet<Token>,
+    /// Keys that are over and locked. They are not in `order` meanwhile.
+    postponed: Vec<(End, Bytes)>,
 }
 
 impl Endings {
@@ -73,6 +75,16 @@ impl Endings {
         }
     }
 
+    /// Locks were freed: the postponed keys are looked at again.
+    pub(super) fn resume(&mut self) {
+        for (end, key) in self.postponed.drain(..) {
+            if let End::With(token) = end {
+                self.over.insert(token);
+            }
+            self.order.insert((end, key));
+        }
+    }
+
     /// When the next key ends; 0: it is over.
     pub(super) fn due(&self) -> Option<u64> {
         if !self.over.is_empty() {
@@ -92,6 +104,17 @@ impl Endings {
         let from = (End::With(token), Bytes::new());
         let (end, key) = self.order.range(from..).next()?;
         (*end == End::With(token)).then_some(key)
+    }
+
+    /// A key that is over at `now` and not locked.
+    fn next_free(&mut self, now: u64, is_locked: impl Fn(&[u8]) -> bool) -> Option<Bytes> {
+        loop {
+            let key = self.next_over(now)?;
+            if !is_locked(&key) {
+                return Some(key);
+            }
+            self.postponed.extend(self.order.take(&(self.keys[&key], key)));
+        }
     }
 
     /// A key that is over at `now`.
@@ -117,7 +140,9 @@ impl<V: View> Applier<'_, V> {
             return;
         }
         for _ in 0..REMOVED_MAX {
-            let Some(key) = self.state.endings.next_over(now) else { return };
+            let locks = &self.state.transactions.locks;
+            let is_locked = |key: &[u8]| locks.holders(key).next().is_some();
+            let Some(key) = self.state.endings.next_free(now, is_locked) else { return };
             let (partition, key) = key::split_name(&key).expect("only such keys end");
             let revision = self.next_revision();
             // This takes its row away, too.

@@ -7,6 +7,7 @@
 //! | `02 group:4 epoch:4 00` | the group's [`Meta`](super::state::Meta) |
 //! | `02 group:4 epoch:4 01 session:8` | a [`Session`](super::session::Session) |
 //! | `02 group:4 epoch:4 02 len:1 name:len key` | revision:8, then the value |
+//! | `02 group:4 epoch:4 03 kind:1 key` | a [`Record`](super::transaction::Record) |
 //! | `02 group:4 epoch:4 04` | the last token given |
 //! | `02 group:4 epoch:4 04 name` | permits:4 of a semaphore |
 //! | `02 group:4 epoch:4 05 token:8` | a [`Row`](super::semaphore::Row): a holder or a waiter |
@@ -33,6 +34,7 @@ pub(super) const NAME_MAX: usize = 255;
 pub(super) const META: u8 = 0;
 pub(super) const SESSION: u8 = 1;
 pub(super) const DATA: u8 = 2;
+pub(super) const TRANSACTION: u8 = 3;
 pub(super) const SEMAPHORE: u8 = 4;
 pub(super) const HOLDER: u8 = 5;
 pub(super) const END: u8 = 9;

@@ -13,10 +13,12 @@
 //! | `partition` | the commands of partitions |
 //! | [`ending`] | keys that end |
 //! | [`semaphore`] | semaphores, locks and elections |
+//! | [`transaction`] | prepared parts, their locks, and decisions |
 //! | `session` | exactly once: what a group remembers of each client |
 //! | `state` | what a group has in memory, and how it stands in the store |
 //! | `read` | questions, and the snapshots of scans |
 //! | `waits` | questions that wait for what is yet to happen |
+//! | `locked` | reads that wait for a transaction |
 //! | `history` | the last changes, for those who watch |
 //! | `transfer` | a group's state on its way to another replica, and its installation |
 //! | `key` | the layout of keys in the store |
@@ -50,11 +52,13 @@
 pub mod command;
 pub mod ending;
 pub mod semaphore;
+pub mod transaction;
 
 mod apply;
 mod history;
 mod kept;
 mod key;
+mod locked;
 mod partition;
 mod pending;
 mod read;

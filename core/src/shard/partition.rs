@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::apply::{Applier, Stop};
 use super::command::{Change, Command, Expect, Outcome};
-use super::{ending, key, semaphore};
+use super::{ending, key, semaphore, transaction};
 use crate::ids::Revision;
 use crate::store::{StoreError, View};
 
@@ -44,13 +44,7 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<Outcome, Stop> {
         let present = self.read(partition, key)?;
         let revision = present.as_ref().map_or(Revision(0), |(revision, _)| *revision);
-        let is_expected = match expect {
-            Expect::Revision(expected) => *expected == revision,
-            Expect::Value(expected) => {
-                present.as_ref().map(|(_, value)| &value[..]) == expected.as_deref()
-            }
-        };
-        if !is_expected {
+        if !is_expected(present.as_ref(), expect) {
             return Ok(Outcome::Compared { swapped: false, revision });
         }
         // Removing what is not there changes nothing and takes no revision.
@@ -81,7 +75,11 @@ impl<V: View> Applier<'_, V> {
         meta.revision
     }
 
-    fn read(&mut self, partition: &[u8], key: &[u8]) -> Result<Option<(Revision, Bytes)>, Stop> {
+    pub(super) fn read(
+        &mut self,
+        partition: &[u8],
+        key: &[u8],
+    ) -> Result<Option<(Revision, Bytes)>, Stop> {
         let full = self.key(partition, key);
         let Some(stored) = self.pending.get(self.view, &full)? else {
             return Ok(None);
@@ -114,6 +112,14 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
+/// Whether a key with this revision and value, or an absent one, is as expected.
+pub(super) fn is_expected(present: Option<&(Revision, Bytes)>, expect: &Expect<&[u8]>) -> bool {
+    match *expect {
+        Expect::Revision(expected) => expected == present.map_or(Revision(0), |found| found.0),
+        Expect::Value(expected) => expected == present.map(|(_, value)| &value[..]),
+    }
+}
+
 /// A value in the store that cannot be one.
 pub(super) fn damaged(key: &[u8]) -> StoreError {
     StoreError(format!("the value of key {key:02x?} is damaged"))
@@ -139,5 +145,6 @@ pub(super) fn is_within_limits(command: &Command<&[u8]>) -> bool {
             fits(partition, key, Some(value)) && ending::is_life(*life)
         }
         Command::Semaphore(command) => semaphore::is_within_limits(command),
+        Command::Transaction(command) => transaction::is_within_limits(command),
     }
 }

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem;
+use core::ops::Bound;
 
 use bytes::{Bytes, BytesMut};
 
@@ -51,13 +52,40 @@ impl Pending {
         view: &impl View,
         key: &[u8],
     ) -> Result<Option<Bytes>, StoreError> {
-        while let Some((key, _)) = self.writes.get(self.indexed) {
-            self.index.insert(key.clone(), self.indexed);
-            self.indexed += 1;
-        }
+        self.index_all();
         match self.index.get(key) {
             Some(place) => Ok(self.writes[*place].1.clone()),
             None => view.get(key),
+        }
+    }
+
+    /// Shows the keys in `from..to` as they will be, in no order, until `visit` answers false.
+    pub(super) fn visit(
+        &mut self,
+        view: &impl View,
+        from: &[u8],
+        to: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        if from >= to {
+            return Ok(());
+        }
+        self.index_all();
+        let range = (Bound::Included(from), Bound::Excluded(to));
+        for (key, &place) in self.index.range::<[u8], _>(range) {
+            if self.writes[place].1.as_ref().is_some_and(|value| !visit(key, value)) {
+                return Ok(());
+            }
+        }
+        view.scan(from, to, false, &mut |key, value| {
+            self.index.contains_key(key) || visit(key, value)
+        })
+    }
+
+    fn index_all(&mut self) {
+        while let Some((key, _)) = self.writes.get(self.indexed) {
+            self.index.insert(key.clone(), self.indexed);
+            self.indexed += 1;
         }
     }
 

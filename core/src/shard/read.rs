@@ -77,6 +77,10 @@ impl<S: Store> Reader<S> {
             }
             Query::Info { partition } => info(state, store, partition),
             Query::Watch(watch) => Ok(self.watch(state, watch, watch.after)),
+            Query::Transactions => {
+                let open = state.transactions.show(state.meta.group, state.meta.stamp);
+                Ok(Answer::Transactions(Box::new(open)))
+            }
             Query::Semaphore(query) => {
                 Ok(Answer::Semaphore(Box::new(about_semaphore(state, store, pending, query)?)))
             }

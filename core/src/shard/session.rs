@@ -121,6 +121,10 @@ impl Sessions {
         self.map.insert(id, session);
     }
 
+    pub(super) fn has(&self, id: SessionId) -> bool {
+        self.map.contains_key(&id)
+    }
+
     /// Forgets sessions that have been idle for too long at `now`, and says which.
     pub(super) fn expire(&mut self, now: u64, rules: &Rules, gone: &mut Vec<SessionId>) {
         let is_over = |active: u64| active.saturating_add(rules.session_ttl) < now;

@@ -14,6 +14,7 @@ use super::pending::Pending;
 use super::semaphore::command::Kind;
 use super::semaphore::{Row, Semaphores};
 use super::session::{RULES, Rules, Session, Sessions};
+use super::transaction::{Record, Transactions};
 use super::{key, semaphore};
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, Term, Token};
 use crate::raft::message::Membership;
@@ -81,6 +82,7 @@ pub(super) struct State {
     pub(super) semaphores: Semaphores,
     /// Keys that end.
     pub(super) endings: Endings,
+    pub(super) transactions: Transactions,
     /// The last changes.
     pub(super) history: History,
     /// What its keys begin with.
@@ -135,6 +137,7 @@ impl State {
         }
         state.load_semaphores(view)?;
         state.load_endings(view)?;
+        state.load_transactions(view)?;
         Ok(state)
     }
 
@@ -195,6 +198,20 @@ impl State {
         Ok(())
     }
 
+    fn load_transactions(&mut self, view: &impl View) -> Result<(), StoreError> {
+        let from = key::join(&self.prefix, &[key::TRANSACTION]);
+        let mut all_well = true;
+        view.scan(&from, &key::after(&from), false, &mut |full, value| {
+            match full.get(key::PREFIX..).and_then(|suffix| Record::decode(suffix, value)) {
+                Some(record) => self.transactions.restore(record),
+                None => all_well = false,
+            }
+            all_well
+        })?;
+        let damaged = || StoreError(format!("a transaction of {} is damaged", self.meta.group));
+        all_well.then_some(()).ok_or_else(damaged)
+    }
+
     pub(super) fn store_state(&self) -> StoreState {
         StoreState {
             group: self.meta.group,
@@ -210,7 +227,10 @@ impl State {
 
     /// The shard time at which something ends next.
     pub(super) fn due(&self) -> Option<u64> {
-        [self.semaphores.due(), self.endings.due()].into_iter().flatten().min()
+        [self.semaphores.due(), self.endings.due(), self.transactions.due()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Notes that the store no longer has it as it is; true the first time since it was written.
@@ -230,6 +250,9 @@ impl State {
             let suffix = token.map_or(key::semaphore(&[]), |token| key::holder(token).to_vec());
             pending.push(key::join(&prefix, &suffix), row.map(Bytes::from));
         });
+        self.transactions.write(|suffix, record| {
+            pending.push(key::join(&prefix, &suffix), record.map(Bytes::from));
+        });
         let meta = Bytes::from(self.meta.encode());
         pending.push(key::join(&prefix, &[key::META]), Some(meta));
     }
@@ -239,6 +262,7 @@ impl State {
             sessions: Sessions::default(),
             semaphores: Semaphores::default(),
             endings: Endings::default(),
+            transactions: Transactions::default(),
             history: History::after(meta.revision),
             prefix: key::epoch(meta.group, epoch),
             meta,

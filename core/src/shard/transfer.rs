@@ -21,6 +21,7 @@ use super::pending::Pending;
 use super::semaphore::{self, Row};
 use super::session::Session;
 use super::state::{COUNTER_MAX, Meta, State};
+use super::transaction::Record;
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, SnapshotId, Token};
 use crate::store::{Store, StoreDone, StoreError, StoreState, View};
 
@@ -299,6 +300,9 @@ impl Receiving {
                 let is_sound = suffix.len() <= key::NAME_MAX + 1;
                 let permits = semaphore::decode_permits(value).filter(|_| is_sound);
                 permits.map(|_| ()).ok_or("a damaged semaphore")
+            }
+            Some(&key::TRANSACTION) if self.meta.version >= 3 => {
+                Record::decode(suffix, value).map(|_| ()).ok_or("a damaged transaction")
             }
             Some(&key::HOLDER) => {
                 let token = key::holder_token(suffix).ok_or("no token")?;

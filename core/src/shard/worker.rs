@@ -25,6 +25,7 @@ use bytes::Bytes;
 use super::apply::{self, Stop};
 use super::command::Query;
 use super::key::{self, Pointer};
+use super::locked::LockedReads;
 use super::pending::Pending;
 use super::read::Reader;
 use super::state::State;
@@ -54,6 +55,7 @@ pub struct Worker<S: Store> {
     reader: Reader<S>,
     /// Questions that wait for what is yet to happen.
     waits: BTreeMap<GroupId, Waits>,
+    locked: LockedReads,
     sender: Sender<S>,
     /// Ranges of keys that no longer count.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
@@ -125,6 +127,7 @@ impl<S: Store> Worker<S> {
             closing: Vec::new(),
             reader: Reader::new(limits),
             waits: BTreeMap::new(),
+            locked: LockedReads::default(),
             sender: Sender::new(limits.chunk_bytes),
             garbage,
             failed: false,
@@ -206,13 +209,14 @@ impl<S: Store> Worker<S> {
                 let state = state_of(&mut self.groups, group);
                 let (store, pending) = (&self.store, &mut self.pending);
                 let outcomes = apply::apply(state, store, pending, &entries, answers)?;
+                let transactions = state.transactions.take_news(state.meta.stamp);
                 let answer = StoreDone::Applied {
                     group,
                     index: state.meta.index,
                     outcomes,
                     digest: state.meta.digest,
                     stamp: state.meta.stamp,
-                    news: News { version: state.meta.version, due: state.due() },
+                    news: News { version: state.meta.version, due: state.due(), transactions },
                 };
                 state.history.forget(&self.reader.memory, state.meta.stamp);
                 if state.touch() {
@@ -220,6 +224,7 @@ impl<S: Store> Worker<S> {
                 }
                 self.answers.push(answer);
                 self.tell_waits(group, false);
+                self.answer_freed(group, done)?;
                 if self.pending.bytes() >= BATCH_BYTES || self.pending.writes().len() >= BATCH_KEYS
                 {
                     self.flush(done)?;
@@ -230,6 +235,10 @@ impl<S: Store> Worker<S> {
             StoreTask::CloseWatch { read, group } => {
                 self.close_wait(read, group);
                 return Ok(());
+            }
+            StoreTask::CloseLocked { read, group, answers } => {
+                let query = self.locked.remove(group, read).filter(|_| answers);
+                return query.map_or(Ok(()), |query| self.answer(read, group, &query, done));
             }
             StoreTask::CloseCursor { cursor } => {
                 self.reader.close(cursor);
@@ -295,6 +304,7 @@ impl<S: Store> Worker<S> {
 
     /// The pointer stays and says that no epoch counts: an epoch that was in use is never used again.
     fn drop_group(&mut self, group: GroupId) -> Result<StoreDone, Stop> {
+        self.locked.remove_group(group);
         for read in self.waits.get(&group).map(Waits::reads).unwrap_or_default() {
             self.close_wait(read, group);
         }
@@ -321,6 +331,30 @@ impl<S: Store> Worker<S> {
     }
 
     fn read(
+        &mut self,
+        read: ReadId,
+        group: GroupId,
+        query: &Query,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        if self.locked.keep(read, query, state_of(&mut self.groups, group)) {
+            self.answers.push(StoreDone::Locked { read });
+            return Ok(());
+        }
+        self.answer(read, group, query, done)
+    }
+
+    /// Answers the reads of a group whose locks are freed.
+    fn answer_freed(&mut self, group: GroupId, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        if !self.locked.is_empty() {
+            for (read, query) in self.locked.take_free(state_of(&mut self.groups, group)) {
+                self.answer(read, group, &query, done)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn answer(
         &mut self,
         read: ReadId,
         group: GroupId,
@@ -439,6 +473,7 @@ impl<S: Store> Worker<S> {
         slot.state = Some(state);
         slot.installed = Some((id, receiving.hash()));
         self.tell_waits(group, true);
+        self.answer_freed(group, done)?;
         if *before != Epoch(0) {
             self.garbage.push_back(epoch_range(group, *before));
         }

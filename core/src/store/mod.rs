@@ -15,6 +15,7 @@ use bytes::Bytes;
 use crate::ids::{CursorId, Epoch, GroupId, LogIndex, ReadId, SnapshotId, Term};
 use crate::raft::message::{Entry, Membership};
 use crate::shard::command::{Answer, ItemOutcome, Query};
+use crate::shard::transaction::TransactionNews;
 
 pub use map::{Map, Range};
 pub use memory::MemoryStore;
@@ -167,6 +168,15 @@ pub enum StoreTask {
         /// The group it was asked of.
         group: GroupId,
     },
+    /// A read stops waiting for a lock. Nothing happens if it was answered before.
+    CloseLocked {
+        /// The question.
+        read: ReadId,
+        /// The group it was asked of.
+        group: GroupId,
+        /// Whether it is answered with [`StoreDone::Read`] all the same, with what may be stale.
+        answers: bool,
+    },
     /// Makes everything applied so far durable. Answered with [`StoreDone::Persisted`], perhaps long after tasks
     /// that came later.
     Persist,
@@ -235,6 +245,12 @@ pub enum StoreDone {
         read: ReadId,
         /// The answer.
         answer: Answer,
+    },
+    /// A question waits for a transaction's lock. It is answered when that is freed, unless it is
+    /// closed or its group is dropped before.
+    Locked {
+        /// The question.
+        read: ReadId,
     },
     /// The store is durable up to these applied indexes.
     Persisted {
@@ -309,10 +325,12 @@ pub struct StoreState {
 }
 
 /// What the leader of a group learns from what was applied. Every replica is told, so that a new leader knows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct News {
     /// The greatest version of the group's entries.
     pub version: u8,
     /// The shard time at which something ends next: an entry must come then.
     pub due: Option<u64>,
+    /// What transactions need.
+    pub transactions: TransactionNews,
 }

@@ -346,6 +346,11 @@ pub enum AskError {
     NoLeader,
     /// Too many reads wait.
     Busy,
+    /// The read waits here for a transaction's lock, and may yet be answered. Since version 3.
+    Locked {
+        /// The member that knows first when the lock is freed.
+        leader: MemberId,
+    },
 }
 
 /// Whether a member is told to leave the cluster.
@@ -430,4 +435,4 @@ pub enum Role {
 /// The protocol's lowest version spoken by this library.
 pub const VERSION_MIN: u16 = 1;
 /// The highest.
-pub const VERSION_MAX: u16 = 2;
+pub const VERSION_MAX: u16 = 3;

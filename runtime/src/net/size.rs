@@ -51,7 +51,10 @@ pub(super) fn size(message: &Message) -> usize {
                 Query::Semaphore(
                     SemaphoreQuery::Read { name } | SemaphoreQuery::Leader { name, .. },
                 ) => name.len(),
-                Query::ScanNext { .. } | Query::ScanClose { .. } | Query::Semaphore(_) => 0,
+                Query::ScanNext { .. }
+                | Query::ScanClose { .. }
+                | Query::Semaphore(_)
+                | Query::Transactions => 0,
             },
             Message::Answer { result: Ok(found), .. }
             | Message::LocalAnswer { answer: found, .. } => answer(found),
@@ -143,6 +146,10 @@ fn answer(answer: &Answer) -> usize {
         Answer::Changes { changes, .. } => {
             let value = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
             changes.iter().map(|c| size_of_val(c) + c.key.len() + value(&c.value)).sum()
+        }
+        Answer::Transactions(open) => {
+            let keys = open.locked.iter().map(|l| size_of_val(l) + l.partition.len() + l.key.len());
+            size_of_val(&*open.in_doubt) + keys.sum::<usize>()
         }
         Answer::Semaphore(answer) => {
             let holder = |h: &Holder| size_of_val(h) + h.holder.len() + h.value.len();

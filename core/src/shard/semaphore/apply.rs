@@ -172,7 +172,12 @@ impl<V: View> Applier<'_, V> {
         SemaphoreOutcome::Kept { at, lost }
     }
 
-    fn release(&mut self, name: &[u8], holder: &[u8], token: Option<Token>) -> SemaphoreOutcome {
+    pub(in crate::shard) fn release(
+        &mut self,
+        name: &[u8],
+        holder: &[u8],
+        token: Option<Token>,
+    ) -> SemaphoreOutcome {
         let now = self.state.meta.stamp;
         let semaphores = &mut self.state.semaphores;
         let has = semaphores.queues.get(name).and_then(|queue| queue.holders.get(holder)).copied();

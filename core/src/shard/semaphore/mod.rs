@@ -183,6 +183,12 @@ impl Semaphores {
         self.rows.get(&token).is_some_and(|row| row.is_held)
     }
 
+    /// Whether this holder has this name under this token.
+    pub(super) fn is_held_by(&self, name: &[u8], holder: &[u8], token: Token) -> bool {
+        let row = self.rows.get(&token);
+        row.is_some_and(|row| row.is_held && row.name == name && row.holder == holder)
+    }
+
     /// When the first row ends.
     pub(super) fn due(&self) -> Option<u64> {
         self.ends.first().map(|&(at, _)| at)

@@ -333,7 +333,7 @@ fn outcomes_are_left_out_when_nobody_wants_them() {
     let done = run(&mut shard.worker, [task]);
     let state = shard.state();
     let (index, digest, stamp) = (LogIndex(2), state.digest, 7);
-    let news = News { version: 2, due: None };
+    let news = News { version: 2, ..News::default() };
     assert_eq!(
         done,
         vec![StoreDone::Applied { group: GROUP, index, outcomes: vec![], digest, stamp, news }]

@@ -1,0 +1,42 @@
+//! Leases that a transaction gives back. They are kept until it ends, as it may meet a conflict.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{Leases, Stage};
+use crate::call::{Failure, Reply};
+use crate::ids::{GroupId, RequestId, Token};
+
+impl Leases {
+    /// A transaction has a release among its operations.
+    pub(crate) fn on_transaction_begun(
+        &mut self,
+        request: RequestId,
+        group: GroupId,
+        (name, holder, token): (&Bytes, &Bytes, Token),
+    ) {
+        let Some(&id) = self.tokens.get(&(group, token)) else { return };
+        let lease = &self.all[&id];
+        let is_held = matches!(lease.stage, Stage::Held(..));
+        if is_held && lease.wish.name == name && lease.wish.holder == holder {
+            self.transacted.insert((request, id));
+        }
+    }
+
+    /// After a commit its leases are gone. After an unknown outcome their holders must stop.
+    pub(crate) fn on_transaction_ended(
+        &mut self,
+        request: RequestId,
+        result: &Result<Reply, Failure>,
+    ) {
+        let its = self.transacted.extract_if((request, 0)..=(request, u64::MAX), |_| true);
+        for (_, id) in its.collect::<Vec<_>>() {
+            if *result == Ok(Reply::Committed) {
+                self.remove(id);
+            } else if *result == Err(Failure::OutcomeUnknown) {
+                self.lose(id);
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Transactions: from the application's calls and the replicas' chores to commands of shards.
+
+use bytes::Bytes;
+
+use super::calls::within;
+use super::{Node, Purpose, leases};
+use crate::config::Limits;
+use crate::coordinator::{STEP_TIME, Step};
+use crate::ids::{RequestId, len_usize};
+use crate::io::{Failure, Output, Refused, Reply, TransactionAction};
+use crate::resolver;
+use crate::ring::shard_of;
+use crate::shard::command::{Command, Expect, Query};
+use crate::shard::semaphore::command::HOLDER_BYTES_MAX;
+use crate::shard::transaction::command::{OPS_MAX, Op, RANGE_KEYS_MAX, TransactionOutcome};
+use crate::time::Instant;
+
+impl Node {
+    pub(super) fn route_transaction(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        deadline: Instant,
+        action: TransactionAction,
+    ) {
+        let ops = match action {
+            TransactionAction::Commit { ops } => ops,
+            TransactionAction::Open { shard } => {
+                let query = Query::Transactions;
+                return self.router.query(now, request, deadline, shard, query, true);
+            }
+        };
+        let shards = self.shards();
+        let placed = ops.into_iter().map(|op| {
+            let Op::Release { name, holder, token } = &op else {
+                return (shard_of(op.subject().0, shards), op);
+            };
+            let home = leases::home(str::from_utf8(name).expect("the name was checked"));
+            let group = shard_of(home.as_bytes(), shards);
+            self.leases.on_transaction_begun(request, group, (name, holder, *token));
+            (group, op)
+        });
+        self.coordinator.commit(now, request, deadline, placed);
+    }
+
+    /// Takes the steps that transactions want. True when there were any.
+    pub(super) fn drive_transactions(&mut self, now: Instant) -> bool {
+        self.coordinator.drive(now);
+        self.resolver.drive(now);
+        let (steps, chores) = (self.coordinator.take_steps(), self.resolver.take_steps());
+        let is_busy = !steps.is_empty() || !chores.is_empty();
+        // Chores come first: they free the locks that this node's next transaction would meet.
+        for resolver::Step { group, command, what } in chores {
+            if !(1..=self.shards()).contains(&group.0) {
+                self.peer_fault(None, "a transaction that names a shard which does not exist");
+                let is_inquiry = matches!(what, resolver::Asked::Inquire(..));
+                let outcome =
+                    if is_inquiry { TransactionOutcome::Aborted } else { TransactionOutcome::Done };
+                self.resolver.on_answer(now, what, &Ok(outcome));
+                continue;
+            }
+            let request = self.own_call(Purpose::Chore(what));
+            self.router.write(now, request, now + STEP_TIME, group, &Command::Transaction(command));
+        }
+        for step in steps {
+            match step {
+                Step::Write { group, command, deadline, what } => {
+                    let request = self.own_call(Purpose::Transaction(what));
+                    self.router.write(
+                        now,
+                        request,
+                        deadline,
+                        group,
+                        &Command::Transaction(command),
+                    );
+                }
+                Step::Reply { request, result } => {
+                    self.leases.on_transaction_ended(request, &result);
+                    self.outputs.0.push(Output::Reply { request, result });
+                }
+            }
+        }
+        is_busy
+    }
+
+    /// The node has halted: every transaction ends for its caller.
+    pub(super) fn close_transactions(&mut self) {
+        self.coordinator.close();
+        for step in self.coordinator.take_steps() {
+            if let Step::Reply { request, result } = step {
+                self.outputs.0.push(Output::Reply { request, result });
+            }
+        }
+    }
+}
+
+/// The outcome in the answer to a step.
+pub(super) fn outcome_of(result: Result<Reply, Failure>) -> Result<TransactionOutcome, Failure> {
+    if let Reply::Step(outcome) = result? { Ok(outcome) } else { Err(Failure::OutcomeUnknown) }
+}
+
+/// Checks every length of a transaction; returns the bytes it holds.
+pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused> {
+    within("transaction (operations)", ops.len(), limits.batch_ops.min(OPS_MAX))?;
+    let mut range_keys: usize = 0;
+    for op in ops {
+        let (name, key) = op.subject();
+        within("partition name", name.len(), limits.name_bytes)?;
+        if name.is_empty() || str::from_utf8(name).is_err() {
+            return Err(Refused::Invalid { what: "a partition name that is empty or not UTF-8" });
+        }
+        if matches!(op, Op::Release { .. }) {
+            within("holder's name", key.len(), HOLDER_BYTES_MAX)?;
+        } else {
+            within("key", key.len(), limits.key_bytes)?;
+        }
+        match op {
+            Op::Put { value, .. } | Op::Expect { expect: Expect::Value(Some(value)), .. } => {
+                within("value", value.len(), limits.value_bytes)?;
+            }
+            Op::ExpectRange { to, keys, .. } => {
+                // The end behind the longest key is one byte longer.
+                within("key", to.as_ref().map_or(0, Bytes::len), limits.key_bytes + 1)?;
+                range_keys = range_keys.saturating_add(len_usize(u64::from(*keys)));
+            }
+            Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } => {}
+        }
+    }
+    within("transaction (keys in scanned ranges)", range_keys, RANGE_KEYS_MAX)?;
+    within("transaction", ops.iter().map(Op::weight).sum(), limits.batch_bytes)
+}

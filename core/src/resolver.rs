@@ -1,0 +1,162 @@
+//! A member's side of transactions: the [`Chore`]s of its replicas.
+//!
+//! Nothing here is durable, and a step that fails is dropped: its shard names the chore again.
+//!
+//! 1. A part is resolved only by what the deciding shard has applied.
+//! 2. A decision is forgotten only after each of its shards has applied the `Resolve`.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::mem;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use crate::call::Failure;
+use crate::ids::GroupId;
+use crate::shard::transaction::Chore;
+use crate::shard::transaction::command::{OPS_MAX, TransactionCommand, TransactionOutcome, TxnId};
+use crate::time::Instant;
+
+/// The chores that this member has under way.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Resolver {
+    deliveries: BTreeMap<TxnId, Delivery>,
+    /// Parts, each with its shard.
+    inquiries: BTreeSet<(GroupId, TxnId)>,
+    /// Shards in which a reservation is asked for.
+    reserving: BTreeSet<GroupId>,
+    /// Decisions that all their shards have, and when they are forgotten together.
+    delivered: BTreeMap<GroupId, Vec<TxnId>>,
+    forget_at: Option<Instant>,
+    steps: Vec<Step>,
+}
+
+/// A call that the node is to make.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Step {
+    pub(crate) group: GroupId,
+    pub(crate) command: TransactionCommand<Bytes>,
+    pub(crate) what: Asked,
+}
+
+/// What such a call is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Asked {
+    Deliver(TxnId),
+    Forget,
+    Inquire(GroupId, TxnId),
+    Resolve(GroupId, TxnId),
+    Reserve(GroupId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Delivery {
+    unanswered: usize,
+    has_failed: bool,
+}
+
+impl Resolver {
+    /// This member's replica of `group` names a chore.
+    pub(crate) fn on_chore(&mut self, now: Instant, group: GroupId, leads: bool, chore: Chore) {
+        match chore {
+            Chore::Deliver { txn, others } if leads => self.deliver(now, txn, others),
+            Chore::Inquire { txn, is_late } if leads || is_late => {
+                if self.inquiries.insert((group, txn)) {
+                    let command = TransactionCommand::Inquire { txn };
+                    self.write(txn.group, command, Asked::Inquire(group, txn));
+                }
+            }
+            Chore::Reserve { partition, time } => {
+                if self.reserving.insert(group) {
+                    let command = TransactionCommand::Reserve { partition, time };
+                    self.write(group, command, Asked::Reserve(group));
+                }
+            }
+            Chore::Deliver { .. } | Chore::Inquire { .. } => {}
+        }
+    }
+
+    /// A call of the node's own has ended.
+    pub(crate) fn on_answer(
+        &mut self,
+        now: Instant,
+        what: Asked,
+        result: &Result<TransactionOutcome, Failure>,
+    ) {
+        match what {
+            Asked::Deliver(txn) => {
+                let delivery = self.deliveries.get_mut(&txn).expect("it waits for this answer");
+                delivery.unanswered -= 1;
+                delivery.has_failed |= *result != Ok(TransactionOutcome::Done);
+                self.end_delivery(now, txn);
+            }
+            Asked::Inquire(group, txn) => {
+                let commits = *result == Ok(TransactionOutcome::Committed);
+                if commits || *result == Ok(TransactionOutcome::Aborted) {
+                    let command = TransactionCommand::Resolve { txn, commits };
+                    self.write(group, command, Asked::Resolve(group, txn));
+                } else {
+                    self.inquiries.remove(&(group, txn));
+                }
+            }
+            Asked::Resolve(group, txn) => drop(self.inquiries.remove(&(group, txn))),
+            Asked::Reserve(group) => drop(self.reserving.remove(&group)),
+            Asked::Forget => {}
+        }
+    }
+
+    /// Does what is due.
+    pub(crate) fn drive(&mut self, now: Instant) {
+        if self.forget_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        for (group, txns) in mem::take(&mut self.delivered) {
+            for txns in txns.chunks(OPS_MAX) {
+                self.write(
+                    group,
+                    TransactionCommand::Forget { txns: txns.to_vec() },
+                    Asked::Forget,
+                );
+            }
+        }
+    }
+
+    /// When `drive` has something to do again.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.forget_at
+    }
+
+    pub(crate) fn take_steps(&mut self) -> Vec<Step> {
+        mem::take(&mut self.steps)
+    }
+
+    fn deliver(&mut self, now: Instant, txn: TxnId, others: Vec<GroupId>) {
+        if self.deliveries.contains_key(&txn) {
+            return;
+        }
+        self.deliveries.insert(txn, Delivery { unanswered: others.len(), has_failed: false });
+        for group in others {
+            let command = TransactionCommand::Resolve { txn, commits: true };
+            self.write(group, command, Asked::Deliver(txn));
+        }
+        self.end_delivery(now, txn);
+    }
+
+    /// Ends a delivery if all its calls have ended.
+    fn end_delivery(&mut self, now: Instant, txn: TxnId) {
+        let Delivery { unanswered: 0, has_failed } = self.deliveries[&txn] else { return };
+        self.deliveries.remove(&txn);
+        if !has_failed {
+            self.delivered.entry(txn.group).or_default().push(txn);
+            self.forget_at.get_or_insert(now + FORGET_AFTER);
+        }
+    }
+
+    fn write(&mut self, group: GroupId, command: TransactionCommand<Bytes>, what: Asked) {
+        self.steps.push(Step { group, command, what });
+    }
+}
+
+/// How long delivered decisions are gathered for one `Forget`.
+const FORGET_AFTER: Duration = Duration::from_millis(250);

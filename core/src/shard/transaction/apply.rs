@@ -1,0 +1,326 @@
+//! What the steps of transactions do to a group, and what locks do to plain writes.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::Transactions;
+use super::command::{
+    Op, PATIENCE_MAX, RANGE_KEYS_MAX, RESERVED_MAX, TransactionCommand, TransactionOutcome, TxnId,
+};
+use super::locks::{Claim, Name, Span, is_name};
+use super::records::{Decision, Part, RESERVED_BYTES};
+use crate::ids::{Revision, SessionId, len_u64};
+use crate::shard::apply::{Applier, Stop};
+use crate::shard::command::Command;
+use crate::shard::key;
+use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX, damaged, is_expected};
+use crate::store::View;
+
+/// What locks do to a plain write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::shard) enum Passage {
+    /// None is in its way.
+    Free,
+    /// It keeps its number, and comes again when the lock is freed.
+    Waits,
+    /// The part is stuck. The write fails, so that its session's other writes go on.
+    Fails,
+}
+
+/// Whether all replicas take a command.
+pub(in crate::shard) fn is_within_limits(command: &TransactionCommand<&[u8]>) -> bool {
+    match command {
+        TransactionCommand::Transact { ops } | TransactionCommand::Decide { ops, .. } => fit(ops),
+        TransactionCommand::Prepare { patience, ops, .. } => *patience <= PATIENCE_MAX && fit(ops),
+        TransactionCommand::Reserve { partition, time } => {
+            is_name(partition) && *time <= RESERVED_MAX
+        }
+        TransactionCommand::Probe
+        | TransactionCommand::Resolve { .. }
+        | TransactionCommand::Inquire { .. }
+        | TransactionCommand::Forget { .. } => true,
+    }
+}
+
+fn fit(ops: &[Op<&[u8]>]) -> bool {
+    let mut range_keys = 0;
+    ops.iter().all(|op| {
+        let (name, key) = op.subject();
+        let rest_fits = match op {
+            Op::ExpectRange { to, keys, .. } => {
+                range_keys += u64::from(*keys);
+                // The end behind the longest key is one byte longer.
+                range_keys <= len_u64(RANGE_KEYS_MAX)
+                    && to.is_none_or(|to| to.len() <= KEY_BYTES_MAX + 1)
+            }
+            Op::Put { value, .. } => value.len() <= VALUE_BYTES_MAX,
+            Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } => true,
+        };
+        is_name(name) && key.len() <= KEY_BYTES_MAX && rest_fits
+    })
+}
+
+impl<V: View> Applier<'_, V> {
+    /// One step, which came in `session` as the bytes `encoded`.
+    pub(in crate::shard) fn apply_transaction(
+        &mut self,
+        command: TransactionCommand<&[u8]>,
+        session: SessionId,
+        encoded: &[u8],
+    ) -> Result<TransactionOutcome, Stop> {
+        let transactions = &mut self.state.transactions;
+        match command {
+            TransactionCommand::Transact { ops } => return self.transact(&ops),
+            TransactionCommand::Probe => return Ok(TransactionOutcome::Here { session }),
+            TransactionCommand::Prepare { txn, patience, ops } => {
+                return self.prepare(txn, patience, &ops, encoded);
+            }
+            TransactionCommand::Decide { txn, others, ops } => {
+                return self.decide(txn, session, Decision { others }, &ops);
+            }
+            TransactionCommand::Inquire { txn } => return Ok(self.inquire(txn)),
+            TransactionCommand::Resolve { txn, commits } => self.resolve(txn, commits),
+            TransactionCommand::Forget { txns } => {
+                for txn in txns {
+                    if transactions.decisions.remove(&txn).is_some() {
+                        transactions.remind(txn, None);
+                    }
+                }
+            }
+            TransactionCommand::Reserve { partition, time } => {
+                let reserved = &mut transactions.reserved_partitions;
+                if reserved.len() < RESERVATIONS_MAX {
+                    reserved.insert(partition.to_vec(), self.state.meta.stamp.saturating_add(time));
+                }
+            }
+        }
+        Ok(TransactionOutcome::Done)
+    }
+
+    fn transact(&mut self, ops: &[Op<&[u8]>]) -> Result<TransactionOutcome, Stop> {
+        let transactions = &mut self.state.transactions;
+        if transactions.has_parts()
+            && ops.iter().filter_map(Claim::of).any(|claim| transactions.meets_lock(&claim))
+        {
+            return Ok(TransactionOutcome::Locked);
+        }
+        if let Some(op) = self.first_conflict(ops)? {
+            return Ok(TransactionOutcome::Conflict { op });
+        }
+        self.change(ops);
+        Ok(TransactionOutcome::Committed)
+    }
+
+    fn prepare(
+        &mut self,
+        txn: TxnId,
+        patience: u64,
+        ops: &[Op<&[u8]>],
+        encoded: &[u8],
+    ) -> Result<TransactionOutcome, Stop> {
+        let transactions = &mut self.state.transactions;
+        if txn.group == self.state.meta.group || transactions.parts.contains_key(&txn) {
+            return Ok(TransactionOutcome::Aborted); // No caller of this library sends these.
+        }
+        let claims: Vec<Claim> = ops.iter().filter_map(Claim::of).collect();
+        // Locks come first: behind one the key may have a committed value that is not here yet.
+        if transactions.parts.len() >= OPEN_MAX
+            || transactions.bytes >= PARTS_BYTES_MAX
+            || claims.iter().any(|claim| transactions.meets_lock(claim))
+            || claims.iter().any(|claim| transactions.is_reserved(claim))
+        {
+            return Ok(TransactionOutcome::Locked);
+        }
+        if let Some(op) = self.first_conflict(ops)? {
+            return Ok(TransactionOutcome::Conflict { op });
+        }
+        let part = Part { since: self.state.meta.stamp, command: Bytes::copy_from_slice(encoded) };
+        self.state.transactions.lock(txn, &part, patience, claims.into_iter());
+        self.state.transactions.parts.insert(txn, part);
+        Ok(TransactionOutcome::Prepared)
+    }
+
+    fn decide(
+        &mut self,
+        txn: TxnId,
+        session: SessionId,
+        decision: Decision,
+        ops: &[Op<&[u8]>],
+    ) -> Result<TransactionOutcome, Stop> {
+        let transactions = &self.state.transactions;
+        let is_barred = transactions.aborted.get(&session).is_some_and(|&upto| txn.number <= upto);
+        // In another session it could come after an inquiry that found its own session gone.
+        if is_barred || txn.session != session || txn.group != self.state.meta.group {
+            return Ok(TransactionOutcome::Aborted);
+        }
+        if transactions.decisions.len() >= OPEN_MAX {
+            return Ok(TransactionOutcome::Locked);
+        }
+        // An abort needs no record: a try has one `Decide`, and its session applies that once.
+        let outcome = self.transact(ops)?;
+        if outcome == TransactionOutcome::Committed {
+            self.state.transactions.decisions.insert(txn, decision);
+            self.state.transactions.remind(txn, Some(0));
+        }
+        Ok(outcome)
+    }
+
+    fn inquire(&mut self, txn: TxnId) -> TransactionOutcome {
+        let transactions = &mut self.state.transactions;
+        if transactions.decisions.contains_key(&txn) {
+            return TransactionOutcome::Committed;
+        }
+        let upto = transactions.aborted.get(&txn.session).copied();
+        if self.state.sessions.has(txn.session) && upto < Some(txn.number) {
+            transactions.aborted.insert(txn.session, txn.number);
+        }
+        TransactionOutcome::Aborted
+    }
+
+    fn resolve(&mut self, txn: TxnId, commits: bool) {
+        let Some(part) = self.state.transactions.parts.remove(&txn) else { return };
+        let (_, ops) = part.open();
+        self.state.transactions.unlock(txn, &part, ops.iter().filter_map(Claim::of));
+        self.state.endings.resume();
+        if commits {
+            self.change(&ops);
+        }
+    }
+
+    /// The place of the first condition that does not hold.
+    fn first_conflict(&mut self, ops: &[Op<&[u8]>]) -> Result<Option<u32>, Stop> {
+        for (place, op) in (0..).zip(ops) {
+            let holds = match *op {
+                Op::Expect { partition, key, ref expect } => {
+                    is_expected(self.read(partition, key)?.as_ref(), expect)
+                }
+                Op::ExpectRange { partition, from, to, keys, revision } => {
+                    self.is_unchanged(&Span::new(partition, from, to), keys, revision)?
+                }
+                Op::Release { name, holder, token } => {
+                    self.state.semaphores.is_held_by(name, holder, token)
+                }
+                Op::Put { .. } | Op::Delete { .. } => true,
+            };
+            if !holds {
+                return Ok(Some(place));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a range has exactly `keys` keys, none of them later than `latest`.
+    fn is_unchanged(&mut self, span: &Span, keys: u32, latest: Revision) -> Result<bool, Stop> {
+        let full = |name: &[u8]| [&self.state.prefix[..], &[key::DATA], name].concat();
+        let (mut found, mut is_old, mut problem) = (0, true, None);
+        self.pending.visit(self.view, &full(&span.from), &full(&span.to), |full, stored| {
+            match key::split_value(stored) {
+                Some((revision, _)) => is_old &= revision <= latest,
+                None => problem = Some(damaged(full)),
+            }
+            found += 1;
+            is_old && found <= keys
+        })?;
+        problem.map_or(Ok(is_old && found == keys), |problem| Err(problem.into()))
+    }
+
+    /// Makes the changes of a part, all at one revision.
+    fn change(&mut self, ops: &[Op<&[u8]>]) {
+        let mut revision = None;
+        for op in ops {
+            let (partition, key, value) = match *op {
+                Op::Put { partition, key, value } => (partition, key, Some(value)),
+                Op::Delete { partition, key } => (partition, key, None),
+                Op::Release { name, holder, token } => {
+                    // It does nothing if the lease has ended since the prepare.
+                    self.release(name, holder, Some(token));
+                    continue;
+                }
+                Op::Expect { .. } | Op::ExpectRange { .. } => continue,
+            };
+            let revision = *revision.get_or_insert_with(|| self.next_revision());
+            self.write(partition, key, value, revision);
+        }
+    }
+}
+
+impl Transactions {
+    /// Whether a command may be applied now. A write that waits reserves the keys that are in its
+    /// way, or each of its tries could meet the next transaction's lock.
+    pub(in crate::shard) fn pass(&mut self, command: &Command<&[u8]>, now: u64) -> Passage {
+        if self.parts.is_empty() && self.reserved_keys.is_empty() {
+            return Passage::Free;
+        }
+        let names = written_by(command);
+        let mut passage = Passage::Free;
+        for name in &names {
+            let oldest = self.locks.holders(name).min_by_key(|txn| self.parts[txn].since);
+            let Some(txn) = oldest else { continue };
+            self.turn_away(txn, name.clone());
+            if self.is_stuck(txn, now) {
+                passage = Passage::Fails;
+                break;
+            }
+            passage = Passage::Waits;
+            if self.reserved_keys.len() < RESERVATIONS_MAX {
+                self.reserved_keys.insert(cut(name).to_vec(), now.saturating_add(RESERVED_MAX));
+            }
+        }
+        if passage != Passage::Waits {
+            for mut name in names {
+                name.truncate(RESERVED_BYTES);
+                self.reserved_keys.remove(&name);
+            }
+        }
+        passage
+    }
+
+    /// Whether a lock stands against a claim; counts it if so.
+    fn meets_lock(&mut self, claim: &Claim) -> bool {
+        let Some((name, txn)) = self.locks.against(claim) else { return false };
+        self.turn_away(txn, name.clone());
+        true
+    }
+
+    /// Whether this lock would stand against a write or a scan that has waited.
+    fn is_reserved(&self, claim: &Claim) -> bool {
+        match claim {
+            Claim::Read(name) => self.reserved_keys.contains_key(cut(name)),
+            Claim::Write(name) => {
+                let (partition, _) = key::split_name(name).expect("claims have whole names");
+                self.reserved_keys.contains_key(cut(name))
+                    || self.reserved_partitions.contains_key(partition)
+            }
+            Claim::Range(Span { from, to }) => {
+                self.reserved_keys.range::<Name, _>(&cut(from).to_vec()..to).next().is_some()
+            }
+        }
+    }
+}
+
+/// The keys that a plain write may change.
+fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
+    match command {
+        Command::Put { partition, key, .. }
+        | Command::Delete { partition, key }
+        | Command::CompareAndSet { partition, key, .. }
+        | Command::PutLiving { partition, key, .. } => Vec::from([key::name(partition, key)]),
+        Command::Batch { partition, changes } => {
+            changes.iter().map(|change| key::name(partition, change.key)).collect()
+        }
+        Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => Vec::new(),
+    }
+}
+
+/// The name under which a key is reserved.
+fn cut(name: &[u8]) -> &[u8] {
+    name.get(..RESERVED_BYTES).unwrap_or(name)
+}
+
+/// Most parts of a group, and most decisions.
+const OPEN_MAX: usize = 65_536;
+/// No part is prepared while those of the group have this many bytes.
+const PARTS_BYTES_MAX: usize = 64 << 20;
+/// Most reserved keys of a group, and most reserved partitions.
+const RESERVATIONS_MAX: usize = 4096;

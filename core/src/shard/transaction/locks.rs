@@ -1,0 +1,122 @@
+//! Which prepared part has locked which keys. Built from the parts, and never stored.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use super::command::{Op, TxnId};
+use crate::shard::key;
+
+/// Partition and key in one, as [`key::name`] joins them.
+pub(in crate::shard) type Name = Vec<u8>;
+
+/// The locks of one group. A key has one part that writes it, or any number that have read it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(in crate::shard) struct Locks {
+    written: BTreeMap<Name, TxnId>,
+    read: BTreeMap<Name, BTreeSet<TxnId>>,
+    ranges: BTreeSet<(Span, TxnId)>,
+}
+
+/// Keys of one partition, from one name (inclusive) to another (exclusive).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(in crate::shard) struct Span {
+    pub(super) from: Name,
+    pub(super) to: Name,
+}
+
+/// The lock that an operation needs.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Claim {
+    Write(Name),
+    Read(Name),
+    Range(Span),
+}
+
+impl Locks {
+    pub(super) fn take(&mut self, txn: TxnId, claim: Claim) {
+        match claim {
+            Claim::Write(name) => drop(self.written.insert(name, txn)),
+            Claim::Read(name) => drop(self.read.entry(name).or_default().insert(txn)),
+            Claim::Range(span) => drop(self.ranges.insert((span, txn))),
+        }
+    }
+
+    pub(super) fn free(&mut self, txn: TxnId, claim: Claim) {
+        match claim {
+            Claim::Write(name) => drop(self.written.remove(&name)),
+            Claim::Read(name) => {
+                let Some(readers) = self.read.get_mut(&name) else { return };
+                readers.remove(&txn);
+                if readers.is_empty() {
+                    self.read.remove(&name);
+                }
+            }
+            Claim::Range(span) => drop(self.ranges.remove(&(span, txn))),
+        }
+    }
+
+    /// A lock that stands against a claim, with its key.
+    pub(super) fn against<'a>(&'a self, claim: &'a Claim) -> Option<(&'a Name, TxnId)> {
+        match claim {
+            Claim::Write(name) => self.holders(name).next().map(|txn| (name, txn)),
+            Claim::Read(name) => self.writer(name).map(|txn| (name, txn)),
+            Claim::Range(span) => self.writers(span).next(),
+        }
+    }
+
+    /// The part that writes a key.
+    pub(in crate::shard) fn writer(&self, name: &[u8]) -> Option<TxnId> {
+        self.written.get(name).copied()
+    }
+
+    /// The keys of a range that parts write.
+    pub(in crate::shard) fn writers(&self, span: &Span) -> impl Iterator<Item = (&Name, TxnId)> {
+        self.written.range::<Name, _>(&span.from..&span.to).map(|(name, &txn)| (name, txn))
+    }
+
+    /// All parts that need a key to stay as it is.
+    pub(in crate::shard) fn holders(&self, name: &[u8]) -> impl Iterator<Item = TxnId> {
+        let readers = self.read.get(name).into_iter().flatten().copied();
+        let begun = self.ranges.iter().take_while(move |(span, _)| span.from[..] <= *name);
+        let scanners = begun.filter(move |(span, _)| *name < span.to[..]).map(|&(_, txn)| txn);
+        self.writer(name).into_iter().chain(readers).chain(scanners)
+    }
+}
+
+impl Span {
+    /// A range of a partition that passes [`is_name`]. It is empty if it ends before it begins.
+    pub(in crate::shard) fn new(partition: &[u8], from: &[u8], to: Option<&[u8]>) -> Self {
+        let to = match to {
+            Some(to) => key::name(partition, to.max(from)),
+            None => key::after(&key::name(partition, &[])),
+        };
+        Self { from: key::name(partition, from), to }
+    }
+}
+
+/// Whether a transaction may name this partition. Names follow each one, as UTF-8 has no byte 0xff.
+pub(in crate::shard) fn is_name(name: &[u8]) -> bool {
+    (1..=key::NAME_MAX).contains(&name.len()) && str::from_utf8(name).is_ok()
+}
+
+impl Claim {
+    pub(super) fn of(op: &Op<&[u8]>) -> Option<Self> {
+        match *op {
+            Op::Expect { partition, key, .. } => Some(Self::Read(key::name(partition, key))),
+            Op::ExpectRange { partition, from, to, .. } => {
+                Some(Self::Range(Span::new(partition, from, to)))
+            }
+            Op::Put { partition, key, .. } | Op::Delete { partition, key } => {
+                Some(Self::Write(key::name(partition, key)))
+            }
+            Op::Release { .. } => None,
+        }
+    }
+
+    /// Its key, or the first one of its range.
+    pub(super) fn into_name(self) -> Name {
+        match self {
+            Self::Write(name) | Self::Read(name) | Self::Range(Span { from: name, .. }) => name,
+        }
+    }
+}
