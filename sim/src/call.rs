@@ -44,6 +44,7 @@ impl Ended {
             Self::Answered(Err(failure)) => match failure {
                 Failure::Deadline
                 | Failure::Older
+                | Failure::Locked
                 | Failure::Malformed
                 | Failure::Closed { maybe: false } => true,
                 Failure::OutcomeUnknown

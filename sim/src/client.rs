@@ -354,7 +354,11 @@ impl Client {
             | Reply::Compacted { .. }
             | Reply::Held { .. }
             | Reply::Semaphore(_)
-            | Reply::SemaphoreAnswer(_) => odd(&reply),
+            | Reply::SemaphoreAnswer(_)
+            | Reply::Committed
+            | Reply::Conflict(_)
+            | Reply::Transactions(_)
+            | Reply::Step(_) => odd(&reply),
         }
     }
 
@@ -452,7 +456,11 @@ fn age_of(reply: &Reply) -> Option<Option<Duration>> {
         | Reply::Status(_)
         | Reply::Held { .. }
         | Reply::Semaphore(_)
-        | Reply::SemaphoreAnswer(_) => None,
+        | Reply::SemaphoreAnswer(_)
+        | Reply::Committed
+        | Reply::Conflict(_)
+        | Reply::Transactions(_)
+        | Reply::Step(_) => None,
     }
 }
 
@@ -472,6 +480,7 @@ fn word(ended: &Ended) -> String {
             Failure::OutcomeUnknown => String::from("unknown"),
             Failure::Interrupted => String::from("interrupted"),
             Failure::Older => String::from("older"),
+            Failure::Locked => String::from("locked"),
             Failure::Malformed => String::from("malformed"),
             Failure::Closed { .. } => String::from("closed"),
         },

@@ -647,7 +647,7 @@ impl Process {
 fn trace_done(done: &StoreDone) -> u64 {
     match done {
         StoreDone::Applied { index, digest, .. } => digest ^ index.0,
-        StoreDone::Read { read, .. } => read.0,
+        StoreDone::Read { read, .. } | StoreDone::Locked { read } => read.0,
         StoreDone::Persisted { groups } => ring_core::ids::len_u64(groups.len()),
         StoreDone::Loaded { chunk, .. } => *chunk,
         StoreDone::Staged { next, .. } => *next,

@@ -488,6 +488,7 @@ impl Lookout {
             | StoreTask::Drop { .. }
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
+            | StoreTask::CloseLocked { .. }
             | StoreTask::Persist
             | StoreTask::Load { .. } => {}
         }
@@ -525,6 +526,7 @@ impl Lookout {
             | StoreDone::Read { .. }
             | StoreDone::Applied { .. }
             | StoreDone::Persisted { .. }
+            | StoreDone::Locked { .. }
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::Failed { .. } => {}
@@ -536,7 +538,11 @@ impl Lookout {
         match failure {
             Failure::OutcomeUnknown => self.reached.add(Rare::OutcomeUnknown),
             Failure::Interrupted => self.reached.add(Rare::ScanInterrupted),
-            Failure::Deadline | Failure::Older | Failure::Malformed | Failure::Closed { .. } => {}
+            Failure::Deadline
+            | Failure::Older
+            | Failure::Locked
+            | Failure::Malformed
+            | Failure::Closed { .. } => {}
         }
     }
 

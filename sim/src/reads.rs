@@ -52,6 +52,7 @@ impl StoreReads {
                     sim.oracle(|oracle| oracle.on_store_read(me, (group, applied), &query, answer));
                 }
                 StoreDone::Persisted { .. }
+                | StoreDone::Locked { .. }
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }
                 | StoreDone::InstallRefused { .. }

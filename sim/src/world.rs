@@ -247,6 +247,7 @@ impl Sim {
                 | StoreTask::Read { .. }
                 | StoreTask::CloseCursor { .. }
                 | StoreTask::CloseWatch { .. }
+                | StoreTask::CloseLocked { .. }
                 | StoreTask::Persist
                 | StoreTask::Load { .. }
                 | StoreTask::CloseSnapshot { .. }

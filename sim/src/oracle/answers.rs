@@ -241,7 +241,11 @@ impl Oracle {
         let forgotten = self.answers.known.get(&question.group).and_then(|known| known.forgotten);
         let may_be_early = match failure {
             // Of these only the pages of a scan that goes on are interrupted.
-            Failure::Deadline | Failure::Interrupted | Failure::Older | Failure::Malformed => false,
+            Failure::Deadline
+            | Failure::Interrupted
+            | Failure::Older
+            | Failure::Locked
+            | Failure::Malformed => false,
             Failure::OutcomeUnknown => forgotten.is_some_and(|at| at + FORGOTTEN_FOR > question.at),
             Failure::Closed { .. } => true,
         };

@@ -60,6 +60,7 @@ impl Oracle {
             | StoreTask::Read { .. }
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
+            | StoreTask::CloseLocked { .. }
             | StoreTask::Persist
             | StoreTask::Load { .. }
             | StoreTask::CloseSnapshot { .. } => {}
@@ -192,6 +193,7 @@ impl Oracle {
             | StoreDone::Applied { .. }
             | StoreDone::Read { .. }
             | StoreDone::Persisted { .. }
+            | StoreDone::Locked { .. }
             | StoreDone::Loaded { .. }
             | StoreDone::Failed { .. } => None,
         };
@@ -245,6 +247,7 @@ impl Oracle {
                 self.on_digest(member, state.group, state.index, state.digest);
             }
             StoreDone::Read { .. }
+            | StoreDone::Locked { .. }
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::InstallRefused { .. }

@@ -375,6 +375,7 @@ impl Turn<'_> {
         let data = self.data;
         let partition = match command {
             Command::Skip => return Ok(Outcome::Skipped),
+            Command::Transaction(_) => return Err(String::from("no client sends transactions")),
             Command::Semaphore(command) => {
                 return Ok(Outcome::Semaphore(content.queues.carry_out(command)));
             }
@@ -387,7 +388,9 @@ impl Turn<'_> {
         let keys = content.partitions.entry(partition.clone()).or_default();
         let before = self.revision;
         let outcome = match command {
-            Command::Skip | Command::Semaphore(_) => unreachable!("these have no partition"),
+            Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => {
+                unreachable!("these have no partition")
+            }
             Command::Put { key, value, .. } => self.put(keys, key, value)?,
             Command::PutLiving { key, value, life, .. } => {
                 let end = match life {
