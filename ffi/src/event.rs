@@ -15,6 +15,7 @@ use crate::fault::Fault;
 use crate::queue::Event;
 use crate::semaphore;
 use crate::status::{self, ring_status_t};
+use crate::transaction;
 use crate::types::{
     RING_EV_DONE, RING_EV_FAULT, RING_EV_GATHERING, RING_EV_HALTED, RING_EV_LEADER,
     RING_EV_LEASE_LOST, RING_EV_LEFT, RING_EV_LOST, RING_EV_MEMBER, RING_EV_MOVE, RING_EV_READY,
@@ -69,7 +70,15 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         Ok(Reply::Held { token, until }) => Event { a: token.0, b: until.0, ..event },
         Ok(Reply::Semaphore(outcome)) => semaphore::done(event, &outcome),
         Ok(Reply::SemaphoreAnswer(answer)) => semaphore::found(event, &answer),
-        Ok(Reply::Page { .. } | Reply::Changes { .. } | Reply::Compacted { .. }) => {
+        Ok(Reply::Committed) => event,
+        Ok(Reply::Conflict(conflict)) => transaction::conflict(tag, id, conflict),
+        Ok(
+            Reply::Page { .. }
+            | Reply::Changes { .. }
+            | Reply::Compacted { .. }
+            | Reply::Transactions(_)
+            | Reply::Step(_),
+        ) => {
             let fault = Fault::new(status::RING_PANICKED, "a reply of the wrong kind");
             failed(tag, id, &fault)
         }

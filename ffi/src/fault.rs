@@ -49,6 +49,7 @@ impl From<Error> for Fault {
             Error::Track(TrackError::NotMine(_) | TrackError::Mine) => status::RING_CONFLICT,
             Error::Track(TrackError::Full) => status::RING_AGAIN,
             Error::Semaphore(error) => code_of_semaphore(*error),
+            Error::Conflict(_) => status::RING_CONFLICT,
         };
         Self::new(code, error.to_string())
     }
@@ -95,6 +96,7 @@ pub(crate) fn code_of_failure(failure: &Failure) -> ring_status_t {
         Failure::OutcomeUnknown | Failure::Closed { maybe: true } => status::RING_OUTCOME_UNKNOWN,
         Failure::Interrupted => status::RING_INTERRUPTED,
         Failure::Older => status::RING_OLD_CLUSTER,
+        Failure::Locked => status::RING_LOCKED,
         Failure::Malformed => status::RING_INVALID,
         Failure::Closed { maybe: false } => status::RING_CLOSED,
     }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use libring::{
     Action, Error, Event as NodeEvent, Keys, Member, Node, Options, Refused, Reply, RequestId,
-    SemaphoreAction,
+    SemaphoreAction, TransactionAction,
 };
 use tracing::Dispatch;
 use tracing::dispatcher::with_default;
@@ -449,7 +449,11 @@ impl Handle {
             }
             (answer, _) => this.end(tag, request, answer, &sink),
         };
-        let begun = self.node.submit(partition, action, timeout, told);
+        let begun = if let Action::Transaction(TransactionAction::Commit { ops }) = action {
+            self.node.submit_transaction(ops, timeout, told)
+        } else {
+            self.node.submit(partition, action, timeout, told)
+        };
         begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
 

@@ -30,6 +30,7 @@
 //! | [`op`] | operations: from the header's struct to core's actions |
 //! | [`scan`] | the pages of a scan and of a watch |
 //! | [`semaphore`] | semaphores, locks and elections: operations read, answers told |
+//! | [`transaction`] | the steps of a transaction, and its conflict |
 //!
 //! `unsafe` stands only in the modules that export and in `raw`, `guard` and `wake`. The others are
 //! safe, and hold everything that decides.
@@ -67,5 +68,6 @@ mod serve;
 mod status;
 mod stream;
 mod sync;
+mod transaction;
 mod types;
 mod wake;

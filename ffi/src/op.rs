@@ -21,6 +21,7 @@ use crate::request::{Ask, Awaited, Parts, To};
 use crate::scan::{Changes, Pages, Paging};
 use crate::semaphore::{self, Hold};
 use crate::serve::{Reply, Wish};
+use crate::transaction;
 use crate::types::{
     RING_AFTER, RING_BY_HAND, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE,
     RING_DOWN, RING_ERROR, RING_EV_DONE, RING_EXCLUSIVE, RING_FORCE, RING_IF_VALUE, RING_LEAD,
@@ -28,10 +29,10 @@ use crate::types::{
     RING_OP_CREATE, RING_OP_DELETE, RING_OP_DESTROY, RING_OP_GET, RING_OP_HANDLE, RING_OP_HOLDERS,
     RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS, RING_OP_METRICS, RING_OP_OBSERVE,
     RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW, RING_OP_REPLICA, RING_OP_REQUEST,
-    RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE, RING_OP_STATUS, RING_OP_TRACK, RING_OP_WATCH,
-    RING_PREFIX, RING_REMOVE, RING_REST, RING_REVERSE, RING_SHARED, RING_STREAMS, RING_TO_LEADER,
-    RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP, RING_WITH_CLIENTS, ring_bytes_t,
-    ring_change_t, ring_op_t, ring_pair_t, ring_stream_t,
+    RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE, RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT,
+    RING_OP_WATCH, RING_PREFIX, RING_REMOVE, RING_REST, RING_REVERSE, RING_SHARED, RING_STREAMS,
+    RING_TO_LEADER, RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP, RING_WITH_CLIENTS,
+    ring_bytes_t, ring_change_t, ring_op_t, ring_pair_t, ring_stream_t,
 };
 
 /// An operation, read whole: nothing in it points to the host's memory but the partition's name.
@@ -200,6 +201,9 @@ impl Op<'_> {
         if op.lease_ns != 0 && !matches!(op.op, RING_OP_ACQUIRE | RING_OP_RENEW | RING_OP_PUT) {
             return Err(Fault::invalid("lease_ns: only to acquire, to renew and to put"));
         }
+        if op.n_steps != 0 && op.op != RING_OP_TRANSACT {
+            return Err(Fault::invalid("steps: only with RING_OP_TRANSACT"));
+        }
         if op.code != 0 && (op.op != RING_OP_RESPOND || op.flags & RING_ERROR == 0) {
             return Err(Fault::invalid("code: only with RING_OP_RESPOND and RING_ERROR"));
         }
@@ -267,6 +271,8 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
             // SAFETY: the caller's.
             Action::Batch { changes: unsafe { read_changes(op)? } }
         }
+        // SAFETY: the caller's.
+        RING_OP_TRANSACT => known(0).and_then(|()| unsafe { transaction::read(op) })?,
         RING_OP_SCAN => {
             known(RING_PREFIX | RING_REVERSE | RING_LOCAL)?;
             return scan(op, copy(op.key, "key")?, copy(op.value, "value")?, consistency);
@@ -335,7 +341,7 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
     match op.op {
         RING_OP_WATCH => {
             known(RING_PREFIX | RING_AFTER)?;
-            let (from, to) = range(op, copy(op.key, "key")?, copy(op.value, "value")?)?;
+            let (from, to) = range(op.flags, copy(op.key, "key")?, copy(op.value, "value")?)?;
             let after = (op.flags & RING_AFTER != 0).then_some(Revision(op.expect));
             Ok(What::Pages(Paging::Watch(Changes::new(from, to, after))))
         }
@@ -422,14 +428,14 @@ unsafe fn read_changes(op: &ring_op_t) -> Result<Vec<Change<Bytes>>, Fault> {
 fn scan(op: &ring_op_t, key: Bytes, value: Bytes, consistency: Consistency) -> Result<What, Fault> {
     let reverse = op.flags & RING_REVERSE != 0;
     let limit = Some(op.limit).filter(|limit| *limit != 0);
-    let (from, to) = range(op, key, value)?;
+    let (from, to) = range(op.flags, key, value)?;
     let pages = Pages::new(from, to, reverse, limit, consistency);
     Ok(What::Pages(Paging::Scan(pages)))
 }
 
-/// The keys of a scan or a watch.
-fn range(op: &ring_op_t, key: Bytes, value: Bytes) -> Result<(Bytes, Option<Bytes>), Fault> {
-    if op.flags & RING_PREFIX == 0 {
+/// The keys of a scan, a watch or a condition.
+pub(crate) fn range(flags: u16, key: Bytes, value: Bytes) -> Result<(Bytes, Option<Bytes>), Fault> {
+    if flags & RING_PREFIX == 0 {
         return Ok((key, Some(value).filter(|to| !to.is_empty())));
     }
     if !value.is_empty() {

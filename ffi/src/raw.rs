@@ -10,7 +10,7 @@ use std::mem::{MaybeUninit, align_of, offset_of, size_of};
 use crate::fault::Fault;
 use crate::types::{
     ring_bytes_t, ring_change_t, ring_core_options_t, ring_cq_options_t, ring_error_t,
-    ring_input_t, ring_op_t, ring_options_t, ring_pair_t, ring_stream_t,
+    ring_input_t, ring_op_t, ring_options_t, ring_pair_t, ring_step_t, ring_stream_t,
 };
 
 /// A struct that the host fills: it starts with its size, a `u32`, and every pattern of bits is a
@@ -35,8 +35,11 @@ unsafe impl Sized32 for ring_options_t {
 }
 // SAFETY: as above.
 unsafe impl Sized32 for ring_op_t {
-    const FORMER: &'static [usize] =
-        &[offset_of!(ring_op_t, route), offset_of!(ring_op_t, more_flags)];
+    const FORMER: &'static [usize] = &[
+        offset_of!(ring_op_t, route),
+        offset_of!(ring_op_t, more_flags),
+        offset_of!(ring_op_t, steps),
+    ];
 }
 // SAFETY: as above.
 unsafe impl Sized32 for ring_core_options_t {}
@@ -122,6 +125,8 @@ pub(crate) unsafe trait Plain: Copy {}
 unsafe impl Plain for ring_bytes_t {}
 // SAFETY: integers and views.
 unsafe impl Plain for ring_change_t {}
+// SAFETY: integers and views.
+unsafe impl Plain for ring_step_t {}
 // SAFETY: views.
 unsafe impl Plain for ring_pair_t {}
 // SAFETY: a view and integers.

@@ -24,6 +24,7 @@ pub const RING_NOT_LEADER: ring_status_t = -7;
 /// a handler on this node. RING_OP_TRACK, in its DONE: this member does not own the key. RING_OP_REPLICA, in its DONE: it owns
 /// the key already. RING_OP_CREATE, RING_OP_ACQUIRE: the semaphore has another number of permits, `a`; the name stands for
 /// something else; or the holder has the lock shared, and asks for it alone.
+/// RING_OP_TRANSACT: the condition of step `a` does not hold.
 pub const RING_CONFLICT: ring_status_t = -8;
 /// The write may have happened, or may still happen. Repeating it may do it twice.
 pub const RING_OUTCOME_UNKNOWN: ring_status_t = -9;
@@ -63,6 +64,8 @@ pub const RING_FENCED: ring_status_t = -23;
 pub const RING_NOT_HELD: ring_status_t = -24;
 /// The cluster still has members of an older release, which cannot do this. Nothing happened.
 pub const RING_OLD_CLUSTER: ring_status_t = -25;
+/// A transaction kept a key locked for too long: try again later. Nothing happened.
+pub const RING_LOCKED: ring_status_t = -26;
 
 /// A code's name as it stands in the header, NUL-terminated.
 pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
@@ -93,6 +96,7 @@ pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
         RING_FENCED => c"RING_FENCED",
         RING_NOT_HELD => c"RING_NOT_HELD",
         RING_OLD_CLUSTER => c"RING_OLD_CLUSTER",
+        RING_LOCKED => c"RING_LOCKED",
         _ => c"RING_UNKNOWN_STATUS",
     }
 }

@@ -354,6 +354,38 @@ pub struct ring_change_t {
     pub value: ring_bytes_t,
 }
 
+/// One condition or change of a transaction. Begin with ring_step().
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct ring_step_t {
+    /// RING_STEP_EXPECT and its like.
+    pub kind: u16,
+    /// RING_STEP_EXPECT: RING_IF_VALUE or 0. RING_STEP_EXPECT_RANGE: RING_PREFIX or 0. Else 0.
+    pub flags: u16,
+    /// RING_STEP_EXPECT_RANGE: how many keys the range must have.
+    pub keys: u32,
+    /// A revision; of RING_STEP_RELEASE the token.
+    pub expect: u64,
+    /// The name of the partition, semaphore, lock or election, UTF-8.
+    pub partition: ring_bytes_t,
+    /// The key, the first key of a range, or the holder.
+    pub key: ring_bytes_t,
+    /// The value, or the end of a range.
+    pub value: ring_bytes_t,
+}
+
+/// A condition: `key` has revision `expect` (0: it does not exist), or with RING_IF_VALUE `value`.
+pub const RING_STEP_EXPECT: u16 = 1;
+/// A condition: a range is as a scan has shown it. It has `keys` keys, none with a revision above
+/// `expect`. `key`, `value` and RING_PREFIX name it as they do for RING_OP_SCAN.
+pub const RING_STEP_EXPECT_RANGE: u16 = 2;
+/// Sets `key` to `value`.
+pub const RING_STEP_PUT: u16 = 3;
+/// Removes `key`.
+pub const RING_STEP_DELETE: u16 = 4;
+/// Gives back what holder `key` has with token `expect`. A condition too: the holder still has it.
+pub const RING_STEP_RELEASE: u16 = 5;
+
 /// An operation. Zero all of it, set `size` and `op` and what the operation needs. Everything that
 /// it points to is copied before the call returns.
 #[repr(C)]
@@ -415,6 +447,10 @@ pub struct ring_op_t {
     /// RING_OP_ACQUIRE, RING_OP_RENEW: how long it may be held without being renewed, 100 ms to 24 hours; 0: 10 s.
     /// RING_OP_PUT: how long the key lives; 0: for ever.
     pub lease_ns: i64,
+    /// RING_OP_TRANSACT: the conditions and changes.
+    pub steps: *const ring_step_t,
+    /// How many steps there are; at most 4,096.
+    pub n_steps: usize,
 }
 
 /// The value of a key. DONE: `data` is the value, `a` its revision; RING_NOT_FOUND without one. With RING_LOCAL `b` says how
@@ -514,6 +550,12 @@ pub const RING_OP_DESTROY: u16 = 25;
 pub const RING_OP_HOLDERS: u16 = 26;
 /// Tells who leads election `partition`, now and whenever that changes, by RING_EV_ELECTED, until it is cancelled.
 pub const RING_OP_OBSERVE: u16 = 27;
+/// Commits `steps`, in any partitions, all or none. All conditions are checked first; then the
+/// changes are made in order. RING_CONFLICT: the condition of step `a`, counted from 0, does not
+/// hold; `data` is a text that names its partition and key. RING_LOCKED: other transactions were
+/// in the way until the time was up. After RING_OUTCOME_UNKNOWN a lease that a step releases must
+/// not be relied on.
+pub const RING_OP_TRANSACT: u16 = 28;
 
 /// In `more_flags`. RING_OP_ACQUIRE: a lock, alone.
 pub const RING_EXCLUSIVE: u32 = 1;

@@ -89,7 +89,15 @@ AT(ring_change_t, reserved, 4);
 AT(ring_change_t, key, 8);
 AT(ring_change_t, value, 24);
 
-SIZE(ring_op_t, 200);
+SIZE(ring_step_t, 64);
+AT(ring_step_t, kind, 0);
+AT(ring_step_t, flags, 2);
+AT(ring_step_t, keys, 4);
+AT(ring_step_t, expect, 8);
+AT(ring_step_t, partition, 16);
+AT(ring_step_t, key, 32);
+AT(ring_step_t, value, 48);
+SIZE(ring_op_t, 216);
 AT(ring_op_t, size, 0);
 AT(ring_op_t, op, 4);
 AT(ring_op_t, flags, 6);
@@ -114,6 +122,8 @@ AT(ring_op_t, reserved, 180);
 AT(ring_op_t, more_flags, 184);
 AT(ring_op_t, lease_ns, 192);
 AT(ring_op_t, reserved2, 188);
+AT(ring_op_t, steps, 200);
+AT(ring_op_t, n_steps, 208);
 
 SIZE(ring_core_options_t, 96);
 AT(ring_core_options_t, size, 0);
