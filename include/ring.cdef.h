@@ -59,6 +59,11 @@
 #define RING_INSECURE 4
 #define RING_NO_GOSSIP 8
 #define RING_HOLD 16
+#define RING_STEP_EXPECT 1
+#define RING_STEP_EXPECT_RANGE 2
+#define RING_STEP_PUT 3
+#define RING_STEP_DELETE 4
+#define RING_STEP_RELEASE 5
 #define RING_OP_GET 1
 #define RING_OP_PUT 2
 #define RING_OP_DELETE 3
@@ -86,6 +91,7 @@
 #define RING_OP_DESTROY 25
 #define RING_OP_HOLDERS 26
 #define RING_OP_OBSERVE 27
+#define RING_OP_TRANSACT 28
 #define RING_EXCLUSIVE 1
 #define RING_SHARED 2
 #define RING_LEAD 4
@@ -209,6 +215,15 @@ typedef struct {
   uint32_t reserved;
 } ring_stream_t;
 typedef struct {
+  uint16_t kind;
+  uint16_t flags;
+  uint32_t keys;
+  uint64_t expect;
+  ring_bytes_t partition;
+  ring_bytes_t key;
+  ring_bytes_t value;
+} ring_step_t;
+typedef struct {
   uint32_t size;
   uint16_t op;
   uint16_t flags;
@@ -233,6 +248,8 @@ typedef struct {
   uint32_t more_flags;
   uint32_t reserved2;
   int64_t lease_ns;
+  const ring_step_t *steps;
+  size_t n_steps;
 } ring_op_t;
 typedef struct {
   uint32_t size;
@@ -289,6 +306,7 @@ typedef struct {
 #define RING_FENCED -23
 #define RING_NOT_HELD -24
 #define RING_OLD_CLUSTER -25
+#define RING_LOCKED -26
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);
