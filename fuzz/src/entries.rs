@@ -9,8 +9,9 @@ use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
 use ring_core::ids::{GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId, Term};
 use ring_core::raft::message::{Entry, EntryBody, Membership, Replica};
-use ring_core::shard::Worker;
 use ring_core::shard::command::{Change, Command, Expect, Item, ItemOutcome, Payload};
+use ring_core::shard::transaction::command::{Op, TransactionCommand, TxnId};
+use ring_core::shard::{PAYLOAD_VERSION, Worker};
 use ring_core::store::{MemoryStore, StoreDone, StoreTask};
 
 use crate::world::limits;
@@ -135,7 +136,7 @@ fn payload(u: &mut Unstructured<'_>) -> Result<Vec<u8>> {
             }
         });
     }
-    let version = if u.ratio(1, 32)? { u.arbitrary()? } else { 1 };
+    let version = if u.ratio(1, 32)? { u.arbitrary()? } else { PAYLOAD_VERSION };
     let stamp = number(u, 1 << 40)?;
     let payload: Payload<Bytes> = Payload { version, stamp, items };
     Ok(postcard::to_allocvec(&payload).expect("memory does not fail"))
@@ -153,7 +154,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
         Ok(Bytes::copy_from_slice(u.bytes(len)?))
     };
     let (partition, key, value) = (short()?, short()?, short()?);
-    let command = match u.int_in_range(0..=6)? {
+    let command = match u.int_in_range(0..=13)? {
         0 => Command::Skip,
         1 => Command::Put { partition, key, value },
         2 => Command::Delete { partition, key },
@@ -169,7 +170,42 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
             let change = |value| Change { key: key.clone(), value };
             Command::Batch { partition, changes: vec![change(Some(value)), change(None)] }
         }
-        _ => return Ok(value),
+        6 => return Ok(value),
+        _ => Command::Transaction(step(u, partition, key, value)?),
     };
     Ok(Bytes::from(postcard::to_allocvec(&command).expect("memory does not fail")))
+}
+
+/// A step of one of a few transactions, so that steps meet each other's records.
+fn step(
+    u: &mut Unstructured<'_>,
+    partition: Bytes,
+    key: Bytes,
+    value: Bytes,
+) -> Result<TransactionCommand<Bytes>> {
+    let (group, session) = (GroupId(u.int_in_range(0..=9)?), SessionId(u.int_in_range(0..=4)?));
+    let txn = TxnId { group, session, number: number(u, 3)? };
+    let mut ops = Vec::new();
+    for _ in 0..u.int_in_range(0..=3)? {
+        let (partition, key, value) = (partition.clone(), key.clone(), value.clone());
+        let revision = Revision(number(u, 8)?);
+        ops.push(match u.int_in_range(0..=3)? {
+            0 => Op::Put { partition, key, value },
+            1 => Op::Delete { partition, key },
+            2 => Op::Expect { partition, key, expect: Expect::Revision(revision) },
+            _ => {
+                let (to, keys) = (u.arbitrary::<bool>()?.then_some(value), u.int_in_range(0..=2)?);
+                Op::ExpectRange { partition, from: key, to, keys, revision }
+            }
+        });
+    }
+    Ok(match u.int_in_range(0..=6)? {
+        0 => TransactionCommand::Transact { ops },
+        1 => TransactionCommand::Prepare { txn, patience: number(u, 1 << 32)?, ops },
+        2 => TransactionCommand::Decide { txn, others: vec![GroupId(u.int_in_range(0..=9)?)], ops },
+        3 => TransactionCommand::Resolve { txn, commits: u.arbitrary()? },
+        4 => TransactionCommand::Inquire { txn },
+        5 => TransactionCommand::Forget { txns: vec![txn] },
+        _ => TransactionCommand::Reserve { partition, time: number(u, 1 << 30)? },
+    })
 }

@@ -426,6 +426,7 @@ mod tests {
             peer_faults: 0,
             batches_stored: 5,
             certificate_expires: Some(9),
+            transactions: TransactionCounts::default(),
         };
         let text = metrics.to_prometheus();
         let mut explained = Vec::new();

@@ -302,12 +302,11 @@ impl Node {
     /// contradicts itself.
     pub fn new(
         config: Config,
-        restored: Restored,
+        Restored { log: recovered, store, closed, forgotten }: Restored,
         seed: u64,
         now: Now,
     ) -> Result<Self, StartError> {
         check(&config).map_err(StartError::Config)?;
-        let Restored { log: recovered, store, closed, forgotten } = restored;
         let mut rng = Rng::new(seed);
         let birth = if recovered.birth == 0 { rng.next().max(1) } else { recovered.birth };
         let (me, mut members) = whoami(&config, &recovered, birth, &mut rng);
@@ -316,7 +315,6 @@ impl Node {
         let genesis = recovered.genesis.clone().filter(|_| gathering.is_none());
         members.extend(listed(&recovered, me));
         check_identity(&config, &recovered, me).map_err(StartError::Config)?;
-        let links = links(&config);
         let router = Router::new(config.timers.clone(), &config.limits, rng.fork(1));
         let boot = recovered.boot.following(rng.next());
         let mut node = Self {
@@ -336,7 +334,7 @@ impl Node {
             genesis,
             log: Log::new(&recovered.tail, config.limits.segment_bytes),
             awake_at: None,
-            links,
+            links: links(&config),
             router,
             groups: BTreeMap::new(),
             store: store.iter().map(|state| (state.group, state.clone())).collect(),

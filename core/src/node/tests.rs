@@ -16,6 +16,7 @@ mod leases;
 mod local;
 mod requests;
 mod ring;
+mod transactions;
 mod version;
 mod watch;
 
@@ -78,6 +79,10 @@ struct Net {
     no_datagrams: bool,
     /// They are of an older release, as far as anybody can see.
     old: BTreeSet<usize>,
+    /// The version that they speak, if not 1.
+    old_version: Option<u16>,
+    /// Which messages get lost.
+    loses: Option<fn(&Message) -> bool>,
 }
 
 impl Net {
@@ -138,12 +143,14 @@ impl World for Effects<'_> {
         encoded.expect("no message is larger than the wire allows");
         if let Some(&(to, conn)) = self.net.ends.get(&conn)
             && self.net.links(self.from, to)
+            && !self.net.loses.is_some_and(|loses| loses(&message))
         {
             let mut message = message;
             if self.net.old.contains(&self.from) || self.net.old.contains(&to) {
+                let version = self.net.old_version.unwrap_or(1);
                 match &mut message {
-                    Message::Hello(hello) => hello.version_max = 1,
-                    Message::Welcome(welcome) => welcome.version = 1,
+                    Message::Hello(hello) => hello.version_max = version,
+                    Message::Welcome(welcome) => welcome.version = version,
                     _ => {}
                 }
             }
@@ -576,11 +583,11 @@ fn strangers_are_refused_with_the_reason() {
     let me = &cluster.members[2].node;
     let cases = [
         (
-            Hello { version_min: 3, version_max: 9, ..hello(good.clone()) },
-            Refusal::Version { min: 2, max: 2 },
+            Hello { version_min: 4, version_max: 9, ..hello(good.clone()) },
+            Refusal::Version { min: 3, max: 3 },
         ),
         // It would not understand what the others write.
-        (Hello { version_max: 1, ..hello(good.clone()) }, Refusal::Version { min: 2, max: 2 }),
+        (Hello { version_max: 2, ..hello(good.clone()) }, Refusal::Version { min: 3, max: 3 }),
         (
             with(&|who| who.cluster_name = "other".to_string()),
             Refusal::ClusterName { expected: "ring".to_string() },

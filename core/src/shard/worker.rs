@@ -33,7 +33,7 @@ use super::transfer::{self, Receiving, Sender};
 use super::waits::Waits;
 use crate::config::Limits;
 use crate::ids::{Epoch, GroupId, ReadId, SnapshotId};
-use crate::raft::message::Membership;
+use crate::raft::message::{Entry, Membership};
 use crate::store::{
     News, Store, StoreDone, StoreError, StoreState, StoreTask, SyncNumber, WriteBatch,
 };
@@ -204,32 +204,7 @@ impl<S: Store> Worker<S> {
                 return Ok(());
             }
             StoreTask::Apply { group, entries, answers } => {
-                let closes = self.closing.iter().any(|closing| closing.group == group);
-                assert!(!closes, "nothing is applied to a state that is being replaced");
-                let state = state_of(&mut self.groups, group);
-                let (store, pending) = (&self.store, &mut self.pending);
-                let outcomes = apply::apply(state, store, pending, &entries, answers)?;
-                let transactions = state.transactions.take_news(state.meta.stamp);
-                let answer = StoreDone::Applied {
-                    group,
-                    index: state.meta.index,
-                    outcomes,
-                    digest: state.meta.digest,
-                    stamp: state.meta.stamp,
-                    news: News { version: state.meta.version, due: state.due(), transactions },
-                };
-                state.history.forget(&self.reader.memory, state.meta.stamp);
-                if state.touch() {
-                    self.touched.push(group);
-                }
-                self.answers.push(answer);
-                self.tell_waits(group, false);
-                self.answer_freed(group, done)?;
-                if self.pending.bytes() >= BATCH_BYTES || self.pending.writes().len() >= BATCH_KEYS
-                {
-                    self.flush(done)?;
-                }
-                return Ok(());
+                return self.apply(group, &entries, answers, done);
             }
             StoreTask::Read { read, group, query } => return self.read(read, group, &query, done),
             StoreTask::CloseWatch { read, group } => {
@@ -284,6 +259,40 @@ impl<S: Store> Worker<S> {
             }
         };
         done.push(answer);
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        group: GroupId,
+        entries: &[Entry],
+        answers: bool,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        let closes = self.closing.iter().any(|closing| closing.group == group);
+        assert!(!closes, "nothing is applied to a state that is being replaced");
+        let state = state_of(&mut self.groups, group);
+        let (store, pending) = (&self.store, &mut self.pending);
+        let outcomes = apply::apply(state, store, pending, entries, answers)?;
+        let transactions = state.transactions.take_news(state.meta.stamp);
+        let answer = StoreDone::Applied {
+            group,
+            index: state.meta.index,
+            outcomes,
+            digest: state.meta.digest,
+            stamp: state.meta.stamp,
+            news: News { version: state.meta.version, due: state.due(), transactions },
+        };
+        state.history.forget(&self.reader.memory, state.meta.stamp);
+        if state.touch() {
+            self.touched.push(group);
+        }
+        self.answers.push(answer);
+        self.tell_waits(group, false);
+        self.answer_freed(group, done)?;
+        if self.pending.bytes() >= BATCH_BYTES || self.pending.writes().len() >= BATCH_KEYS {
+            self.flush(done)?;
+        }
         Ok(())
     }
 

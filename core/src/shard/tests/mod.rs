@@ -9,6 +9,7 @@ mod install;
 mod model;
 mod scan;
 mod semaphore;
+mod transaction;
 mod watch;
 
 use alloc::boxed::Box;

@@ -72,8 +72,8 @@ impl Twin {
     fn command(&mut self, command: &Command<Bytes>) -> Outcome {
         match command {
             Command::Skip => Outcome::Skipped,
-            Command::Semaphore(_) | Command::PutLiving { .. } => {
-                panic!("these have a twin of their own")
+            Command::Semaphore(_) | Command::Transaction(_) | Command::PutLiving { .. } => {
+                panic!("these have tests of their own")
             }
             Command::Put { key, value, .. } => {
                 self.change(&[(key, Some(value))]);

@@ -2,6 +2,7 @@
 
 mod requests;
 mod semaphore;
+mod transaction;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -533,6 +534,7 @@ fn all() -> Vec<Golden> {
         requests::requests(),
         gathering_and_local_reads(),
         semaphore::semaphores(),
+        transaction::transactions(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()

@@ -1,0 +1,190 @@
+//! Transactions, over real sockets.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod common;
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use common::{members, open_all};
+use libring::{
+    Bytes, Data, Error, Expect, Node, Options, Range, Refused, SemaphoreError, Transaction,
+};
+use tokio::task::JoinSet;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn one(shards: u32) -> Node {
+    let options = Options { data: Data::Memory, shards, deadline: MINUTE, ..Options::default() };
+    Node::open(options).await.unwrap()
+}
+
+async fn number(t: &Transaction, partition: &str) -> Result<u32, Error> {
+    let found = t.get(partition, "n").await?;
+    Ok(found.map_or(0, |text| str::from_utf8(&text).unwrap().parse().unwrap()))
+}
+
+async fn keys(t: &Transaction, range: Range) -> Vec<Bytes> {
+    t.scan("p", range).await.unwrap().into_iter().map(|(key, _)| key).collect()
+}
+
+#[tokio::test]
+async fn no_increment_of_rivals_is_lost() {
+    let nodes = open_all(&members(3, None)).await;
+    let mut rivals = JoinSet::new();
+    for node in nodes.iter().cycle().take(12) {
+        let node = node.clone();
+        rivals.spawn(async move {
+            let names = ["a", "b", "c", "d"].map(String::from);
+            let increment = async |t: &Transaction| {
+                let mut seen = Vec::new();
+                for name in &names {
+                    let before = number(t, name).await?;
+                    t.put(name, "n", (before + 1).to_string());
+                    seen.push(before);
+                }
+                Ok::<_, Error>(seen)
+            };
+            node.transact_within(MINUTE, increment).await.unwrap()
+        });
+    }
+    let mut seen = rivals.join_all().await;
+    seen.sort();
+    assert_eq!(seen, (0..12).map(|before| [before; 4]).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn reads_repeat_and_see_own_changes_and_a_conflict_names_its_key() {
+    let node = one(4).await;
+    let t = node.transaction();
+    assert_eq!(t.get("a", "k").await, Ok(None));
+    node.partition("a").put("k", "theirs").await.unwrap();
+    assert_eq!(t.get("a", "k").await, Ok(None));
+    t.put("b", "k", "first");
+    t.put("b", "k", "ours");
+    assert_eq!(t.get("b", "k").await, Ok(Some("ours".into())));
+
+    let Err(Error::Conflict(conflict)) = t.commit().await else { panic!("it has committed") };
+    assert_eq!((&*conflict.partition, &*conflict.key), ("a", &b"k"[..]));
+    assert_eq!(node.partition("b").get("k").await, Ok(None));
+}
+
+#[tokio::test]
+async fn a_scan_sees_own_changes_and_conflicts_as_far_as_it_has_read() {
+    let node = one(4).await;
+    let partition = node.partition("p");
+    for key in ["b", "d", "f", "h"] {
+        partition.put(key, "").await.unwrap();
+    }
+    let t = node.transaction();
+    t.delete("p", "b");
+    t.put("p", "g", "");
+    t.put("q", "a", "");
+    assert_eq!(keys(&t, Range::all()).await, ["d", "f", "g", "h"]);
+    assert_eq!(keys(&t, Range::all().limit(2)).await, ["d", "f"]);
+    assert_eq!(keys(&t, Range::all().to("h").reverse().limit(2)).await, ["g", "f"]);
+
+    for (range, added, commits) in [
+        (Range::all(), "z", false),
+        (Range::all().limit(2), "c", false),
+        (Range::all().limit(2), "e", true),
+        (Range::all().reverse().limit(2), "g", false),
+        (Range::all().reverse().limit(2), "e", true),
+    ] {
+        let t = node.transaction();
+        keys(&t, range.clone()).await;
+        partition.put(added, "").await.unwrap();
+        assert_eq!(t.commit().await.is_ok(), commits, "{range:?} and {added}");
+        partition.delete(added).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn work_runs_again_only_after_stale_reads() {
+    let node = one(4).await;
+    let runs = AtomicU32::new(0);
+    let failed = node.transact(async |t| {
+        runs.fetch_add(1, Ordering::Relaxed);
+        t.expect("a", "n", Expect::Value(Some("7".into())));
+        Ok(())
+    });
+    assert!(matches!(failed.await, Err(Error::Conflict(_))));
+    assert_eq!(runs.swap(0, Ordering::Relaxed), 1);
+
+    let failed = node.transact(async |t| -> Result<(), Box<dyn std::error::Error>> {
+        let sum = number(t, "a").await? + number(t, "b").await?;
+        if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+            node.partition("a").put("n", "5").await?;
+        }
+        t.put("b", "n", "1");
+        Err(format!("only {sum}").into())
+    });
+    assert_eq!(failed.await.unwrap_err().to_string(), "only 5");
+    assert_eq!(node.partition("b").get("n").await, Ok(None));
+}
+
+#[tokio::test]
+async fn work_does_not_run_again_after_an_unknown_outcome() {
+    let mut nodes = open_all(&members(3, None)).await;
+    let runs = AtomicU32::new(0);
+    let work = async |t: &Transaction| {
+        runs.fetch_add(1, Ordering::Relaxed);
+        t.put("a", "k", "v");
+        Ok::<_, Error>(())
+    };
+    nodes[0].transact(work).await.unwrap();
+    for node in nodes.split_off(1) {
+        node.close().await.unwrap();
+    }
+    let failed = nodes[0].transact_within(Duration::from_secs(3), work).await;
+    assert!(failed.unwrap_err().is_outcome_unknown());
+    assert_eq!(runs.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test]
+async fn a_commit_gives_a_lease_back_and_needs_it() {
+    let node = one(4).await;
+    let lock = node.lock("{a}door");
+    let finish = async |lease: &libring::Lease, value: &'static str| {
+        let t = node.transaction();
+        t.put("a", "k", value);
+        t.release(lease);
+        t.commit().await
+    };
+    let twice = lock.run(async |lease| {
+        finish(lease, "once").await.unwrap();
+        assert!(!lease.is_held() && lock.try_exclusive().await.unwrap().is_some());
+        finish(lease, "twice").await
+    });
+    assert_eq!(twice.await, Ok(Err(SemaphoreError::NotHeld.into())));
+    assert_eq!(node.partition("a").get("k").await.unwrap().unwrap().value, "once");
+}
+
+#[tokio::test]
+async fn empty_and_widest_transactions_commit_and_larger_ones_are_refused() {
+    let node = one(64).await;
+    let puts = |count: usize, bytes: usize| {
+        let (t, value) = (node.transaction(), Bytes::from(vec![0; bytes]));
+        (0..count).for_each(|number| t.put(&format!("p{number}"), "k", value.clone()));
+        t.commit()
+    };
+    assert_eq!(puts(0, 0).await, Ok(()));
+    assert_eq!(puts(4096, 1).await, Ok(()));
+    assert!(node.partition("p4095").get("k").await.unwrap().is_some());
+    assert_eq!(puts(2, 5 << 20).await, Ok(()));
+
+    for (count, bytes, named) in
+        [(4097, 0, "transaction (operations)"), (1, 9 << 20, "value"), (2, 7 << 20, "transaction")]
+    {
+        let refused = puts(count, bytes).await;
+        let Err(Error::Refused(Refused::TooLarge { what, .. })) = refused else {
+            panic!("{named}")
+        };
+        assert_eq!(what, named);
+    }
+    let t = node.transaction();
+    t.delete("", "k");
+    assert!(matches!(t.commit().await, Err(Error::Refused(Refused::Invalid { .. }))));
+    let forgotten = async { while !node.open_transactions(MINUTE).await.unwrap().is_empty() {} };
+    tokio::time::timeout(MINUTE, forgotten).await.expect("nothing stays open");
+}
