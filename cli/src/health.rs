@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libring::{
     Assignment, Error, Failure, GroupId, GroupStatus, Member, MemberId, MemberState, MemberStatus,
-    Node, Placement, Role, SemaphoreInfo, Standing, Table, Term,
+    Node, OpenTransactions, Placement, Role, SemaphoreInfo, Standing, Table, Term,
 };
 use tokio::task::JoinSet;
 
@@ -29,6 +29,8 @@ pub(crate) struct Report {
     /// Semaphores, locks and elections that somebody waits for. None: nobody could say in time, as
     /// without a majority, or among members of an older release.
     pub(crate) contended: Option<Vec<SemaphoreInfo>>,
+    /// Open transactions of the shards that answer. None among members of an older release.
+    pub(crate) transactions: Option<Vec<OpenTransactions>>,
     pub(crate) names: Names,
 }
 
@@ -71,6 +73,8 @@ impl Report {
     pub(crate) async fn of(node: &Node, patience: Duration) -> Self {
         let asked = node.clone();
         let contended = tokio::spawn(async move { asked.contended().await });
+        let (asked, time) = (node.clone(), patience / 3);
+        let transactions = tokio::spawn(async move { asked.open_transactions(time).await });
         let listed = node.members();
         let names = Names::of(&listed);
         let mut answers = ask(node, listed.iter().map(|member| member.id)).await;
@@ -96,7 +100,18 @@ impl Report {
         // It was asked at the same time. All else is there, and does not wait for it.
         let contended = tokio::time::timeout(EXTRA, contended).await;
         let contended = contended.ok().and_then(|asked| asked.ok()?.ok());
-        Self { members, shards, behind, contended, names, directory, ring, replication }
+        let transactions = transactions.await.ok().and_then(Result::ok);
+        Self {
+            members,
+            shards,
+            behind,
+            contended,
+            transactions,
+            names,
+            directory,
+            ring,
+            replication,
+        }
     }
 
     /// Fails when a shard has no leader, or no member could say.
@@ -546,6 +561,7 @@ pub(crate) mod tests {
             shards: (1..=2).map(shard).filter(|_| !connected.is_empty()).collect(),
             behind: BTreeMap::new(),
             contended: None,
+            transactions: None,
             names: Names::of(&members),
             members: members.iter().map(|member| (member.clone(), status(member))).collect(),
             directory: Some(Arc::new(Table {

@@ -28,6 +28,7 @@ mod follow;
 mod fsck;
 mod guard;
 mod health;
+mod in_doubt;
 mod keys;
 mod kv;
 mod lock;
@@ -39,6 +40,7 @@ mod sem;
 mod serve;
 mod status;
 mod stop;
+mod txn;
 mod under;
 
 use std::future::Future;
@@ -68,6 +70,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Members => on_tokio(members::run(&common)),
         Command::Leave(args) => on_tokio(members::leave(&common, &args)),
         Command::Kv(args) => on_tokio(kv::run(&common, &args)),
+        Command::Txn(args) => on_tokio(txn::run(&common, &args)),
         Command::Sem(args) => on_tokio(sem::run(&common, &args)),
         Command::Lock(args) => on_tokio(lock::run(&common, &args)),
         Command::Elect(args) => on_tokio(elect::elect(&common, &args)),

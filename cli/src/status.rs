@@ -10,6 +10,7 @@ use crate::args::{Common, Status};
 use crate::connect::connect;
 use crate::follow;
 use crate::health::{Report, Shard};
+use crate::in_doubt::Open;
 use crate::members::await_directory;
 use crate::stop::Stop;
 use crate::{out, sem};
@@ -77,6 +78,9 @@ impl Report {
             text.push_str(&self.shard_table(&shards));
         }
         text.push_str(&more(hidden));
+        let open = Open::of(self.transactions.as_deref().unwrap_or_default(), all);
+        let (tables, hidden) = open.text(if all { usize::MAX } else { SHOWN });
+        text.push_str(&(tables + &more(hidden)));
         text.push_str(&self.contended(all));
         text
     }
@@ -226,6 +230,9 @@ impl Report {
         });
         if let Some(contended) = &self.contended {
             report["contended"] = sem::json_of_all(contended);
+        }
+        if let Some(shards) = &self.transactions {
+            report["transactions"] = Open::of(shards, true).json();
         }
         report
     }

@@ -74,7 +74,8 @@ impl Stop {
                 | SemaphoreError::NotFound
                 | SemaphoreError::NotHeld
                 | SemaphoreError::Fenced,
-            ) => Code::No,
+            )
+            | Error::Conflict(_) => Code::No,
             Error::Refused(_)
             | Error::Semaphore(_)
             | Error::Failed(Failure::Older)
@@ -85,7 +86,10 @@ impl Stop {
                 Code::Unknown
             }
             Error::Failed(
-                Failure::Deadline | Failure::Interrupted | Failure::Closed { maybe: false },
+                Failure::Deadline
+                | Failure::Locked
+                | Failure::Interrupted
+                | Failure::Closed { maybe: false },
             ) => Code::Unreachable,
         };
         Self::new(code, format!("{what}: {error}"))

@@ -1,0 +1,60 @@
+//! A client that moves money between accounts in different partitions, and now and then reads all
+//! of them. An account that was never written has nothing, so the total is always zero.
+//!
+//! `teller ADDRESSES`
+
+use std::io::Write;
+
+use libring::{Error, Node, Options, Transaction};
+use ring_core::rng::Rng;
+
+#[tokio::main]
+async fn main() {
+    let addresses = std::env::args().nth(1).expect("teller ADDRESSES");
+    let join = addresses.split(',').map(String::from).collect();
+    let name = format!("teller-{}", std::process::id());
+    let options = Options { name, client: true, join, ..Options::default() };
+    let node = Node::open(options).await.expect("the members run");
+    let mut dice = Rng::new(std::process::id().into());
+    for round in 1_u64.. {
+        for amount in 1..=TRANSFERS {
+            let (from, to) = (dice.below(ACCOUNTS), dice.below(ACCOUNTS));
+            let transfer = async |t: &Transaction| {
+                add(t, from, -amount).await?;
+                add(t, to, amount).await
+            };
+            // One whose outcome is unknown may happen twice, which keeps the total, too.
+            while node.transact(transfer).await.is_err() {}
+        }
+        let balances = loop {
+            if let Ok(balances) = node.transact(audit).await {
+                break balances;
+            }
+        };
+        assert_eq!(balances.iter().sum::<i64>(), 0, "the total of {balances:?}");
+        writeln!(std::io::stdout(), "audit {round}: {balances:?}").expect("stdout can be written");
+    }
+}
+
+async fn balance(t: &Transaction, account: u64) -> Result<i64, Error> {
+    let found = t.get(&format!("account-{account}"), "balance").await?;
+    Ok(found.map_or(0, |text| String::from_utf8_lossy(&text).parse().expect("a number")))
+}
+
+async fn add(t: &Transaction, account: u64, amount: i64) -> Result<(), Error> {
+    let balance = balance(t, account).await? + amount;
+    t.put(&format!("account-{account}"), "balance", balance.to_string());
+    Ok(())
+}
+
+async fn audit(t: &Transaction) -> Result<Vec<i64>, Error> {
+    let mut balances = Vec::new();
+    for account in 0..ACCOUNTS {
+        balances.push(balance(t, account).await?);
+    }
+    Ok(balances)
+}
+
+const ACCOUNTS: u64 = 6;
+/// Transfers between two audits.
+const TRANSFERS: i64 = 5;
