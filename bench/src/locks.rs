@@ -111,23 +111,10 @@ type Held = Vec<[Cores; 2]>;
 /// Measures, round by round.
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut notes = Vec::new();
-    let all = [System::Ring, System::Spread, System::Etcd];
-    let systems = cluster::available(&all, &mut notes);
     let ring = cluster::ring::build()?;
-    let mut results = Results::new();
-    for round in 0..plan.rounds {
-        // Each system comes first once.
-        for k in 0..systems.len() {
-            let system = systems[(round + k) % systems.len()];
-            let measured = run_round(plan, system, &ring, round)
-                .map_err(|e| format!("{}: {e}", system.name()))?;
-            for (place, measured) in measured {
-                let problem = measured.problem(place);
-                notes.extend(problem.map(|problem| format!("{}, {problem}", system.name())));
-                results.entry((place, system)).or_default().push(measured);
-            }
-        }
-    }
+    let results = cluster::beside_etcd(plan.rounds, &mut notes, |system, round| {
+        run_round(plan, system, &ring, round)
+    })?;
     let (changed, held) = run_one_lock(plan, &ring)?;
     Ok(section(plan, &results, &changed, &held, notes))
 }

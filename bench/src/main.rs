@@ -14,6 +14,7 @@ mod report;
 mod requests;
 mod ring;
 mod simulator;
+mod transactions;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -65,7 +66,9 @@ enum What {
     /// A cluster of three processes, beside etcd and redis.
     Cluster(ClusterArguments),
     /// Locks, beside puts and etcd.
-    Locks(LocksArguments),
+    Locks(TurnsArguments),
+    /// Transactions, beside puts and etcd.
+    Transactions(TurnsArguments),
     /// How fast the simulator is.
     Sim,
     /// The hash ring: lookups, balance, what moves.
@@ -145,7 +148,7 @@ struct ClusterArguments {
 }
 
 #[derive(clap::Args)]
-struct LocksArguments {
+struct TurnsArguments {
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256])]
     callers: Vec<usize>,
     #[arg(long)]
@@ -185,6 +188,7 @@ fn main() -> ExitCode {
         | What::Log
         | What::Cluster(_)
         | What::Locks(_)
+        | What::Transactions(_)
         | What::Sim
         | What::Ring
         | What::Requests(_)
@@ -214,6 +218,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         "log",
         "cluster",
         "locks",
+        "transactions",
         "requests",
         "sim",
         "ring",
@@ -228,6 +233,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         | What::Log
         | What::Cluster(_)
         | What::Locks(_)
+        | What::Transactions(_)
         | What::Sim
         | What::Ring
         | What::Requests(_)
@@ -284,6 +290,7 @@ impl Common {
                 data,
             })?,
             What::Locks(given) => locks::run(&self.locks(given))?,
+            What::Transactions(given) => transactions::run(&self.transactions(given))?,
             What::Sim => simulator::run(self.pick(40, 10))?,
             What::Ring => ring::run(&ring::Plan {
                 members: vec![3, 10, 100, 1000],
@@ -332,7 +339,7 @@ impl Common {
         Ok(Some(section))
     }
 
-    fn locks(&self, given: &LocksArguments) -> locks::Plan {
+    fn locks(&self, given: &TurnsArguments) -> locks::Plan {
         let seconds = Duration::from_secs_f64;
         locks::Plan {
             callers: given.callers.clone(),
@@ -343,6 +350,15 @@ impl Common {
             settle: seconds(self.pick(20.0, 10.0)),
             watches: self.pick(4, 2),
             watch: seconds(10.0),
+            data: self.data.clone(),
+        }
+    }
+
+    fn transactions(&self, given: &TurnsArguments) -> transactions::Plan {
+        transactions::Plan {
+            callers: given.callers.clone(),
+            rounds: given.rounds.unwrap_or(self.pick(3, 1)),
+            window: Duration::from_secs_f64(self.pick(0.8, 0.5)),
             data: self.data.clone(),
         }
     }

@@ -18,6 +18,7 @@ use tonic_prost::ProstCodec;
 use super::load::Client;
 use super::{Servers, key_name};
 use crate::process::{Server, free_ports};
+use crate::transactions::Transacts;
 
 pub(crate) fn start(dir: &Path) -> Result<Servers, String> {
     let ports = free_ports(6)?;
@@ -90,6 +91,37 @@ impl Client for Etcd {
         let found: RangeResponse = self.call("/etcdserverpb.KV/Range", range).await?;
         if found.kvs.is_empty() { Err(String::from("a key is missing")) } else { Ok(()) }
     }
+}
+
+impl Transacts for Etcd {
+    async fn put_both(&self, keys: [u64; 2], value: Bytes) -> Result<(), String> {
+        let put = |key| Some(PutRequest { key: key_name(key), value: value.clone() });
+        let txn = TxnRequest { success: keys.map(|key| RequestOp { put: put(key) }).into() };
+        let done: TxnResponse = self.call("/etcdserverpb.KV/Txn", txn).await?;
+        if done.succeeded { Ok(()) } else { Err(String::from("it has not committed")) }
+    }
+
+    fn are_apart(&self, _: [u64; 2]) -> bool {
+        false
+    }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnRequest {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    put: Option<PutRequest>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnResponse {
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -253,6 +253,31 @@ impl Use for Measure<'_> {
     }
 }
 
+/// Runs rounds in which libring and etcd take turns, and notes what went wrong.
+pub(crate) fn beside_etcd(
+    rounds: usize,
+    notes: &mut Vec<String>,
+    run_round: impl Fn(System, usize) -> Result<Vec<(Place, Measured)>, String>,
+) -> Result<Results, String> {
+    let all = [System::Ring, System::Spread, System::Etcd];
+    let systems = available(&all, notes);
+    let mut results = Results::new();
+    for round in 0..rounds {
+        // Each system comes first once.
+        for k in 0..systems.len() {
+            let system = systems[(round + k) % systems.len()];
+            let measured =
+                run_round(system, round).map_err(|e| format!("{}: {e}", system.name()))?;
+            for (place, measured) in measured {
+                let problem = measured.problem(place);
+                notes.extend(problem.map(|problem| format!("{}, {problem}", system.name())));
+                results.entry((place, system)).or_default().push(measured);
+            }
+        }
+    }
+    Ok(results)
+}
+
 /// Lets callers call, and measures them, the servers and this process.
 pub(crate) async fn measure(
     servers: &Servers,

@@ -7,10 +7,12 @@ use std::{env, io};
 
 use bytes::Bytes;
 use libring::{Lock, Node, Options, Partition};
+use ring_core::ring::shard_of;
 
 use super::load::Client;
 use super::{Servers, key_name};
 use crate::process::{Server, free_ports};
+use crate::transactions::Transacts;
 
 /// Where the command is; it is built from this source first, so that it cannot be an old one.
 pub(crate) fn build() -> Result<PathBuf, String> {
@@ -55,6 +57,7 @@ pub(crate) struct Ring {
     node: Node,
     /// One, or many that are spread over the shards.
     partitions: Vec<Partition>,
+    shards: u32,
 }
 
 impl Ring {
@@ -68,7 +71,7 @@ impl Ring {
         };
         let node = Node::open(options).await.map_err(|e| e.to_string())?;
         let partitions = (0..partitions).map(|k| node.partition(&format!("bench-{k}"))).collect();
-        Ok(Self { node, partitions })
+        Ok(Self { node, partitions, shards: Options::default().shards })
     }
 
     pub(crate) async fn close(self) -> Result<(), String> {
@@ -84,6 +87,21 @@ impl Ring {
     fn partition(&self, key: u64) -> &Partition {
         let count = u64::try_from(self.partitions.len()).expect("few");
         &self.partitions[usize::try_from(key % count).expect("less than that")]
+    }
+}
+
+impl Transacts for Ring {
+    async fn put_both(&self, keys: [u64; 2], value: Bytes) -> Result<(), String> {
+        let transaction = self.node.transaction();
+        for key in keys {
+            transaction.put(self.partition(key).name(), key_name(key), value.clone());
+        }
+        transaction.commit().await.map_err(|e| e.to_string())
+    }
+
+    fn are_apart(&self, [one, other]: [u64; 2]) -> bool {
+        let shard = |key| shard_of(self.partition(key).name().as_bytes(), self.shards);
+        shard(one) != shard(other)
     }
 }
 
