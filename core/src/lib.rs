@@ -53,6 +53,8 @@ pub mod request;
 pub mod ring;
 pub mod rng;
 mod router;
+#[cfg(test)]
+mod search;
 pub mod shard;
 pub mod storage;
 pub mod store;

@@ -19,7 +19,7 @@ use crate::ids::{ReadId, Revision, Token};
 use crate::store::{Store, StoreDone};
 
 /// The questions to one group that wait.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Waits {
     /// Each with the revision up to which nothing was to tell.
     watches: BTreeMap<ReadId, (Watch, Revision)>,

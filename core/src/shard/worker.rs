@@ -15,6 +15,9 @@
 //!    answered for when a sync has covered both. The sync goes on beside the other groups' work: a member that moves in
 //!    serves the first groups while others still arrive. One sync covers all that are complete when it begins.
 
+#[cfg(test)]
+mod search;
+
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
@@ -61,7 +64,7 @@ pub struct Worker<S: Store> {
 }
 
 /// One group of the store.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Group {
     pointer: Pointer,
     state: Option<State>,

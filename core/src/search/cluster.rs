@@ -1,0 +1,319 @@
+//! One state of a search, and the events that can follow it.
+//!
+//! Messages arrive in any order. Timers that are due fire in any order, before or after them.
+//! When no timer is due, time may jump to the next one. That is free while no message can arrive,
+//! and else a *delay*, of which the [`Budget`] has few.
+
+use alloc::vec;
+use alloc::vec::Vec;
+use core::fmt;
+use core::hash::Hash;
+use core::time::Duration;
+
+use super::client::{Client, Program};
+use super::group::Group;
+use super::hashed::{Hashed, hash_of};
+use crate::ids::{GroupId, MemberId};
+use crate::time::Instant;
+use crate::wire::message::Message;
+
+/// Clients, groups, and the messages between them.
+#[derive(Clone, Hash)]
+pub(super) struct Cluster<P> {
+    pub(super) now: Time,
+    /// The clients that live.
+    pub(super) clients: Vec<Host<Client<P>>>,
+    pub(super) groups: Vec<Host<Group>>,
+    /// Sorted by hash: the order of sending makes no other state.
+    network: Vec<Hashed<Envelope>>,
+    budget: Budget,
+    crashes: Hashed<&'static [Crash]>,
+}
+
+impl<P: Program> Cluster<P> {
+    /// A client for each program, and groups from 1 on. `rates` are the speeds of their clocks in
+    /// percent, the clients' first; there are as many groups as rates are left.
+    pub(super) fn new(
+        programs: &[P],
+        rates: &[u64],
+        crashes: &'static [Crash],
+        budget: Budget,
+    ) -> Self {
+        let clients =
+            programs.iter().zip(rates).zip(CLIENT_FIRST..).map(|((program, &rate), id)| {
+                Host::new(MemberId(id), rate, Client::new(MemberId(id), program.clone()))
+            });
+        let groups = rates[programs.len()..].iter().zip((1..).map(GroupId));
+        let groups = groups.map(|(&rate, id)| Host::new(leader_of(id), rate, Group::new(id)));
+        let (clients, groups, crashes) =
+            (clients.collect(), groups.collect(), Hashed::new(crashes));
+        Self { now: Time(0), clients, groups, network: Vec::new(), budget, crashes }
+    }
+
+    pub(super) fn rates(&self) -> Vec<u64> {
+        let clients = self.clients.iter().map(|host| host.rate);
+        clients.chain(self.groups.iter().map(|host| host.rate)).collect()
+    }
+
+    /// All that can happen next; nothing when the cluster is at rest.
+    pub(super) fn events(&self) -> Vec<Event> {
+        let clients = self.clients.iter().map(|host| (host.id, host.wakes, host.due));
+        let hosts = clients.chain(self.groups.iter().map(|host| (host.id, host.wakes, host.due)));
+        let is_awake = |to| hosts.clone().any(|(id, wakes, _)| id == to && wakes.is_none());
+        let ready = self.network.iter().filter(|envelope| is_awake(envelope.to));
+        let timers = hosts.clone().filter_map(|(id, wakes, due)| Some((wakes.or(due)?, id)));
+
+        let mut events: Vec<Event> = ready.clone().cloned().map(Event::Arrive).collect();
+        match timers.clone().min() {
+            Some((next, _)) if next <= self.now => {
+                events.extend(
+                    timers.filter(|&(at, _)| at <= self.now).map(|(_, id)| Event::Timer(id)),
+                );
+            }
+            Some((next, _)) if events.is_empty() => events.push(Event::Pass(next)),
+            Some((next, _)) if self.budget.delays > 0 => events.push(Event::Delay(next)),
+            None if events.is_empty() => return events,
+            Some(_) | None => {}
+        }
+        if self.budget.messages > 0 {
+            events.extend(ready.clone().cloned().map(Event::Lose));
+            events.extend(ready.cloned().map(Event::Repeat));
+        }
+        for &crash in self.crashes.iter().filter(|_| self.budget.crashes > 0) {
+            let is_of_leader = matches!(crash, Crash::Leader { .. });
+            let victims = hosts.clone().filter(|(id, ..)| (id.0 < CLIENT_FIRST) == is_of_leader);
+            events.extend(victims.map(|(id, ..)| Event::Crash(id, crash)));
+        }
+        events
+    }
+
+    pub(super) fn on_event(&mut self, event: Event, turns: &mut Turns<P>) {
+        match event {
+            Event::Arrive(envelope) => {
+                self.take(&envelope);
+                self.turn(envelope.to, &Input::Message(envelope), turns);
+            }
+            Event::Repeat(envelope) => {
+                self.budget.messages -= 1;
+                self.turn(envelope.to, &Input::Message(envelope), turns);
+            }
+            Event::Lose(envelope) => {
+                self.budget.messages -= 1;
+                self.take(&envelope);
+            }
+            Event::Timer(id) => self.turn(id, &Input::Timer, turns),
+            Event::Pass(to) => self.pass(to),
+            Event::Delay(to) => {
+                self.budget.delays -= 1;
+                self.pass(to);
+            }
+            Event::Crash(id, crash) => {
+                self.budget.crashes -= 1;
+                self.crash(id, crash, turns);
+            }
+        }
+        let lives = |id: MemberId| self.clients.iter().any(|host| host.id == id);
+        let leads = |id| self.groups.iter().any(|host| host.id == id && host.wakes.is_none());
+        self.network.retain(|envelope| lives(envelope.to) || leads(envelope.to));
+        self.network.sort_unstable_by_key(Hashed::key);
+    }
+
+    fn take(&mut self, envelope: &Hashed<Envelope>) {
+        let place = self.network.iter().position(|other| other.key() == envelope.key());
+        self.network.remove(place.expect("it is on its way"));
+    }
+
+    fn turn(&mut self, id: MemberId, input: &Input, turns: &mut Turns<P>) {
+        if let Some(host) = self.clients.iter_mut().find(|host| host.id == id) {
+            host.turn(self.now, input, &mut turns.clients, &mut self.network);
+        }
+        if let Some(host) = self.groups.iter_mut().find(|host| host.id == id) {
+            host.turn(self.now, input, &mut turns.groups, &mut self.network);
+        }
+    }
+
+    fn pass(&mut self, to: Time) {
+        assert!(to <= Time(0).after(HORIZON), "REST: something goes on after {HORIZON:?}");
+        self.now = to;
+        // A client that goes on may read its messages before it looks at its timers.
+        for host in &mut self.clients {
+            host.wakes.take_if(|wakes| *wakes <= to);
+        }
+    }
+
+    fn crash(&mut self, id: MemberId, crash: Crash, turns: &mut Turns<P>) {
+        match crash {
+            Crash::Death => self.clients.retain(|host| host.id != id),
+            Crash::Pause(pause) => {
+                let host = self.clients.iter_mut().find(|host| host.id == id).expect("it lives");
+                host.wakes = Some(self.now.after(pause));
+            }
+            Crash::Leader { election, is_noticed } => {
+                self.network.retain(|envelope| envelope.from != id && envelope.to != id);
+                let host =
+                    self.groups.iter_mut().find(|host| host.id == id).expect("it is a group");
+                let wakes = self.now.after(election);
+                host.turn(wakes, &Input::LeaderLost(id), &mut turns.groups, &mut self.network);
+                host.wakes = Some(wakes).filter(|&wakes| wakes > self.now);
+                for host in
+                    self.clients.iter_mut().filter(|host| is_noticed && host.wakes.is_none())
+                {
+                    host.turn(
+                        self.now,
+                        &Input::LeaderLost(id),
+                        &mut turns.clients,
+                        &mut self.network,
+                    );
+                }
+            }
+        }
+    }
+}
+
+/// The member that stands for all leaders of a group.
+pub(super) fn leader_of(group: GroupId) -> MemberId {
+    MemberId(group.0.into())
+}
+
+/// The most faults on one path.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Budget {
+    pub(super) crashes: u8,
+    /// Messages that are lost or repeated.
+    pub(super) messages: u8,
+    /// Jumps of time while messages are on their way.
+    pub(super) delays: u8,
+}
+
+/// What a crash can be.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) enum Crash {
+    /// A client ends for ever. What it has sent still arrives.
+    Death,
+    /// A client stands still while its clock runs. Its messages wait for it.
+    Pause(Duration),
+    /// A group loses its leader's memory, and all messages from and to it until the end of the
+    /// election. Clients notice the broken connection at once, or never.
+    Leader { election: Duration, is_noticed: bool },
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Event {
+    Arrive(Hashed<Envelope>),
+    /// A message arrives, and stays on its way.
+    Repeat(Hashed<Envelope>),
+    Lose(Hashed<Envelope>),
+    Timer(MemberId),
+    Pass(Time),
+    Delay(Time),
+    Crash(MemberId, Crash),
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Envelope {
+    pub(super) from: MemberId,
+    pub(super) to: MemberId,
+    pub(super) message: Message,
+}
+
+/// A client or a group. A turn is a function of its hash, the time and the input.
+pub(super) trait Actor: Clone + Hash {
+    fn turn(&mut self, now: Instant, input: &Input, send: &mut Vec<(MemberId, Message)>);
+
+    /// When it wants [`Input::Timer`], by its own clock.
+    fn deadline(&self) -> Option<Instant>;
+}
+
+#[derive(Hash)]
+pub(super) enum Input {
+    Message(Hashed<Envelope>),
+    Timer,
+    LeaderLost(MemberId),
+}
+
+/// An actor with its clock.
+#[derive(Clone, Hash)]
+pub(super) struct Host<A> {
+    pub(super) actor: Hashed<A>,
+    id: MemberId,
+    /// The speed of its clock, in percent.
+    rate: u64,
+    due: Option<Time>,
+    /// The end of its pause or election.
+    wakes: Option<Time>,
+}
+
+impl<A: Actor> Host<A> {
+    fn new(id: MemberId, rate: u64, actor: A) -> Self {
+        let due = actor.deadline().map(|at| Time(at.0.div_ceil(rate)));
+        Self { actor: Hashed::new(actor), id, rate, due, wakes: None }
+    }
+
+    /// What its clock says.
+    pub(super) fn clock(&self, now: Time) -> Instant {
+        Instant(now.0 * self.rate)
+    }
+
+    fn turn(
+        &mut self,
+        now: Time,
+        input: &Input,
+        turns: &mut [Option<Turn<A>>],
+        network: &mut Vec<Hashed<Envelope>>,
+    ) {
+        let key = hash_of(&(&*self, now, input));
+        let slot = &mut turns[key as usize % TURNS_MAX];
+        slot.take_if(|turn| turn.key != key);
+        let turn = slot.get_or_insert_with(|| {
+            let (mut actor, mut send) = (A::clone(&self.actor), Vec::new());
+            actor.turn(self.clock(now), input, &mut send);
+            let seal = |(to, message)| Hashed::new(Envelope { from: self.id, to, message });
+            let sent = send.into_iter().map(seal).collect();
+            Turn { key, after: Self::new(self.id, self.rate, actor), sent }
+        });
+        *self = turn.after.clone();
+        network.extend_from_slice(&turn.sent);
+    }
+}
+
+/// Recent turns with their results: an actor makes the same turn beside many states of the others.
+pub(super) struct Turns<P> {
+    clients: Vec<Option<Turn<Client<P>>>>,
+    groups: Vec<Option<Turn<Group>>>,
+}
+
+impl<P: Program> Turns<P> {
+    pub(super) fn new() -> Self {
+        Self { clients: vec![None; TURNS_MAX], groups: vec![None; TURNS_MAX] }
+    }
+}
+
+#[derive(Clone)]
+struct Turn<A> {
+    key: u128,
+    after: Host<A>,
+    sent: Vec<Hashed<Envelope>>,
+}
+
+/// True time, in units of 100 ns. Multiplied by a rate in percent, it is a clock's nanoseconds.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Time(u64);
+
+impl Time {
+    fn after(self, duration: Duration) -> Self {
+        Self(self.0 + duration.as_nanos() as u64 / 100)
+    }
+}
+
+impl fmt::Debug for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Duration::from_nanos(self.0 * 100).fmt(f)
+    }
+}
+
+/// The id of the first client. Leaders have lower ones.
+const CLIENT_FIRST: u64 = 101;
+/// Every path is at rest by then.
+const HORIZON: Duration = Duration::from_secs(60);
+/// Most turns remembered, of clients and of groups.
+const TURNS_MAX: usize = 1 << 13;

@@ -1,0 +1,75 @@
+//! What the exhaustive search (`crate::search`) needs of a worker: a copy, a hash, a look inside.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::hash::{Hash, Hasher};
+
+use bytes::Bytes;
+
+use super::{Pending, Reader, Sender, Worker, key};
+use crate::config::Limits;
+use crate::ids::{GroupId, LogIndex, Token};
+use crate::shard::semaphore::command::{Holder, SemaphoreAnswer};
+use crate::shard::state::Meta;
+use crate::store::{MemoryStore, View};
+
+/// A copy between two runs, with the default limits. It has no open scans or snapshots.
+impl Clone for Worker<MemoryStore> {
+    fn clone(&self) -> Self {
+        assert!(self.touched.is_empty() && !self.is_syncing(), "the store has everything");
+        let limits = Limits::default();
+        Self {
+            store: self.store.clone(),
+            groups: self.groups.clone(),
+            pending: Pending::default(),
+            touched: Vec::new(),
+            answers: Vec::new(),
+            syncing: VecDeque::new(),
+            closing: Vec::new(),
+            reader: Reader::new(&limits),
+            waits: self.waits.clone(),
+            sender: Sender::new(limits.chunk_bytes),
+            garbage: self.garbage.clone(),
+            failed: self.failed,
+        }
+    }
+}
+
+/// The store's contents stand for the memory too (invariant 1). Index and digest are left out: no
+/// command reads them, and with them no two orders of events would lead to one state.
+impl Hash for Worker<MemoryStore> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        for state in self.groups.values().filter_map(|group| group.state.as_ref()) {
+            Meta { index: LogIndex(0), digest: 0, ..state.meta.clone() }.encode().hash(hasher);
+            let (from, to) =
+                (key::join(&state.prefix, &[key::META + 1]), key::after(&state.prefix));
+            let scanned = self.store.scan(&from, &to, false, &mut |key, value| {
+                (key, value).hash(hasher);
+                true
+            });
+            scanned.expect("memory does not fail");
+        }
+    }
+}
+
+impl Worker<MemoryStore> {
+    /// The holders of a name.
+    pub(crate) fn holders(&self, group: GroupId, name: &Bytes) -> Vec<Holder> {
+        let state = self.state(group).expect("the group was created");
+        let info = state.semaphores.info(name, None, state.meta.stamp);
+        info.map(|info| info.holders).unwrap_or_default()
+    }
+
+    /// The waiters of all names.
+    pub(crate) fn waiters(&self, group: GroupId) -> Vec<Token> {
+        let semaphores = &self.state(group).expect("the group was created").semaphores;
+        let tokens = (1..=semaphores.last().0).map(Token);
+        tokens.filter(|&token| semaphores.awaited(token) == SemaphoreAnswer::Waiting).collect()
+    }
+
+    /// Asserts the invariants of a group's machines.
+    pub(crate) fn check(&self, group: GroupId) {
+        let state = self.state(group).expect("the group was created");
+        state.semaphores.check(state.meta.stamp);
+    }
+}
