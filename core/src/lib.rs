@@ -57,6 +57,8 @@ mod resolver;
 pub mod ring;
 pub mod rng;
 mod router;
+#[cfg(test)]
+mod search;
 pub mod shard;
 pub mod storage;
 pub mod store;
