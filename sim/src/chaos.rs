@@ -453,11 +453,15 @@ fn waits(cluster: &Cluster, fault: &Fault) -> bool {
     if let Fault::Seek(sought, _) = fault {
         return !sought::is_there(cluster, *sought);
     }
-    let (Fault::Crash(who, _) | Fault::PowerCut(who, _) | Fault::Isolate(who, _)) = fault else {
+    let (Fault::Crash(who, _)
+    | Fault::PowerCut(who, _)
+    | Fault::Isolate(who, _)
+    | Fault::Pause(who @ Who::Party(..), _)) = fault
+    else {
         return false;
     };
     let waits = match who {
-        Who::Sender | Who::Receiver | Who::Candidate => true,
+        Who::Sender | Who::Receiver | Who::Candidate | Who::Party(..) => true,
         Who::Proposer | Who::Founder => !cluster.sim.oracle(|oracle| oracle.is_born()),
         Who::Machine(_) | Who::Leader(_) => false,
     };
@@ -476,6 +480,7 @@ fn find(cluster: &Cluster, who: Who) -> Option<usize> {
         Who::Candidate => cluster.sim.lookout(|lookout| lookout.candidate())?,
         Who::Proposer => cluster.sim.oracle(|oracle| oracle.proposer())?,
         Who::Founder => cluster.sim.oracle(|oracle| oracle.founder())?,
+        Who::Party(party, phase) => cluster.sim.oracle(|oracle| oracle.party(party, phase))?,
     };
     cluster.sim.machines[m].inbox.is_up().then_some(m)
 }

@@ -263,13 +263,16 @@ impl Holder {
     }
 }
 
-/// Looks at all leases again and again, for ever.
+/// Looks at all leases and transactions again and again, for ever.
 pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
     loop {
         sim.time.sleep(LOOK_EVERY).await;
         let health = Health { well: is_well(&sim), runs: sim.running(), election };
         let now = sim.now();
-        sim.oracle(|oracle| oracle.watch_leases(now, &health));
+        sim.oracle(|oracle| {
+            oracle.watch_leases(now, &health);
+            oracle.watch_transactions(now, &health);
+        });
     }
 }
 

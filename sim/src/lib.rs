@@ -6,6 +6,7 @@
 //! | [`world`], [`member`], [`log`], [`inbox`] | one process: core's contract carried out on them |
 //! | [`client`], `peek`, `requests`, `watch` | what clients and nodes ask during a run |
 //! | `holders`, `keepers` | clients that hold locks, and those whose keys end |
+//! | `transactors` | clients that run transactions: lists, a bank, bookings |
 //! | [`call`], [`history`] | what they asked, and what they saw |
 //! | [`oracle`], [`trace`], [`rare`] | what sees all machines at once |
 //! | `reads`, `ring`, `panics` | judges of answers and owners, and what a panic said |
@@ -50,6 +51,7 @@ pub mod shrink;
 pub mod store;
 pub mod swarm;
 pub mod trace;
+mod transactors;
 pub mod unjudged;
 mod watch;
 pub mod world;

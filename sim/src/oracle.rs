@@ -18,6 +18,7 @@
 //! | STREAM | what is read of a stream is what was written, within its window, and every stream ends: see `oracle/streams.rs` |
 //! | WATCH | a watch tells exactly what was committed in its range, in order and once, or that it cannot: see `oracle/watches.rs` |
 //! | LEASE | what nodes take themselves to hold fits, and ends in time: see `oracle/leases.rs` |
+//! | ATOM, TXN, DOUBT, BANK, SKEW | transactions are whole and end: see `oracle/transactions.rs` |
 //! | LEAVE | nobody is let go, unless by force, when those who would be left could decide nothing: see `oracle/leave.rs` |
 //! | TRUTH | every command does and every read finds what a state machine of the simulator's own says: see `oracle/truth.rs` |
 //! | RING | when all is well every member's ring is that of those who live (asked by the process) |
@@ -40,6 +41,7 @@
 //! | `config.rs`, `directory.rs` | who takes part in which group |
 //! | `member.rs` | what members think of each other |
 //! | `requests.rs`, `streams.rs` | what nodes ask of each other |
+//! | `transactions.rs` | the steps of transactions in all shards, and what their callers hear |
 //! | `watches.rs` | what watches tell |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -62,6 +64,7 @@ mod mirror;
 mod requests;
 mod state;
 mod streams;
+mod transactions;
 mod truth;
 mod watches;
 
@@ -80,6 +83,7 @@ use requests::Requests;
 pub use requests::{Asked, Asking, RequestCounts};
 pub use streams::Pipe;
 use streams::Streams;
+use transactions::Transactions;
 pub use watches::WatchId;
 use watches::Watches;
 
@@ -105,6 +109,7 @@ pub struct Oracle {
     views: Views,
     requests: Requests,
     streams: Streams,
+    transactions: Transactions,
     watches: Watches,
     answers: Answers,
     /// Logs of replicas that are no more, as they were last durable: what they said before still counts.

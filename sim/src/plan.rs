@@ -25,10 +25,12 @@ mod show;
 mod sought;
 mod steady;
 mod torn;
+mod transactions;
 
 pub use birth::Birth;
 pub use churn::{Change, Name};
 pub use sought::Sought;
+pub use transactions::{Party, Phase};
 
 /// Everything about a run that its seed decides.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -103,6 +105,9 @@ pub struct Workload {
     /// Logical clients that set keys which end.
     #[serde(default)]
     pub keepers: usize,
+    /// Logical clients that run transactions.
+    #[serde(default)]
+    pub transactors: usize,
 }
 
 /// A fault and its moment.
@@ -131,6 +136,8 @@ pub enum Who {
     Proposer,
     /// Whoever holds a cluster that another decides over; waited for.
     Founder,
+    /// A party to a transaction in this phase; waited for.
+    Party(Party, Phase),
 }
 
 /// Something that goes wrong, and for how long.
@@ -240,6 +247,12 @@ impl Plan {
     #[must_use]
     pub fn leases(seed: u64) -> Self {
         steady::plan_about(faults::Theme::Leases, seed)
+    }
+
+    /// A plan about transactions.
+    #[must_use]
+    pub fn transactions(seed: u64) -> Self {
+        transactions::plan(seed)
     }
 
     /// The same without any fault.

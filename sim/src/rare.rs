@@ -109,6 +109,23 @@ rare! {
     FormerVoter: "membership: a deposed leader linked to a former voter that has dropped its replica",
     LeaseLost: "lease: lost, and its holder told",
     LifeLost: "lease: the keys of a node that lives ended",
+    TxnOneShard: "transaction: committed in one shard",
+    TxnTwoShards: "transaction: committed in two shards",
+    TxnMoreShards: "transaction: committed in three or four shards",
+    TxnReleased: "transaction: committed with a release",
+    TxnAudited: "transaction: committed a read of all accounts",
+    TxnLate: "transaction: committed after its caller had died or given up",
+    TxnConflict: "transaction: conflict",
+    TxnFailed: "transaction: failed for certain",
+    TxnUnknown: "transaction: outcome unknown",
+    TxnLocked: "transaction: a part met a lock or a reservation",
+    TxnBarred: "transaction: a decision came after an inquiry, or in another session",
+    InquiryAborts: "transaction: an inquiry found no decision",
+    InquiryCommits: "transaction: an inquiry found it committed",
+    ReadLocked: "transaction: a read waited for its lock",
+    ScanReserved: "transaction: a scan reserved a partition",
+    WriteLocked: "transaction: a plain write waited for its lock",
+    WriteStuck: "transaction: a plain write failed at a stuck part",
     RingSwapped: "ring: one member came in the moment in which another went",
     RemovedStands: "membership: removed replica stood for election",
     GenesisReleased: "birth: a genesis given up",
@@ -152,13 +169,17 @@ impl Reached {
         self.0.get(&rare).copied().unwrap_or(0)
     }
 
-    fn add(&mut self, rare: Rare) {
-        *self.0.entry(rare).or_insert(0) += 1;
+    pub(crate) fn add(&mut self, rare: Rare) {
+        self.add_times(rare, 1);
     }
 
-    fn add_if(&mut self, rare: Rare, reached: bool) {
-        if reached {
-            self.add(rare);
+    pub(crate) fn add_if(&mut self, rare: Rare, reached: bool) {
+        self.add_times(rare, u64::from(reached));
+    }
+
+    pub(crate) fn add_times(&mut self, rare: Rare, times: u64) {
+        if times > 0 {
+            *self.0.entry(rare).or_insert(0) += times;
         }
     }
 }
@@ -518,6 +539,7 @@ impl Lookout {
                 self.reached.add(Rare::SnapshotInstalled);
                 self.reached.add_if(Rare::SnapshotInSplit, split());
             }
+            StoreDone::Locked { .. } => self.reached.add(Rare::ReadLocked),
             StoreDone::InstallRefused { .. } => self.reached.add(Rare::SnapshotRefused),
             StoreDone::Read { answer: Answer::NoCursor, .. } => {
                 self.reached.add(Rare::CursorLost);
@@ -526,7 +548,6 @@ impl Lookout {
             | StoreDone::Read { .. }
             | StoreDone::Applied { .. }
             | StoreDone::Persisted { .. }
-            | StoreDone::Locked { .. }
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::Failed { .. } => {}

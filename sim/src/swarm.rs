@@ -21,7 +21,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::chaos::Chaos;
 use crate::check::{
-    Answers, Checker, Durable, Linearizable, LocalReads, Outcomes, Sessions, Verdict,
+    Answers, Checker, Durable, Linearizable, Lists, LocalReads, Outcomes, Sessions, Verdict,
 };
 use crate::client::{Client, Keys, partition_name};
 use crate::clock::Nanos;
@@ -37,8 +37,13 @@ use crate::peek::Peeker;
 use crate::plan::{Plan, Workload};
 use crate::rare::{Rare, Reached};
 use crate::shrink::{Shrunk, shrink};
+use crate::transactors::Notes;
 use crate::watch::Watcher;
 use crate::world::Sim;
+
+mod transactions;
+
+use transactions::Transactors;
 
 /// How to run a seed.
 #[derive(Clone, Debug, Default)]
@@ -67,6 +72,8 @@ pub enum Suite {
     Torn,
     /// [`Plan::leases`].
     Leases,
+    /// [`Plan::transactions`].
+    Transactions,
 }
 
 /// What came of a seed.
@@ -98,6 +105,8 @@ pub struct Report {
     pub watches: (u64, u64, u64),
     /// What was held.
     pub leases: LeaseCounts,
+    /// The longest time for which a part of a transaction was in doubt while all was well.
+    pub doubt_max: Duration,
     /// Checkers that could not judge the history, and why.
     pub unjudged: Vec<String>,
     /// What the clients saw.
@@ -135,6 +144,7 @@ struct Remains {
     /// Where the clients run.
     crowd: Option<NodeId>,
     recorder: Recorder,
+    notes: Arc<Mutex<Notes>>,
     faults: (u64, u64),
 }
 
@@ -160,12 +170,13 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
 
 impl Suite {
     /// What `swarm` takes for each.
-    const FLAGS: [(Self, &str); 5] = [
+    const FLAGS: [(Self, &str); 6] = [
         (Self::Mixed, ""),
         (Self::Churn, " --churn"),
         (Self::Steady, " --steady"),
         (Self::Torn, " --torn"),
         (Self::Leases, " --leases"),
+        (Self::Transactions, " --transactions"),
     ];
 
     fn plan_of(self, seed: u64) -> Plan {
@@ -175,6 +186,7 @@ impl Suite {
             Self::Churn => Plan::churning(seed),
             Self::Torn => Plan::torn(seed),
             Self::Leases => Plan::leases(seed),
+            Self::Transactions => Plan::transactions(seed),
         }
     }
 }
@@ -258,7 +270,8 @@ fn run_world(plan: &Plan, options: &Options) -> (Report, Weak<Sim>) {
     let counts = remains.recorder.counts();
     let mut unjudged = Vec::new();
     if failure.is_none() {
-        failure = judge(&history, plan.faults.is_empty(), &mut unjudged);
+        let lists = &lock(&remains.notes).lists;
+        failure = judge(&history, lists, plan.faults.is_empty(), &mut unjudged);
     }
     let sim = remains.sim.as_ref();
     let applied = sim.map_or(0, |sim| {
@@ -272,13 +285,17 @@ fn run_world(plan: &Plan, options: &Options) -> (Report, Weak<Sim>) {
         counts,
         faults: remains.faults,
         applied,
-        reached: sim
-            .map_or_else(Reached::default, |sim| sim.lookout(|lookout| lookout.reached.clone())),
+        reached: sim.map_or_else(Reached::default, |sim| {
+            let mut reached = sim.lookout(|lookout| lookout.reached.clone());
+            sim.oracle(|oracle| oracle.count_transactions(&mut reached));
+            reached
+        }),
         messages: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.messages())),
         requests: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.requests())),
         streams: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.streams())),
         watches: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.watches())),
         leases: sim.map_or_else(Default::default, |sim| sim.oracle(|oracle| oracle.leases())),
+        doubt_max: Duration::from_nanos(sim.map_or(0, |sim| sim.oracle(|o| o.doubt_max()))),
         last_events: match (&failure, sim) {
             (Some(_), Some(sim)) => sim.trace(|trace| trace.last()),
             _ => String::new(),
@@ -346,12 +363,14 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         let sim = Arc::clone(&cluster.sim);
         crowd.spawn(Peeker::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
     }
-    if plan.workload.holders + plan.workload.keepers > 0 {
+    if plan.workload.holders + plan.workload.keepers + plan.workload.transactors > 0 {
         let sim = Arc::clone(&cluster.sim);
         sim.oracle(|oracle| oracle.expect_news());
         crowd.spawn(holders::watch(sim, nanos(plan.timers.election_max)));
     }
     let held = hold(&cluster, &plan, &crowd, end);
+    let notes = Arc::clone(&lock(&remains).notes);
+    let transactors = Transactors::start(&cluster, &crowd, notes, end);
     let mut chaos = Chaos::new(&plan);
     let passed = chaos.run(&mut cluster, end).await;
     lock(&remains).faults = (chaos.done, chaos.skipped);
@@ -366,6 +385,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
     cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
     cluster.noticed(SETTLE_MAX).await.map_err(stuck)?;
+    transactors.ended(&cluster).await?;
     let living = cluster.living();
     cluster.sim.oracle(|oracle| {
         oracle.be_quiet(cluster.sim.now());
@@ -378,7 +398,9 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         holder.await.expect("a client that panics ends the run");
     }
     watched(&cluster).await?;
-    cluster.pass(cluster.sim.now() + nanos(QUIET)).await.map_err(broken)?;
+    let quiet_until = cluster.sim.now() + nanos(QUIET);
+    transactors.finish(&cluster).await?;
+    cluster.pass(quiet_until).await.map_err(broken)?;
     let now = cluster.sim.now();
     cluster.sim.oracle(|oracle| {
         oracle.on_requests_over(now);
@@ -529,18 +551,24 @@ async fn read_everything(
 }
 
 /// Lets every checker judge the history, of a run without faults more strictly.
-fn judge(history: &History, calm: bool, unjudged: &mut Vec<String>) -> Option<Failure> {
+fn judge(
+    history: &History,
+    lists: &Lists,
+    calm: bool,
+    unjudged: &mut Vec<String>,
+) -> Option<Failure> {
     let outcomes = if calm { Outcomes::CALM } else { Outcomes::default() };
     let checkers: [&dyn Checker; 6] =
         [&Answers, &Linearizable::default(), &Sessions, &LocalReads, &Durable, &outcomes];
-    for checker in checkers {
-        match checker.check(history) {
+    let verdicts = checkers.iter().map(|checker| (checker.name(), checker.check(history)));
+    for (name, verdict) in verdicts.chain([("lists", lists.check())]) {
+        match verdict {
             Verdict::Ok => {}
-            Verdict::Unknown { why } => unjudged.push(format!("{}: {why}", checker.name())),
+            Verdict::Unknown { why } => unjudged.push(format!("{name}: {why}")),
             Verdict::Violation(violation) => {
                 return Some(Failure {
                     class: Class::Safety,
-                    problem: format!("{}: {violation}", checker.name()),
+                    problem: format!("{name}: {violation}"),
                 });
             }
         }
@@ -551,6 +579,7 @@ fn judge(history: &History, calm: bool, unjudged: &mut Vec<String>) -> Option<Fa
 fn broken(violation: Violation) -> Failure {
     let class = match violation.check {
         "HASH" => Class::Divergence,
+        "DOUBT" => Class::Liveness,
         _ => Class::Safety,
     };
     Failure { class, problem: violation.to_string() }
@@ -636,6 +665,7 @@ impl Report {
             streams: (0, 0),
             watches: (0, 0, 0),
             leases: LeaseCounts::default(),
+            doubt_max: Duration::ZERO,
             unjudged: Vec::new(),
             history: History::default(),
             last_events: String::new(),

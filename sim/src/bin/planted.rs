@@ -54,6 +54,8 @@ enum Suite {
     Torn,
     /// Seeds about semaphores, locks, elections and keys that end.
     Leases,
+    /// Seeds about transactions.
+    Transactions,
     /// Drawn lives of small clusters of failure detectors.
     Gossip,
     /// The tests of core: for what a simulated cluster does not do yet.
@@ -108,7 +110,9 @@ fn main() -> Result<ExitCode, Error> {
     for patch in &patches {
         bed.plant(patch)?;
         let program = match patch.suite {
-            Suite::Swarm | Suite::Churn | Suite::Torn | Suite::Leases => Some(bed.build("swarm")?),
+            Suite::Swarm | Suite::Churn | Suite::Torn | Suite::Leases | Suite::Transactions => {
+                Some(bed.build("swarm")?)
+            }
             Suite::Gossip => Some(bed.build("gossip")?),
             Suite::Core => None,
         };
@@ -133,7 +137,12 @@ fn main() -> Result<ExitCode, Error> {
 fn row(patch: &Patch, finding: &Finding, cpu: u64) -> String {
     let Patch { id, name, .. } = patch;
     let after = |seeds: u64| match patch.suite {
-        Suite::Swarm | Suite::Churn | Suite::Torn | Suite::Leases | Suite::Gossip => {
+        Suite::Swarm
+        | Suite::Churn
+        | Suite::Torn
+        | Suite::Leases
+        | Suite::Transactions
+        | Suite::Gossip => {
             format!("{seeds} seeds")
         }
         Suite::Core => String::from("core's tests"),
@@ -191,6 +200,9 @@ fn seeds(suite: Suite, first: u64, count: u64) -> Vec<String> {
         Suite::Churn => format!("--jobs 1 --failures 1 --churn --first {first} --seeds {count}"),
         Suite::Torn => format!("--jobs 1 --failures 1 --torn --first {first} --seeds {count}"),
         Suite::Leases => format!("--jobs 1 --failures 1 --leases --first {first} --seeds {count}"),
+        Suite::Transactions => {
+            format!("--jobs 1 --failures 1 --transactions --first {first} --seeds {count}")
+        }
         Suite::Swarm | Suite::Core => {
             format!("--jobs 1 --failures 1 --steady --first {first} --seeds {count}")
         }
@@ -258,6 +270,7 @@ impl Bed {
                 Some("churn") => Suite::Churn,
                 Some("torn") => Suite::Torn,
                 Some("leases") => Suite::Leases,
+                Some("transactions") => Suite::Transactions,
                 Some(_) | None => Suite::Swarm,
             };
             let (id, name) = (id.to_owned(), name.replace('-', " "));

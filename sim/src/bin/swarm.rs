@@ -66,6 +66,9 @@ struct Args {
     /// Plans about semaphores, locks, elections and keys that end.
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn"])]
     leases: bool,
+    /// Plans about transactions.
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases"])]
+    transactions: bool,
     /// Seconds of faults, instead of what the plan says.
     #[arg(long)]
     chaos: Option<u64>,
@@ -80,6 +83,7 @@ fn main() -> io::Result<ExitCode> {
         aloud: args.aloud,
         calm: args.calm,
         suite: match (args.churn, args.steady, args.torn, args.leases) {
+            _ if args.transactions => Suite::Transactions,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,
@@ -156,6 +160,7 @@ struct Total {
     /// Requests asked and answered, directions of streams and those that ended well, watches and
     /// what they told, holdings.
     asked: [u64; 10],
+    doubt_max: Duration,
     unjudged: Unjudged,
     rare: Table,
     failed: Vec<Report>,
@@ -213,6 +218,7 @@ impl Total {
         for (sum, count) in self.asked.iter_mut().zip(counts) {
             *sum += count;
         }
+        self.doubt_max = self.doubt_max.max(report.doubt_max);
         self.rare.add(&report.reached);
         self.unjudged.add(&report);
         if !report.passed() {
@@ -236,6 +242,9 @@ impl std::fmt::Display for Total {
             self.faults,
             self.entries
         )?;
+        if !self.doubt_max.is_zero() {
+            write!(f, " in doubt for {:.1?} at most while all was well;", self.doubt_max)?;
+        }
         for report in &self.failed {
             write!(f, " [{}]", report.plan.seed)?;
         }

@@ -8,6 +8,7 @@
 //!    is more; all of it is of the revision that it names.
 //! 4. A local read may be older, but not than it says: it has every write that was acknowledged longer ago than that.
 //! 5. Nobody is told early that the outcome is not known, unless his session was rightly forgotten just before.
+//! 6. Rules 2 and 4 count a transaction from its acknowledgement, also where it is still in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -55,6 +56,8 @@ pub struct Question {
     group: GroupId,
     at: Nanos,
     least: u64,
+    /// How many writes had failed at stuck parts.
+    stuck: u64,
 }
 
 /// How old a read says that it can be, and when it said so. None within: it does not know.
@@ -91,14 +94,21 @@ impl Oracle {
     pub fn on_question(&self, partition: &str, now: Nanos) -> Question {
         let group = self.home_of(partition);
         let least = self.answers.known.get(&group).map_or(0, |known| known.told);
-        Question { group, at: now, least }
+        Question { group, at: now, least, stuck: self.writes_failed(group) }
+    }
+
+    fn writes_failed(&self, group: GroupId) -> u64 {
+        self.answers.shard(group).map_or(0, |shard| shard.parts().writes_failed)
     }
 
     /// An entry is applied for the first time.
     pub(super) fn on_truth(&mut self, group: GroupId, entry: &Entry) {
         let shard = self.answers.shards.entry(group).or_default();
         if let Err(problem) = shard.apply(group, entry) {
-            self.fail("TRUTH", format!("{group} {}: {problem}", entry.index));
+            return self.fail("TRUTH", format!("{group} {}: {problem}", entry.index));
+        }
+        for step in shard.take_steps() {
+            self.on_step(group, &step);
         }
     }
 
@@ -156,14 +166,16 @@ impl Oracle {
 
     /// A client was answered.
     pub fn on_answer(&mut self, op: &Op, question: Question, done: &Done, age: Option<Age>) {
-        let Question { group, at, mut least } = question;
+        let Question { group, at, mut least, .. } = question;
         let local = matches!(op, Op::Get { local: true, .. } | Op::Scan { local: true, .. });
+        let since = if local { age.map_or(0, fresh_since) } else { at };
         if local {
-            least = age.map_or(0, |age| self.acknowledged_before(group, age));
+            least = self.acknowledged_before(group, since);
         }
         let nothing = Shard::default();
         let shard = self.answers.shards.get(&group).unwrap_or(&nothing);
-        if let Err(problem) = fits(shard, op, done, least) {
+        let transacted = self.transacted_before(op, group, since);
+        if let Err(problem) = transacted.and_then(|more| fits(shard, op, done, least.max(more))) {
             let age = age.map(|(_, age)| format!("; its age is {age:?}")).unwrap_or_default();
             let problem = format!("{op} -> {done}: {problem}{age}; asked at {at}, v{least} known");
             return self.fail("ANSWER", problem);
@@ -200,11 +212,8 @@ impl Oracle {
         }
     }
 
-    /// The last revision that was acknowledged longer ago than a read says that it can be old.
-    fn acknowledged_before(&self, group: GroupId, (now, age): Age) -> u64 {
-        let Some(age) = age.map(nanos) else { return 0 };
-        let (part, moment) = AGE_SLACK;
-        let since = now.saturating_sub(age + age / part + moment);
+    /// The last revision that was acknowledged before a moment.
+    fn acknowledged_before(&self, group: GroupId, since: Nanos) -> u64 {
         let known = self.answers.known.get(&group).map_or(&[][..], |known| &known.acknowledged);
         let before = known.partition_point(|(at, _)| *at < since);
         before.checked_sub(1).map_or(0, |place| known[place].1)
@@ -241,12 +250,9 @@ impl Oracle {
         let forgotten = self.answers.known.get(&question.group).and_then(|known| known.forgotten);
         let may_be_early = match failure {
             // Of these only the pages of a scan that goes on are interrupted.
-            Failure::Deadline
-            | Failure::Interrupted
-            | Failure::Older
-            | Failure::Locked
-            | Failure::Malformed => false,
+            Failure::Deadline | Failure::Interrupted | Failure::Older | Failure::Malformed => false,
             Failure::OutcomeUnknown => forgotten.is_some_and(|at| at + FORGOTTEN_FOR > question.at),
+            Failure::Locked => self.writes_failed(question.group) > question.stuck,
             Failure::Closed { .. } => true,
         };
         let waited = now - question.at;
@@ -256,6 +262,12 @@ impl Oracle {
             self.fail("ANSWER", problem);
         }
     }
+}
+
+/// A read of this age has all that was acknowledged before the moment returned.
+fn fresh_since((now, age): Age) -> Nanos {
+    let (part, moment) = AGE_SLACK;
+    age.map(nanos).map_or(0, |age| now.saturating_sub(age + age / part + moment))
 }
 
 /// The greatest revision that an answer tells of.

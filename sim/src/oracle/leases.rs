@@ -416,6 +416,11 @@ impl Oracle {
         self.leases.counts.lost += u64::from(self.leases.claims.len() < before);
     }
 
+    /// A holder stops counting on its lease: a transaction is to give it back.
+    pub(crate) fn on_lease_transacted(&mut self, holder: &Bytes) {
+        self.leases.claims.retain(|claim| claim.seeker.1 != holder);
+    }
+
     /// A process has ended, and whoever lived in it.
     pub fn on_holders_lost(&mut self, machine: usize) {
         let leases = &mut self.leases;
@@ -476,9 +481,8 @@ impl Oracle {
         for group in groups {
             let term = self.groups[&group].leaders.last_key_value().map_or(Term(0), |(t, _)| *t);
             let Some((stamp, ends)) = self.what_ends(group) else { continue };
+            let is_led = self.is_led(group, health);
             let timing = self.leases.groups.entry(group).or_default();
-            let mut leads = timing.leads.iter();
-            let is_led = leads.any(|(machine, led)| *led == term && health.runs[*machine]);
             let is_new = std::mem::replace(&mut timing.term, term) != term;
             timing.ends.retain(|thing, _| ends.iter().any(|(there, _)| there == thing));
             for (thing, ends) in ends {
@@ -500,6 +504,13 @@ impl Oracle {
             }
             self.watch_turns(group, passed, health.well && is_led);
         }
+    }
+
+    /// Whether the leader of a group's last term runs and still leads.
+    pub(super) fn is_led(&self, group: GroupId, health: &Health) -> bool {
+        let term = self.groups[&group].leaders.keys().next_back();
+        let mut leads = self.leases.groups.get(&group).into_iter().flat_map(|timing| &timing.leads);
+        leads.any(|(machine, led)| Some(led) == term && health.runs[*machine])
     }
 
     /// What of a group ends, and when in its time; and that time.

@@ -19,8 +19,10 @@ use ring_core::shard::command::{
 use ring_core::shard::ending::Life;
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 
+pub(super) mod parts;
 pub(super) mod queues;
 
+use parts::{Parts, Passage, Step};
 use queues::Queues;
 
 /// So many keys end in one entry; the rest of those that are over goes with the next.
@@ -39,6 +41,8 @@ pub(super) struct Shard {
     outcomes: Vec<Vec<Due>>,
     /// Shard time after each entry.
     stamps: Vec<u64>,
+    /// How many parts and decisions there were after each entry.
+    open: Vec<(u64, u64)>,
     version: u8,
     /// In the order in which they were opened.
     sessions: Vec<Session>,
@@ -52,6 +56,7 @@ pub(super) struct Shard {
 struct Content {
     partitions: BTreeMap<Bytes, Keys>,
     queues: Queues,
+    parts: Parts,
     /// Keys that end, with their partitions.
     endings: Vec<(End, Bytes, Bytes)>,
 }
@@ -104,10 +109,20 @@ impl Shard {
         &self.content.queues
     }
 
-    /// Keys that end at a time that is known, with their partitions.
+    pub(super) fn parts(&self) -> &Parts {
+        &self.content.parts
+    }
+
+    /// The steps of transactions since the last call.
+    pub(super) fn take_steps(&mut self) -> Vec<Step> {
+        std::mem::take(&mut self.content.parts.steps)
+    }
+
+    /// Keys that end at a time that is known, with their partitions. A locked key has no such time.
     pub(super) fn endings(&self) -> impl Iterator<Item = (&Bytes, &Bytes, u64)> {
-        let Content { queues, endings, .. } = &self.content;
-        endings.iter().filter_map(|(end, partition, key)| match end {
+        let Content { queues, endings, parts, .. } = &self.content;
+        let free = endings.iter().filter(|(_, of, key)| parts.locked_since(of, key).is_none());
+        free.filter_map(|(end, partition, key)| match end {
             End::At(at) => Some((partition, key, *at)),
             End::With(token) => (!queues.is_held(*token)).then_some((partition, key, self.stamp())),
         })
@@ -129,6 +144,7 @@ impl Shard {
             EntryBody::Data(data) => self.apply_payload(group, data)?,
         };
         self.outcomes.push(due);
+        self.open.push(self.content.parts.counts());
         self.stamps.resize(self.outcomes.len(), self.stamp());
         let revision = self.revision();
         // Of an entry with data the revision is there already.
@@ -186,12 +202,12 @@ impl Shard {
     fn apply_command(
         &mut self,
         turn: &mut Turn<'_>,
-        session: SessionId,
+        id: SessionId,
         (seq, first): (Seq, Seq),
         command: &[u8],
     ) -> Found<Due> {
         let exactly = |outcome| Due { outcome, is_old: false };
-        let place = session.0.checked_sub(1).map(len_usize);
+        let place = id.0.checked_sub(1).map(len_usize);
         let known = place.and_then(|place| self.sessions.get_mut(place));
         let Some(session) = known else { return Ok(exactly(ItemOutcome::Expired)) };
         let next = len_u64(session.replies.len()) + 1;
@@ -207,12 +223,23 @@ impl Shard {
             let reply = session.replies[len_usize(seq.0 - 1)].clone();
             return Ok(Due { outcome: ItemOutcome::Done(reply), is_old: seq < session.wanted });
         }
-        session.wanted = session.wanted.max(first.min(seq));
         let outcome = match postcard::from_bytes::<Command<&[u8]>>(command) {
             Ok(command) if command.since() > turn.version => Outcome::Malformed,
-            Ok(command) => turn.carry_out(&mut self.content, &command)?,
+            Ok(Command::Transaction(_)) => {
+                // Parts outlive their entry, so they own their bytes.
+                let Ok(Command::Transaction(step)) = postcard::from_bytes(command) else {
+                    unreachable!("it was just read as one");
+                };
+                Outcome::Transaction(turn.step(&mut self.content, id, step)?)
+            }
+            Ok(command) => match self.content.parts.pass(&command, turn.stamp) {
+                Passage::Free => turn.carry_out(&mut self.content, &command)?,
+                Passage::Waits => return Ok(exactly(ItemOutcome::Gap { next: seq })),
+                Passage::Fails => Outcome::Skipped,
+            },
             Err(_) => Outcome::Malformed,
         };
+        session.wanted = session.wanted.max(first.min(seq));
         session.replies.push(outcome.clone());
         Ok(exactly(ItemOutcome::Done(outcome)))
     }
@@ -265,6 +292,11 @@ impl Shard {
                 let bytes = due.iter().map(|(key, value, _)| len_u64(key.len() + value.len()));
                 (info.group, info.revision, info.applied) == (group, Revision(revision), applied)
                     && (info.keys, info.bytes) == (len_u64(due.len()), bytes.sum())
+            }
+            (Query::Transactions, Answer::Transactions(open)) => {
+                let due = applied.0.checked_sub(1).and_then(|at| self.open.get(len_usize(at)));
+                let found = (u64::from(open.prepared), u64::from(open.decided));
+                open.shard == group && found == due.copied().unwrap_or_default()
             }
             // Their cursors and what they forget are their own; see `answers.rs` and `watches.rs`.
             (Query::Semaphore(query), Answer::Semaphore(answer)) => {
@@ -354,12 +386,15 @@ struct Turn<'a> {
 impl Turn<'_> {
     /// Removes keys that are over, each at a revision of its own.
     fn end_keys(&mut self, content: &mut Content) -> Found {
-        let Content { partitions, queues, endings } = content;
+        let Content { partitions, queues, parts, endings } = content;
         let is_over = |end: End| match end {
             End::With(token) => !queues.is_held(token),
             End::At(at) => at <= self.stamp,
         };
-        let mut over: Vec<_> = endings.extract_if(.., |(end, ..)| is_over(*end)).collect();
+        let goes = |(end, partition, key): &mut (End, Bytes, Bytes)| {
+            is_over(*end) && parts.locked_since(partition, key).is_none()
+        };
+        let mut over: Vec<_> = endings.extract_if(.., goes).collect();
         over.sort_by_cached_key(|(end, partition, key)| {
             (*end, partition.len(), partition.clone(), key.clone())
         });
@@ -375,7 +410,7 @@ impl Turn<'_> {
         let data = self.data;
         let partition = match command {
             Command::Skip => return Ok(Outcome::Skipped),
-            Command::Transaction(_) => return Err(String::from("no client sends transactions")),
+            Command::Transaction(_) => unreachable!("a step needs its session"),
             Command::Semaphore(command) => {
                 return Ok(Outcome::Semaphore(content.queues.carry_out(command)));
             }

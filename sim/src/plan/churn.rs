@@ -252,6 +252,17 @@ fn faults(plan: &Plan, theme: Theme, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
+/// Joins, and another change every few seconds: for a short plan that has faults of its own.
+pub(super) fn changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    let mut faults = joins(plan, rng);
+    let mut at = 4 * SECOND + rng.below(3 * SECOND);
+    while at < crate::net::nanos(plan.chaos) {
+        faults.push(Scheduled { at, fault: Fault::Churn(change(plan, Theme::Any, rng)) });
+        at += SECOND + rng.below(5 * SECOND);
+    }
+    faults
+}
+
 /// The machines beyond the founders come one by one, or all at once.
 fn joins(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let at_once = rng.chance(1, 3);

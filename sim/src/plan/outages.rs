@@ -207,7 +207,8 @@ fn known(who: Who) -> Takes {
         | Who::Receiver
         | Who::Candidate
         | Who::Proposer
-        | Who::Founder => Takes::One(None),
+        | Who::Founder
+        | Who::Party(..) => Takes::One(None),
     }
 }
 

@@ -26,7 +26,7 @@ impl fmt::Display for Plan {
         )?;
         writeln!(
             f,
-            "  turns of {}, window {} B, queue {} B; {} clients ({} only read; {} watch, {} look, {} hold and {} set keys that end beside them), {} ops/s on {} partitions x {} keys, padding {}, \
+            "  turns of {}, window {} B, queue {} B; {} clients ({} only read; {} watch, {} look, {} transact, {} hold and {} set keys that end beside them), {} ops/s on {} partitions x {} keys, padding {}, \
              mix {:?}, stale {} %, time-out {:?}",
             self.pace.turn_inputs,
             self.pace.window_bytes,
@@ -35,6 +35,7 @@ impl fmt::Display for Plan {
             w.readers,
             w.watchers,
             w.peekers,
+            w.transactors,
             w.holders,
             w.keepers,
             w.rate,
@@ -96,6 +97,7 @@ impl fmt::Display for Who {
             Self::Candidate => write!(f, "candidate"),
             Self::Proposer => write!(f, "proposer of the cluster"),
             Self::Founder => write!(f, "founder of the cluster"),
+            Self::Party(party, phase) => write!(f, "{party:?} of a transaction that is {phase:?}"),
         }
     }
 }

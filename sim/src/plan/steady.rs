@@ -290,5 +290,6 @@ fn workload(rng: &mut Rng) -> Workload {
         peekers: *pick(&mut rng.fork(55), &[0, 1, 2]),
         holders: *pick(&mut rng.fork(61), &[0, 0, 0, 4, 8]),
         keepers: *pick(&mut rng.fork(62), &[0, 0, 0, 2, 4]),
+        transactors: 0,
     }
 }

@@ -1,0 +1,239 @@
+//! A shard's side of transactions, as a second state machine sees it. It has no table of locks:
+//! each question goes through the operations of all prepared parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ring_core::ids::{SessionId, len_u64};
+use ring_core::shard::command::{Command, Expect};
+use ring_core::shard::semaphore::command::SemaphoreCommand;
+use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
+
+use super::{Content, Found, Keys, Turn, now};
+
+/// What is open in one shard.
+#[derive(Debug, Default)]
+pub(in crate::oracle) struct Parts {
+    /// Each with the shard time of its prepare.
+    prepared: BTreeMap<TxnId, (u64, Vec<Op<Bytes>>)>,
+    decided: BTreeSet<TxnId>,
+    /// Tries that an inquiry has found without a decision.
+    barred: Vec<TxnId>,
+    /// Until when keys and partitions refuse prepares.
+    reserved_keys: BTreeMap<(Bytes, Bytes), u64>,
+    reserved_partitions: BTreeMap<Bytes, u64>,
+    /// Steps that the oracle has yet to see.
+    pub(super) steps: Vec<Step>,
+    /// How often a plain write had to wait.
+    pub(in crate::oracle) writes_waited: u64,
+    /// Plain writes that failed at a stuck part.
+    pub(in crate::oracle) writes_failed: u64,
+}
+
+/// A step that was carried out, and the shard's revision after it.
+#[derive(Debug)]
+pub(in crate::oracle) struct Step {
+    pub(in crate::oracle) command: TransactionCommand<Bytes>,
+    pub(in crate::oracle) outcome: TransactionOutcome,
+    pub(in crate::oracle) revision: u64,
+}
+
+/// What locks do to a plain write.
+pub(super) enum Passage {
+    Free,
+    Waits,
+    Fails,
+}
+
+impl Parts {
+    /// How many parts and how many decisions there are.
+    pub(super) fn counts(&self) -> (u64, u64) {
+        (len_u64(self.prepared.len()), len_u64(self.decided.len()))
+    }
+
+    /// When the oldest part was prepared that reads or writes a key.
+    pub(super) fn locked_since(&self, partition: &[u8], key: &[u8]) -> Option<u64> {
+        let parts = self.prepared.values();
+        let locking = parts.filter(|(_, ops)| ops.iter().any(|op| covers(op, partition, key)));
+        locking.map(|(since, _)| *since).min()
+    }
+
+    pub(super) fn pass(&mut self, command: &Command<&[u8]>, stamp: u64) -> Passage {
+        let (partition, keys) = match command {
+            Command::Put { partition, key, .. }
+            | Command::Delete { partition, key }
+            | Command::CompareAndSet { partition, key, .. }
+            | Command::PutLiving { partition, key, .. } => (*partition, vec![*key]),
+            Command::Batch { partition, changes } => {
+                (*partition, changes.iter().map(|change| change.key).collect())
+            }
+            Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => {
+                return Passage::Free;
+            }
+        };
+        let oldest = keys.iter().filter_map(|key| self.locked_since(partition, key)).min();
+        if oldest.is_some_and(|since| stamp < since + STUCK) {
+            for key in keys {
+                if self.locked_since(partition, key).is_some() {
+                    let name = (Bytes::copy_from_slice(partition), Bytes::copy_from_slice(key));
+                    self.reserved_keys.insert(name, stamp + KEY_RESERVED);
+                }
+            }
+            self.writes_waited += 1;
+            return Passage::Waits;
+        }
+        self.reserved_keys.retain(|(of, key), _| of != partition || !keys.contains(&&key[..]));
+        self.writes_failed += u64::from(oldest.is_some());
+        oldest.map_or(Passage::Free, |_| Passage::Fails)
+    }
+
+    fn is_locked(&self, op: &Op<Bytes>) -> bool {
+        let disturbs = |one, other| written(one).is_some_and(|(of, key)| covers(other, of, key));
+        let mut held = self.prepared.values().flat_map(|(_, ops)| ops);
+        held.any(|held| disturbs(held, op) || disturbs(op, held))
+    }
+
+    fn is_reserved(&self, op: &Op<Bytes>, stamp: u64) -> bool {
+        let whole = written(op).and_then(|(partition, _)| self.reserved_partitions.get(partition));
+        let keys = self.reserved_keys.iter().filter(|((of, key), _)| covers(op, of, key));
+        keys.map(|(_, until)| until).chain(whole).any(|until| stamp < *until)
+    }
+}
+
+impl Turn<'_> {
+    /// Carries out a step that came in this session.
+    pub(super) fn step(
+        &mut self,
+        content: &mut Content,
+        session: SessionId,
+        command: TransactionCommand<Bytes>,
+    ) -> Found<TransactionOutcome> {
+        let parts = &mut content.parts;
+        let outcome = match &command {
+            TransactionCommand::Transact { ops } => self.transact(content, ops)?,
+            TransactionCommand::Probe => TransactionOutcome::Here { session },
+            TransactionCommand::Prepare { txn, ops, .. } => {
+                let is_reserved = ops.iter().any(|op| parts.is_reserved(op, self.stamp));
+                let reserved = is_reserved.then_some(TransactionOutcome::Locked);
+                reserved.or_else(|| content.refusal(ops)).unwrap_or_else(|| {
+                    content.parts.prepared.insert(*txn, (self.stamp, ops.clone()));
+                    TransactionOutcome::Prepared
+                })
+            }
+            TransactionCommand::Decide { txn, ops, .. } => {
+                let bars = |bar: &TxnId| bar.session == session && bar.number >= txn.number;
+                let outcome = match txn.session != session || parts.barred.iter().any(bars) {
+                    true => TransactionOutcome::Aborted,
+                    false => self.transact(content, ops)?,
+                };
+                if outcome == TransactionOutcome::Committed {
+                    content.parts.decided.insert(*txn);
+                }
+                outcome
+            }
+            TransactionCommand::Resolve { txn, commits } => {
+                if let Some((_, ops)) = parts.prepared.remove(txn).filter(|_| *commits) {
+                    self.change(content, &ops)?;
+                }
+                TransactionOutcome::Done
+            }
+            TransactionCommand::Inquire { txn } if parts.decided.contains(txn) => {
+                TransactionOutcome::Committed
+            }
+            TransactionCommand::Inquire { txn } => {
+                parts.barred.push(*txn);
+                TransactionOutcome::Aborted
+            }
+            TransactionCommand::Forget { txns } => {
+                parts.decided.retain(|txn| !txns.contains(txn));
+                TransactionOutcome::Done
+            }
+            TransactionCommand::Reserve { partition, time } => {
+                parts.reserved_partitions.insert(partition.clone(), self.stamp + time);
+                TransactionOutcome::Done
+            }
+        };
+        content.parts.steps.push(Step { command, outcome, revision: self.revision });
+        Ok(outcome)
+    }
+
+    fn transact(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found<TransactionOutcome> {
+        if let Some(refusal) = content.refusal(ops) {
+            return Ok(refusal);
+        }
+        self.change(content, ops).map(|()| TransactionOutcome::Committed)
+    }
+
+    fn change(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found {
+        self.revision += u64::from(ops.iter().any(|op| written(op).is_some()));
+        for op in ops {
+            if let Op::Release { name, holder, token } = op {
+                let (name, holder, token) = (&name[..], &holder[..], Some(*token));
+                content.queues.carry_out(&SemaphoreCommand::Release { name, holder, token });
+            }
+            let Some((partition, key)) = written(op) else { continue };
+            let value = if let Op::Put { value, .. } = op { Some(value.clone()) } else { None };
+            self.set(content.partitions.entry(partition.clone()).or_default(), key.clone(), value)?;
+            content.endings.retain(|(_, of, other)| (of, other) != (partition, key));
+        }
+        Ok(())
+    }
+}
+
+impl Content {
+    /// Why a part cannot be taken.
+    fn refusal(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
+        if ops.iter().any(|op| self.parts.is_locked(op)) {
+            return Some(TransactionOutcome::Locked);
+        }
+        let (op, _) = (0..).zip(ops).find(|(_, op)| !self.holds(op))?;
+        Some(TransactionOutcome::Conflict { op })
+    }
+
+    fn holds(&self, op: &Op<Bytes>) -> bool {
+        let none = Keys::new();
+        let all = self.partitions.get(op.subject().0).unwrap_or(&none);
+        match op {
+            Op::Expect { key, expect: Expect::Revision(expected), .. } => {
+                now(all, key).map_or(0, |(_, revision)| revision) == expected.0
+            }
+            Op::Expect { key, expect: Expect::Value(expected), .. } => {
+                now(all, key).map(|(value, _)| value) == *expected
+            }
+            Op::ExpectRange { partition, keys, revision, .. } => {
+                let inside = all.keys().filter(|key| covers(op, partition, key));
+                let found: Vec<(Bytes, u64)> = inside.filter_map(|key| now(all, key)).collect();
+                len_u64(found.len()) == u64::from(*keys)
+                    && found.iter().all(|(_, since)| *since <= revision.0)
+            }
+            Op::Release { name, holder, token } => {
+                let place = self.queues.place(*token).filter(|_| self.queues.is_held(*token));
+                place.is_some_and(|place| (&place.name, &place.holder) == (name, holder))
+            }
+            Op::Put { .. } | Op::Delete { .. } => true,
+        }
+    }
+}
+
+/// Partition and key of a change.
+pub(in crate::oracle) fn written(op: &Op<Bytes>) -> Option<(&Bytes, &Bytes)> {
+    matches!(op, Op::Put { .. } | Op::Delete { .. }).then(|| op.subject())
+}
+
+/// Whether an operation reads or writes a key.
+fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
+    match op {
+        Op::Expect { partition, key, .. }
+        | Op::Put { partition, key, .. }
+        | Op::Delete { partition, key } => partition == of && key == name,
+        Op::ExpectRange { partition, from, to, .. } => {
+            partition == of && from[..] <= *name && to.as_deref().is_none_or(|to| name < to)
+        }
+        Op::Release { .. } => false,
+    }
+}
+
+/// Nanoseconds after which a part lets plain writes fail.
+const STUCK: u64 = 4_000_000_000;
+/// Nanoseconds for which the key of a waiting write refuses prepares.
+const KEY_RESERVED: u64 = 1_000_000_000;

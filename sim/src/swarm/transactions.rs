@@ -1,0 +1,83 @@
+//! The part of a run that belongs to transactions. A plan without transactors spends no time here.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use madsim::runtime::NodeHandle;
+use madsim::task::JoinHandle;
+use ring_core::rng::Rng;
+
+use super::{Failure, broken, stuck, watched};
+use crate::clock::Nanos;
+use crate::cluster::{Cluster, Stuck};
+use crate::net::nanos;
+use crate::transactors::{Notes, Transactor, partition_of};
+use crate::watch::Watcher;
+
+/// The transactors of a run.
+pub(super) struct Transactors {
+    crowd: NodeHandle,
+    notes: Arc<Mutex<Notes>>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Transactors {
+    /// They work until `end`. If the plan has watchers, one follows a partition of theirs.
+    pub(super) fn start(
+        cluster: &Cluster,
+        crowd: &NodeHandle,
+        notes: Arc<Mutex<Notes>>,
+        end: Nanos,
+    ) -> Self {
+        let plan = cluster.plan();
+        if plan.workload.transactors.min(plan.workload.watchers) > 0 {
+            let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(73));
+            let partition = partition_of(0, plan.shards);
+            crowd.spawn(Watcher::of(sim, rng, 0, &plan.workload, &partition).work());
+        }
+        let mut all = Self { crowd: crowd.clone(), notes, tasks: Vec::new() };
+        all.work(cluster, end);
+        all
+    }
+
+    /// Waits until they have stopped, and no part or decision is left.
+    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let end = cluster.sim.now() + nanos(ENDED_MAX);
+        loop {
+            let works = self.tasks.iter().any(|task| !task.is_finished());
+            let open = cluster.sim.oracle(|oracle| oracle.open_transaction());
+            let Some(left) = open.or_else(|| works.then(|| String::from("a call"))) else {
+                return Ok(());
+            };
+            if cluster.sim.now() > end {
+                return Err(stuck(Stuck(format!("transactions do not end: {left}"))));
+            }
+            cluster.pass(cluster.sim.now() + 100_000_000).await.map_err(broken)?;
+        }
+    }
+
+    /// When all is well they work once more, and then everything is read.
+    pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+        if self.tasks.is_empty() {
+            return Ok(());
+        }
+        self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
+        self.ended(cluster).await?;
+        let last = Transactor::new(&cluster.sim, &self.notes, cluster.plan(), 0);
+        self.tasks.push(self.crowd.spawn(last.read_everything()));
+        self.ended(cluster).await?;
+        watched(cluster).await
+    }
+
+    fn work(&mut self, cluster: &Cluster, end: Nanos) {
+        for number in 0..cluster.plan().workload.transactors {
+            let transactor = Transactor::new(&cluster.sim, &self.notes, cluster.plan(), number);
+            self.tasks.push(self.crowd.spawn(transactor.work(end)));
+        }
+    }
+}
+
+/// How long calls, parts and decisions may last in a cluster that has settled.
+const ENDED_MAX: Duration = Duration::from_secs(30);
+/// How long they work when all is well.
+const QUIET_WORK: Duration = Duration::from_millis(1_300);

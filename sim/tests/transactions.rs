@@ -1,0 +1,44 @@
+//! Transactions under faults. `SIM_TRANSACTIONS_SEEDS` says how many seeds (40), `SIM_FIRST` the
+//! first (0).
+
+mod common {
+    pub(crate) mod seeds;
+}
+
+use sim::rare::{Rare, Table};
+use sim::swarm::{Options, Suite, run_many};
+
+fn transactions() -> Options {
+    Options { suite: Suite::Transactions, ..Options::default() }
+}
+
+/// Transactions are atomic and strictly serializable, and leave no lock behind.
+#[test]
+fn every_seed_passes() {
+    common::seeds::every_seed_passes(("SIM_TRANSACTIONS_SEEDS", 40), &transactions());
+}
+
+/// The plans reach what they are for.
+#[test]
+fn transactions_meet_locks_and_faults() {
+    let mut table = Table::default();
+    run_many(40..56, 2, &transactions(), |report| {
+        assert!(report.passed(), "{report}");
+        table.add(&report.reached);
+        true
+    });
+    let wanted = [
+        Rare::TxnOneShard,
+        Rare::TxnMoreShards,
+        Rare::TxnReleased,
+        Rare::TxnConflict,
+        Rare::TxnLocked,
+        Rare::TxnUnknown,
+        Rare::InquiryAborts,
+        Rare::ReadLocked,
+        Rare::WriteLocked,
+        Rare::ScanReserved,
+        Rare::OrderFollowed,
+    ];
+    assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
+}
