@@ -39,6 +39,7 @@ static void *open_thread(void *arg) {
   node_t *node = arg;
   host_t *host = node->host;
   node->status = ring_node_open(&node->options, node->queue.cq, &node->handle, &node->error);
+  arena_free(&node->texts); /* the garbage collector does not know of it, and may come late */
   pthread_mutex_lock(&host->lock);
   bool is_wanted = node->state == NODE_OPENING;
   if (is_wanted) node->state = NODE_OPEN;

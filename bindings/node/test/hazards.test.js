@@ -5,7 +5,6 @@
 const assert = require('node:assert/strict');
 const { execFileSync, fork } = require('node:child_process');
 const { once } = require('node:events');
-const fs = require('node:fs');
 const { test } = require('node:test');
 const { Worker } = require('node:worker_threads');
 const { open } = require('../index.js');
@@ -183,25 +182,13 @@ test('what a listener throws is the application’s, and no other event is lost'
   assert.equal(out, 'close,log,steal\n');
 });
 
-test('a thousand rounds of open and close leave nothing behind', async () => {
-  const count = () => ({
-    files: fs.readdirSync('/proc/self/fd').length,
-    threads: fs.readdirSync('/proc/self/task').length,
-    memory: process.memoryUsage().rss,
-  });
-  const round = async () => {
-    const node = await open(MEMORY);
-    await node.partition('users').put('ada', 'x'.repeat(10_000));
-    await node.close();
-  };
-  // Several at a time: each waits for the election of its shard.
-  const rounds = async (/** @type {number} */ times) => {
-    for (let i = 0; i < times; i += 20) await Promise.all(Array.from({ length: 20 }, round));
-  };
-  await rounds(400);
-  const before = count();
-  await rounds(1000);
-  const after = count();
+test('a thousand rounds of open and close leave nothing behind', () => {
+  // A process of its own with one arena of malloc, measured after a collection: garbage, earlier
+  // tests and the number of cores must not count.
+  const program = require.resolve('./rounds.js');
+  const env = { ...process.env, MALLOC_ARENA_MAX: '1' };
+  const out = execFileSync(process.execPath, ['--expose-gc', program], { env, encoding: 'utf8' });
+  const { before, after } = JSON.parse(out);
   assert.ok(after.files <= before.files, `${before.files} files, then ${after.files}`);
   assert.ok(after.threads <= before.threads, `${before.threads} threads, then ${after.threads}`);
   const grown = (after.memory - before.memory) / (1 << 20);
