@@ -135,6 +135,7 @@ export interface ScanOptions extends RangeOptions {
   /** Reads some replica: may be stale, needs no majority. */
   local?: boolean;
 }
+export type TransactionScanOptions = Omit<ScanOptions, 'local' | keyof CallOptions>;
 export interface WatchOptions extends RangeOptions {
   /** Tells what changed after this revision. Default: from now on. */
   after?: Revision;
@@ -386,6 +387,16 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   ): Promise<MemberId | undefined>;
   replica(key: Bytes, options?: { signal?: AbortSignal }): Promise<void>;
   partition(name: string): Partition;
+  /** Begins a transaction that the caller commits. The options hold for each of its calls. */
+  transaction(options?: CallOptions): Transaction;
+  /**
+   * Runs a function in a transaction and commits it. If something that it read has changed, the
+   * function runs again, so it must have no other effects. No try begins after `timeout`.
+   */
+  transact<T>(
+    work: (transaction: Transaction) => T | Promise<T>,
+    options?: CallOptions,
+  ): Promise<T>;
   /** Without a number of permits the semaphore must exist. */
   semaphore(name: string, permits?: number): Semaphore;
   lock(name: string): Lock;
@@ -439,6 +450,27 @@ export class Partition {
   info(options?: CallOptions): Promise<PartitionInfo>;
   request(route: string, body?: Body, options?: RequestOptions): PendingResponse;
   level(options?: { keyEncoding?: string; valueEncoding?: string }): Level;
+}
+
+/**
+ * Reads and changes of any partitions. It commits only if all that it read is unchanged. Its reads
+ * see its own changes. To drop it is to abort it.
+ */
+export class Transaction {
+  private constructor();
+  get(partition: string, key: Bytes): Promise<Buffer | undefined>;
+  /** At most 4,096 keys. */
+  scan(partition: string, options?: TransactionScanOptions): Promise<Omit<Item, 'revision'>[]>;
+  put(partition: string, key: Bytes, value: Bytes): void;
+  delete(partition: string, key: Bytes): void;
+  /** A condition on the key as it is before this transaction's changes. */
+  expect(partition: string, key: Bytes, expect: Expect): void;
+  /** Gives a lease back with the commit. It commits only if the lease is still held. */
+  release(lease: Lease): void;
+  /** As `release`, for a holder of `semaphore.acquireAs`. */
+  releaseAs(name: string, holder: string, token: number): void;
+  /** Makes all changes or none. Await all reads first. Not inside `node.transact`. */
+  commit(): Promise<void>;
 }
 
 /** What only some can hold at once: others wait, and the first that came is the next. */
@@ -525,6 +557,10 @@ export class RingError extends Error {
   readonly first: Revision | undefined;
   /** RING_CONFLICT: how many permits the semaphore has. */
   readonly permits: number | undefined;
+  /** RING_CONFLICT of a transaction: the partition. */
+  readonly partition: string | undefined;
+  /** RING_CONFLICT of a transaction: the key, or the first key of a range. */
+  readonly key: Buffer | undefined;
 }
 
 /** An error that a handler answers with: its code and its text reach the caller. */

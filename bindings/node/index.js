@@ -6,6 +6,7 @@ const { RingNode, open } = require('./lib/node.js');
 const { Lease } = require('./lib/lease.js');
 const { Partition } = require('./lib/partition.js');
 const { Election, Lock, Semaphore } = require('./lib/semaphore.js');
+const { Transaction } = require('./lib/transaction.js');
 
 module.exports = {
   Election,
@@ -16,6 +17,7 @@ module.exports = {
   RingError,
   RingNode,
   Semaphore,
+  Transaction,
   open,
   version: addon.version,
 };

@@ -52,6 +52,7 @@ const { words, floats, ids } = numbers;
  * @property {(string | Uint8Array | undefined)[]} [changes] keys and new values, in turn
  * @property {(string | Uint8Array)[]} [headers] a name and its value, and so on
  * @property {string[]} [streams] a name and its ways, a digit, and so on
+ * @property {(string | Uint8Array | undefined)[]} [steps] of a transaction
  */
 
 /** An operation that has not ended. */
@@ -131,13 +132,24 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
     floats[8] = 0;
     status = addon.submit(queue, partition, key, value);
   } else {
-    const { compare, route, changes, headers, streams } = more;
+    const { compare, route, changes, headers, streams, steps } = more;
     words[3] = more.code ?? 0;
     floats[3] = more.limit ?? 0;
     ids[4] = more.target ?? 0n;
     floats[5] = more.expect ?? 0;
     floats[8] = more.lease ?? 0;
-    status = addon.submit(queue, partition, key, value, compare, route, changes, headers, streams);
+    status = addon.submit(
+      queue,
+      partition,
+      key,
+      value,
+      compare,
+      route,
+      changes,
+      headers,
+      streams,
+      steps,
+    );
   }
   if (status === RING_OK) return undefined;
   return typeof status === 'string' ? new RingError(RING_INVALID, status) : new RingError(status);
@@ -159,8 +171,12 @@ class Calls {
   /** @type {Handlers | undefined} */
   handlers = undefined;
 
-  /** @param {string} [name] the node's */
-  constructor(name = 'one') {
+  /**
+   * @param {string} [name] the node's
+   * @param {number} [timeout] the node's, in milliseconds
+   */
+  constructor(name = 'one', timeout = 10_000) {
+    this.timeout = timeout;
     this.name = name;
     /** @type {import('./dispatch.js').Reader} */
     this.reader = { onWake: () => this.#drain() };

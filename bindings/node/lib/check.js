@@ -178,6 +178,21 @@ function callable(field, value) {
 }
 
 /**
+ * What a key must be: its revision, 0 if it must be absent; or its value.
+ * @param {unknown} value
+ * @returns {{ expect: number, compare: string | Uint8Array | undefined }}
+ */
+function expectation(value) {
+  if (typeof value !== 'object' || value === null) throw wrong('expect', 'an object', value);
+  if (!('revision' in value || 'value' in value || ('absent' in value && value.absent === true)))
+    throw invalid('expect: { revision }, { value } or { absent: true } is wanted');
+  return {
+    expect: 'revision' in value ? count('expect.revision', value.revision) : 0,
+    compare: 'value' in value ? bytes('expect.value', value.value) : undefined,
+  };
+}
+
+/**
  * Options of a call, none of which may have a name that the call does not know.
  * @template {{}} T
  * @param {T | undefined} value
@@ -197,6 +212,7 @@ function options(value, known) {
 exports.bytes = bytes;
 exports.callable = callable;
 exports.count = count;
+exports.expectation = expectation;
 exports.filled = filled;
 exports.flag = flag;
 exports.invalid = invalid;

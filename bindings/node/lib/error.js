@@ -44,6 +44,10 @@ class RingError extends Error {
     this.first = undefined;
     /** RING_CONFLICT: how many permits the semaphore has. @type {number | undefined} */
     this.permits = undefined;
+    /** RING_CONFLICT of a transaction: where. @type {string | undefined} */
+    this.partition = undefined;
+    /** Its key, or the first key of its range. @type {Buffer | undefined} */
+    this.key = undefined;
   }
 
   /**

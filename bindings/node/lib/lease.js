@@ -204,6 +204,12 @@ class Lease {
     throw this.signal.reason ?? new RingError(RING_NOT_HELD);
   }
 
+  /** A transaction has given it back. That is no loss. */
+  end() {
+    this.#calls.leases.delete(this.holder);
+    this.#released ??= Promise.resolve(true);
+  }
+
   /** Another can have it soon, or has it. */
   lose() {
     this.#calls.leases.delete(this.holder);

@@ -14,6 +14,7 @@ const { LEVELS, read: readOptions } = require('./options.js');
 const { Partition } = require('./partition.js');
 const { fire, request } = require('./requests.js');
 const { CONTENDED, Election, Lock, Semaphore } = require('./semaphore.js');
+const { Transaction } = require('./transaction.js');
 
 const { RING_OK, RING_CANCELLED, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
 const {
@@ -102,7 +103,7 @@ function open(given) {
     const options = readOptions(given);
     const signal = options.signal;
     if (signal?.aborted) throw new RingError(RING_CANCELLED).causedBy(signal);
-    const calls = new Calls(options.name);
+    const calls = new Calls(options.name, options.timeout);
     const node = new RingNode(calls, options.onGathering);
     const { numbers, texts, members, join, tags, log } = options;
     const queue = addon.openNode(calls.number, numbers, texts, members, join, tags);
@@ -352,6 +353,26 @@ class RingNode extends EventEmitter {
   /** @param {string} name */
   partition(name) {
     return new Partition(this.#calls, name);
+  }
+
+  /**
+   * Begins a transaction that the caller commits. To drop it is to abort it.
+   * @param {CallOptions} [options] for each read and for the commit
+   */
+  transaction(options) {
+    return new Transaction(this.#calls, options);
+  }
+
+  /**
+   * Runs a function in a transaction and commits it. If something that it read has changed, the
+   * function runs again, so it must have no other effects.
+   * @template T
+   * @param {(transaction: Transaction) => T | Promise<T>} work
+   * @param {CallOptions} [options] no try begins after `timeout`
+   * @returns {Promise<T>}
+   */
+  transact(work, options) {
+    return Transaction.run(this.#calls, work, options);
   }
 
   /**

@@ -108,6 +108,7 @@ function read(given) {
   const texts = Object.entries(TEXTS).map(([field, test]) => of(field, test) ?? '');
   return {
     name: /** @type {string | undefined} */ (options.name),
+    timeout: /** @type {number | undefined} */ (options.timeout),
     numbers: Float64Array.from([flags, ...numbers]),
     texts,
     members: (of('members', check.pairs) ?? []).map((/** @type {string[]} */ pair) =>

@@ -148,19 +148,7 @@ class Partition {
    * @returns {Promise<{ swapped: boolean, revision: number }>} the key's revision now, or 0
    */
   async compareAndSet(key, expect, value, options) {
-    if (typeof expect !== 'object' || expect === null)
-      throw check.wrong('expect', 'an object', expect);
-    const more = {
-      expect: 'revision' in expect ? check.count('expect.revision', expect.revision) : 0,
-      compare: 'value' in expect ? check.bytes('expect.value', expect.value) : undefined,
-    };
-    if (!(
-      'revision' in expect ||
-      'value' in expect ||
-      ('absent' in expect && expect.absent === true)
-    )) {
-      throw check.invalid('expect: { revision }, { value } or { absent: true } is wanted');
-    }
+    const more = check.expectation(expect);
     const flags = ('value' in expect ? RING_IF_VALUE : 0) | (value === undefined ? RING_REMOVE : 0);
     const operation = { op: RING_OP_CAS, flags, answer: RING_CONFLICT, read: compared };
     const set = value === undefined ? undefined : check.bytes('value', value);

@@ -4,7 +4,7 @@
 #include <string.h>
 
 /* Arguments of `submit` and `ask`; those at the end may be left out. */
-enum { QUEUE, PARTITION, KEY, VALUE, COMPARE, ROUTE, CHANGES, HEADERS, STREAMS, ARGS };
+enum { QUEUE, PARTITION, KEY, VALUE, COMPARE, ROUTE, CHANGES, HEADERS, STREAMS, STEPS, ARGS };
 
 /* Changes: a key and its new value, or undefined to remove it. */
 static bool read_changes(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
@@ -44,6 +44,29 @@ static bool read_streams(napi_env env, arena_t *arena, napi_value list, ring_op_
   return true;
 }
 
+/* Steps: the numbers of all in one buffer, then partition, key and value of each. */
+static bool read_steps(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
+  struct { double kind, flags, keys, expect; } numbers;
+  ring_bytes_t *views;
+  size_t count;
+  if (!read_list(env, arena, list, &views, &count)) return false;
+  if (count == 0) return true;
+  if (count % 3 != 1 || views[0].len != count / 3 * sizeof numbers) return false;
+  ring_step_t *steps = arena_take(arena, (count / 3 + 1) * sizeof *steps);
+  if (!steps) return false;
+  for (size_t i = 0; i < count / 3; i++) {
+    memcpy(&numbers, views[0].ptr + i * sizeof numbers, sizeof numbers);
+    steps[i] = ring_step((uint16_t)numbers.kind, views[3 * i + 1], views[3 * i + 2]);
+    steps[i].value = views[3 * i + 3];
+    steps[i].flags = (uint16_t)numbers.flags;
+    steps[i].keys = (uint32_t)numbers.keys;
+    steps[i].expect = (uint64_t)numbers.expect;
+  }
+  op->steps = steps;
+  op->n_steps = count / 3;
+  return true;
+}
+
 static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *args, ring_op_t *op) {
   const slate_t *slate = host->slate;
   arena_t *arena = &host->scratch;
@@ -65,7 +88,7 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
   if (!read_list(env, arena, args[HEADERS], &headers, &op->n_headers) || op->n_headers % 2 != 0) return false;
   op->headers = (const ring_pair_t *)headers; /* a pair is two views */
   op->n_headers /= 2;
-  return read_streams(env, arena, args[STREAMS], op);
+  return read_streams(env, arena, args[STREAMS], op) && read_steps(env, arena, args[STEPS], op);
 }
 
 /* ring_submit() says no more than that an operation is invalid. ring_call() refuses it too, and
@@ -79,6 +102,7 @@ static napi_value reason(napi_env env, node_t *node, ring_op_t *op) {
     case RING_OP_DELETE:
     case RING_OP_CAS:
     case RING_OP_BATCH:
+    case RING_OP_TRANSACT:
     case RING_OP_INFO:
     case RING_OP_RESPOND:
     case RING_OP_REQUEST:

@@ -104,6 +104,7 @@ class Host {
   /** @param {RingNode} node */
   constructor(node) {
     this.node = node;
+    this.t = node.transaction();
     for (const [name, kind] of Object.entries(KINDS))
       node.on(/** @type {any} */ (name), () => this.count(kind));
   }
@@ -187,6 +188,13 @@ const rangeOf = (args) => ({
   from: args.optional('from'),
   to: args.optional('to'),
 });
+
+/** @param {Args} args @returns {import('../index.js').Expect} */
+function expectOf(args) {
+  const [revision, value] = [args.number('revision'), args.optional('expect')];
+  if (revision !== undefined) return { revision };
+  return value ? { value } : { absent: true };
+}
 
 /** @param {Args} args */
 const holdOf = (args) => ({ wait: args.number('wait_ms'), lease: args.number('lease_ms') });
@@ -380,17 +388,9 @@ const CALLS = {
   compare_and_set: [
     'partition.compareAndSet',
     async ({ node }, args) => {
-      const revision = args.number('revision');
-      const value = args.optional('expect');
-      const expect =
-        revision !== undefined
-          ? { revision }
-          : value
-            ? { value }
-            : { absent: /** @type {true} */ (true) };
       const partition = node.partition(args.text('in'));
       return Object.entries(
-        await partition.compareAndSet(args.bytes('key'), expect, args.optional('value')),
+        await partition.compareAndSet(args.bytes('key'), expectOf(args), args.optional('value')),
       );
     },
   ],
@@ -537,6 +537,43 @@ const CALLS = {
     async ({ node }) => (await node.contended()).map(({ name }) => ['name', name]),
   ],
   destroy: ['semaphore.destroy', ({ node }, args) => node.semaphore(args.text('name')).destroy()],
+  transact: [
+    'node.transact',
+    ({ node }, args) =>
+      node.transact(async (t) => {
+        const value = await t.get(args.text('in'), args.bytes('key'));
+        t.delete(args.text('in'), args.bytes('key'));
+        t.put(args.text('to'), args.bytes('key'), value ?? '');
+        return [['value', value]];
+      }),
+  ],
+  transaction: ['node.transaction', (host) => void (host.t = host.node.transaction())],
+  txn_get: [
+    'transaction.get',
+    async ({ t }, args) => [['value', await t.get(args.text('in'), args.bytes('key'))]],
+  ],
+  txn_scan: [
+    'transaction.scan',
+    async ({ t }, args) => {
+      const items = await t.scan(args.text('in'), rangeOf(args));
+      return items.map(({ key, value }) => ['item', [key, value]]);
+    },
+  ],
+  txn_put: [
+    'transaction.put',
+    ({ t }, args) => t.put(args.text('in'), args.bytes('key'), args.bytes('value')),
+  ],
+  txn_delete: ['transaction.delete', ({ t }, args) => t.delete(args.text('in'), args.bytes('key'))],
+  txn_expect: [
+    'transaction.expect',
+    ({ t }, args) => t.expect(args.text('in'), args.bytes('key'), expectOf(args)),
+  ],
+  txn_release: ['transaction.release', ({ t, leases }, args) => t.release(leases[args.text('as')])],
+  txn_release_as: [
+    'transaction.releaseAs',
+    ({ t }, args) => t.releaseAs(args.text('name'), args.text('holder'), Number(args.id('token'))),
+  ],
+  txn_commit: ['transaction.commit', ({ t }) => t.commit()],
   leave: ['node.leave', ({ node }) => node.leave()],
   tell_to_leave: [
     'node.tellToLeave',
@@ -614,6 +651,7 @@ function failureOf(error) {
   const parts = [`failed ${error.code.slice('RING_'.length).toLowerCase()}`];
   if (error.handlerCode !== undefined)
     parts.push(`code=${error.handlerCode}`, `text=${encode(error.message)}`);
+  if (error.key) parts.push(`in=${encode(error.partition)}`, `key=${encode(error.key)}`);
   return parts.join(' ');
 }
 

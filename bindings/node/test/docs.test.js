@@ -68,6 +68,12 @@ test('the program of the page about semaphores prints what it says', async (t) =
   assert.equal(await run(t, program), 'saved with token 1\n');
 });
 
+test('the transfer of the page about transactions prints what it says', async (t) => {
+  const [program, ...others] = programsOf('docs/transactions.md');
+  assert.equal(others.length, 0);
+  assert.equal(await run(t, program), '70 left\n');
+});
+
 test('the client of the manual talks to `ring dev`', async (t) => {
   const data = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
   const port = await findPort();

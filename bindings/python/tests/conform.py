@@ -76,6 +76,7 @@ class Host:
 
     def __init__(self, node: libring.Node) -> None:
         self.node = node
+        self.transaction = node.transaction()
         self.seen: Counter[str] = Counter()
         self.events = node.events()
         self.notes: asyncio.Queue[bytes] = asyncio.Queue()
@@ -464,6 +465,57 @@ async def destroy(host: Host, args: Args) -> None:
     await host.semaphore(args).destroy()
 
 
+async def transact(host: Host, args: Args) -> Pairs:
+    async def move(t: libring.Transaction) -> Pairs:
+        value = await t.get(args.text("in"), args.data("key"))
+        t.delete(args.text("in"), args.data("key"))
+        t.put(args.text("to"), args.data("key"), value or b"")
+        return [("value", value)]
+
+    return await host.node.transact(move)
+
+
+async def transaction(host: Host, args: Args) -> None:
+    host.transaction = host.node.transaction()
+
+
+async def txn_get(host: Host, args: Args) -> Pairs:
+    value = await host.transaction.get(args.text("in"), args.data("key"))
+    return [] if value is None else [("value", value)]
+
+
+async def txn_scan(host: Host, args: Args) -> Pairs:
+    items = await host.transaction.scan(
+        args.text("in"), prefix=args.get("prefix"), start=args.data("from"), end=args.data("to")
+    )
+    return [("item", item) for item in items]
+
+
+async def txn_put(host: Host, args: Args) -> None:
+    host.transaction.put(args.text("in"), args.data("key"), args.data("value"))
+
+
+async def txn_delete(host: Host, args: Args) -> None:
+    host.transaction.delete(args.text("in"), args.data("key"))
+
+
+async def txn_expect(host: Host, args: Args) -> None:
+    revision, value = 0 if args.has("absent") else args.number("revision"), args.get("expect")
+    host.transaction.expect(args.text("in"), args.data("key"), revision=revision, value=value)
+
+
+async def txn_release(host: Host, args: Args) -> None:
+    host.transaction.release(host.leases[args.text("as")])
+
+
+async def txn_release_as(host: Host, args: Args) -> None:
+    host.transaction.release_as(args.text("name"), args.data("holder"), args.id("token"))
+
+
+async def txn_commit(host: Host, args: Args) -> None:
+    await host.transaction.commit()
+
+
 async def leave(host: Host, args: Args) -> None:
     await host.node.leave()
 
@@ -527,6 +579,16 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "holders": ("semaphore.read", holders),
     "contended": ("node.contended", contended),
     "destroy": ("semaphore.destroy", destroy),
+    "transact": ("node.transact", transact),
+    "transaction": ("node.transaction", transaction),
+    "txn_get": ("transaction.get", txn_get),
+    "txn_scan": ("transaction.scan", txn_scan),
+    "txn_put": ("transaction.put", txn_put),
+    "txn_delete": ("transaction.delete", txn_delete),
+    "txn_expect": ("transaction.expect", txn_expect),
+    "txn_release": ("transaction.release", txn_release),
+    "txn_release_as": ("transaction.release_as", txn_release_as),
+    "txn_commit": ("transaction.commit", txn_commit),
     "leave": ("node.leave", leave),
     "tell_to_leave": ("node.tell_to_leave", tell_to_leave),
     "close": ("node.close", close),
@@ -560,6 +622,8 @@ async def answer_line(line: str) -> str:
     except HandlerError as error:
         return f"failed handler_error code={error.code} text={encode(error.text)}"
     except RingError as error:
+        if isinstance(error, libring.Conflict) and error.key is not None:
+            return f"failed conflict in={encode(error.partition)} key={encode(error.key)}"
         return f"failed {error.name.removeprefix('RING_').lower()}"
     except asyncio.CancelledError:
         return "failed cancelled"

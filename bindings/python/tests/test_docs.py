@@ -43,6 +43,13 @@ def test_the_program_of_the_page_about_semaphores() -> None:
     assert (ended.stdout, ended.stderr) == ("saved with token 1\n", "")
 
 
+def test_the_transfer_of_the_page_about_transactions() -> None:
+    page = (CHECKOUT / "docs/transactions.md").read_text()
+    [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+    ended = run_python(program)
+    assert (ended.stdout, ended.stderr) == ("70 left\n", "")
+
+
 @pytest.fixture
 def port(tmp_path: Path) -> Iterator[int]:
     """The first port of a cluster that `ring dev` runs."""

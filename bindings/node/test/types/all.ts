@@ -1,6 +1,6 @@
 // Every call and option of the package, as a user writes them. Only compiled.
 import { HandlerError, open, Partition, RingError, RingNode, version } from '../../index.js';
-import { Election, Lease, Lock, Semaphore } from '../../index.js';
+import { Election, Lease, Lock, Semaphore, Transaction } from '../../index.js';
 import type {
   Changed,
   Holders,
@@ -193,6 +193,22 @@ async function requests(node: RingNode): Promise<void> {
   await node.fire('ada', 'note', { any: ['json', 1, null] });
 }
 
+async function transactions(node: RingNode, lease: Lease, error: RingError): Promise<void> {
+  const found: Buffer | undefined = await node.transact((t) => t.get('a', 'k'), { timeout: 100 });
+  const t: Transaction = node.transaction({ signal: lease.signal });
+  for (const { key, value } of await t.scan('a', { prefix: 'k', reverse: true, limit: 2 })) {
+    t.expect('b', key, { absent: true });
+    t.put('b', key, value);
+    t.delete('a', key);
+  }
+  // @ts-expect-error a transaction has no local reads
+  await t.scan('a', { local: true });
+  t.release(lease);
+  t.releaseAs('jobs', 'me', 1);
+  await t.commit();
+  console.log(found, error.partition?.length, error.key?.length);
+}
+
 async function life(): Promise<void> {
   const node = await open(options);
   node.on('member', ({ name, change }) => console.log(name, change === 'failed'));
@@ -215,4 +231,4 @@ async function life(): Promise<void> {
   console.log(uptime, groups, metrics, other.whoami(), version);
 }
 
-export { life, partitions, requests, ring, semaphores };
+export { life, partitions, requests, ring, semaphores, transactions };

@@ -25,6 +25,7 @@ from libring._errors import (
     Interrupted,
     InvalidArgument,
     LeaseLost,
+    Locked,
     Misuse,
     NoHandler,
     NotFound,
@@ -73,6 +74,7 @@ from libring._semaphores import (
     SemaphoreInfo,
 )
 from libring._streams import Stream
+from libring._transactions import Transaction
 from libring._values import Body, Data
 
 __version__: str = _ffi.string(_lib.ring_version()).decode()
@@ -103,6 +105,7 @@ __all__ = [
     "LeaseLost",
     "Local",
     "Lock",
+    "Locked",
     "Member",
     "Misuse",
     "NoHandler",
@@ -134,6 +137,7 @@ __all__ = [
     "SystemRefused",
     "Taken",
     "Track",
+    "Transaction",
     "Unsupported",
     "Value",
     "Watch",

@@ -72,7 +72,15 @@ class Conflict(RingError):
     """What is there does not fit.
 
     The route has a handler, the key another owner, or the semaphore another number of permits.
+    A transaction names the key that is not as it was read or expected; of a range, its first key.
     """
+
+    partition: str | None = None
+    key: bytes | None = None
+
+
+class Locked(RingError):
+    """A transaction kept a key locked for too long: try again later. Nothing happened."""
 
 
 class NotFound(RingError, LookupError):
@@ -188,6 +196,7 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_NOT_HELD: NotHeld,
     lib.RING_FENCED: Fenced,
     lib.RING_OLD_CLUSTER: OldCluster,
+    lib.RING_LOCKED: Locked,
 }
 
 

@@ -73,6 +73,13 @@ class LeaseState:
             op.c.tag = NOBODY
             lib.py_submit(self.core.node, self.core.queue, op.c)
 
+    def give_up(self) -> None:
+        """A transaction may have given it back, so it counts as lost. From any thread."""
+        self.give_back()
+        if self.core.loop is not None:
+            with suppress(RuntimeError):  # the loop is closed, and nothing runs under it
+                self.core.loop.call_soon_threadsafe(self.lose)
+
 
 class Lease:
     """A permit, a lock or a leadership that this node holds and renews. Dropped, it is given back.

@@ -7,7 +7,7 @@ import json
 import struct
 import warnings
 import weakref
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, Unpack, overload
 
@@ -22,9 +22,11 @@ from libring._requests import PendingRequest, ask, new_request, start
 from libring._ring import ffi, lib
 from libring._semaphores import Election, Lock, Semaphore, SemaphoreInfo, to_info
 from libring._streams import wake
+from libring._transactions import Transaction, check_work, transact
 from libring._values import Body, Data, Json, Op, to_count, to_nanos, to_text, to_view
 
 H = TypeVar("H", bound=Handler)
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +82,7 @@ class Opening:
         if status:
             core.release()
             raise error_of(status, ffi.string(failure.text))
-        return Node(core, news, options.name)
+        return Node(core, news, options.name, options.c.timeout_ns / 1e9 or TIMEOUT)
 
 
 def open(**options: Unpack[Options]) -> Opening:
@@ -95,8 +97,9 @@ def open(**options: Unpack[Options]) -> Opening:
 class Node:
     """A member of a cluster, or a client of one. It belongs to one event loop."""
 
-    def __init__(self, core: Core, news: News, name: str) -> None:
+    def __init__(self, core: Core, news: News, name: str, timeout: float) -> None:
         self.name = name
+        self.timeout: Final = timeout
         self.core = core
         self._news = news
         self._handlers = Handlers(core)
@@ -292,6 +295,26 @@ class Node:
         """The semaphores, locks and elections for which most wait, the first ones first."""
         found = json.loads((await self._perform(Op(lib.RING_OP_HOLDERS)))[3])
         return [to_info(one) for one in found]
+
+    # Transactions
+
+    def transaction(self, *, timeout: float | None = None) -> Transaction:
+        """Begins a transaction: `async with node.transaction() as t:`. It is tried once.
+
+        `timeout` is for each read and for the commit.
+        """
+        return Transaction(self, self.core, timeout)
+
+    async def transact(
+        self, work: Callable[[Transaction], Awaitable[T]], *, timeout: float | None = None
+    ) -> T:
+        """Runs `work` in a transaction, commits it, and returns what `work` returned.
+
+        If something that it read has changed, `work` runs again, so it must have no other effects.
+        No try begins after `timeout`, and none after `OutcomeUnknown`.
+        """
+        check_work(work)
+        return await transact(self, self.core, work, timeout, asyncio.sleep)
 
     # Partitions and requests
 
@@ -521,3 +544,4 @@ def forget(core: Core, name: str) -> None:
 
 
 ID: Final = struct.Struct("=Q")
+TIMEOUT: Final = 10.0  # seconds; the library's default

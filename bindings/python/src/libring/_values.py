@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterable, Iterable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from libring._ring import ffi, lib
 
@@ -32,6 +32,13 @@ def to_view(value: Data, name: str) -> Any:
     if isinstance(value, (bytes, bytearray, memoryview)):
         return ffi.from_buffer(value)
     raise TypeError(f"{name}: bytes or str is wanted, not {type(value).__name__}")
+
+
+def to_bytes(value: Data, name: str) -> bytes:
+    """Bytes that are kept for later: the caller cannot change them."""
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return bytes(value)
+    return bytes(to_view(value, name))
 
 
 def to_text(value: str, name: str, most: int = 255) -> bytes:
@@ -77,6 +84,18 @@ def to_body(value: Data | Json, name: str = "body") -> Any:
         return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
     except (TypeError, ValueError) as error:
         raise type(error)(f"{name}: {error}") from error
+
+
+class Step(NamedTuple):
+    """A condition or a change of a transaction, as `ring_step_t` has it."""
+
+    kind: int
+    partition: bytes
+    key: bytes
+    value: bytes = b""
+    expect: int = 0
+    keys: int = 0
+    flags: int = 0
 
 
 class Op:
@@ -130,3 +149,13 @@ class Op:
                 self.view(change.value, to_view(value, "changes: a value"))
         self._kept.append(array)
         self.c.changes, self.c.n_changes = array, len(listed)
+
+    def steps(self, steps: list[Step]) -> None:
+        array = ffi.new("ring_step_t[]", len(steps))
+        for to, step in zip(array, steps, strict=True):
+            to.kind, to.flags, to.keys, to.expect = step.kind, step.flags, step.keys, step.expect
+            self.view(to.partition, step.partition)
+            self.view(to.key, step.key)
+            self.view(to.value, step.value)
+        self._kept.append(array)
+        self.c.steps, self.c.n_steps = array, len(steps)

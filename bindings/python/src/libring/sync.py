@@ -23,6 +23,7 @@ from libring._requests import ask
 from libring._ring import lib
 from libring._semaphores import SemaphoreInfo
 from libring._sync_semaphores import Election, Lease, Lock, Observer, Semaphore
+from libring._sync_transactions import Transaction, transact
 from libring._values import Data, Json, to_count, to_view
 
 Body: TypeAlias = Data | Json | Iterator[Data]
@@ -51,6 +52,7 @@ __all__ = [
     "Semaphore",
     "Stream",
     "Track",
+    "Transaction",
     "Watch",
     "open",
     "slot",
@@ -180,6 +182,14 @@ class Node:
     def contended(self) -> list[SemaphoreInfo]:
         """The semaphores, locks and elections for which most wait, the first ones first."""
         return self._run(self._node.contended())
+
+    def transaction(self, *, timeout: float | None = None) -> Transaction:
+        """Begins a transaction: `with node.transaction() as t:`. It is tried once."""
+        return Transaction(libring.Transaction(self._node, self._calls, timeout))
+
+    def transact(self, work: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
+        """Runs `work` in a transaction, perhaps several times. See `libring.Node.transact`."""
+        return transact(self._node, self._calls, work, timeout)
 
     def partition(self, name: str) -> Partition:
         """A partition by its name."""

@@ -1,0 +1,347 @@
+// @ts-check
+'use strict';
+// Transactions. Reads and changes are gathered here; the library gets them as one list of steps.
+
+const { setTimeout: sleep } = require('node:timers/promises');
+const addon = require('./addon.js');
+const check = require('./check.js');
+const { RingError } = require('./error.js');
+const { Lease } = require('./lease.js');
+const { Partition } = require('./partition.js');
+
+const { RING_OK, RING_CANCELLED, RING_CONFLICT, RING_INVALID, RING_MISUSE } = addon.constants;
+const { RING_NOT_HELD, RING_OP_TRANSACT, RING_IF_VALUE, RING_STEP_EXPECT } = addon.constants;
+const { RING_STEP_EXPECT_RANGE, RING_STEP_PUT, RING_STEP_DELETE, RING_STEP_RELEASE } =
+  addon.constants;
+
+/** @typedef {import('./calls.js').Calls} Calls */
+/** @typedef {import('./calls.js').CallOptions} CallOptions */
+/** @typedef {import('./partition.js').Bytes} Bytes */
+/** @typedef {import('./record.js').Record} Record */
+/**
+ * As `ring_step_t` of ring.h.
+ * @typedef {object} Step
+ * @property {number} kind
+ * @property {string} partition
+ * @property {Buffer} key
+ * @property {Buffer} [value]
+ * @property {number} [flags]
+ * @property {number} [keys]
+ * @property {number} [expect]
+ */
+
+/** Most keys in all ranges that a transaction has read. */
+const RANGE_KEYS_MAX = 4096;
+/** Milliseconds. The longest pause after a conflict doubles from the first to the second. */
+const [PAUSE_FIRST, PAUSE_MAX] = [2, 250];
+
+const nothing = () => undefined;
+
+/** Reads and changes of any partitions. It holds no lock before its commit. */
+class Transaction {
+  #calls;
+  #options;
+  /** By place, what was found first. @type {Map<string, { step: Step, value?: Buffer }>} */
+  #reads = new Map();
+  /** @type {Step[]} */
+  #scans = [];
+  /** Expectations and releases. @type {Step[]} */
+  #stated = [];
+  /** By place, the last change. @type {Map<string, Step>} */
+  #changes = new Map();
+  /** Reads under way. */
+  #reading = 0;
+  #isOver = false;
+  /** `transact` commits it. */
+  #isLent = false;
+
+  /**
+   * @param {Calls} calls
+   * @param {CallOptions} [options] for each read and for the commit
+   */
+  constructor(calls, options) {
+    const { timeout = calls.timeout, signal } = check.options(options, ['timeout', 'signal']);
+    if (signal !== undefined) check.signal('signal', signal);
+    this.#calls = calls;
+    this.#options = { timeout: check.milliseconds('timeout', timeout), signal };
+  }
+
+  /**
+   * Runs a function in a transaction and commits it; again, if a read was stale.
+   * @template T
+   * @param {Calls} calls
+   * @param {(transaction: Transaction) => T | Promise<T>} work
+   * @param {CallOptions} [options]
+   * @returns {Promise<T>}
+   */
+  static async run(calls, work, options) {
+    check.callable('work', work);
+    const begun = performance.now();
+    for (let longest = PAUSE_FIRST; ; longest = Math.min(PAUSE_MAX, longest * 2)) {
+      const transaction = new Transaction(calls, options);
+      const { timeout, signal } = transaction.#options;
+      if (signal?.aborted) throw new RingError(RING_CANCELLED).causedBy(signal);
+      transaction.#isLent = true;
+      let result, stale;
+      try {
+        result = await work(transaction);
+      } catch (error) {
+        // An error may come of reads that show a state which never was.
+        stale = await transaction.#checkReads();
+        if (!stale) throw error;
+      }
+      stale ??= await transaction.#commit();
+      if (!stale) return /** @type {T} */ (result);
+      const pause = Math.random() * longest;
+      if (performance.now() + pause >= begun + timeout) throw stale;
+      await sleep(pause, undefined, { signal }).catch(nothing);
+    }
+  }
+
+  /**
+   * The value of a key. The transaction commits only if nobody else has changed the key since.
+   * @param {string} partition
+   * @param {Bytes} key
+   * @returns {Promise<Buffer | undefined>}
+   */
+  async get(partition, key) {
+    const step = this.#step(RING_STEP_EXPECT, partition, key);
+    const place = placeOf(step);
+    if (this.#changes.has(place)) return copyOf(this.#changes.get(place)?.value);
+    if (!this.#reads.has(place)) {
+      this.#reading++;
+      try {
+        const found = await new Partition(this.#calls, partition).get(step.key, this.#options);
+        step.expect = found?.revision;
+        if (!this.#reads.has(place)) this.#reads.set(place, { step, value: found?.value });
+      } finally {
+        this.#reading--;
+      }
+    }
+    return copyOf(this.#reads.get(place)?.value);
+  }
+
+  /**
+   * The keys of a range with their values. The transaction commits only if nobody else has
+   * changed, added or removed a key since, as far as the range was read.
+   * @param {string} partition
+   * @param {import('../index.js').TransactionScanOptions} [options]
+   * @returns {Promise<{ key: Buffer, value: Buffer }[]>}
+   */
+  async scan(partition, options) {
+    const { from, to, reverse, limit } = rangeOf(options);
+    const step = { ...this.#step(RING_STEP_EXPECT_RANGE, partition, from), value: to };
+    const own = [...this.#changes.values()].filter(
+      ({ partition: name, key }) =>
+        name === partition && key.compare(from) >= 0 && (!to.length || key.compare(to) < 0),
+    );
+    const wanted = Math.min(limit + own.filter(({ value }) => !value).length, RANGE_KEYS_MAX + 1);
+    const items = [];
+    this.#reading++;
+    try {
+      const range = { ...this.#options, from, to, reverse, limit: wanted };
+      for await (const item of new Partition(this.#calls, partition).scan(range)) items.push(item);
+    } finally {
+      this.#reading--;
+    }
+    if (items.length > RANGE_KEYS_MAX)
+      throw new RingError(RING_INVALID, `a transaction scans at most ${RANGE_KEYS_MAX} keys`);
+    // A scan that its limit has cut has seen nothing beyond its last key.
+    const last = items.at(wanted - 1)?.key;
+    if (last && reverse) step.key = Buffer.from(last);
+    else if (last) step.value = Buffer.concat([last, Buffer.alloc(1)]);
+    step.keys = items.length;
+    step.expect = items.reduce((most, { revision }) => Math.max(most, revision), 0);
+    this.#scans.push(step);
+
+    const merged = new Map([...items, ...own].map((item) => [item.key.toString('latin1'), item]));
+    const shown = [...merged.values()].flatMap(({ key, value }) =>
+      value ? [{ key: Buffer.from(key), value: Buffer.from(value) }] : [],
+    );
+    return shown.sort((a, b) => a.key.compare(b.key) * (reverse ? -1 : 1)).slice(0, limit);
+  }
+
+  /**
+   * Sets a key. Of several changes of one key the last counts.
+   * @param {string} partition
+   * @param {Bytes} key
+   * @param {Bytes} value
+   */
+  put(partition, key, value) {
+    const step = this.#step(RING_STEP_PUT, partition, key);
+    step.value = owned('value', value);
+    this.#changes.set(placeOf(step), step);
+  }
+
+  /**
+   * @param {string} partition
+   * @param {Bytes} key
+   */
+  delete(partition, key) {
+    const step = this.#step(RING_STEP_DELETE, partition, key);
+    this.#changes.set(placeOf(step), step);
+  }
+
+  /**
+   * The transaction commits only if the key is as expected, before its own changes.
+   * @param {string} partition
+   * @param {Bytes} key
+   * @param {import('./partition.js').Expect} expect
+   */
+  expect(partition, key, expect) {
+    const step = this.#step(RING_STEP_EXPECT, partition, key);
+    const { expect: revision, compare } = check.expectation(expect);
+    if (compare === undefined) this.#stated.push({ ...step, expect: revision });
+    else this.#stated.push({ ...step, flags: RING_IF_VALUE, value: Buffer.from(compare) });
+  }
+
+  /**
+   * Gives a lease back with the commit. The transaction commits only if it is still held.
+   * @param {Lease} lease
+   */
+  release(lease) {
+    if (!(lease instanceof Lease)) throw check.wrong('lease', 'a Lease', lease);
+    this.releaseAs(lease.name, lease.holder, lease.token);
+  }
+
+  /**
+   * As `release`, for a holder of `semaphore.acquireAs`.
+   * @param {string} name
+   * @param {string} holder
+   * @param {number} token
+   */
+  releaseAs(name, holder, token) {
+    check.name('name', name);
+    const step = this.#step(RING_STEP_RELEASE, name, check.name('holder', holder));
+    step.expect = check.positive('token', token, Number.MAX_SAFE_INTEGER);
+    this.#stated.push(step);
+  }
+
+  /** Makes all changes or none, and ends the transaction either way. */
+  async commit() {
+    if (this.#isLent) throw new RingError(RING_MISUSE, '`transact` commits its transaction itself');
+    const stale = await this.#commit();
+    if (stale) throw stale;
+  }
+
+  /**
+   * @param {number} kind
+   * @param {string} partition
+   * @param {Bytes} key
+   * @returns {Step}
+   */
+  #step(kind, partition, key) {
+    this.#mustBeOpen();
+    return { kind, partition: check.name('partition', partition), key: owned('key', key) };
+  }
+
+  #mustBeOpen() {
+    if (this.#isOver) throw new RingError(RING_MISUSE, 'the transaction has ended: begin another');
+  }
+
+  #commit() {
+    this.#mustBeOpen();
+    this.#isOver = true;
+    // The changes that follow such a read would be missing.
+    if (this.#reading > 0)
+      throw new RingError(RING_MISUSE, 'a read was not awaited before the commit; nothing changed');
+    return this.#send([...this.#stated, ...this.#changes.values()]);
+  }
+
+  /** Ends it without its changes. One read alone cannot be of two moments. */
+  async #checkReads() {
+    this.#isOver = true;
+    return this.#reads.size + this.#scans.length > 1 ? this.#send([]).catch(nothing) : undefined;
+  }
+
+  /**
+   * Commits the reads and further steps.
+   * @param {Step[]} further
+   * @returns {Promise<RingError | undefined>} the conflict of a read; other failures are thrown
+   */
+  async #send(further) {
+    const reads = [...Array.from(this.#reads.values(), ({ step }) => step), ...this.#scans];
+    const steps = [...reads, ...further];
+    const leases = further.flatMap(({ kind, key, expect }) => {
+      const lease = kind === RING_STEP_RELEASE && this.#calls.leases.get(key.toString());
+      return lease && lease.token === expect ? [lease] : [];
+    });
+    const read = (/** @type {Record} */ record) => {
+      if (record.status !== RING_OK) return { place: record.a, text: record.text() };
+      for (const lease of leases) lease.end();
+      return undefined;
+    };
+    const operation = { op: RING_OP_TRANSACT, flags: 0, answer: RING_CONFLICT, read };
+    const conflict = await this.#calls
+      .run(operation, this.#options, undefined, undefined, undefined, { steps: flatten(steps) })
+      .catch((error) => {
+        // The commit may have given them back, so their holders must stop.
+        for (const lease of error.outcomeUnknown ? leases : []) {
+          lease.lose();
+          lease.release().catch(nothing);
+        }
+        throw error;
+      });
+    if (!conflict) return undefined;
+    const { kind, partition, key } = steps[conflict.place];
+    if (kind === RING_STEP_RELEASE)
+      throw new RingError(RING_NOT_HELD, `the lease of "${partition}" had ended; nothing changed`);
+    const error = Object.assign(new RingError(RING_CONFLICT, conflict.text), { partition, key });
+    if (conflict.place < reads.length) return error;
+    throw error;
+  }
+}
+
+/**
+ * A copy of an argument: the caller may change its bytes before the commit.
+ * @param {string} field
+ * @param {unknown} value
+ * @returns {Buffer}
+ */
+function owned(field, value) {
+  return Buffer.from(check.bytes(field, value));
+}
+
+/** @param {Buffer | undefined} value */
+function copyOf(value) {
+  return value && Buffer.from(value);
+}
+
+/** Partition and key as one text. @param {Step} step */
+function placeOf({ partition, key }) {
+  return `${key.length}:${key.toString('latin1')}${partition}`;
+}
+
+/**
+ * An empty `to` is the end of the partition.
+ * @param {import('../index.js').TransactionScanOptions | undefined} options
+ */
+function rangeOf(options) {
+  const known = ['prefix', 'from', 'to', 'reverse', 'limit'];
+  const { prefix, from = '', to = '', reverse = false, limit } = check.options(options, known);
+  const range = {
+    from: owned('from', from),
+    to: owned('to', to),
+    reverse: check.flag('reverse', reverse),
+    limit: limit === undefined ? Infinity : check.positive('limit', limit),
+  };
+  if (prefix === undefined) return range;
+  if (from !== '' || to !== '')
+    throw check.invalid('prefix: it stands alone, without `from` and `to`');
+  range.from = owned('prefix', prefix);
+  const last = range.from.findLastIndex((byte) => byte < 0xff);
+  range.to = Buffer.from(range.from.subarray(0, last + 1));
+  if (last >= 0) range.to[last]++;
+  return range;
+}
+
+/** Steps as `read_steps` of src/op.c takes them. @param {Step[]} steps */
+function flatten(steps) {
+  const numbers = Float64Array.from(
+    steps.flatMap(({ kind, flags = 0, keys = 0, expect = 0 }) => [kind, flags, keys, expect]),
+  );
+  const views = steps.flatMap(({ partition, key, value }) => [partition, key, value]);
+  return [Buffer.from(numbers.buffer), ...views];
+}
+
+exports.Transaction = Transaction;

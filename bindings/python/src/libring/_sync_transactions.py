@@ -1,0 +1,97 @@
+"""Transactions for programs without an event loop."""
+
+from __future__ import annotations
+
+import inspect
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+import libring
+from libring import _transactions
+from libring._blocking import Blocking, now
+from libring._sync_semaphores import Lease
+from libring._values import Data
+
+T = TypeVar("T")
+
+
+class Transaction:
+    """Reads and changes of any partitions, for one thread at a time. See `libring.Transaction`."""
+
+    def __init__(self, transaction: libring.Transaction) -> None:
+        self._transaction = transaction
+
+    def __enter__(self) -> Transaction:
+        now(self._transaction.__aenter__())
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        now(self._transaction.__aexit__(kind, error, trace))
+
+    def get(self, partition: str, key: Data) -> bytes | None:
+        """The value of a key; None if there is no such key."""
+        return now(self._transaction.get(partition, key))
+
+    def scan(
+        self,
+        partition: str,
+        *,
+        prefix: Data | None = None,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> list[tuple[bytes, bytes]]:
+        """The keys of a range with their values, 4,096 at most."""
+        scan = self._transaction.scan(
+            partition, prefix=prefix, start=start, end=end, reverse=reverse, limit=limit
+        )
+        return now(scan)
+
+    def put(self, partition: str, key: Data, value: Data) -> None:
+        """Sets a key. Of several changes of one key the last counts."""
+        self._transaction.put(partition, key, value)
+
+    def delete(self, partition: str, key: Data) -> None:
+        """Removes a key."""
+        self._transaction.delete(partition, key)
+
+    def expect(
+        self, partition: str, key: Data, *, revision: int | None = None, value: Data | None = None
+    ) -> None:
+        """The key must have this `revision` (0: it must not exist) or this `value`."""
+        self._transaction.expect(partition, key, revision=revision, value=value)
+
+    def release(self, lease: Lease) -> None:
+        """Gives a lease back with the commit. The transaction commits only if it is still held."""
+        if not isinstance(lease, Lease):
+            raise TypeError(f"lease: a libring.sync.Lease is wanted, not {type(lease).__name__}")
+        self._transaction.release(lease._lease)
+
+    def release_as(self, name: str, holder: Data, token: int) -> None:
+        """As `release`, for a holder of `Semaphore.acquire_as`."""
+        self._transaction.release_as(name, holder, token)
+
+    def commit(self) -> None:
+        """Makes all changes or none, and ends the transaction either way."""
+        now(self._transaction.commit())
+
+
+def transact(
+    node: libring.Node, calls: Blocking, work: Callable[[Transaction], T], timeout: float | None
+) -> T:
+    """Runs a function in a transaction and commits it, all on the caller's thread."""
+    _transactions.check_work(work)
+
+    async def run(transaction: libring.Transaction) -> T:
+        result = work(Transaction(transaction))
+        if inspect.iscoroutine(result):  # it has not run, and an empty transaction would commit
+            result.close()
+            raise TypeError("work: a plain function is wanted, not an `async def`")
+        return result
+
+    async def sleep(seconds: float) -> None:
+        time.sleep(seconds)
+
+    return now(_transactions.transact(node, calls, run, timeout, sleep))

@@ -1,0 +1,283 @@
+"""Transactions. Reads and changes are gathered here; the library gets them as one list of steps."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+
+from libring._core import Calls
+from libring._errors import Conflict, RingError, error_of
+from libring._leases import Lease, LeaseState
+from libring._partition import Partition, Value
+from libring._ring import lib
+from libring._values import Data, Op, Step, to_bytes, to_count, to_nanos, to_text
+
+if TYPE_CHECKING:
+    from libring._node import Node
+
+T = TypeVar("T")
+Place: TypeAlias = tuple[bytes, bytes]
+"""A partition and a key."""
+
+
+class Transaction:
+    """Reads and changes of any partitions. It commits only if all that it read is unchanged.
+
+    Its reads see its own changes. It holds no lock before its commit; to drop it is to abort it.
+    `async with` commits it, unless the block raises.
+    """
+
+    def __init__(self, node: Node, calls: Calls, timeout: float | None) -> None:
+        self._node = node
+        self._calls = calls
+        self._timeout = timeout
+        self._nanos = to_nanos(timeout)
+        self._reads: dict[Place, Value | None] = {}  # what was found first
+        self._scans: list[Step] = []
+        self._stated: list[Step] = []  # expectations and releases
+        self._changes: dict[Place, bytes | None] = {}
+        self._leases: list[Lease] = []  # a lease that is dropped is given back
+        self._reading = 0
+        self._is_over = False
+        self._is_lent = False  # `transact` commits it
+
+    async def __aenter__(self) -> Transaction:
+        self._must_be_open()
+        return self
+
+    async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if error is None and not self._is_over:
+            await self.commit()
+        self._is_over = True
+
+    async def get(self, partition: str, key: Data) -> bytes | None:
+        """The value of a key; None if there is no such key."""
+        place = self._place(partition, key)
+        if place in self._changes:
+            return self._changes[place]
+        if place not in self._reads:
+            with self._read(partition) as stored:
+                self._reads.setdefault(place, await stored.get(place[1], timeout=self._timeout))
+        found = self._reads[place]
+        return None if found is None else found.value
+
+    async def scan(
+        self,
+        partition: str,
+        *,
+        prefix: Data | None = None,
+        start: Data = b"",
+        end: Data = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> list[tuple[bytes, bytes]]:
+        """The keys of a range with their values, 4,096 at most.
+
+        The transaction commits only if nobody else has changed, added or removed a key since, as
+        far as the range was read.
+        """
+        first, stop = to_range(prefix, start, end)
+        name, _ = self._place(partition, first)
+        own = {
+            key: value
+            for (of, key), value in self._changes.items()
+            if of == name and first <= key and (not stop or key < stop)
+        }
+        wanted = RANGE_KEYS_MAX + 1
+        if limit is not None:
+            removed = sum(value is None for value in own.values())
+            wanted = min(wanted, to_count(limit, "limit", least=1) + removed)
+        with self._read(partition) as stored:
+            scan = stored.scan(
+                start=first, end=stop, reverse=reverse, limit=wanted, timeout=self._timeout
+            )
+            items = [item async for item in scan]
+        if len(items) > RANGE_KEYS_MAX:
+            raise error_of(lib.RING_INVALID, f"a transaction scans at most {RANGE_KEYS_MAX} keys")
+        if len(items) == wanted:  # it has seen nothing beyond its last key
+            first, stop = (items[-1].key, stop) if reverse else (first, items[-1].key + b"\0")
+        newest = max((item.revision for item in items), default=0)
+        self._scans.append(Step(lib.RING_STEP_EXPECT_RANGE, name, first, stop, newest, len(items)))
+
+        merged = {item.key: item.value for item in items} | own
+        shown = ((key, value) for key, value in merged.items() if value is not None)
+        return sorted(shown, reverse=reverse)[:limit]
+
+    def put(self, partition: str, key: Data, value: Data) -> None:
+        """Sets a key. Of several changes of one key the last counts."""
+        self._changes[self._place(partition, key)] = to_bytes(value, "value")
+
+    def delete(self, partition: str, key: Data) -> None:
+        """Removes a key."""
+        self._changes[self._place(partition, key)] = None
+
+    def expect(
+        self, partition: str, key: Data, *, revision: int | None = None, value: Data | None = None
+    ) -> None:
+        """The key must have this `revision` or this `value`, before the transaction's changes.
+
+        Revision 0 says that the key must not exist.
+        """
+        step = Step(lib.RING_STEP_EXPECT, *self._place(partition, key))
+        if revision is not None and value is None:
+            step = step._replace(expect=to_count(revision, "revision"))
+        elif value is not None and revision is None:
+            step = step._replace(value=to_bytes(value, "value"), flags=lib.RING_IF_VALUE)
+        else:
+            raise TypeError("expect: give either `revision` or `value`")
+        self._stated.append(step)
+
+    def release(self, lease: Lease) -> None:
+        """Gives a lease back with the commit. The transaction commits only if it is still held."""
+        if not isinstance(lease, Lease):
+            raise TypeError(f"lease: a libring.Lease is wanted, not {type(lease).__name__}")
+        self.release_as(lease.name, lease.holder, lease.token)
+        self._leases.append(lease)
+
+    def release_as(self, name: str, holder: Data, token: int) -> None:
+        """As `release`, for a holder of `Semaphore.acquire_as`."""
+        self._must_be_open()
+        step = Step(lib.RING_STEP_RELEASE, to_text(name, "name"), to_bytes(holder, "holder"))
+        self._stated.append(step._replace(expect=to_count(token, "token", least=1)))
+
+    async def commit(self) -> None:
+        """Makes all changes or none, and ends the transaction either way.
+
+        `Conflict` names a key that is not as it was read or expected. `NotHeld`: a lease had ended.
+        """
+        if self._is_lent:
+            raise error_of(lib.RING_MISUSE, "`transact` commits its transaction itself")
+        if (stale := await self._commit()) is not None:
+            raise stale
+
+    def _place(self, partition: str, key: Data) -> Place:
+        self._must_be_open()
+        return to_text(partition, "partition"), to_bytes(key, "key")
+
+    def _must_be_open(self) -> None:
+        if self._is_over:
+            raise error_of(lib.RING_MISUSE, "the transaction has ended: begin another")
+
+    @contextmanager
+    def _read(self, partition: str) -> Iterator[Partition]:
+        self._reading += 1
+        try:
+            yield Partition(self._node, self._calls, partition)
+        finally:
+            self._reading -= 1
+
+    async def _commit(self) -> Conflict | None:
+        self._must_be_open()
+        self._is_over = True
+        if self._reading:  # the changes that follow such a read would be missing
+            text = "a read was not awaited before the commit; nothing changed"
+            raise error_of(lib.RING_MISUSE, text)
+        changes = [
+            Step(lib.RING_STEP_DELETE if value is None else lib.RING_STEP_PUT, *place, value or b"")
+            for place, value in self._changes.items()
+        ]
+        return await self._send(self._stated + changes)
+
+    async def _check_reads(self) -> Conflict | None:
+        """Ends it without its changes. One read alone cannot be of two moments."""
+        self._is_over = True
+        if len(self._reads) + len(self._scans) > 1:
+            with suppress(RingError):
+                return await self._send([])
+        return None
+
+    async def _send(self, further: list[Step]) -> Conflict | None:
+        """Commits the reads and further steps. Returns the conflict of a read; raises the rest."""
+        reads = [
+            Step(lib.RING_STEP_EXPECT, *place, expect=0 if found is None else found.revision)
+            for place, found in self._reads.items()
+        ] + self._scans
+        steps, leases = reads + further, list(self._released_by(further))
+        op = Op(lib.RING_OP_TRANSACT, timeout=self._nanos)
+        op.steps(steps)
+        try:
+            status, at, _, text, _ = await self._calls.perform(op)
+            if status not in (0, lib.RING_CONFLICT):
+                raise error_of(status, text)
+        except BaseException as error:
+            # A commit that was cancelled or interrupted may have happened, too.
+            if not isinstance(error, RingError) or error.outcome_unknown:
+                for lease in leases:
+                    lease.give_up()
+            raise
+        if not status:
+            for lease in leases:
+                lease.forget()
+            return None
+        name = steps[at].partition.decode()
+        if steps[at].kind == lib.RING_STEP_RELEASE:
+            raise error_of(lib.RING_NOT_HELD, f'the lease of "{name}" had ended; nothing changed')
+        conflict = Conflict(text.decode(), code=status)
+        conflict.partition, conflict.key = name, steps[at].key
+        if at < len(reads):
+            return conflict
+        raise conflict
+
+    def _released_by(self, steps: list[Step]) -> Iterator[LeaseState]:
+        for step in steps:
+            lease = self._node.core.leases.get(step.key)
+            if step.kind == lib.RING_STEP_RELEASE and lease and lease.token == step.expect:
+                yield lease
+
+
+async def transact(
+    node: Node,
+    calls: Calls,
+    work: Callable[[Transaction], Awaitable[T]],
+    timeout: float | None,
+    sleep: Callable[[float], Awaitable[None]],
+) -> T:
+    """Runs a function in a transaction and commits it; again, if a read was stale."""
+    begun, longest = time.monotonic(), PAUSE_FIRST
+    while True:
+        transaction = Transaction(node, calls, timeout)
+        transaction._is_lent = True
+        try:
+            result = await work(transaction)
+        except Exception:
+            # An error may come of reads that show a state which never was.
+            if (stale := await transaction._check_reads()) is None:
+                raise
+        else:
+            if (stale := await transaction._commit()) is None:
+                return result
+        finally:
+            transaction._is_over = True
+        pause = DICE.uniform(0, longest)
+        if time.monotonic() + pause >= begun + (timeout or node.timeout):
+            raise stale
+        await sleep(pause)
+        longest = min(PAUSE_MAX, longest * 2)
+
+
+def check_work(work: object) -> None:
+    if not callable(work):
+        raise TypeError(f"work: a function is wanted, not {type(work).__name__}")
+
+
+def to_range(prefix: Data | None, start: Data, end: Data) -> tuple[bytes, bytes]:
+    """The first key and the end. An empty end is that of the partition."""
+    first, stop = to_bytes(start, "start"), to_bytes(end, "end")
+    if prefix is None:
+        return first, stop
+    if first or stop:
+        raise TypeError("prefix: it stands alone, without `start` and `end`")
+    first = to_bytes(prefix, "prefix")
+    stem = first.rstrip(b"\xff")
+    return first, stem and stem[:-1] + bytes([stem[-1] + 1])
+
+
+RANGE_KEYS_MAX: Final = 4096
+# Seconds. The longest pause after a conflict doubles from the first to the second.
+PAUSE_FIRST: Final = 0.002
+PAUSE_MAX: Final = 0.25
+# Processes that seed `random` alike must not pause alike.
+DICE: Final = random.SystemRandom()
