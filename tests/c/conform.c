@@ -57,6 +57,16 @@ static const char *const CALLS[][2] = {
     {"destroy", "RING_OP_DESTROY"},
     {"put_for", "lease_ns"},
     {"put_while_up", "RING_WHILE_UP"},
+    {"transact", "RING_OP_TRANSACT"},
+    {"transaction", "ring_step_t"},
+    {"txn_get", "RING_STEP_EXPECT"},
+    {"txn_scan", "RING_STEP_EXPECT_RANGE"},
+    {"txn_put", "RING_STEP_PUT"},
+    {"txn_delete", "RING_STEP_DELETE"},
+    {"txn_expect", "RING_STEP_EXPECT"},
+    {"txn_release", "RING_STEP_RELEASE"},
+    {"txn_release_as", "RING_STEP_RELEASE"},
+    {"txn_commit", "RING_OP_TRANSACT"},
     {"leave", "RING_OP_LEAVE"},
     {"tell_to_leave", "RING_OP_LEAVE"},
     {"close", "ring_node_close"},
@@ -676,6 +686,7 @@ static void list_members(const ring_event_t *ev) {
 }
 
 #include "conform_semaphore.h"
+#include "conform_transaction.h"
 
 static void cluster(member_t *on) {
   ring_event_t ev = {0};
@@ -728,7 +739,8 @@ static void make_call(void) {
     CHECK_STATUS(ring_node_close(on->node, queue, ++last_tag, -1), RING_OK);
     ring_event_t ev = take(last_tag, 0);
     CHECK(ev.kind == RING_EV_CLOSED);
-  } else if (!partition(on) && !ring(on) && !handling(on) && !asking(on) && !semaphore(on)) {
+  } else if (!partition(on) && !ring(on) && !handling(on) && !asking(on) && !semaphore(on) &&
+             !transaction(on)) {
     cluster(on);
   }
 }

@@ -22,7 +22,7 @@ struct Case {
     valgrind: bool,
 }
 
-const CASES: [Case; 19] = [
+const CASES: [Case; 20] = [
     Case { name: "arguments", arguments: &[], valgrind: true },
     Case { name: "callback", arguments: &[], valgrind: true },
     Case { name: "cancel", arguments: &[], valgrind: false },
@@ -40,6 +40,7 @@ const CASES: [Case; 19] = [
     Case { name: "sans", arguments: &["1", "2", "3", "4", "5"], valgrind: false },
     Case { name: "sigpipe", arguments: &["ADDRESS"], valgrind: false },
     Case { name: "streams", arguments: &["ADDRESS"], valgrind: true },
+    Case { name: "transaction", arguments: &[], valgrind: false },
     Case { name: "waiting", arguments: &[], valgrind: true },
     Case { name: "watch", arguments: &["ADDRESS", "SECOND"], valgrind: false },
 ];
@@ -177,6 +178,10 @@ fn what_the_documents_show_works() {
     let lock = place.compile(&place.write("lock.c", lock), "c99", "lock");
     let exit = Program::spawn(place.command(&[&*lock.to_string_lossy()])).wait_exit();
     assert!(exit.ok().ends_with("part 3 of the backup\n"), "{exit:?}");
+    let (bank, _) = block(include_str!("../../docs/transactions.md"), "c");
+    let bank = place.compile(&place.write("bank.c", bank), "c99", "bank");
+    let exit = Program::spawn(place.command(&[&*bank.to_string_lossy()])).wait_exit();
+    assert_eq!(exit.ok(), "70 left\n");
 }
 
 /// `operations.c` has each operation of the header, in C and in C++.

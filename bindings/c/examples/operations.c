@@ -281,6 +281,27 @@ static void leave(void) {
   release(done);
 }
 
+/* Orders a fig if none was ordered yet, and notes that in another partition. */
+static void transact(void) {
+  ring_step_t steps[] = {
+      ring_step(RING_STEP_EXPECT, ring_text("orders"), ring_text("fig")), /* revision 0: absent */
+      ring_step(RING_STEP_PUT, ring_text("orders"), ring_text("fig")),
+      ring_step(RING_STEP_PUT, ring_text("fruit"), ring_text("fig")),
+  };
+  steps[1].value = ring_text("1");
+  steps[2].value = ring_text("ordered");
+  ring_op_t op = ring_op(RING_OP_TRANSACT);
+  op.steps = steps;
+  op.n_steps = 3;
+  ring_event_t done = call(op);
+  must(done.status == RING_OK, "transact");
+  release(done);
+
+  done = call(op);
+  must(done.status == RING_CONFLICT && ring_event_step(&done) == 0, "a second order conflicts");
+  release(done);
+}
+
 int main(void) {
   ring_error_t err = {sizeof err, RING_OK, 0, ""};
   ring_options_t options;
@@ -304,6 +325,7 @@ int main(void) {
   replica();
   semaphore();
   election();
+  transact();
   tell(RING_OP_STATUS);
   tell(RING_OP_MEMBERS);
   tell(RING_OP_METRICS);

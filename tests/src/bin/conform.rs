@@ -2,6 +2,8 @@
 
 #[path = "conform/semaphore.rs"]
 mod semaphore;
+#[path = "conform/transaction.rs"]
+mod transaction;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,7 +14,8 @@ use std::sync::{Arc, Mutex};
 use libring::{
     Bytes, Canceller, Change, Compared, Consistency, Data, Error, Event, Events, Expect, Failure,
     HandleError, HandlerError, Incoming, MemberId, MemberState, Node, Options, Range, Refused,
-    Request, RequestFailure, Response, Revision, RingEvent, Track, TrackError, Tracked, Watch, Way,
+    Request, RequestFailure, Response, Revision, RingEvent, Track, TrackError, Tracked,
+    Transaction, Watch, Way,
 };
 use semaphore::Held;
 use tests::answers::{self, upper, upper_stream};
@@ -158,6 +161,11 @@ impl From<Error> for Failed {
             | Error::Request(RequestFailure::Closed { .. }) => "closed",
             Error::Request(RequestFailure::NoRoute) => "no_handler",
             Error::Semaphore(error) => semaphore::code_of(*error),
+            Error::Conflict(conflict) => {
+                let answer = Answer::default().bytes("in", &[conflict.partition.as_bytes()]);
+                return Self("conflict", answer.bytes("key", &[&conflict.key]));
+            }
+            Error::Failed(Failure::Locked) => "locked",
             Error::Failed(Failure::Older) => "old_cluster",
             Error::Request(RequestFailure::Cancelled { .. }) => "cancelled",
             Error::Failed(Failure::OutcomeUnknown)
@@ -184,6 +192,7 @@ struct Open {
     tracks: BTreeMap<Bytes, Track>,
     watches: BTreeMap<String, Watch>,
     held: Held,
+    transaction: Option<Transaction>,
     /// What handlers noted.
     notes: (mpsc::UnboundedSender<Bytes>, mpsc::UnboundedReceiver<Bytes>),
 }
@@ -203,7 +212,8 @@ impl Driver {
                 let add = |answer: Answer, (name, spelled): &(&str, &str)| {
                     answer.bytes(name, &[spelled.as_bytes()])
                 };
-                return Ok(CALLS.iter().chain(semaphore::CALLS).fold(done, add));
+                let all = CALLS.iter().chain(semaphore::CALLS).chain(transaction::CALLS);
+                return Ok(all.fold(done, add));
             }
             "open" => return self.open(call).await,
             _ => {}
@@ -230,6 +240,9 @@ impl Driver {
             | "replica" | "replicated" => open.ring(call).await,
             name if semaphore::CALLS.iter().any(|(call, _)| *call == name) => {
                 open.held.call(&open.node, call).await
+            }
+            name if transaction::CALLS.iter().any(|(call, _)| *call == name) => {
+                open.transacting(call).await
             }
             _ => open.cluster(call).await,
         }
@@ -258,6 +271,7 @@ impl Driver {
             tracks: BTreeMap::new(),
             watches: BTreeMap::new(),
             held: Held::default(),
+            transaction: None,
             notes: mpsc::unbounded_channel(),
         };
         self.nodes.insert(call.text("on"), open);
@@ -392,11 +406,7 @@ impl Open {
             }
             "delete" => Ok(done.with("existed", partition.delete(key).await?)),
             "compare_and_set" => {
-                let expect = match (call.number("revision"), call.raw("expect")) {
-                    (Some(revision), _) => Expect::Revision(Revision(revision)),
-                    (None, Some(_)) => Expect::Value(Some(call.bytes("expect"))),
-                    (None, None) => Expect::Value(None),
-                };
+                let expect = expected(call);
                 let value = call.raw("value").map(decode);
                 let Compared { swapped, revision } =
                     partition.compare_and_set(key, expect, value).await?;
@@ -578,6 +588,14 @@ async fn answer(
         }
         "stream" => upper_stream(incoming).await,
         unknown => panic!("no handler does {unknown}"),
+    }
+}
+
+fn expected(call: &Call) -> Expect<Bytes> {
+    match (call.number("revision"), call.raw("expect")) {
+        (Some(revision), _) => Expect::Revision(Revision(revision)),
+        (None, Some(_)) => Expect::Value(Some(call.bytes("expect"))),
+        (None, None) => Expect::Value(None),
     }
 }
 

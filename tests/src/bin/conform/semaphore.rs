@@ -10,7 +10,7 @@ use crate::{Answer, Call, Failed};
 /// What the calls of one node hold and follow.
 #[derive(Default)]
 pub(crate) struct Held {
-    leases: BTreeMap<String, Lease>,
+    pub(crate) leases: BTreeMap<String, Lease>,
     observers: BTreeMap<String, Observer>,
 }
 

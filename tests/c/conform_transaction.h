@@ -1,0 +1,101 @@
+/* Transactions: a part of conform.c. In C the program turns its reads into conditions. */
+
+static ring_step_t steps[WORDS];
+static size_t n_steps, step_bytes;
+
+/* A copy that lasts until the next transaction begins. */
+static ring_bytes_t lasting(ring_bytes_t view) {
+  static uint8_t room[TEXT];
+  CHECK(step_bytes + view.len <= sizeof room);
+  if (view.len) view.ptr = (const uint8_t *)memcpy(room + step_bytes, view.ptr, view.len);
+  step_bytes += view.len;
+  return view;
+}
+
+static ring_step_t *add_step(uint16_t kind, ring_bytes_t name, ring_bytes_t key) {
+  CHECK(n_steps < WORDS);
+  steps[n_steps] = ring_step(kind, lasting(name), lasting(key));
+  return &steps[n_steps++];
+}
+
+static ring_bytes_t read_key(member_t *on) {
+  ring_event_t ev;
+  ring_op_t op = on_partition(RING_OP_GET);
+  CHECK(done(on, &op, &ev));
+  add_step(RING_STEP_EXPECT, op.partition, op.key)->expect = ring_event_revision(&ev);
+  ring_bytes_t value = lasting(ring_event_value(&ev));
+  if (ev.status == RING_OK) put_bytes("value", value);
+  ring_events_release(&ev, 1);
+  return value;
+}
+
+static void read_range(member_t *on) {
+  ring_event_t ev;
+  ring_op_t op = on_partition(RING_OP_SCAN);
+  range(&op);
+  ring_step_t *step = add_step(RING_STEP_EXPECT_RANGE, op.partition, op.key);
+  step->value = lasting(op.value);
+  step->flags = op.flags;
+  CHECK(begin(on, &op));
+  while ((ev = take(op.tag, 0)).kind == RING_EV_ITEM) {
+    put_bytes("item", ring_event_key(&ev));
+    put_text(",");
+    put_encoded(ring_event_value(&ev));
+    step->keys++;
+    if (ring_event_revision(&ev) > step->expect) step->expect = ring_event_revision(&ev);
+    ring_events_release(&ev, 1);
+  }
+  CHECK_STATUS(ev.status, RING_OK);
+  ring_events_release(&ev, 1);
+}
+
+static void commit(member_t *on) {
+  ring_event_t ev;
+  ring_op_t op = ring_op(RING_OP_TRANSACT);
+  op.steps = steps;
+  op.n_steps = n_steps;
+  if (!well(on, &op, &ev) && ev.status == RING_CONFLICT) {
+    const ring_step_t *step = &steps[ring_event_step(&ev)];
+    put_bytes("in", step->partition);
+    put_bytes("key", step->key);
+    if (step->kind == RING_STEP_RELEASE) failed(NULL, RING_NOT_HELD);
+  }
+  ring_events_release(&ev, 1);
+}
+
+static int transaction(member_t *on) {
+  if (is("transact")) {
+    n_steps = step_bytes = 0;
+    ring_bytes_t value = read_key(on);
+    add_step(RING_STEP_DELETE, bytes("in"), bytes("key"));
+    add_step(RING_STEP_PUT, bytes("to"), bytes("key"))->value = value;
+    commit(on);
+  } else if (is("transaction")) {
+    n_steps = step_bytes = 0;
+  } else if (is("txn_get")) {
+    read_key(on);
+  } else if (is("txn_scan")) {
+    read_range(on);
+  } else if (is("txn_put")) {
+    add_step(RING_STEP_PUT, bytes("in"), bytes("key"))->value = lasting(bytes("value"));
+  } else if (is("txn_delete")) {
+    add_step(RING_STEP_DELETE, bytes("in"), bytes("key"));
+  } else if (is("txn_expect")) {
+    ring_step_t *step = add_step(RING_STEP_EXPECT, bytes("in"), bytes("key"));
+    step->expect = number("revision");
+    step->value = lasting(bytes("expect"));
+    if (raw("expect")) step->flags = RING_IF_VALUE;
+  } else if (is("txn_release")) {
+    held_t *at = held_as(on);
+    CHECK(at);
+    ring_bytes_t holder = {(const uint8_t *)at->holder, at->holder_len};
+    add_step(RING_STEP_RELEASE, ring_text(at->name), holder)->expect = at->token;
+  } else if (is("txn_release_as")) {
+    add_step(RING_STEP_RELEASE, bytes("name"), bytes("holder"))->expect = number("token");
+  } else if (is("txn_commit")) {
+    commit(on);
+  } else {
+    return 0;
+  }
+  return 1;
+}

@@ -1,0 +1,58 @@
+//! Transactions: a node has one at a time.
+
+use libring::{Error, Token};
+
+use crate::{Answer, Call, Failed, Open, expected, range};
+
+/// Each call, and how Rust spells it.
+pub(crate) const CALLS: &[(&str, &str)] = &[
+    ("transact", "Node::transact"),
+    ("transaction", "Node::transaction"),
+    ("txn_get", "Transaction::get"),
+    ("txn_scan", "Transaction::scan"),
+    ("txn_put", "Transaction::put"),
+    ("txn_delete", "Transaction::delete"),
+    ("txn_expect", "Transaction::expect"),
+    ("txn_release", "Transaction::release"),
+    ("txn_release_as", "Transaction::release_as"),
+    ("txn_commit", "Transaction::commit"),
+];
+
+impl Open {
+    pub(crate) async fn transacting(&mut self, call: &Call) -> Result<Answer, Failed> {
+        let (mut done, partition, key) = (Answer::default(), call.text("in"), call.bytes("key"));
+        let begun = || self.transaction.as_ref().expect("it was begun");
+        match &*call.name {
+            "transact" => {
+                let moved = self.node.transact(async |t| {
+                    let value = t.get(&partition, key.clone()).await?.expect("it was put");
+                    t.delete(&partition, key.clone());
+                    t.put(&call.text("to"), key.clone(), value.clone());
+                    Ok::<_, Error>(value)
+                });
+                done = done.bytes("value", &[&moved.await?]);
+            }
+            "transaction" => self.transaction = Some(self.node.transaction()),
+            "txn_get" => {
+                if let Some(value) = begun().get(&partition, key).await? {
+                    done = done.bytes("value", &[&value]);
+                }
+            }
+            "txn_scan" => {
+                for (key, value) in begun().scan(&partition, range(call)).await? {
+                    done = done.bytes("item", &[&key, &value]);
+                }
+            }
+            "txn_put" => begun().put(&partition, key, call.bytes("value")),
+            "txn_delete" => begun().delete(&partition, key),
+            "txn_expect" => begun().expect(&partition, key, expected(call)),
+            "txn_release" => begun().release(&self.held.leases[&call.text("as")]),
+            "txn_release_as" => {
+                let token = Token(call.number("token").expect("a token"));
+                begun().release_as(&call.text("name"), call.bytes("holder"), token);
+            }
+            _ => self.transaction.take().expect("it was begun").commit().await?,
+        }
+        Ok(done)
+    }
+}
