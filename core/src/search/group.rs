@@ -9,7 +9,9 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::cluster::{Actor, Input};
+use super::chores::Chores;
+use super::client::Client;
+use super::cluster::{Actor, Input, leader_of};
 use crate::config::Limits;
 use crate::ids::{GroupId, MemberId, ReadId, Term};
 use crate::raft::message::{Entry, EntryBody, Membership};
@@ -25,6 +27,8 @@ pub(super) struct Group {
     pub(super) worker: Worker<MemoryStore>,
     /// Questions that the worker has not answered.
     pub(super) questions: BTreeMap<ReadId, Question>,
+    /// The leader as a caller of groups.
+    member: Client<Chores>,
     news: News,
     /// Shard time of the last entry.
     stamp: u64,
@@ -47,7 +51,16 @@ impl Group {
         let mut worker = load(MemoryStore::new());
         let create = StoreTask::Create { group: id, membership: Membership::default() };
         worker.run([create], &mut Vec::new());
-        Self { id, worker, questions: BTreeMap::new(), news: News::default(), stamp: 0, behind: 0 }
+        let member = Client::new(leader_of(id), Chores::default());
+        Self {
+            id,
+            worker,
+            member,
+            questions: BTreeMap::new(),
+            news: News::default(),
+            stamp: 0,
+            behind: 0,
+        }
     }
 
     fn on_message(&mut self, now: Instant, from: MemberId, message: Message, send: &mut Sends) {
@@ -92,6 +105,7 @@ impl Group {
     fn become_leader(&mut self, now: Instant, send: &mut Sends) {
         self.worker = load(self.worker.store().clone());
         self.questions.clear();
+        self.member = Client::new(leader_of(self.id), Chores::default());
         self.append(EntryBody::Noop, send);
         self.behind = now.0 - self.stamp;
     }
@@ -144,15 +158,29 @@ impl Group {
 impl Actor for Group {
     fn turn(&mut self, now: Instant, input: &Input, send: &mut Sends) {
         match input {
+            Input::Message(it)
+                if matches!(it.message, Message::Opened { .. } | Message::Proposed { .. }) =>
+            {
+                return self.member.turn(now, input, send);
+            }
             Input::Message(it) => self.on_message(now, it.from, it.message.clone(), send),
             Input::Timer => self.on_timer(now, send),
             Input::LeaderLost(_) => self.become_leader(now, send),
         }
+        for chore in core::mem::take(&mut self.news.transactions).chores {
+            self.member.program.resolver.on_chore(now, self.id, true, chore);
+        }
+        self.member.turn(now, &Input::Timer, send);
         self.worker.check(self.id);
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.questions.values().map(|question| question.until).chain(self.tick_at()).min()
+        self.questions
+            .values()
+            .map(|question| question.until)
+            .chain(self.tick_at())
+            .chain(self.member.deadline())
+            .min()
     }
 }
 

@@ -5,8 +5,10 @@
 //! | `cluster` | one state and its events: the network, clocks, the budget of faults |
 //! | `client` | a node that calls: the real router, under a `Program` |
 //! | `group` | a group as one correct log, over the real shard |
+//! | `chores` | what a group's leader does for transactions |
 //! | `hashed` | values that states share, and their hashes |
 //! | `leases` | semaphores and locks: their program, judge and configurations |
+//! | `transactions` | the same for two transactions over two groups |
 //!
 //! A search of another machine brings a [`Program`] and a [`Judge`], and calls [`search`].
 //!
@@ -17,11 +19,13 @@
 
 extern crate std;
 
+mod chores;
 mod client;
 mod cluster;
 mod group;
 mod hashed;
 mod leases;
+mod transactions;
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

@@ -51,7 +51,7 @@ pub(super) struct Transactions {
     /// The parts by the time at which they were prepared.
     ages: BTreeSet<(u64, TxnId)>,
     /// When each part and each decision becomes a chore next, by transaction and by time.
-    reminders: BTreeMap<TxnId, u64>,
+    pub(super) reminders: BTreeMap<TxnId, u64>,
     due: BTreeSet<(u64, TxnId)>,
     /// How many commands each part has turned away, by key.
     turned_away: BTreeMap<TxnId, BTreeMap<Name, u32>>,

@@ -6,9 +6,9 @@ use core::hash::{Hash, Hasher};
 
 use bytes::Bytes;
 
-use super::{Pending, Reader, Sender, Worker, key};
+use super::{LockedReads, Pending, Query, Reader, Sender, Worker, key};
 use crate::config::Limits;
-use crate::ids::{GroupId, LogIndex, Token};
+use crate::ids::{GroupId, LogIndex, ReadId, Revision, Token};
 use crate::shard::semaphore::command::{Holder, SemaphoreAnswer};
 use crate::shard::state::Meta;
 use crate::store::{MemoryStore, View};
@@ -28,6 +28,7 @@ impl Clone for Worker<MemoryStore> {
             closing: Vec::new(),
             reader: Reader::new(&limits),
             waits: self.waits.clone(),
+            locked: self.locked.clone(),
             sender: Sender::new(limits.chunk_bytes),
             garbage: self.garbage.clone(),
             failed: self.failed,
@@ -41,6 +42,7 @@ impl Hash for Worker<MemoryStore> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         for state in self.groups.values().filter_map(|group| group.state.as_ref()) {
             Meta { index: LogIndex(0), digest: 0, ..state.meta.clone() }.encode().hash(hasher);
+            state.transactions.reminders.hash(hasher);
             let (from, to) =
                 (key::join(&state.prefix, &[key::META + 1]), key::after(&state.prefix));
             let scanned = self.store.scan(&from, &to, false, &mut |key, value| {
@@ -53,6 +55,24 @@ impl Hash for Worker<MemoryStore> {
 }
 
 impl Worker<MemoryStore> {
+    /// What a get would find now; none if it would wait for a lock.
+    pub(crate) fn peek(
+        &self,
+        group: GroupId,
+        partition: &'static str,
+        key: &'static str,
+    ) -> Option<Option<(Bytes, Revision)>> {
+        let state = self.state(group).expect("the group was created");
+        let query = Query::Get { partition: partition.into(), key: key.into() };
+        if LockedReads::default().keep(ReadId(0), &query, state) {
+            return None;
+        }
+        let full = key::data(&state.prefix, partition.as_bytes(), key.as_bytes()).unwrap();
+        let split =
+            |stored: Bytes| (stored.slice(key::REVISION..), key::split_value(&stored).unwrap().0);
+        Some(self.store.get(&full).unwrap().map(split))
+    }
+
     /// The holders of a name.
     pub(crate) fn holders(&self, group: GroupId, name: &Bytes) -> Vec<Holder> {
         let state = self.state(group).expect("the group was created");
