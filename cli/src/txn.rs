@@ -98,7 +98,7 @@ fn read(args: &Txn) -> Result<String, Stop> {
     }
     let mut bytes = Vec::new();
     if let Some(path) = args.file.as_ref().filter(|path| path.as_os_str() != "-") {
-        bytes = std::fs::read(path).map_err(|e| Stop::io(path.display(), &e))?;
+        bytes = std::fs::read(path).map_err(|e| Stop::io(path.to_string_lossy(), &e))?;
     } else {
         if io::stdin().is_terminal() {
             out::aside("Type the lines (`ring txn --help` lists them). Ctrl-D commits.");

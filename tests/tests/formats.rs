@@ -4,9 +4,9 @@
 //! present format is written by `RING_WRITE_FORMAT=1 cargo test -p tests --test formats`, once,
 //! before its issue is resolved.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use libring::{Data, Error, Holder, Node, Options, Range, SemaphoreError};
 use ring_core::shard::PAYLOAD_VERSION;
@@ -15,10 +15,6 @@ use tempfile::TempDir;
 /// A semaphore with a holder, a lock, keys that end in years, and what there was before.
 #[tokio::test]
 async fn format_2_opens_whole() {
-    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
-        assert_eq!(PAYLOAD_VERSION, 2, "a later format has a file of its own");
-        write_2().await;
-    }
     let dir = unpacked(2);
     for round in 0..2 {
         let node = Node::open(options(dir.path())).await.expect("it opens");
@@ -44,20 +40,52 @@ async fn format_2_opens_whole() {
     }
 }
 
-async fn write_2() {
+/// A member that was closed while transactions were at all their steps.
+#[tokio::test]
+async fn format_3_opens_whole() {
+    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
+        assert_eq!(PAYLOAD_VERSION, 3, "a later format has a file of its own");
+        write_3().await;
+    }
+    let dir = unpacked(3);
+    let node = Node::open(options(dir.path())).await.expect("it opens");
+    for writer in 0..WRITERS {
+        let mut counts = BTreeSet::new();
+        for partition in PARTITIONS {
+            let found = node.partition(partition).get(vec![writer]).await;
+            counts.insert(found.expect("no lock stays").expect("it was written").value);
+        }
+        assert_eq!(counts.len(), 1, "all of a transaction or nothing: {counts:?}");
+        count(&node, writer, 0).await.expect("its keys are free");
+    }
+    node.close().await.expect("it closes");
+}
+
+async fn count(node: &Node, writer: u8, count: u8) -> Result<(), Error> {
+    let transaction = node.transaction();
+    for partition in PARTITIONS {
+        transaction.put(partition, vec![writer], vec![count]);
+    }
+    transaction.commit().await
+}
+
+async fn write_3() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let node = Node::open(options(dir.path())).await.expect("it opens");
-    let jobs = node.semaphore("jobs", 3).with_lease(Duration::from_secs(24 * 3600));
-    drop(node.lock("door").exclusive().await.expect("nobody has it"));
-    jobs.acquire_as("worker").await.expect("nobody has it");
-    let fruit = node.partition("fruit");
-    fruit.put("apple", "red").await.expect("it is written");
-    let years = Duration::from_secs(9 * 365 * 24 * 3600);
-    fruit.put_for("fig", "green", years).await.expect("it is written");
-    drop(fruit);
+    for writer in 0..WRITERS {
+        count(&node, writer, 0).await.expect("it commits");
+        let node = node.clone();
+        tokio::spawn(async move {
+            let mut last: u8 = 0;
+            while count(&node, writer, last).await.is_ok() {
+                last = last.wrapping_add(1);
+            }
+        });
+    }
+    while node.metrics().await.expect("it runs").transactions.prepared < WRITERS.into() {}
     node.close().await.expect("it closes");
     let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(archive(2)).arg("-C").arg(dir.path()).arg(".");
+    tar.arg("-czf").arg(archive(3)).arg("-C").arg(dir.path()).arg(".");
     assert!(tar.status().expect("there is a tar").success());
 }
 
@@ -77,3 +105,6 @@ fn archive(format: u8) -> PathBuf {
 fn options(dir: &Path) -> Options {
     Options { data: Data::Dir(dir.join("data")), shards: 4, ..Options::default() }
 }
+
+const WRITERS: u8 = 8;
+const PARTITIONS: [&str; 4] = ["a", "b", "c", "d"];
