@@ -58,7 +58,7 @@ pub(crate) enum Asked {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Running {
     deadline: Instant,
-    /// In the order of their shards. The last shard decides.
+    /// The last one decides. The others are in the order of their shards.
     parts: Vec<Part>,
     stage: Stage,
     /// When the present try began.
@@ -130,6 +130,11 @@ impl Coordinator {
             });
             parts[at].ops.push(op);
             parts[at].places.push(place);
+        }
+        // A prepared release does not keep its lease from ending, so a lease's shard decides.
+        let releases = |part: &Part| part.ops.iter().any(|op| matches!(op, Op::Release { .. }));
+        if let Some(place) = parts.iter().rposition(releases) {
+            parts[place..].rotate_left(1);
         }
         let stage = Stage::Paused;
         let running = Running { deadline, parts, stage, begun: now, locked: 0, slow: 0, due: None };
@@ -432,7 +437,7 @@ impl Running {
         let bytes: usize = self.parts.iter().flat_map(|part| &part.ops).map(Op::weight).sum();
         let in_order = if self.locked > 0 { self.parts.len() } else { 0 };
         let patience = PATIENCE
-            + Duration::from_millis(250) * count(bytes >> 20)
+            + Duration::from_millis(250) * count(bytes >> 20) * (1 + self.slow.min(8))
             + Duration::from_millis(25) * count(in_order)
             + Duration::from_millis(500) * self.slow.min(2);
         patience.min(Duration::from_nanos(PATIENCE_MAX))

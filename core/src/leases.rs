@@ -314,6 +314,10 @@ impl Leases {
                 self.keep_from(group, self.all[&id].sent + PLACE / 3);
                 self.await_turn(now, id);
             }
+            // A transaction is giving the holder's last lease back.
+            Ok(Reply::Semaphore(SemaphoreOutcome::Taken)) if now + KEEP_MIN < lease.until => {
+                self.look_at(id, Some(now + KEEP_MIN));
+            }
             Err(Failure::OutcomeUnknown) => {
                 self.free(id, now + PLACE, Asked::Release { request: None });
                 // Its caller holds nothing, and that is certain.
@@ -600,7 +604,7 @@ impl Leases {
             match self.all[&id].stage {
                 Stage::Waiting(_) => self.give_up(now, id),
                 Stage::Held(..) => self.lose(id),
-                Stage::Asking => self.look_at(id, None),
+                Stage::Asking => self.ask_again(now, id),
             }
         }
         let is_due = |keeping: &Keeping| keeping.under_way.is_none() && keeping.next <= now;

@@ -5,7 +5,6 @@
 //! that a process that was stopped for a while sees by the clock alone that its time is over.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -27,13 +26,39 @@ pub(crate) struct Held {
     pub(crate) token: Token,
     until: AtomicU64,
     is_lost: AtomicBool,
+    /// Commits under way that give it back.
+    offers: AtomicU64,
     /// Wakes those who wait for its loss.
     loss: Notify,
+}
+
+/// A lease that a commit under way gives back. It cannot be relied on until this is dropped: the
+/// next holder may have it before the commit is answered.
+#[derive(Debug)]
+pub(crate) struct Offer {
+    holder: Bytes,
+    held: Arc<Held>,
+}
+
+impl Offer {
+    /// The commit has an unknown outcome.
+    pub(crate) fn lose(&self) {
+        self.held.lose();
+    }
+}
+
+impl Drop for Offer {
+    fn drop(&mut self) {
+        self.held.offers.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 impl Held {
     /// Until when it may be relied on; in the past when it is lost.
     pub(crate) fn until(&self) -> Instant {
+        if self.is_lost.load(Ordering::SeqCst) || self.offers.load(Ordering::SeqCst) > 0 {
+            return Instant(0);
+        }
         Instant(self.until.load(Ordering::Acquire))
     }
 
@@ -47,7 +72,6 @@ impl Held {
     }
 
     fn lose(&self) {
-        self.until.store(0, Ordering::Release);
         self.is_lost.store(true, Ordering::SeqCst);
         self.loss.notify_waiters();
     }
@@ -58,7 +82,13 @@ impl Table {
     /// core says of it later.
     pub(crate) fn add(&self, holder: Bytes, token: Token, until: Instant) -> Arc<Held> {
         let (until, is_lost) = (AtomicU64::new(until.0), AtomicBool::new(false));
-        let held = Arc::new(Held { token, until, is_lost, loss: Notify::new() });
+        let held = Arc::new(Held {
+            token,
+            until,
+            is_lost,
+            offers: AtomicU64::new(0),
+            loss: Notify::new(),
+        });
         self.all.lock().insert(holder, Arc::clone(&held));
         held
     }
@@ -67,13 +97,20 @@ impl Table {
         self.all.lock().remove(holder);
     }
 
-    /// A transaction has given it back. That is no loss: what runs under it is not cancelled.
-    pub(crate) fn end(&self, holder: Bytes, token: Token) {
-        if let Entry::Occupied(held) = self.all.lock().entry(holder)
-            && held.get().token == token
-        {
-            held.remove().until.store(0, Ordering::Release);
+    /// A commit begins that gives it back.
+    pub(crate) fn offer(&self, holder: &Bytes, token: Token) -> Option<Offer> {
+        let held = self.all.lock().get(holder).filter(|held| held.token == token).cloned()?;
+        held.offers.fetch_add(1, Ordering::SeqCst);
+        Some(Offer { holder: holder.clone(), held })
+    }
+
+    /// The commit has given it back. That is no loss: what runs under it is not cancelled.
+    pub(crate) fn end(&self, offer: &Offer) {
+        let mut all = self.all.lock();
+        if all.get(&offer.holder).is_some_and(|held| Arc::ptr_eq(held, &offer.held)) {
+            all.remove(&offer.holder);
         }
+        offer.held.until.store(0, Ordering::Release);
     }
 
     /// Until when a holder may rely on what it has.

@@ -12,6 +12,7 @@ use ring_core::time::Instant;
 
 use crate::error::Error;
 use crate::events::Phase;
+use crate::held::Offer;
 use crate::node::Node;
 use crate::semaphore::new_holder;
 
@@ -47,17 +48,17 @@ impl Node {
     ) -> Result<RequestId, Error> {
         let released = ops.iter().filter_map(|op| {
             let Op::Release { holder, token, .. } = op else { return None };
-            Some((holder.clone(), *token))
+            self.inner.shared.events.held.offer(holder, *token)
         });
-        let released: Vec<(Bytes, Token)> = released.collect();
+        let released: Vec<Offer> = released.collect();
         let shared = Arc::clone(&self.inner.shared);
         let action = Action::Transaction(TransactionAction::Commit { ops });
         self.submit("", action, deadline, move |request, result| {
-            for (holder, token) in released {
+            for offer in released {
                 if result == Ok(Reply::Committed) {
-                    shared.events.held.end(holder, token);
+                    shared.events.held.end(&offer);
                 } else if result.as_ref().is_err_and(Error::is_outcome_unknown) {
-                    shared.events.held.lose(&holder, token);
+                    offer.lose();
                 }
             }
             done(request, result);

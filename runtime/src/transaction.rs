@@ -224,6 +224,7 @@ impl Transaction {
     }
 
     /// Gives a lease back with the commit. The transaction commits only if the lease is still held.
+    /// While the commit is under way [`Lease::is_held`] is false.
     pub fn release(&self, lease: &Lease) {
         self.release_as(lease.name(), lease.holder().clone(), lease.token());
     }

@@ -133,10 +133,15 @@ async fn work_does_not_run_again_after_an_unknown_outcome() {
         Ok::<_, Error>(())
     };
     nodes[0].transact(work).await.unwrap();
+    let lease = nodes[0].lock("door").with_lease(MINUTE).exclusive().await.unwrap();
     for node in nodes.split_off(1) {
         node.close().await.unwrap();
     }
-    let failed = nodes[0].transact_within(Duration::from_secs(3), work).await;
+    let time = Duration::from_secs(3);
+    let t = nodes[0].transaction().with_deadline(time);
+    t.release(&lease);
+    let meanwhile = async { assert!(!lease.is_held(), "the next holder may have it") };
+    let (failed, _, ()) = tokio::join!(nodes[0].transact_within(time, work), t.commit(), meanwhile);
     assert!(failed.unwrap_err().is_outcome_unknown());
     assert_eq!(runs.load(Ordering::Relaxed), 2);
 }
@@ -152,6 +157,10 @@ async fn a_commit_gives_a_lease_back_and_needs_it() {
         t.commit().await
     };
     let twice = lock.run(async |lease| {
+        let t = node.transaction();
+        t.release(lease);
+        t.expect("b", "k", Expect::Value(Some("other".into())));
+        assert!(t.commit().await.is_err() && lease.is_held());
         finish(lease, "once").await.unwrap();
         assert!(!lease.is_held() && lock.try_exclusive().await.unwrap().is_some());
         finish(lease, "twice").await

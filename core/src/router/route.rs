@@ -23,17 +23,17 @@ use crate::wire::message::Message;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Lane {
     group: GroupId,
-    may_wait: bool,
+    never_waits: bool,
 }
 
 impl Lane {
     pub(super) fn of(group: GroupId, command: &Command<Bytes>) -> Self {
-        let may_wait = !matches!(command, Command::Semaphore(_) | Command::Transaction(_));
-        Self { group, may_wait }
+        let never_waits = matches!(command, Command::Semaphore(_) | Command::Transaction(_));
+        Self { group, never_waits }
     }
 
     pub(super) fn both(group: GroupId) -> RangeInclusive<Self> {
-        Self { group, may_wait: false }..=Self { group, may_wait: true }
+        Self { group, never_waits: false }..=Self { group, never_waits: true }
     }
 }
 

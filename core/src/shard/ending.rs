@@ -7,6 +7,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::Bound;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -98,6 +99,11 @@ impl Endings {
 
     pub(super) fn is_empty(&self) -> bool {
         self.keys.is_empty()
+    }
+
+    /// When the keys of a range end.
+    pub(super) fn within(&self, names: (Bound<&[u8]>, Bound<&[u8]>)) -> impl Iterator<Item = End> {
+        self.keys.range::<[u8], _>(names).map(|(_, &end)| end)
     }
 
     fn first_of(&self, token: Token) -> Option<&Bytes> {

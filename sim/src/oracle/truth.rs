@@ -411,6 +411,9 @@ impl Turn<'_> {
         let partition = match command {
             Command::Skip => return Ok(Outcome::Skipped),
             Command::Transaction(_) => unreachable!("a step needs its session"),
+            Command::Semaphore(command) if content.is_being_released(command) => {
+                return Ok(Outcome::Semaphore(SemaphoreOutcome::Taken));
+            }
             Command::Semaphore(command) => {
                 return Ok(Outcome::Semaphore(content.queues.carry_out(command)));
             }

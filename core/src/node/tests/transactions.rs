@@ -97,6 +97,21 @@ impl Cluster {
         counts.map(|counts| (counts.prepared, counts.decided)).max().unwrap()
     }
 
+    fn ask_for_lock(&mut self, member: usize, shard: u32, holder: &'static str) -> RequestId {
+        let (holder, want, value) = (holder.into(), Want::Exclusive, Bytes::new());
+        let (lease, wait) = (SECOND, SECOND * 10);
+        let acquire = SemaphoreAction::Acquire { holder, want, lease, wait, keep: true, value };
+        self.submit(member, &format!("{{{}}}lock", of(shard)), Action::Semaphore(acquire))
+    }
+
+    /// The client takes a shard's lock as "a". Returns the operation that gives it back.
+    fn hold(&mut self, shard: u32) -> Op<Bytes> {
+        let request = self.ask_for_lock(CALLER, shard, "a");
+        let answer = self.after(SECOND, CALLER, request);
+        let Some(Ok(Reply::Held { token, .. })) = answer else { panic!("{answer:?}") };
+        Op::Release { name: format!("{{{}}}lock", of(shard)).into(), holder: "a".into(), token }
+    }
+
     fn cut_off(&mut self, member: usize) {
         self.net.isolated.insert(member);
         self.break_links(|from, _| from == member);
@@ -272,18 +287,8 @@ fn without_the_deciding_shard_calls_on_locked_keys_fail_and_nothing_more_is_lock
 #[test]
 fn a_lease_outlives_a_conflict_and_goes_with_the_commit_without_a_loss() {
     let mut cluster = Cluster::with_caller();
-    let name = format!("{{{}}}lock", of(1));
-    let acquire = |holder: &'static str| {
-        let (holder, want, value) = (holder.into(), Want::Exclusive, Bytes::new());
-        let (lease, wait) = (SECOND, SECOND * 10);
-        Action::Semaphore(SemaphoreAction::Acquire { holder, want, lease, wait, keep: true, value })
-    };
-    let first = cluster.submit(CALLER, &name, acquire("a"));
-    let Some(Ok(Reply::Held { token, .. })) = cluster.after(SECOND, CALLER, first) else {
-        panic!()
-    };
-    let second = cluster.submit(0, &name, acquire("b"));
-    let release = Op::Release { name: name.into(), holder: "a".into(), token };
+    let release = cluster.hold(1);
+    let second = cluster.ask_for_lock(0, 1, "b");
 
     cluster.commit(CALLER, vec![release.clone(), expect(4, "other")]);
     assert_eq!(cluster.after(SECOND * 3, 0, second), None);
@@ -294,6 +299,40 @@ fn a_lease_outlives_a_conflict_and_goes_with_the_commit_without_a_loss() {
     assert!(matches!(cluster.after(SECOND * 3, CALLER, again), Some(Ok(Reply::Conflict(_)))));
     let events = &cluster.members[CALLER].events;
     assert!(!events.iter().any(|event| matches!(event, Event::LeaseLost { .. })));
+}
+
+#[test]
+fn a_lease_that_ends_before_the_decision_fences_the_changes_in_other_shards() {
+    let mut cluster = Cluster::with_caller();
+    let release = cluster.hold(1);
+    cluster.net.loses = Some(decides);
+    let request = cluster.commit(CALLER, vec![release, set(4, "late")]);
+    cluster.run(SECOND / 5);
+    let end = SemaphoreAction::Release { holder: "a".into(), token: None };
+    cluster.submit(0, &format!("{{{}}}lock", of(1)), Action::Semaphore(end));
+    cluster.run(MOMENT);
+
+    cluster.net.loses = None;
+    assert!(matches!(cluster.after(SECOND, CALLER, request), Some(Ok(Reply::Conflict(_)))));
+    assert_eq!(cluster.value_in(4), "old");
+}
+
+/// With its old token the holder would lose the lock to the `Resolve`, and not know.
+#[test]
+fn a_holder_that_asks_again_before_its_release_is_resolved_gets_a_new_lease() {
+    let mut cluster = Cluster::with_caller();
+    let ops = vec![cluster.hold(1), cluster.hold(4)];
+    cluster.net.loses = Some(decides);
+    cluster.commit(CALLER, ops.clone());
+    cluster.run(SECOND / 5);
+    let again = cluster.ask_for_lock(0, 1, "a");
+    let rival = cluster.commit(1, ops[..1].to_vec());
+    assert_eq!(cluster.after(MOMENT, 0, again), None);
+
+    cluster.net.loses = None;
+    let answer = cluster.after(SECOND, 0, again);
+    assert!(matches!(answer, Some(Ok(Reply::Held { token, .. })) if token.0 == 2), "{answer:?}");
+    assert!(matches!(cluster.after(MOMENT, 1, rival), Some(Ok(Reply::Conflict(_)))));
 }
 
 #[test]

@@ -77,6 +77,12 @@ impl<V: View> Applier<'_, V> {
         &mut self,
         command: SemaphoreCommand<&[u8]>,
     ) -> Result<SemaphoreOutcome, Stop> {
+        if let SemaphoreCommand::Acquire(Acquire { name, holder, .. })
+        | SemaphoreCommand::Renew { name, holder, .. } = command
+            && self.is_being_released(name, holder)
+        {
+            return Ok(SemaphoreOutcome::Taken);
+        }
         match command {
             SemaphoreCommand::Create { name, permits } => self.create(name, permits),
             SemaphoreCommand::Acquire(acquire) => self.acquire(&acquire),
@@ -197,6 +203,14 @@ impl<V: View> Applier<'_, V> {
         let queue = self.state.semaphores.queues.get(name);
         let later = queue.and_then(|queue| queue.held.last()).is_some_and(|&last| last > token);
         if later { SemaphoreOutcome::Fenced } else { SemaphoreOutcome::NotHeld }
+    }
+
+    /// Whether a prepared part gives back what a holder has. Its transaction may have committed, so
+    /// the holder must not be promised that lease again.
+    fn is_being_released(&self, name: &[u8], holder: &[u8]) -> bool {
+        let (queues, transactions) = (&self.state.semaphores.queues, &self.state.transactions);
+        let has = || queues.get(name)?.holders.get(holder);
+        transactions.has_parts() && has().is_some_and(|&token| transactions.releases(token))
     }
 
     fn kind_in_use(&self, name: &[u8]) -> Option<Kind> {

@@ -151,7 +151,7 @@ pub enum SemaphoreOutcome {
         /// When the command applied.
         at: u64,
     },
-    /// Nothing is free, and the holder does not wait.
+    /// Nothing is free, and the holder does not wait. Or a transaction is giving its lease back.
     Taken,
     /// Leases and places last on.
     Kept {

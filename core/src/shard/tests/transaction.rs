@@ -180,6 +180,19 @@ fn a_write_that_waits_comes_before_the_next_part() {
 }
 
 #[test]
+fn readers_that_overlap_starve_no_transaction() {
+    let mut bench = Bench::new();
+    let write = || Transact { ops: vec![seen("k", 0), set("k", "v")] };
+    bench.step(prepare(1, seen("k", 0)));
+    assert_eq!(bench.step(write()), Locked);
+    assert_eq!(bench.step(prepare(2, seen("k", 0))), Locked);
+    assert_eq!(bench.step(prepare(2, range("", None, 0, 0))), Locked);
+    bench.step(resolve(1));
+    assert_eq!(bench.step(write()), Committed);
+    assert_eq!(bench.step(prepare(2, seen("k", 1))), Prepared);
+}
+
+#[test]
 fn a_get_waits_for_one_part_only() {
     let mut bench = Bench::new();
     bench.step(prepare(1, set("k", "first")));
@@ -224,6 +237,9 @@ fn a_locked_key_ends_when_it_is_freed() {
     bench.now += SECOND;
     bench.step(resolve(2));
     assert_eq!((bench.value("read"), bench.value("yet free")), (Some(bytes("v")), None));
+    for reader in [seen("read", 1), range("r", Some("s"), 1, 1)] {
+        assert_eq!(bench.step(prepare(3, reader)), Locked, "no new reader keeps it alive");
+    }
     bench.step(resolve(1));
     assert_eq!((bench.value("read"), bench.value("written")), (None, Some(bytes("for ever"))));
 }

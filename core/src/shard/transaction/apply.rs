@@ -1,6 +1,7 @@
 //! What the steps of transactions do to a group, and what locks do to plain writes.
 
 use alloc::vec::Vec;
+use core::ops::Bound;
 
 use bytes::Bytes;
 
@@ -13,6 +14,7 @@ use super::records::{Decision, Part, RESERVED_BYTES};
 use crate::ids::{Revision, SessionId, len_u64};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::Command;
+use crate::shard::ending::End;
 use crate::shard::key;
 use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX, damaged, is_expected};
 use crate::store::View;
@@ -100,10 +102,11 @@ impl<V: View> Applier<'_, V> {
 
     fn transact(&mut self, ops: &[Op<&[u8]>]) -> Result<TransactionOutcome, Stop> {
         let transactions = &mut self.state.transactions;
-        if transactions.has_parts()
-            && ops.iter().filter_map(Claim::of).any(|claim| transactions.meets_lock(&claim))
-        {
-            return Ok(TransactionOutcome::Locked);
+        if transactions.has_parts() || !transactions.wanted_keys.is_empty() {
+            let claims: Vec<Claim> = ops.iter().map(Claim::of).collect();
+            if transactions.meet_locks(&claims, self.state.meta.stamp) {
+                return Ok(TransactionOutcome::Locked);
+            }
         }
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
@@ -123,17 +126,20 @@ impl<V: View> Applier<'_, V> {
         if txn.group == self.state.meta.group || transactions.parts.contains_key(&txn) {
             return Ok(TransactionOutcome::Aborted); // No caller of this library sends these.
         }
-        let claims: Vec<Claim> = ops.iter().filter_map(Claim::of).collect();
+        let claims: Vec<Claim> = ops.iter().map(Claim::of).collect();
         // Locks come first: behind one the key may have a committed value that is not here yet.
         if transactions.parts.len() >= OPEN_MAX
             || transactions.bytes >= PARTS_BYTES_MAX
-            || claims.iter().any(|claim| transactions.meets_lock(claim))
+            || transactions.meet_locks(&claims, self.state.meta.stamp)
             || claims.iter().any(|claim| transactions.is_reserved(claim))
         {
             return Ok(TransactionOutcome::Locked);
         }
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
+        }
+        if claims.iter().any(|claim| self.reads_ended_key(claim)) {
+            return Ok(TransactionOutcome::Locked);
         }
         let part = Part { since: self.state.meta.stamp, command: Bytes::copy_from_slice(encoded) };
         self.state.transactions.lock(txn, &part, patience, claims.into_iter());
@@ -181,11 +187,27 @@ impl<V: View> Applier<'_, V> {
     fn resolve(&mut self, txn: TxnId, commits: bool) {
         let Some(part) = self.state.transactions.parts.remove(&txn) else { return };
         let (_, ops) = part.open();
-        self.state.transactions.unlock(txn, &part, ops.iter().filter_map(Claim::of));
+        self.state.transactions.unlock(txn, &part, ops.iter().map(Claim::of));
         self.state.endings.resume();
         if commits {
             self.change(&ops);
         }
+    }
+
+    /// Whether a claim reads a key that is over and only waits for its locks. Readers that overlap
+    /// could keep such a key alive for ever.
+    fn reads_ended_key(&self, claim: &Claim) -> bool {
+        let names = match claim {
+            Claim::Write(_) => return false,
+            Claim::Read(name) => (Bound::Included(&name[..]), Bound::Included(&name[..])),
+            Claim::Range(Span { from, to }) => {
+                (Bound::Included(&from[..]), Bound::Excluded(&to[..]))
+            }
+        };
+        self.state.endings.within(names).any(|end| match end {
+            End::At(at) => at <= self.state.meta.stamp,
+            End::With(token) => !self.state.semaphores.is_held(token),
+        })
     }
 
     /// The place of the first condition that does not hold.
@@ -276,6 +298,27 @@ impl Transactions {
         passage
     }
 
+    /// Whether a lock stands against any claim of a part. Keys that it would write and that only
+    /// readers hold take no new readers for a while: they could overlap for ever.
+    fn meet_locks(&mut self, claims: &[Claim], now: u64) -> bool {
+        let is_locked = claims.iter().any(|claim| self.meets_lock(claim));
+        if !is_locked && self.wanted_keys.is_empty() {
+            return false;
+        }
+        for claim in claims {
+            let Claim::Write(name) = claim else { continue };
+            if !is_locked {
+                self.wanted_keys.remove(&cut(name).to_vec());
+            } else if self.locks.writer(name).is_none()
+                && self.locks.holders(name).next().is_some()
+                && self.wanted_keys.len() < RESERVATIONS_MAX
+            {
+                self.wanted_keys.insert(cut(name).to_vec(), now.saturating_add(WANTED));
+            }
+        }
+        is_locked
+    }
+
     /// Whether a lock stands against a claim; counts it if so.
     fn meets_lock(&mut self, claim: &Claim) -> bool {
         let Some((name, txn)) = self.locks.against(claim) else { return false };
@@ -285,15 +328,17 @@ impl Transactions {
 
     /// Whether this lock would stand against a write or a scan that has waited.
     fn is_reserved(&self, claim: &Claim) -> bool {
+        let mut against_readers = [&*self.reserved_keys, &*self.wanted_keys].into_iter();
         match claim {
-            Claim::Read(name) => self.reserved_keys.contains_key(cut(name)),
+            Claim::Read(name) => against_readers.any(|keys| keys.contains_key(cut(name))),
             Claim::Write(name) => {
-                let (partition, _) = key::split_name(name).expect("claims have whole names");
+                let (partition, _) = key::split_name(name).unwrap_or_default();
                 self.reserved_keys.contains_key(cut(name))
                     || self.reserved_partitions.contains_key(partition)
             }
             Claim::Range(Span { from, to }) => {
-                self.reserved_keys.range::<Name, _>(&cut(from).to_vec()..to).next().is_some()
+                let from = cut(from).to_vec();
+                against_readers.any(|keys| keys.range::<Name, _>(&from..to).next().is_some())
             }
         }
     }
@@ -318,6 +363,8 @@ fn cut(name: &[u8]) -> &[u8] {
     name.get(..RESERVED_BYTES).unwrap_or(name)
 }
 
+/// Nanoseconds for which a wanted key refuses readers: longer than a caller's pause.
+const WANTED: u64 = 250_000_000;
 /// Most parts of a group, and most decisions.
 const OPEN_MAX: usize = 65_536;
 /// No part is prepared while those of the group have this many bytes.

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::command::{Op, TxnId};
+use crate::ids::Token;
 use crate::shard::key;
 
 /// Partition and key in one, as [`key::name`] joins them.
@@ -94,22 +95,27 @@ impl Span {
     }
 }
 
+/// The name under which a release locks its lease. No partition has the empty name.
+pub(super) fn lease(token: Token) -> Name {
+    key::name(&[], &token.0.to_be_bytes())
+}
+
 /// Whether a transaction may name this partition. Names follow each one, as UTF-8 has no byte 0xff.
 pub(in crate::shard) fn is_name(name: &[u8]) -> bool {
     (1..=key::NAME_MAX).contains(&name.len()) && str::from_utf8(name).is_ok()
 }
 
 impl Claim {
-    pub(super) fn of(op: &Op<&[u8]>) -> Option<Self> {
+    pub(super) fn of(op: &Op<&[u8]>) -> Self {
         match *op {
-            Op::Expect { partition, key, .. } => Some(Self::Read(key::name(partition, key))),
+            Op::Expect { partition, key, .. } => Self::Read(key::name(partition, key)),
             Op::ExpectRange { partition, from, to, .. } => {
-                Some(Self::Range(Span::new(partition, from, to)))
+                Self::Range(Span::new(partition, from, to))
             }
             Op::Put { partition, key, .. } | Op::Delete { partition, key } => {
-                Some(Self::Write(key::name(partition, key)))
+                Self::Write(key::name(partition, key))
             }
-            Op::Release { .. } => None,
+            Op::Release { token, .. } => Self::Write(lease(token)),
         }
     }
 

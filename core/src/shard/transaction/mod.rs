@@ -29,10 +29,10 @@ use bytes::Bytes;
 use self::command::{InDoubt, LockedKey, OpenTransactions, SHOWN_MAX, STUCK, TxnId};
 use self::locks::{Claim, Locks, Name};
 use self::records::{
-    ABORTED, DECISION, Decision, PART, Part, RESERVED_KEY, RESERVED_PARTITION, Records,
+    ABORTED, DECISION, Decision, PART, Part, RESERVED_KEY, RESERVED_PARTITION, Records, WANTED_KEY,
 };
 use super::key;
-use crate::ids::{GroupId, SessionId};
+use crate::ids::{GroupId, SessionId, Token};
 
 /// All that is open in one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -45,6 +45,8 @@ pub(super) struct Transactions {
     reserved_keys: Records<RESERVED_KEY, Name, u64>,
     /// The same for partitions and scans.
     reserved_partitions: Records<RESERVED_PARTITION, Vec<u8>, u64>,
+    /// Keys whose readers have turned a transaction away, and until when they refuse new readers.
+    wanted_keys: Records<WANTED_KEY, Name, u64>,
     pub(super) locks: Locks,
     /// Bytes of all parts.
     bytes: usize,
@@ -114,7 +116,7 @@ impl Transactions {
         match record {
             Record::Part(txn, part) => {
                 let (patience, ops) = part.open();
-                self.lock(txn, &part, patience, ops.iter().filter_map(Claim::of));
+                self.lock(txn, &part, patience, ops.iter().map(Claim::of));
                 self.parts.restore(txn, part);
             }
             Record::Decision(txn, decision) => {
@@ -122,6 +124,7 @@ impl Transactions {
                 self.decisions.restore(txn, decision);
             }
             Record::Aborted(session, number) => self.aborted.restore(session, number),
+            Record::WantedKey(name, until) => self.wanted_keys.restore(name, until),
             Record::ReservedKey(name, until) => self.reserved_keys.restore(name, until),
             Record::ReservedPartition(name, until) => self.reserved_partitions.restore(name, until),
         }
@@ -132,6 +135,7 @@ impl Transactions {
         self.parts.write(&mut put);
         self.decisions.write(&mut put);
         self.aborted.write(&mut put);
+        self.wanted_keys.write(&mut put);
         self.reserved_keys.write(&mut put);
         self.reserved_partitions.write(&mut put);
     }
@@ -146,16 +150,20 @@ impl Transactions {
         !self.parts.is_empty()
     }
 
+    /// Whether a prepared part gives this lease back.
+    pub(super) fn releases(&self, token: Token) -> bool {
+        self.has_parts() && self.locks.writer(&locks::lease(token)).is_some()
+    }
+
     pub(super) fn is_stuck(&self, txn: TxnId, now: u64) -> bool {
         self.parts.get(&txn).is_some_and(|part| now.saturating_sub(part.since) >= STUCK)
     }
 
     /// Ends the reservations that are over.
     pub(super) fn expire(&mut self, now: u64) {
-        if !self.reserved_keys.is_empty() || !self.reserved_partitions.is_empty() {
-            self.reserved_keys.remove_if(|&until| until <= now);
-            self.reserved_partitions.remove_if(|&until| until <= now);
-        }
+        self.wanted_keys.remove_if(|&until| until <= now);
+        self.reserved_keys.remove_if(|&until| until <= now);
+        self.reserved_partitions.remove_if(|&until| until <= now);
     }
 
     /// A session that is gone decides nothing, so none of its numbers has to be barred.
@@ -207,7 +215,7 @@ impl Transactions {
         let mut keys = BTreeMap::new();
         for &InDoubt { txn, .. } in &in_doubt {
             let (_, ops) = self.parts[&txn].open();
-            let claims = ops.iter().filter_map(Claim::of).take(SHOWN_MAX);
+            let claims = ops.iter().map(Claim::of).take(SHOWN_MAX);
             keys.extend(claims.map(|claim| ((claim.into_name(), txn), 0)));
         }
         for (&txn, counts) in &self.turned_away {
@@ -215,10 +223,10 @@ impl Transactions {
         }
         let mut keys: Vec<((Name, TxnId), u32)> = keys.into_iter().collect();
         keys.sort_by_key(|((_, txn), count)| (Reverse(*count), self.parts[txn].since));
-        let locked = keys.iter().take(SHOWN_MAX).map(|&((ref name, txn), turned_away)| {
-            let (partition, key) = key::split_name(name).expect("locks have whole names");
+        let locked = keys.iter().take(SHOWN_MAX).filter_map(|&((ref name, txn), turned_away)| {
+            let (partition, key) = key::split_name(name)?; // A lease has none.
             let copy = Bytes::copy_from_slice;
-            LockedKey { partition: copy(partition), key: copy(key), txn, turned_away }
+            Some(LockedKey { partition: copy(partition), key: copy(key), txn, turned_away })
         });
         let TransactionCounts { prepared, decided, .. } = self.counts(now);
         OpenTransactions { shard, prepared, decided, in_doubt, locked: locked.collect() }

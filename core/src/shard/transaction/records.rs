@@ -52,6 +52,7 @@ pub(in crate::shard) enum Record {
     Aborted(SessionId, u64),
     ReservedKey(Name, u64),
     ReservedPartition(Vec<u8>, u64),
+    WantedKey(Name, u64),
 }
 
 impl<const KIND: u8, K: Ord + Clone + Serialize, V: Serialize> Records<KIND, K, V> {
@@ -135,6 +136,7 @@ impl Record {
             ABORTED => Self::Aborted(decode(key)?, decode(value)?),
             RESERVED_KEY => Self::ReservedKey(name()?.into(), decode(value)?),
             RESERVED_PARTITION => Self::ReservedPartition(name()?.into(), decode(value)?),
+            WANTED_KEY => Self::WantedKey(name()?.into(), decode(value)?),
             _ => return None,
         })
     }
@@ -154,5 +156,6 @@ pub(super) const DECISION: u8 = 1;
 pub(super) const ABORTED: u8 = 2;
 pub(super) const RESERVED_KEY: u8 = 3;
 pub(super) const RESERVED_PARTITION: u8 = 4;
+pub(super) const WANTED_KEY: u8 = 5;
 /// A key is reserved under this many bytes of its name, together with all that begin alike.
 pub(super) const RESERVED_BYTES: usize = 1024;

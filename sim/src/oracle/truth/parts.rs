@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ring_core::ids::{SessionId, len_u64};
+use ring_core::ids::{SessionId, Token, len_u64};
 use ring_core::shard::command::{Command, Expect};
-use ring_core::shard::semaphore::command::SemaphoreCommand;
+use ring_core::shard::semaphore::command::{Acquire, SemaphoreCommand};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 
-use super::{Content, Found, Keys, Turn, now};
+use super::{Content, End, Found, Keys, Turn, now};
 
 /// What is open in one shard.
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub(in crate::oracle) struct Parts {
     /// Until when keys and partitions refuse prepares.
     reserved_keys: BTreeMap<(Bytes, Bytes), u64>,
     reserved_partitions: BTreeMap<Bytes, u64>,
+    /// Until when keys refuse new readers.
+    wanted_keys: BTreeMap<(Bytes, Bytes), u64>,
     /// Steps that the oracle has yet to see.
     pub(super) steps: Vec<Step>,
     /// How often a plain write had to wait.
@@ -91,11 +93,35 @@ impl Parts {
         let disturbs = |one, other| written(one).is_some_and(|(of, key)| covers(other, of, key));
         let mut held = self.prepared.values().flat_map(|(_, ops)| ops);
         held.any(|held| disturbs(held, op) || disturbs(op, held))
+            || released(op).is_some_and(|token| self.released().any(|other| other == token))
+    }
+
+    /// The leases that prepared parts give back.
+    fn released(&self) -> impl Iterator<Item = Token> {
+        self.prepared.values().flat_map(|(_, ops)| ops).filter_map(released)
+    }
+
+    /// A part that meets a lock wants the keys that only readers hold. Another one has them.
+    fn note_wanted(&mut self, ops: &[Op<Bytes>], stamp: u64) {
+        let is_locked = ops.iter().any(|op| self.is_locked(op));
+        for (of, key) in ops.iter().filter_map(written) {
+            let mut held = self.prepared.values().flat_map(|(_, ops)| ops);
+            let has_writer = held.any(|op| written(op) == Some((of, key)));
+            if !is_locked {
+                self.wanted_keys.remove(&(of.clone(), key.clone()));
+            } else if !has_writer && self.locked_since(of, key).is_some() {
+                self.wanted_keys.insert((of.clone(), key.clone()), stamp + KEY_WANTED);
+            }
+        }
     }
 
     fn is_reserved(&self, op: &Op<Bytes>, stamp: u64) -> bool {
         let whole = written(op).and_then(|(partition, _)| self.reserved_partitions.get(partition));
-        let keys = self.reserved_keys.iter().filter(|((of, key), _)| covers(op, of, key));
+        let keys = self
+            .reserved_keys
+            .iter()
+            .chain(&self.wanted_keys)
+            .filter(|((of, key), _)| covers(op, of, key));
         keys.map(|(_, until)| until).chain(whole).any(|until| stamp < *until)
     }
 }
@@ -113,9 +139,12 @@ impl Turn<'_> {
             TransactionCommand::Transact { ops } => self.transact(content, ops)?,
             TransactionCommand::Probe => TransactionOutcome::Here { session },
             TransactionCommand::Prepare { txn, ops, .. } => {
+                parts.note_wanted(ops, self.stamp);
                 let is_reserved = ops.iter().any(|op| parts.is_reserved(op, self.stamp));
                 let reserved = is_reserved.then_some(TransactionOutcome::Locked);
-                reserved.or_else(|| content.refusal(ops)).unwrap_or_else(|| {
+                let ended =
+                    content.reads_ended_key(ops, self.stamp).then_some(TransactionOutcome::Locked);
+                reserved.or_else(|| content.refusal(ops)).or(ended).unwrap_or_else(|| {
                     content.parts.prepared.insert(*txn, (self.stamp, ops.clone()));
                     TransactionOutcome::Prepared
                 })
@@ -158,6 +187,7 @@ impl Turn<'_> {
     }
 
     fn transact(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found<TransactionOutcome> {
+        content.parts.note_wanted(ops, self.stamp);
         if let Some(refusal) = content.refusal(ops) {
             return Ok(refusal);
         }
@@ -181,6 +211,28 @@ impl Turn<'_> {
 }
 
 impl Content {
+    /// Whether a holder asks again for a lease that a prepared part gives back.
+    pub(super) fn is_being_released(&self, command: &SemaphoreCommand<&[u8]>) -> bool {
+        let (SemaphoreCommand::Acquire(Acquire { name, holder, .. })
+        | SemaphoreCommand::Renew { name, holder, .. }) = command
+        else {
+            return false;
+        };
+        let held = self.parts.released().filter(|token| self.queues.is_held(*token));
+        let mut places = held.filter_map(|token| self.queues.place(token));
+        places.any(|place| place.name == name && place.holder == holder)
+    }
+
+    fn reads_ended_key(&self, ops: &[Op<Bytes>], stamp: u64) -> bool {
+        self.endings.iter().any(|(end, of, key)| {
+            let is_over = match *end {
+                End::At(at) => at <= stamp,
+                End::With(token) => !self.queues.is_held(token),
+            };
+            is_over && ops.iter().any(|op| written(op).is_none() && covers(op, of, key))
+        })
+    }
+
     /// Why a part cannot be taken.
     fn refusal(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
         if ops.iter().any(|op| self.parts.is_locked(op)) {
@@ -220,6 +272,10 @@ pub(in crate::oracle) fn written(op: &Op<Bytes>) -> Option<(&Bytes, &Bytes)> {
     matches!(op, Op::Put { .. } | Op::Delete { .. }).then(|| op.subject())
 }
 
+fn released(op: &Op<Bytes>) -> Option<Token> {
+    if let Op::Release { token, .. } = op { Some(*token) } else { None }
+}
+
 /// Whether an operation reads or writes a key.
 fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
     match op {
@@ -237,3 +293,5 @@ fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
 const STUCK: u64 = 4_000_000_000;
 /// Nanoseconds for which the key of a waiting write refuses prepares.
 const KEY_RESERVED: u64 = 1_000_000_000;
+/// Nanoseconds for which a key that a transaction wants to write refuses new readers.
+const KEY_WANTED: u64 = 250_000_000;
