@@ -573,7 +573,7 @@ fn strangers_are_refused_with_the_reason() {
         agreement,
         ring: crate::ring::parameters(),
     };
-    let hello = |who: Identity| Hello { version_min: 1, version_max: 2, who };
+    let hello = |who: Identity| Hello { version_min: 1, version_max: 3, who };
     let with = |change: &dyn Fn(&mut Identity)| {
         let mut who = good.clone();
         change(&mut who);
