@@ -46,6 +46,8 @@ pub(crate) struct Leases {
     lives: BTreeMap<GroupId, Lives>,
     /// Who wants to know when all is given back, and how much is left.
     releasing: Option<(RequestId, usize)>,
+    /// Releases whose callers wait less long than their commands are tried.
+    hurried: BTreeSet<(Instant, RequestId)>,
     /// The leases that transactions under way give back.
     transacted: BTreeSet<(RequestId, u64)>,
     steps: Vec<Step>,
@@ -76,6 +78,7 @@ pub(crate) enum Asked {
     Keep(GroupId),
     Renew { group: GroupId, request: RequestId, sent: Instant, lease: u64 },
     Release { request: Option<RequestId> },
+    HurriedRelease(Instant, RequestId),
     ReleaseAll,
 }
 
@@ -101,6 +104,8 @@ struct Lease {
     request: Option<RequestId>,
     /// Until when.
     until: Instant,
+    /// Until when the shard may take to answer.
+    deadline: Instant,
     /// When the command was sent that confirmed it last, or that is under way, and the stamp at
     /// which it applied.
     sent: Instant,
@@ -168,7 +173,8 @@ impl Leases {
         self.next += 1;
         let until = deadline.min(now + wish.wait);
         let stage = Stage::Asking;
-        let lease = Lease { group, wish, request, until, sent: now, at: 0, stage, due: None };
+        let lease =
+            Lease { group, wish, request, until, deadline, sent: now, at: 0, stage, due: None };
         self.all.insert(id, lease);
         self.ask(now, id, deadline);
         id
@@ -213,6 +219,7 @@ impl Leases {
     /// command.
     pub(crate) fn release(
         &mut self,
+        now: Instant,
         request: RequestId,
         deadline: Instant,
         group: GroupId,
@@ -236,7 +243,13 @@ impl Leases {
             self.steps.push(Step::Reply { request: waiting, result });
         }
         let command = Command::Semaphore(SemaphoreCommand::Release { name, holder, token });
-        let what = Asked::Release { request: Some(request) };
+        let mut what = Asked::Release { request: Some(request) };
+        // Given up with a short deadline, it would leave the others waiting for a whole lease.
+        if deadline < now + RELEASE_MIN {
+            self.hurried.insert((deadline, request));
+            what = Asked::HurriedRelease(deadline, request);
+        }
+        let deadline = deadline.max(now + RELEASE_MIN);
         self.steps.push(Step::Write { group, command, deadline, what });
     }
 
@@ -282,6 +295,11 @@ impl Leases {
             Asked::Keep(group) => self.on_kept(now, group, result),
             Asked::Renew { group, request, sent, lease } => {
                 self.on_renewed(now, group, request, (sent, lease), result);
+            }
+            Asked::HurriedRelease(deadline, request) => {
+                if self.hurried.remove(&(deadline, request)) {
+                    self.steps.push(Step::Reply { request, result });
+                }
             }
             Asked::ReleaseAll => self.on_all_released(1),
             Asked::Release { request } => {
@@ -399,9 +417,9 @@ impl Leases {
             }
             self.all.get_mut(&id).expect("its caller has it").until = now + PLACE;
         }
-        let until = self.all[&id].until;
+        let Lease { until, deadline, .. } = self.all[&id];
         self.look_at(id, None);
-        self.ask(now, id, until);
+        self.ask(now, id, until.max(deadline));
     }
 
     /// Whether writes of living keys wait for this lease. As long as any does it is asked for.
@@ -591,6 +609,9 @@ impl Leases {
 
     /// Does what is due.
     pub(crate) fn drive(&mut self, now: Instant) {
+        for (_, request) in self.hurried.extract_if(..=(now, RequestId(u64::MAX)), |_| true) {
+            self.steps.push(Step::Reply { request, result: Err(Failure::OutcomeUnknown) });
+        }
         for lives in self.lives.values_mut() {
             // They were not sent: nothing has happened.
             for early in lives.early.extract_if(.., |early| early.deadline <= now) {
@@ -619,7 +640,8 @@ impl Leases {
         let keeping = self.keeping.values().filter(|keeping| keeping.under_way.is_none());
         let due = self.due.first().map(|&(at, _)| at);
         let early = self.lives.values().flat_map(|lives| &lives.early).map(|early| early.deadline);
-        keeping.map(|keeping| keeping.next).chain(due).chain(early).min()
+        let hurried = self.hurried.first().map(|&(at, _)| at);
+        keeping.map(|keeping| keeping.next).chain(due).chain(hurried).chain(early).min()
     }
 
     /// What the node is to do.
@@ -662,7 +684,8 @@ impl Leases {
             self.end(id, Err(Failure::Closed { maybe: true }));
         }
         self.keeping.clear();
-        if let Some((request, _)) = self.releasing.take() {
+        let hurried = mem::take(&mut self.hurried).into_iter().map(|(_, request)| request);
+        for request in hurried.chain(self.releasing.take().map(|(request, _)| request)) {
             let result = Err(Failure::Closed { maybe: true });
             self.steps.push(Step::Reply { request, result });
         }
@@ -682,6 +705,8 @@ impl Leases {
     }
 }
 
+/// A release is tried for this long at least.
+const RELEASE_MIN: Duration = Duration::from_secs(5);
 /// So many leases are checked.
 const CHECKED: usize = 64;
 /// How long the keys of a dead node live on, in nanoseconds.

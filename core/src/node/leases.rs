@@ -55,7 +55,7 @@ impl Node {
             }
             SemaphoreAction::ReleaseAll => self.leases.release_all(request, deadline),
             SemaphoreAction::Release { holder, token } => {
-                self.leases.release(request, deadline, group, (name, holder, token));
+                self.leases.release(now, request, deadline, group, (name, holder, token));
             }
         }
     }

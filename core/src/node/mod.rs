@@ -484,7 +484,12 @@ impl Node {
             return None;
         }
         if self.awake_at.is_some() {
-            let calls = [self.router.expires(), self.early_deadline(), self.coordinator.deadline()];
+            let calls = [
+                self.router.expires(),
+                self.early_deadline(),
+                self.coordinator.deadline(),
+                self.leases.deadline(),
+            ];
             let call = calls.into_iter().flatten().min();
             let call = call.map(|at| (at, Timer::Call));
             let request = self.requests.expires().map(|at| (at, Timer::Request));

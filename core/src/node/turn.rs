@@ -69,6 +69,7 @@ impl Node {
                 // Their steps wait in the router, and end at their deadlines.
                 self.on_own_answers(now);
                 self.drive_transactions(now);
+                self.drive_leases(now);
             }
             self.expire_early(now);
             self.expire_requests(now);

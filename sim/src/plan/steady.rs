@@ -84,7 +84,12 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         plan.workload.holders = 8 + len_usize(root.fork(58).below(9));
         plan.workload.keepers = 4;
     }
-    if calls.min(reads) < HELD_CALLS || keeps_up(&plan) < HELD_RATE {
+    // With less room their calls could fill a node, which would rightly refuse the last client.
+    let room = 4096 + plan.workload.keepers * len_usize(plan.workload.padding);
+    if plan.limits.calls_bytes < room
+        || calls.min(reads) < HELD_CALLS
+        || keeps_up(&plan) < HELD_RATE
+    {
         (plan.workload.holders, plan.workload.keepers) = (0, 0);
     }
     let mut sought = Vec::new();

@@ -301,3 +301,30 @@ fn living_keys_end_with_their_node() {
     assert_eq!(cluster.call(1, get()), Ok(Reply::Value(None)));
     assert_eq!(cluster.lost(0).len(), 1, "it knows");
 }
+
+#[test]
+fn a_release_goes_on_after_a_short_deadline() {
+    let mut cluster = Cluster::start(3);
+    cluster.run(SECOND * 3);
+    let first = cluster.acquire(0, "door", "a", 60);
+    cluster.until_held(0, first, SECOND);
+    let second = cluster.acquire(1, "door", "b", 60);
+
+    let release = SemaphoreAction::Release { holder: Bytes::from("a"), token: None };
+    let request = cluster.submit_within(0, "door", Action::Semaphore(release), Duration::ZERO);
+
+    cluster.until_held(1, second, SECOND);
+    assert_eq!(cluster.members[0].replies[&request], Err(Failure::OutcomeUnknown));
+}
+
+#[test]
+fn an_acquire_ends_at_its_deadline_while_the_disk_stalls_at_the_start() {
+    let mut cluster = Cluster::start(1);
+    cluster.members[0].disk_stalls = true;
+    cluster.members[0].node.versions.cluster = 2; // as after a restart
+
+    let request = cluster.acquire(0, "door", "a", 60);
+    cluster.run(SECOND * 3600);
+
+    assert_eq!(cluster.members[0].replies[&request], Err(Failure::Deadline));
+}

@@ -68,7 +68,8 @@ impl Callers {
 
     /// Whether the shard has answered each release of this client.
     pub(super) fn has_released(&self) -> bool {
-        let is_release = |what: &Asked| matches!(what, Asked::Release { .. });
+        let is_release =
+            |what: &Asked| matches!(what, Asked::Release { .. } | Asked::HurriedRelease(..));
         !self.has_failed_release && !self.asked.values().any(is_release)
     }
 
@@ -99,7 +100,7 @@ impl Callers {
             Call::Release(token) => {
                 let (request, deadline) = begin(2, now + timeout);
                 self.all[who].stage = Stage::Released;
-                self.leases.release(request, deadline, GROUP, (name, holder, Some(token)));
+                self.leases.release(now, request, deadline, GROUP, (name, holder, Some(token)));
             }
         }
     }
@@ -177,7 +178,8 @@ impl Callers {
 impl Program for Callers {
     fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
         let what = self.asked.remove(&request).expect("ONCE: a second answer");
-        self.has_failed_release |= matches!(what, Asked::Release { .. }) && result.is_err();
+        self.has_failed_release |=
+            matches!(what, Asked::Release { .. } | Asked::HurriedRelease(..)) && result.is_err();
         self.leases.on_answer(now, what, result);
     }
 
