@@ -234,8 +234,8 @@ pub(crate) struct Lookout {
 struct Seen {
     /// Of the present process.
     alive: Life,
-    /// The last session that it opened, by the number of the attempt.
-    openings: BTreeMap<GroupId, u64>,
+    /// The sessions that it opened, by the numbers of the attempts. It needs two in each group.
+    openings: BTreeMap<GroupId, BTreeSet<u64>>,
 }
 
 #[derive(Debug, Default)]
@@ -309,8 +309,8 @@ impl Lookout {
             Message::Raft(raft) => self.on_send_raft(me, raft),
             Message::Open { group, nonce } => {
                 if let Some(seen) = self.members.get_mut(me) {
-                    let before = seen.openings.insert(*group, *nonce);
-                    let again = before.is_some_and(|before| before != *nonce);
+                    let opened = seen.openings.entry(*group).or_default();
+                    let again = opened.insert(*nonce) && opened.len() > 2;
                     reached.add_if(Rare::SessionReopened, again);
                 }
             }

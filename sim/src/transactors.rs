@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::ids::{Revision, len_u64, len_usize};
+use ring_core::ids::{Revision, Token, len_u64, len_usize};
 use ring_core::io::{Action, KeyLife, Reply, SemaphoreAction, TransactionAction};
 use ring_core::rng::Rng;
 use ring_core::shard::command::Expect;
@@ -261,8 +261,29 @@ impl Transactor {
         self.commit(draft).await
     }
 
-    /// Takes a lock, and gives it back together with some changes.
+    /// Gives locks back together with some changes. The shard of one decides, so only a second
+    /// release is ever prepared.
     async fn release(&mut self) -> Option<()> {
+        let mut held = vec![self.acquire().await?];
+        if self.rng.chance(1, 2) {
+            held.extend(self.acquire().await);
+        }
+        let mut draft = Draft::default();
+        for (name, holder, token) in held.clone() {
+            self.sim.oracle(|oracle| oracle.on_lease_transacted(&holder));
+            draft.conditions.push(TxnOp::Release { name: name.into(), holder, token });
+        }
+        if self.change(draft).await.is_none() {
+            for (name, holder, token) in held {
+                let release = SemaphoreAction::Release { holder, token: Some(token) };
+                self.ask(&name, Action::Semaphore(release)).await;
+            }
+        }
+        Some(())
+    }
+
+    /// Takes a lock. Returns its name, its holder and its token.
+    async fn acquire(&mut self) -> Option<(String, Bytes, Token)> {
         let name = format!("{{{}}}l", self.a_key().1.partition());
         let holder = Bytes::from(format!("t{}", self.number()));
         let acquire = SemaphoreAction::Acquire {
@@ -275,13 +296,7 @@ impl Transactor {
         };
         let ended = self.ask(&name, Action::Semaphore(acquire)).await;
         let Ended::Answered(Ok(Reply::Held { token, .. })) = ended else { return None };
-        self.sim.oracle(|oracle| oracle.on_lease_transacted(&holder));
-        let release = TxnOp::Release { name: name.clone().into(), holder: holder.clone(), token };
-        if self.change(Draft { conditions: vec![release], ..Draft::default() }).await.is_none() {
-            let release = SemaphoreAction::Release { holder, token: Some(token) };
-            self.ask(&name, Action::Semaphore(release)).await;
-        }
-        Some(())
+        Some((name, holder, token))
     }
 
     async fn call_plainly(&mut self) -> Option<()> {

@@ -101,7 +101,7 @@ fn page(items: &[(&str, u64, u64)], more: bool, revision: u64) -> Done {
 /// What somebody is answered who knew everything up to a revision.
 fn answer(op: &Op, done: &Done, least: u64) -> Option<&'static str> {
     let mut oracle = committed();
-    let question = Question { group: G, at: 0, least };
+    let question = Question { group: G, at: 0, least, stuck: 0 };
     oracle.on_answer(op, question, done, None);
     oracle.violation().map(|violation| violation.check)
 }
