@@ -75,3 +75,8 @@ pub struct Semaphores;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/requests.md")]
 pub struct Requests;
+
+/// The example of the page about transactions.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/transactions.md")]
+pub struct Transactions;
