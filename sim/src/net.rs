@@ -441,6 +441,8 @@ pub(crate) async fn dial(
 /// Takes parcels off a connection, lets the link do its worst, and hands them to the process.
 async fn receive(sim: Arc<Sim>, me: usize, peer: usize, conn: ConnId, mut receiver: Receiver) {
     let inbox = &sim.machines[me].inbox;
+    // After a damaged length the reader waits for the rest of a frame, until the link times out.
+    let mut damaged = None;
     while let Ok(payload) = receiver.recv().await {
         let parcel = payload.downcast::<Parcel>().expect("only parcels travel between machines");
         let link = sim.net.link(peer, me);
@@ -456,7 +458,9 @@ async fn receive(sim: Arc<Sim>, me: usize, peer: usize, conn: ConnId, mut receiv
             sim.time.sleep(delay).await;
         }
         let mut parcel = *parcel;
-        corrupt(&sim.net, link, &mut parcel);
+        if corrupt(&sim.net, link, &mut parcel) {
+            damaged.get_or_insert_with(|| Unwell::new(&sim.net));
+        }
         inbox.push(Delivery::Parcel { conn, parcel });
     }
     let _unnoticed = Unwell::new(&sim.net);
@@ -482,15 +486,18 @@ fn tame_delay(net: &Net, link: Link) -> Option<Duration> {
     Some(delay)
 }
 
-fn corrupt(net: &Net, link: Link, parcel: &mut Parcel) {
+/// True when it has flipped a bit.
+fn corrupt(net: &Net, link: Link, parcel: &mut Parcel) -> bool {
     if link.corruption == 0 {
-        return;
+        return false;
     }
     let state = &mut *lock(&net.state);
-    if state.rng.chance(link.corruption, 10_000) {
+    let is_hit = state.rng.chance(link.corruption, 10_000);
+    if is_hit {
         state.counts.corrupted += 1;
         flip(&mut parcel.bytes, &mut state.rng);
     }
+    is_hit
 }
 
 fn flip(bytes: &mut [u8], rng: &mut Rng) {

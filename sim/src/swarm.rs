@@ -384,7 +384,12 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     }
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
     cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
-    cluster.noticed(SETTLE_MAX).await.map_err(stuck)?;
+    if cluster.sim.net.is_unwell() {
+        cluster.noticed(SETTLE_MAX).await.map_err(stuck)?;
+        // A connection that has ended meanwhile is yet to be dialled again.
+        cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
+        cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
+    }
     transactors.ended(&cluster).await?;
     let living = cluster.living();
     cluster.sim.oracle(|oracle| {
