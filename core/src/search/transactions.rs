@@ -1,6 +1,6 @@
 //! Two clients commit one transaction each over two groups. Each test is one configuration.
 //!
-//! Key `k` exists in both groups, and each transaction also writes its own name in both. The judge
+//! Both groups have a key `k`, and each transaction also writes its own name in both. The judge
 //! applies a transaction to a plain map in the state in which its name appears in the deciding
 //! group. In every state each key that a get could read must be as in that map.
 //!
@@ -121,8 +121,11 @@ impl Program for Caller {
         is_busy
     }
 
+    /// The first caller wakes late, at whole seconds. Its dozens of tries at the lock of a dead
+    /// rival would multiply the states and show nothing new.
     fn deadline(&self) -> Option<Instant> {
-        self.coordinator.deadline()
+        let grain = if self.who == 0 { 1_000_000_000 } else { 1 };
+        self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(grain)))
     }
 
     fn check(&self, now: Instant) {
