@@ -393,9 +393,16 @@ fn log_of_three() -> Log {
         let opened =
             tokio::join!(Node::open(member(0)), Node::open(member(1)), Node::open(member(2)));
         let nodes = [opened.0, opened.1, opened.2];
-        let nodes = nodes.map(|node| node.unwrap_or_else(|e| panic!("{e}")));
-        put_all(&nodes[0], 0).await;
-        for node in nodes {
+        let [first, second, third] = nodes.map(|node| node.unwrap_or_else(|e| panic!("{e}")));
+        put_all(&first, 0).await;
+        // Without the third, each write waits for the second's disk. One that lags would end with
+        // many batches that none vouches for.
+        third.close().await.unwrap_or_else(|e| panic!("{e}"));
+        for k in WRITES..WRITES + 8 {
+            let put = one::partition(&first, k).put(one::key(k), one::value(k)).await;
+            put.unwrap_or_else(|e| panic!("write {k}: {e}"));
+        }
+        for node in [second, first] {
             node.close().await.unwrap_or_else(|e| panic!("{e}"));
         }
     });
