@@ -44,8 +44,8 @@ pub(crate) struct Leases {
     keeping: BTreeMap<GroupId, Keeping>,
     /// The leases to which living keys of this node are bound.
     lives: BTreeMap<GroupId, Lives>,
-    /// Who wants to know when all is given back, and how much is left.
-    releasing: Option<(RequestId, usize)>,
+    /// Who wants to know when all is given back, until when, and how much is left.
+    releasing: Option<(RequestId, Instant, usize)>,
     /// Releases whose callers wait less long than their commands are tried.
     hurried: BTreeSet<(Instant, RequestId)>,
     /// The leases that transactions under way give back.
@@ -612,6 +612,9 @@ impl Leases {
         for (_, request) in self.hurried.extract_if(..=(now, RequestId(u64::MAX)), |_| true) {
             self.steps.push(Step::Reply { request, result: Err(Failure::OutcomeUnknown) });
         }
+        if let Some((.., left)) = self.releasing.filter(|&(_, deadline, _)| deadline <= now) {
+            self.on_all_released(left);
+        }
         for lives in self.lives.values_mut() {
             // They were not sent: nothing has happened.
             for early in lives.early.extract_if(.., |early| early.deadline <= now) {
@@ -640,8 +643,15 @@ impl Leases {
         let keeping = self.keeping.values().filter(|keeping| keeping.under_way.is_none());
         let due = self.due.first().map(|&(at, _)| at);
         let early = self.lives.values().flat_map(|lives| &lives.early).map(|early| early.deadline);
+        let releasing = self.releasing.map(|(_, deadline, _)| deadline);
         let hurried = self.hurried.first().map(|&(at, _)| at);
-        keeping.map(|keeping| keeping.next).chain(due).chain(hurried).chain(early).min()
+        keeping
+            .map(|keeping| keeping.next)
+            .chain(due)
+            .chain(hurried)
+            .chain(releasing)
+            .chain(early)
+            .min()
     }
 
     /// What the node is to do.
@@ -649,10 +659,10 @@ impl Leases {
         mem::take(&mut self.steps)
     }
 
-    /// Gives back all that this node has, and says when that is done.
-    pub(crate) fn release_all(&mut self, request: RequestId, deadline: Instant) {
+    /// Gives back all that this node has, and says when that is done or the deadline has come.
+    pub(crate) fn release_all(&mut self, now: Instant, request: RequestId, deadline: Instant) {
         // Who asked before is told with this one's beginning: all that it knew of is on its way.
-        if let Some((earlier, _)) = self.releasing.take() {
+        if let Some((earlier, ..)) = self.releasing.take() {
             let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
             self.steps.push(Step::Reply { request: earlier, result });
         }
@@ -660,16 +670,16 @@ impl Leases {
         let is_ours = |lease: &Lease| lease.wish.keep || !matches!(lease.stage, Stage::Held(..));
         let all = self.all.iter().filter(|(_, lease)| is_ours(lease));
         let all: Vec<u64> = all.map(|(&id, _)| id).collect();
-        self.releasing = Some((request, all.len()));
+        self.releasing = Some((request, deadline, all.len()));
         for id in all {
-            self.free(id, deadline, Asked::ReleaseAll);
+            self.free(id, deadline.max(now + RELEASE_MIN), Asked::ReleaseAll);
             self.end(id, Err(Failure::Closed { maybe: false }));
         }
         self.on_all_released(0);
     }
 
     fn on_all_released(&mut self, count: usize) {
-        let Some((request, left)) = &mut self.releasing else { return };
+        let Some((request, _, left)) = &mut self.releasing else { return };
         *left -= count;
         if *left == 0 {
             let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
@@ -685,7 +695,7 @@ impl Leases {
         }
         self.keeping.clear();
         let hurried = mem::take(&mut self.hurried).into_iter().map(|(_, request)| request);
-        for request in hurried.chain(self.releasing.take().map(|(request, _)| request)) {
+        for request in hurried.chain(self.releasing.take().map(|(request, ..)| request)) {
             let result = Err(Failure::Closed { maybe: true });
             self.steps.push(Step::Reply { request, result });
         }

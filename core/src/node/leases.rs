@@ -53,7 +53,7 @@ impl Node {
                 let what = (name, holder, token, nanos(lease));
                 self.leases.renew(now, request, deadline, group, what);
             }
-            SemaphoreAction::ReleaseAll => self.leases.release_all(request, deadline),
+            SemaphoreAction::ReleaseAll => self.leases.release_all(now, request, deadline),
             SemaphoreAction::Release { holder, token } => {
                 self.leases.release(now, request, deadline, group, (name, holder, token));
             }
