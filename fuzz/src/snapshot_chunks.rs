@@ -141,6 +141,7 @@ impl Play {
                 | StoreDone::Persisted { .. }
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }
+                | StoreDone::Locked { .. }
                 | StoreDone::InstallRefused { .. } => {}
             }
         }
