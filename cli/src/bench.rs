@@ -329,7 +329,11 @@ fn millis(micros: u64) -> String {
 
 fn error_kind(error: &Error) -> &'static str {
     match error {
-        Error::Refused(_) | Error::Leave(_) | Error::Track(_) | Error::Semaphore(_) => "refused",
+        Error::Refused(_)
+        | Error::Leave(_)
+        | Error::Track(_)
+        | Error::Semaphore(_)
+        | Error::Topic(_) => "refused",
         Error::Request(failure) if failure.is_outcome_unknown() => "outcome unknown",
         Error::Request(_) => "request failed",
         Error::Failed(Failure::Deadline) => "deadline, did not happen",

@@ -168,6 +168,10 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
             Some(format!("{who} was cut off for too long: its living keys have ended"))
         }
         Event::LeaseLost { name, .. } => Some(format!("{who} has lost \"{name}\"")),
+        Event::TopicAhead { topic, ms } => Some(format!(
+            "the ids of topic \"{topic}\" are {} s ahead of the clock of {who}: check all clocks",
+            ms / 1000
+        )),
         Event::PeerRefused { member, address, reason, by_us } => {
             let other = other(member, address);
             let (from, to) =

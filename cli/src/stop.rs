@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use libring::{Error, Failure, OpenError, RequestFailure, SemaphoreError};
+use libring::{Error, Failure, OpenError, RequestFailure, SemaphoreError, TopicError};
 
 /// Why a command ends early.
 #[derive(Debug)]
@@ -75,9 +75,11 @@ impl Stop {
                 | SemaphoreError::NotHeld
                 | SemaphoreError::Fenced,
             )
+            | Error::Topic(TopicError::NoTopic | TopicError::NoProc | TopicError::Fenced)
             | Error::Conflict(_) => Code::No,
             Error::Refused(_)
             | Error::Semaphore(_)
+            | Error::Topic(_)
             | Error::Failed(Failure::Older)
             | Error::Leave(_)
             | Error::Track(_)

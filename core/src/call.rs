@@ -1,5 +1,9 @@
 //! What an application asks of a node, and how that ends.
 
+mod topic;
+
+pub use topic::{ClaimWish, Claimed, Source, TopicAction};
+
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,6 +15,9 @@ use bytes::Bytes;
 use crate::ids::{CursorId, GroupId, MemberId, Revision, Token};
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
+use crate::shard::topic::command::{ProcOp, TopicOutcome};
+use crate::shard::topic::id::LogId;
+use crate::shard::topic::query::TopicAnswer;
 use crate::shard::transaction::command::{Op, OpenTransactions, TransactionOutcome};
 use crate::time::Instant;
 use crate::wire::message::MemberStatus;
@@ -116,6 +123,8 @@ pub enum Action {
     Semaphore(SemaphoreAction),
     /// Something about transactions (the call's partition is ignored).
     Transaction(TransactionAction),
+    /// Something about a topic or a proc.
+    Topic(TopicAction),
     /// What a member says of itself (the call's partition is ignored). Answered with
     /// `Reply::Status`.
     Status {
@@ -197,7 +206,8 @@ pub enum SemaphoreAction {
 /// What is asked about transactions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionAction {
-    /// Makes all changes or none. Answered with `Reply::Committed` or `Reply::Conflict`.
+    /// Makes all changes or none. Answered with `Reply::Committed` or `Reply::Conflict`; with
+    /// topics also with `Reply::Appended`, or with `Reply::Topic` and a refusal.
     Commit {
         /// Conditions and changes, in any shards.
         ops: Vec<Op<Bytes>>,
@@ -338,6 +348,29 @@ pub enum Reply {
     Transactions(Box<OpenTransactions>),
     /// What became of one step of a transaction. Only the node's own calls get it.
     Step(TransactionOutcome),
+    /// A step that adds logs has succeeded. Only the node's own calls get it.
+    Placed {
+        /// The wall clock of its entry.
+        wall_ms: u64,
+        /// The id of the first log of each `Append`.
+        ids: Vec<LogId>,
+    },
+    /// A transaction with logs has made all its changes: the id of the first log of each `Append`.
+    Appended(Vec<LogId>),
+    /// What became of a write to a topic, or why a topic or a proc has refused any call.
+    Topic(TopicOutcome),
+    /// What was found about a topic or a proc.
+    TopicAnswer(Box<TopicAnswer>),
+    /// The caller holds these logs; none: there were none to claim in time.
+    Claimed(Option<Box<Claimed>>),
+}
+
+impl Reply {
+    /// Whether it says that a transaction has made all its changes.
+    #[must_use]
+    pub fn is_committed(&self) -> bool {
+        matches!(self, Self::Committed | Self::Appended(_))
+    }
 }
 
 /// A call that was accepted and not done.
@@ -438,9 +471,15 @@ impl Action {
     pub(crate) fn since(&self) -> u8 {
         match self {
             // Without them nothing is held.
-            Self::Semaphore(SemaphoreAction::ReleaseAll) => 1,
+            Self::Semaphore(SemaphoreAction::ReleaseAll) | Self::Topic(TopicAction::Cancel(_)) => 1,
             Self::PutLiving { .. } | Self::Semaphore(_) => 2,
+            Self::Transaction(TransactionAction::Commit { ops })
+                if ops.iter().any(|op| matches!(op, Op::Topic { .. })) =>
+            {
+                4
+            }
             Self::Transaction(_) => 3,
+            Self::Topic(_) => 4,
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -466,6 +505,9 @@ impl Action {
             | Self::Batch { .. }
             | Self::PutLiving { .. } => true,
             Self::Transaction(action) => matches!(action, TransactionAction::Commit { .. }),
+            Self::Topic(action) => {
+                matches!(action, TopicAction::Write(_) | TopicAction::Proc { .. })
+            }
             Self::Semaphore(action) => match action {
                 SemaphoreAction::Read
                 | SemaphoreAction::Leader { .. }
@@ -499,6 +541,19 @@ impl Action {
         )
     }
 
+    /// Whether it ends what the node would otherwise keep for ever. Such calls have room of their own.
+    #[must_use]
+    pub fn frees(&self) -> bool {
+        matches!(
+            self,
+            Self::Semaphore(SemaphoreAction::Release { .. })
+                | Self::Topic(
+                    TopicAction::Cancel(_)
+                        | TopicAction::Proc { op: ProcOp::Return { .. } | ProcOp::Destroy, .. }
+                )
+        )
+    }
+
     /// Bytes of keys and values in it.
     #[must_use]
     pub fn weight(&self) -> usize {
@@ -513,6 +568,7 @@ impl Action {
             Self::Transaction(TransactionAction::Commit { ops }) => {
                 ops.iter().map(Op::weight).sum()
             }
+            Self::Topic(action) => action.weight(),
             Self::Delete { key } | Self::Get { key, .. } => key.len(),
             Self::CompareAndSet { key, expect, value } => {
                 let expected = match expect {

@@ -20,6 +20,8 @@ use bytes::Bytes;
 use crate::call::{Conflict, Failure, Reply};
 use crate::ids::{GroupId, RequestId, SessionId};
 use crate::rng::Rng;
+use crate::shard::topic::command::{TopicOp, TopicOutcome};
+use crate::shard::topic::id::LogId;
 use crate::shard::transaction::command::{
     Op, PATIENCE_MAX, TransactionCommand, TransactionOutcome, TxnId,
 };
@@ -67,6 +69,8 @@ struct Running {
     locked: u32,
     slow: u32,
     due: Option<Instant>,
+    /// The time of all logs of the present try: the clock of the first shard that has placed some.
+    ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -76,6 +80,8 @@ struct Part {
     /// Where each operation stands in the whole transaction.
     places: Vec<u32>,
     progress: Progress,
+    /// The ids that the shard has given to its `Append`s.
+    ids: Vec<LogId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -124,26 +130,47 @@ impl Coordinator {
         let mut parts: Vec<Part> = Vec::new();
         for (place, (group, op)) in (0..).zip(ops) {
             let at = parts.binary_search_by_key(&group, |part| part.group).unwrap_or_else(|at| {
-                let (ops, places) = Default::default();
-                parts.insert(at, Part { group, ops, places, progress: Progress::Nothing });
+                let (ops, places, ids) = Default::default();
+                parts.insert(at, Part { group, ops, places, progress: Progress::Nothing, ids });
                 at
             });
             parts[at].ops.push(op);
             parts[at].places.push(place);
         }
-        // A prepared release does not keep its lease from ending, so a lease's shard decides.
-        let releases = |part: &Part| part.ops.iter().any(|op| matches!(op, Op::Release { .. }));
-        if let Some(place) = parts.iter().rposition(releases) {
+        if let Some(place) = (0..parts.len()).max_by_key(|&place| parts[place].need_to_decide()) {
             parts[place..].rotate_left(1);
         }
         let stage = Stage::Paused;
-        let running = Running { deadline, parts, stage, begun: now, locked: 0, slow: 0, due: None };
+        let running =
+            Running { deadline, parts, stage, begun: now, locked: 0, slow: 0, due: None, ms: None };
         self.all.insert(request, running);
         self.look_at(request, Some(now));
     }
 
     /// A call of the node's own has ended.
-    pub(crate) fn on_answer(
+    pub(crate) fn on_reply(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
+        let Ok(Reply::Placed { wall_ms, ids }) = result else {
+            return self.on_answer(now, what, outcome_of(result));
+        };
+        let (Asked::Prepare { request, .. } | Asked::Decide(request)) = what else {
+            return self.on_answer(now, what, Err(Failure::Malformed));
+        };
+        let Some(running) = self.all.get_mut(&request) else { return };
+        let (place, outcome) = match (what, running.stage) {
+            (Asked::Prepare { number, part, .. }, Stage::Preparing(txn))
+                if txn.number == number =>
+            {
+                (part, TransactionOutcome::Prepared)
+            }
+            (Asked::Decide(_), _) => (running.parts.len() - 1, TransactionOutcome::Committed),
+            _ => return, // It answers an earlier try.
+        };
+        running.ms.get_or_insert(wall_ms);
+        running.parts[place].ids = ids;
+        self.on_answer(now, what, Ok(outcome));
+    }
+
+    fn on_answer(
         &mut self,
         now: Instant,
         what: Asked,
@@ -208,7 +235,7 @@ impl Coordinator {
         if now >= deadline {
             return self.end(request, Err(Failure::Deadline));
         }
-        running.begun = now;
+        (running.begun, running.ms) = (now, None);
         if running.parts.len() == 1 {
             return self.decide(request, None);
         }
@@ -234,13 +261,17 @@ impl Coordinator {
         let patience = u64::try_from(running.patience().as_nanos()).expect("some seconds");
         let (_, others) = running.parts.split_last_mut().expect("it has several parts");
         let mut is_prepared = true;
+        let mut awaits_time = false;
         for (place, part) in others.iter_mut().enumerate() {
-            if part.progress == Progress::Nothing {
+            let needs_time = running.ms.is_none() && part.ops.iter().any(Op::is_append);
+            if part.progress == Progress::Nothing && !(needs_time && awaits_time) {
                 part.progress = Progress::Sent;
-                let command = TransactionCommand::Prepare { txn, patience, ops: part.ops.clone() };
+                let command =
+                    TransactionCommand::Prepare { txn, patience, ops: part.ops_at(running.ms) };
                 let what = Asked::Prepare { request, number: txn.number, part: place };
                 self.steps.push(Step::Write { group: part.group, command, deadline, what });
             }
+            awaits_time |= needs_time;
             is_prepared &= part.progress == Progress::Prepared;
             // After a lock the shards are asked in order, so that of two rivals one gets all.
             if !is_prepared && running.locked > 0 {
@@ -311,7 +342,8 @@ impl Coordinator {
         let running = self.all.get_mut(&request).expect("it is under way");
         running.stage = Stage::Deciding(txn);
         let (last, others) = running.parts.split_last().expect("it has a part");
-        let (ops, others) = (last.ops.clone(), others.iter().map(|part| part.group).collect());
+        let (ops, others) =
+            (last.ops_at(running.ms), others.iter().map(|part| part.group).collect());
         let command = match txn {
             Some(txn) => TransactionCommand::Decide { txn, others, ops },
             None => TransactionCommand::Transact { ops },
@@ -333,7 +365,7 @@ impl Coordinator {
             contact.heard = is_in_session.then_some((txn.session, now));
         }
         match result {
-            Ok(TransactionOutcome::Committed) => self.end(request, Ok(Reply::Committed)),
+            Ok(TransactionOutcome::Committed) => self.end(request, Ok(running.committed())),
             Ok(outcome) => self.on_refused(now, request, running.parts.len() - 1, outcome),
             Err(failure @ (Failure::Deadline | Failure::Malformed)) => {
                 self.give_up(now, request, Err(failure));
@@ -357,6 +389,9 @@ impl Coordinator {
                 let conflict = running.parts[place].conflict(op);
                 let result = conflict.map(|conflict| Reply::Conflict(conflict.into()));
                 self.give_up(now, request, result.ok_or(Failure::Malformed));
+            }
+            TransactionOutcome::Refused(error) => {
+                self.give_up(now, request, Ok(Reply::Topic(TopicOutcome::Refused(error))));
             }
             TransactionOutcome::Locked => {
                 running.locked += 1;
@@ -431,6 +466,16 @@ impl Coordinator {
 }
 
 impl Running {
+    /// The answer after a commit, with the ids of the `Append`s in the caller's order.
+    fn committed(&self) -> Reply {
+        let mut ids = BTreeMap::<u32, LogId>::new();
+        for part in &self.parts {
+            let appends = part.places.iter().zip(&part.ops).filter(|(_, op)| op.is_append());
+            ids.extend(appends.map(|(place, _)| place).zip(&part.ids));
+        }
+        if ids.is_empty() { Reply::Committed } else { Reply::Appended(ids.into_values().collect()) }
+    }
+
     /// How long the present try may take: longer if it is large, goes in order, or was too slow.
     fn patience(&self) -> Duration {
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
@@ -445,6 +490,30 @@ impl Running {
 }
 
 impl Part {
+    /// The part with the greatest need decides, and so is never prepared.
+    fn need_to_decide(&self) -> (bool, bool, bool) {
+        let has = |is_it: fn(&Op<Bytes>) -> bool| self.ops.iter().any(is_it);
+        (
+            // A prepared release does not keep its lease from ending.
+            has(|op| matches!(op, Op::Release { .. })),
+            // Prepared logs hold up all other commits to their topic.
+            has(Op::is_append),
+            // A proc keeps logs from being removed only once it is made.
+            has(|op| matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })),
+        )
+    }
+
+    /// Its operations, with this time for their logs.
+    fn ops_at(&self, time: Option<u64>) -> Vec<Op<Bytes>> {
+        let mut ops = self.ops.clone();
+        for op in &mut ops {
+            if let Op::Topic { op: TopicOp::Append { ms, .. }, .. } = op {
+                *ms = time;
+            }
+        }
+        ops
+    }
+
     fn conflict(&self, op: u32) -> Option<Conflict> {
         let op = usize::try_from(op).ok()?;
         let (partition, key) = self.ops.get(op)?.subject();
@@ -462,6 +531,11 @@ impl Contact {
     fn session_within(&self, moment: Instant, time: Duration) -> Option<SessionId> {
         self.heard.filter(|&(_, heard)| heard + time >= moment).map(|(session, _)| session)
     }
+}
+
+/// The outcome in the answer to a step.
+pub(crate) fn outcome_of(result: Result<Reply, Failure>) -> Result<TransactionOutcome, Failure> {
+    if let Reply::Step(outcome) = result? { Ok(outcome) } else { Err(Failure::OutcomeUnknown) }
 }
 
 /// How long a small first try may take.

@@ -129,6 +129,14 @@ pub enum Event {
         /// Its token.
         token: Token,
     },
+    /// The ids of a topic are a minute or more ahead of the clock of this member, which leads its
+    /// shard. Their `ms` stands still until the clock has caught up. Told every ten minutes.
+    TopicAhead {
+        /// The topic.
+        topic: String,
+        /// By how many milliseconds.
+        ms: u64,
+    },
     /// A lease that this node keeps lasts on. Only for who counts it; told every few seconds.
     LeaseRenewed {
         /// Who holds it.

@@ -19,7 +19,7 @@ use crate::raft::message::EntryBody;
 use crate::raft::{Effects, ProposeRefused, Raft};
 use crate::shard::command::{Item, ItemOutcome, Payload, Query};
 use crate::store::{News, StoreState};
-use crate::time::Instant;
+use crate::time::{Instant, Now};
 use crate::wire::message::{GroupStatus, Message};
 
 /// A shard's replica with everything around it.
@@ -256,7 +256,7 @@ impl Group {
     /// Proposes what was gathered: one entry for all of it, or a few of about `entry_bytes`; of this version at least.
     pub(crate) fn propose_staged(
         &mut self,
-        now: Instant,
+        now: Now,
         entry_bytes: usize,
         version: u8,
         fx: &mut Effects,
@@ -279,9 +279,9 @@ impl Group {
                 items.push(staged.item.clone());
                 bytes += staged.bytes;
             }
-            let payload = Payload { version: self.version, stamp: self.stamp_now(now), items };
-            let data = postcard::to_allocvec(&payload).expect("memory is the only limit");
-            match self.raft.propose(Bytes::from(data), fx) {
+            let payload =
+                Payload { version: self.version, stamp: self.stamp_now(now.instant), items };
+            match self.raft.propose(payload.encode(now.wall_ms), fx) {
                 Ok(index) => {
                     self.staged_bytes -= bytes;
                     self.proposed_bytes += bytes;

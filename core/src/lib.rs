@@ -13,6 +13,7 @@
 //! | `router` | calls of the application on their way |
 //! | `leases` | what this node holds of semaphores, locks and elections |
 //! | `coordinator` | transactions that this node commits |
+//! | `consumer` | claims that this node asks for, and its subscriptions |
 //! | `resolver` | steps of transactions that no caller takes |
 //! | `group` | one replica, with the calls that wait for it |
 //! | [`raft`] | one replicated log |
@@ -38,6 +39,7 @@ extern crate alloc;
 mod budget;
 pub mod call;
 pub mod config;
+mod consumer;
 mod coordinator;
 pub mod directory;
 pub mod event;

@@ -8,7 +8,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ring_core::config::Limits;
 use ring_core::ids::{RequestId, len_u64};
-use ring_core::io::{Action, Call, Failure, Refused, Reply, SemaphoreAction};
+use ring_core::io::{Action, Call, Failure, Refused, Reply, SemaphoreAction, TopicAction};
+use ring_core::shard::command::show_name;
+use ring_core::shard::topic::command::ProcOp;
+use ring_core::shard::topic::id::ClaimToken;
 use ring_core::time::Instant;
 use tokio::sync::oneshot;
 
@@ -54,6 +57,7 @@ struct Waiting {
     /// None: nobody waits any more, but core still works on it, and its place stays taken.
     answer: Option<Completion>,
     write: bool,
+    claims: bool,
     bytes: usize,
     /// When to give up if core's thread does not answer.
     guard: Instant,
@@ -126,9 +130,8 @@ impl Calls {
         }
         let deadline = self.clock.instant() + deadline;
         let (write, mut bytes) = (action.is_write(), action.weight());
-        // What gives something back has room of its own: refused, the node would hold it for ever.
-        let frees = matches!(&action, Action::Semaphore(SemaphoreAction::Release { .. }));
-        let times = if frees { 2 } else { 1 };
+        let claims = matches!(&action, Action::Topic(TopicAction::Claim(_)));
+        let times = if action.frees() { 2 } else { 1 };
         if bytes > self.bytes_max {
             bytes = 0; // Core refuses it and says which part of it is too long.
         }
@@ -149,7 +152,7 @@ impl Calls {
         let request = table.last;
         let guard = deadline + GUARD;
         let answer = Some(answer);
-        table.waiting.insert(request, Waiting { answer, write, bytes, guard });
+        table.waiting.insert(request, Waiting { answer, write, claims, bytes, guard });
         let is_alone = table.waiting.len() == 1;
         drop(table);
         let call = Call { deadline, partition: partition.to_owned(), action };
@@ -185,8 +188,29 @@ impl Calls {
     pub(crate) fn abandon(&self, request: RequestId) -> Option<(Completion, bool)> {
         let mut table = self.table.lock();
         let waiting = table.waiting.get_mut(&request)?;
-        let write = waiting.write;
-        Some((waiting.answer.take()?, write))
+        let (answer, write, claims) = (waiting.answer.take()?, waiting.write, waiting.claims);
+        drop(table);
+        if claims {
+            self.tell("", TopicAction::Cancel(request));
+        }
+        Some((answer, write))
+    }
+
+    /// An answer has reached nobody: a claim in it is given back.
+    pub(crate) fn on_unheard(&self, answer: &Answer) {
+        if let Ok(Reply::Claimed(Some(claimed))) = answer {
+            self.return_claim(&claimed.token);
+        }
+    }
+
+    pub(crate) fn return_claim(&self, token: &ClaimToken) {
+        let op = ProcOp::Return { id: token.id, holder: None };
+        self.tell(&show_name(&token.topic), TopicAction::Proc { name: token.name.clone(), op });
+    }
+
+    /// A call for which nobody waits. What it ends would also end by its time-out.
+    pub(crate) fn tell(&self, topic: &str, action: TopicAction) {
+        drop(self.begin(topic, Action::Topic(action), TELL, Box::new(|_, _| ())));
     }
 
     /// Answers calls, and leaves `answers` empty.
@@ -208,8 +232,9 @@ impl Calls {
         }
         drop(table); // A waker may do anything.
         for (caller, request, answer) in ready {
-            if let Some(caller) = caller {
-                caller(request, answer);
+            match caller {
+                Some(caller) => caller(request, answer),
+                None => self.on_unheard(&answer),
             }
         }
     }
@@ -270,6 +295,8 @@ pub(crate) fn wrong<T>(reply: &Reply) -> Result<T, Error> {
     Err(Failure::Malformed.into())
 }
 
+/// How long a call is tried for which nobody waits.
+const TELL: Duration = Duration::from_secs(10);
 /// How long a node that closes tries to give back what it holds.
 const GIVE_BACK: Duration = Duration::from_secs(1);
 /// How long after a call's deadline core's thread is taken to be stuck.

@@ -12,6 +12,7 @@ use ring_core::node::StartError;
 use ring_core::request;
 use ring_core::ring::TrackError;
 use ring_core::shard::semaphore::command::Kind;
+use ring_core::shard::topic::command::TopicError;
 use ring_core::storage::RecoveryError;
 use ring_core::wire::message::Refusal;
 
@@ -34,6 +35,8 @@ pub enum Error {
     Semaphore(SemaphoreError),
     /// A key is not as a transaction has read or expected it; nothing happened.
     Conflict(Box<Conflict>),
+    /// A topic or a proc says no; nothing happened.
+    Topic(TopicError),
 }
 
 /// Why a semaphore, a lock or an election was not what was asked for.
@@ -101,6 +104,7 @@ impl Error {
             | Self::Leave(_)
             | Self::Track(_)
             | Self::Semaphore(_)
+            | Self::Topic(_)
             | Self::Conflict(_) => false,
             Self::Request(failure) => failure.is_outcome_unknown(),
             Self::Failed(failure) => match failure {
@@ -132,6 +136,7 @@ impl fmt::Display for Error {
             Self::Track(error) => error.fmt(f),
             Self::Semaphore(error) => error.fmt(f),
             Self::Conflict(conflict) => conflict.fmt(f),
+            Self::Topic(error) => error.fmt(f),
         }
     }
 }
@@ -147,6 +152,12 @@ impl From<Refused> for Error {
 impl From<SemaphoreError> for Error {
     fn from(error: SemaphoreError) -> Self {
         Self::Semaphore(error)
+    }
+}
+
+impl From<TopicError> for Error {
+    fn from(error: TopicError) -> Self {
+        Self::Topic(error)
     }
 }
 

@@ -145,6 +145,7 @@ impl Publisher {
             Event::Ready => self.is_ready.store(true, Ordering::Relaxed),
             Event::NotReady => self.is_ready.store(false, Ordering::Relaxed),
             Event::Ring(_)
+            | Event::TopicAhead { .. }
             | Event::ChangeRefused { .. }
             | Event::Left
             | Event::Gathering { .. }

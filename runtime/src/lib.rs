@@ -86,6 +86,7 @@
 //! | `partition`, `scan`, `watch` | replicated maps |
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | changes that happen together |
+//! | `topic` | topics, procs and processors |
 //! | `ring` | who owns a key, and word of when that changes |
 //! | `bench` | parts for the library's own benchmarks |
 
@@ -127,6 +128,7 @@ mod shared;
 mod store;
 mod submit;
 mod threads;
+mod topic;
 mod transaction;
 mod transport;
 mod view;
@@ -157,8 +159,8 @@ pub use ring_core::ids::{
     Token,
 };
 pub use ring_core::io::{
-    Action, Conflict, Consistency, Event, Failure, Halt, KeyLife, MemberChange, Peer, Refused,
-    Reply, SemaphoreAction, TransactionAction,
+    Action, ClaimWish, Claimed, Conflict, Consistency, Event, Failure, Halt, KeyLife, MemberChange,
+    Peer, Refused, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
 };
 pub use ring_core::membership::{Counters as GossipCounts, State as MemberState};
 pub use ring_core::raft::Loss;
@@ -171,6 +173,12 @@ pub use ring_core::shard::command::{Change, Changed, Expect};
 pub use ring_core::shard::semaphore::command::{
     Holder, Kind, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
 };
+pub use ring_core::shard::topic::command::{
+    Excess, OnMaxReclaims, ProcOp, ProcRules, Retention, TopicCommand, TopicError, TopicOp,
+    TopicOutcome,
+};
+pub use ring_core::shard::topic::id::{ClaimId, ClaimToken, LogId, Offset, Position};
+pub use ring_core::shard::topic::query::{Log, ProcInfo, TopicAnswer, TopicInfo, TopicQuery};
 pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
 pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal, Role};
@@ -178,6 +186,10 @@ pub use scan::{Item, Range, Scan};
 pub use security::{Keys, KeysError};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
+pub use topic::{
+    Appends, Claim, Logs, Proc, ProcOptions, Processor, ProcessorOptions, Prune, Subscription,
+    Topic,
+};
 pub use tracing::Dispatch;
 pub use transaction::Transaction;
 pub use transport::{Acceptor, Connection, Pending, Transport};

@@ -156,6 +156,9 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         Event::LeaseLost { name, holder, token } => {
             tracing::warn!(name, holder = %holder.escape_ascii(), %token, "lease lost");
         }
+        Event::TopicAhead { topic, ms } => {
+            tracing::warn!(topic, ms, "a topic's ids are ahead of this clock: check all clocks");
+        }
         Event::LeaseRenewed { .. } => {}
         Event::PromiseLost { loss, groups } => {
             let name = loss.member().map_or_else(String::new, name_of);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::ids::{GroupId, Token};
+use ring_core::ids::Token;
 use ring_core::io::{Action, Failure, Refused, Reply, SemaphoreAction};
 use ring_core::shard::semaphore::command::{
     Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
@@ -127,10 +127,8 @@ impl Node {
     /// A shard did not answer within the default deadline, or this node has ended.
     pub async fn contended(&self) -> Result<Vec<SemaphoreInfo>, Error> {
         let shared = &self.inner.shared;
-        let shards =
-            shared.events.genesis().map_or(shared.options.shards, |genesis| genesis.shards);
         let mut asked = Vec::new();
-        for shard in (1..=shards).map(GroupId) {
+        for shard in shared.shards() {
             let action = Action::Semaphore(SemaphoreAction::Busiest { shard });
             asked.push(shared.calls.call("", action, shared.options.deadline)?);
         }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use ring_core::ids::MemberId;
+use ring_core::ids::{GroupId, MemberId};
 use ring_core::io::{Failure, Halt, Refused};
 
 use crate::calls::Calls;
@@ -46,6 +46,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// All shards of the cluster.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = GroupId> + use<> {
+        (1..=self.events.genesis().map_or(self.options.shards, |genesis| genesis.shards))
+            .map(GroupId)
+    }
+
     pub(crate) fn new(options: Options) -> Self {
         let (clock, inbox) = (Clock::start(), Arc::new(Inbox::new()));
         let calls = Calls::new(Arc::clone(&inbox), clock, &options.limits);

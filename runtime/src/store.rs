@@ -38,6 +38,7 @@ mod version;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use ring_core::io::Input;
 use ring_core::shard::Worker;
@@ -62,7 +63,8 @@ pub(crate) fn run<S: Store>(
     let worked = catch_unwind(AssertUnwindSafe(|| {
         let mut taken = Vec::new();
         loop {
-            let closed = tasks.take(&mut taken, None) == Taken::Closed;
+            let until = worker.has_garbage().then(|| Instant::now() + TIDY_PAUSE);
+            let closed = tasks.take(&mut taken, until) == Taken::Closed;
             if shared.is_sealed() {
                 return;
             }
@@ -100,6 +102,9 @@ fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
     }
     well
 }
+
+/// A store without tasks drops some of its garbage this often.
+const TIDY_PAUSE: Duration = Duration::from_millis(2);
 
 #[cfg(test)]
 mod tests;

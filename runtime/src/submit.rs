@@ -55,7 +55,7 @@ impl Node {
         let action = Action::Transaction(TransactionAction::Commit { ops });
         self.submit("", action, deadline, move |request, result| {
             for offer in released {
-                if result == Ok(Reply::Committed) {
+                if result.as_ref().is_ok_and(Reply::is_committed) {
                     shared.events.held.end(&offer);
                 } else if result.as_ref().is_err_and(Error::is_outcome_unknown) {
                     offer.lose();
@@ -68,6 +68,8 @@ impl Node {
     /// Ends a call for its caller, on the caller's thread: its completion is told
     /// [`Failure::OutcomeUnknown`] if it may have changed something, else
     /// [`Failure::Interrupted`]. It goes on inside, and its room is free when it has ended there. False: it has ended before.
+    ///
+    /// A call for a claim ends inside, too, and what it has claimed is given back.
     pub fn abandon(&self, request: RequestId) -> bool {
         let Some((done, write)) = self.inner.shared.calls.abandon(request) else {
             return false;

@@ -1,4 +1,4 @@
-//! Transactions: changes of several partitions and semaphores that happen together or not at all.
+//! Transactions: changes of partitions, semaphores and topics that happen together or not at all.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ring_core::ids::{GroupId, Revision, Token, len_u64};
+use ring_core::ids::{Revision, Token, len_u64};
 use ring_core::io::{Action, Conflict, Consistency, Failure, Refused, Reply, TransactionAction};
 use ring_core::rng::Rng;
 use ring_core::shard::command::Expect;
+use ring_core::shard::topic::command::{ProcOp, TopicOp};
+use ring_core::shard::topic::id::{ClaimToken, LogId};
 use ring_core::shard::transaction::command::{Op, OpenTransactions, RANGE_KEYS_MAX};
 use tokio::sync::oneshot;
 
@@ -19,6 +21,7 @@ use crate::node::Node;
 use crate::partition::{Partition, Value};
 use crate::scan::{Item, Range};
 use crate::semaphore::Lease;
+use crate::topic::{Appends, accepted};
 
 /// Reads and changes of any partitions. [`Transaction::commit`] makes all changes at one moment, if
 /// all that was read is unchanged then. Before that it holds no lock; to drop it is to abort it.
@@ -37,10 +40,11 @@ struct Gathered {
     /// By partition and key, what was found first.
     reads: BTreeMap<(Bytes, Bytes), Option<Value>>,
     scans: Vec<Op<Bytes>>,
-    /// Expectations and releases.
+    /// Expectations, releases and acks.
     stated: Vec<Op<Bytes>>,
     /// By partition and key, the last change.
     changes: BTreeMap<(Bytes, Bytes), Option<Bytes>>,
+    logs: Appends,
 }
 
 /// Why a commit failed.
@@ -104,7 +108,7 @@ impl Node {
                 return done;
             }
             let conflict = match transaction.send().await {
-                Ok(()) => return done,
+                Ok(_) => return done,
                 Err(NotCommitted::Failed(error)) => return done.and(Err(error.into())),
                 Err(NotCommitted::Stale(conflict)) => conflict,
             };
@@ -129,14 +133,12 @@ impl Node {
         deadline: Duration,
     ) -> Result<Vec<OpenTransactions>, Error> {
         let shared = &self.inner.shared;
-        let shards =
-            shared.events.genesis().map_or(shared.options.shards, |genesis| genesis.shards);
         let ask = |shard| {
-            let action = Action::Transaction(TransactionAction::Open { shard: GroupId(shard) });
+            let action = Action::Transaction(TransactionAction::Open { shard });
             shared.calls.call("", action, deadline)
         };
         let mut all = Vec::new();
-        for answer in (1..=shards).map(ask).collect::<Result<Vec<_>, Error>>()? {
+        for answer in shared.shards().map(ask).collect::<Result<Vec<_>, Error>>()? {
             match answer.await.unwrap_or(Err(Refused::Halted.into())) {
                 Ok(Reply::Transactions(open)) => all.push(*open),
                 Ok(other) => return wrong(&other),
@@ -235,6 +237,18 @@ impl Transaction {
         self.gathered.lock().stated.push(op);
     }
 
+    /// Adds a log to a topic with the commit.
+    pub fn append(&self, topic: &str, body: impl Into<Bytes>) {
+        self.gathered.lock().logs.push(topic.as_bytes(), body.into());
+    }
+
+    /// Acks a claim with the commit. If the claim has ended the commit fails with [`Error::Topic`],
+    /// which says whether it was acked. So all changes happen once for the claim's logs.
+    pub fn ack(&self, token: &ClaimToken) {
+        let op = TopicOp::Proc { name: token.name.clone(), op: ProcOp::Ack(token.id) };
+        self.gathered.lock().stated.push(Op::Topic { topic: token.topic.clone(), op });
+    }
+
     /// Makes all changes or none. Without changes it confirms that all reads are of one moment.
     ///
     /// # Errors
@@ -243,14 +257,22 @@ impl Transaction {
     /// transactions were in the way until the deadline, [`Refused::TooLarge`] which limit was
     /// passed. Nothing changed, unless [`Error::is_outcome_unknown`].
     pub async fn commit(self) -> Result<(), Error> {
+        self.commit_with_ids().await.map(|_| ())
+    }
+
+    /// As [`Transaction::commit`]. Answers the ids of its logs, in the order of `append`.
+    ///
+    /// # Errors
+    /// As [`Transaction::commit`].
+    pub async fn commit_with_ids(self) -> Result<Vec<LogId>, Error> {
         self.send().await.map_err(|failed| match failed {
             NotCommitted::Stale(conflict) => Error::Conflict(conflict),
             NotCommitted::Failed(error) => error,
         })
     }
 
-    async fn send(self) -> Result<(), NotCommitted> {
-        let Gathered { reads, scans, stated, changes } = self.gathered.into_inner();
+    async fn send(self) -> Result<Vec<LogId>, NotCommitted> {
+        let Gathered { reads, scans, stated, changes, mut logs } = self.gathered.into_inner();
         let remembered = reads.len() + scans.len();
         let reads = reads.into_iter().map(|((partition, key), found)| {
             let expect = Expect::Revision(found.map_or(Revision(0), |found| found.revision));
@@ -260,13 +282,19 @@ impl Transaction {
             Some(value) => Op::Put { partition, key, value },
             None => Op::Delete { partition, key },
         });
-        let ops = reads.chain(scans).chain(stated.iter().cloned()).chain(changes).collect();
+        let ops = reads.chain(scans).chain(stated.iter().cloned()).chain(changes);
+        let ops = ops.chain(logs.take_ops()).collect();
         let (answer, answered) = oneshot::channel();
         let done = move |_, result| drop(answer.send(result));
         self.node.submit_transaction(ops, Some(self.deadline), done)?;
         let reply = answered.await.unwrap_or(Err(Failure::Closed { maybe: true }.into()))?;
-        if reply == Reply::Committed {
-            return Ok(());
+        let reply = accepted(reply)?;
+        if reply.is_committed() {
+            return Ok(logs.ids(if let Reply::Appended(firsts) = &reply {
+                firsts
+            } else {
+                &[]
+            })?);
         }
         let Reply::Conflict(conflict) = reply else { return Ok(wrong(&reply)?) };
         let place = usize::try_from(conflict.op).unwrap_or(usize::MAX).checked_sub(remembered);
@@ -315,6 +343,7 @@ impl Gathered {
     fn keep_reads_only(&mut self) -> bool {
         self.stated.clear();
         self.changes.clear();
+        self.logs = Appends::default();
         self.reads.len() + self.scans.len() > 1
     }
 }

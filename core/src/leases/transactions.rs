@@ -32,7 +32,7 @@ impl Leases {
     ) {
         let its = self.transacted.extract_if((request, 0)..=(request, u64::MAX), |_| true);
         for (_, id) in its.collect::<Vec<_>>() {
-            if *result == Ok(Reply::Committed) {
+            if result.as_ref().is_ok_and(Reply::is_committed) {
                 self.remove(id);
             } else if *result == Err(Failure::OutcomeUnknown) {
                 self.lose(id);

@@ -4,11 +4,12 @@ use alloc::boxed::Box;
 
 use bytes::Bytes;
 
-use super::{Node, leases, transactions};
+use super::{Node, leases, topics, transactions};
 use crate::config::Limits;
-use crate::ids::RequestId;
+use crate::ids::{GroupId, RequestId};
 use crate::io::{
-    Action, Call, Consistency, Failure, Output, Refused, SemaphoreAction, TransactionAction,
+    Action, Call, Consistency, Failure, Output, Refused, SemaphoreAction, TopicAction,
+    TransactionAction,
 };
 use crate::leases::LivingKey;
 use crate::ring::shard_of;
@@ -28,11 +29,15 @@ impl Node {
         }
         let limits = &self.config.limits;
         let bytes = check_call(&call, limits)?;
-        if let Some((what, limit)) = self.router.full(bytes) {
+        let needs_room = !call.action.frees() || self.router.len() >= limits.calls * 2;
+        if needs_room && let Some((what, limit)) = self.router.full(bytes) {
             return Err(Refused::Full { what, limit: crate::ids::len_u64(limit) });
         }
-        let open = self.leases.len() + self.coordinator.len() + self.versions.early.len();
-        if open >= self.config.limits.calls {
+        let open = self.leases.len()
+            + self.coordinator.len()
+            + self.consumer.len()
+            + self.versions.early.len();
+        if needs_room && open >= self.config.limits.calls {
             let limit = crate::ids::len_u64(self.config.limits.calls);
             return Err(Refused::Full { what: "what this node holds and waits for", limit });
         }
@@ -40,7 +45,8 @@ impl Node {
         if self.genesis.is_none() && self.config.client {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
         }
-        if let Action::Transaction(TransactionAction::Open { shard }) = call.action
+        if let Action::Transaction(TransactionAction::Open { shard })
+        | Action::Topic(TopicAction::Ask { shard: Some(shard), .. }) = call.action
             && !(1..=self.shards()).contains(&shard.0)
         {
             return Err(Refused::Invalid { what: "a shard that the cluster does not have" });
@@ -55,9 +61,9 @@ impl Node {
 
     /// A call that was accepted goes to its shard.
     pub(super) fn route(&mut self, now: Instant, request: RequestId, call: Call) {
-        let is_semaphore = matches!(call.action, Action::Semaphore(_));
-        let home = if is_semaphore { leases::home(&call.partition) } else { &call.partition };
-        let group = shard_of(home.as_bytes(), self.shards());
+        let has_home = matches!(call.action, Action::Semaphore(_) | Action::Topic(_));
+        let place = if has_home { home_shard } else { shard_of };
+        let group = place(call.partition.as_bytes(), self.shards());
         let deadline = call.deadline;
         let partition = Bytes::from(call.partition.into_bytes());
         let linear = |consistency| consistency == Consistency::Linearizable;
@@ -102,6 +108,9 @@ impl Node {
                 self.route_semaphore(now, (request, deadline, group), partition, action);
             }
             Action::Transaction(action) => self.route_transaction(now, request, deadline, action),
+            Action::Topic(action) => {
+                self.route_topic(now, (request, deadline, group), partition, action);
+            }
             Action::Status { member } => {
                 self.router.status(now, request, deadline, member, Leave::No);
             }
@@ -132,6 +141,15 @@ impl Node {
     }
 }
 
+/// The shard of a semaphore, a topic or the name of a proc: `{partition}rest` lives in the shard of
+/// that partition, any other name by itself.
+pub(super) fn home_shard(name: &[u8], shards: u32) -> GroupId {
+    match (name.first(), name.iter().position(|&byte| byte == b'}')) {
+        (Some(b'{'), Some(end @ 2..)) => shard_of(&name[1..end], shards),
+        _ => shard_of(name, shards),
+    }
+}
+
 /// A length, if it is within its limit.
 pub(super) fn within(what: &'static str, len: usize, limit: usize) -> Result<usize, Refused> {
     if len > limit {
@@ -153,6 +171,7 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
             | Action::ScanNext { .. }
             | Action::ScanClose { .. }
             | Action::Transaction(_)
+            | Action::Topic(_)
             | Action::Semaphore(SemaphoreAction::Busiest { .. } | SemaphoreAction::ReleaseAll)
     );
     if name == 0 && needs_name {
@@ -169,6 +188,10 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
             call.action.weight()
         }
         Action::Transaction(TransactionAction::Commit { ops }) => transactions::check(ops, limits)?,
+        Action::Topic(action) => {
+            topics::check(call.partition.as_bytes(), action, limits)?;
+            call.action.weight()
+        }
         Action::Delete { key: k } | Action::Get { key: k, .. } => key(k)?,
         Action::CompareAndSet { key: k, expect, value: v } => {
             let expected = match expect {

@@ -9,9 +9,9 @@ use core::cell::OnceCell;
 
 use bytes::Bytes;
 
-use super::transactions::outcome_of;
 use super::{Departure, Node, Purpose};
 use crate::config::TEXT_MAX;
+use crate::coordinator::outcome_of;
 use crate::directory::{
     Ask, Assignment, Change, ChangeRefused, Duty, Registration, Standing, Step, Table,
 };
@@ -145,12 +145,13 @@ impl Node {
                 Some(Purpose::WriteTable) => self.on_table_written(now, &result),
                 Some(Purpose::Lease(asked)) => self.leases.on_answer(now, asked, result),
                 Some(Purpose::Transaction(asked)) => {
-                    self.coordinator.on_answer(now, asked, outcome_of(result));
+                    self.coordinator.on_reply(now, asked, result);
                 }
                 Some(Purpose::Chore(asked)) => {
                     self.resolver.on_answer(now, asked, &outcome_of(result));
                 }
-                None => {}
+                Some(Purpose::Claim(asked)) => self.consumer.on_answer(now, asked, result),
+                Some(Purpose::Subscription) | None => {}
             }
         }
     }

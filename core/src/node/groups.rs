@@ -12,7 +12,7 @@ use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, Snapsho
 use crate::io::{Event, Halt, Output};
 use crate::raft::message::{Body, Membership, Message as RaftMessage};
 use crate::raft::{Durable, Effects, ProposeRefused, Raft, Settings};
-use crate::shard::command::ItemOutcome;
+use crate::shard::command::{ItemOutcome, show_name};
 use crate::storage::Recovered;
 use crate::storage::record::Record;
 use crate::store::{News, StoreState, StoreTask};
@@ -276,9 +276,10 @@ impl Node {
     pub(super) fn drive_group(&mut self, now: Instant, id: GroupId) {
         let append_bytes = self.config.limits.append_bytes;
         let version = self.version_for(id);
+        let clocks = Now { instant: now, wall_ms: self.wall_ms };
         self.with_group(now, id, |group, fx| {
             if group.raft.is_leader() {
-                group.propose_staged(now, append_bytes, version, fx);
+                group.propose_staged(clocks, append_bytes, version, fx);
             }
             group.raft.flush(fx);
         });
@@ -324,6 +325,10 @@ impl Node {
         group.stamp = group.stamp.max(stamp);
         for chore in mem::take(&mut news.transactions.chores) {
             self.resolver.on_chore(now, id, group.raft.is_leader(), chore);
+        }
+        if let Some(ahead) = news.topic_ahead.take().filter(|_| group.raft.is_leader()) {
+            let event = Event::TopicAhead { topic: show_name(&ahead.0), ms: ahead.1 };
+            self.outputs.0.push(Output::Event(event));
         }
         let version = news.version;
         group.on_applied(now, id, index, outcomes, news, &mut answers);

@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use super::calls::within;
 use super::{Node, Purpose};
 use crate::ids::{GroupId, RequestId};
 use crate::io::{Event, Failure, KeyLife, Output, Refused, SemaphoreAction};
@@ -140,20 +141,11 @@ impl Node {
     }
 }
 
-/// The part of a name that says where it lives: `{partition}rest` in the shard of that partition,
-/// any other by itself.
-pub(super) fn home(name: &str) -> &str {
-    let inner = name.strip_prefix('{').and_then(|rest| rest.split_once('}'));
-    let inner = inner.map(|(partition, _)| partition).filter(|partition| !partition.is_empty());
-    inner.unwrap_or(name)
-}
-
 /// Checks what is asked of a semaphore.
 pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
     let is_holder = |holder: &Bytes| match holder.len() {
         0 => Err(Refused::Invalid { what: "an empty name of a holder" }),
-        len if len > HOLDER_BYTES_MAX => Err(too_large("holder's name", len, HOLDER_BYTES_MAX)),
-        _ => Ok(()),
+        len => within("holder's name", len, HOLDER_BYTES_MAX).map(|_| ()),
     };
     match action {
         SemaphoreAction::Create { permits: 0 }
@@ -165,9 +157,7 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
         }
         SemaphoreAction::Acquire { holder, lease, value, .. } => {
             is_holder(holder)?;
-            if value.len() > HOLDER_VALUE_MAX {
-                return Err(too_large("holder's value", value.len(), HOLDER_VALUE_MAX));
-            }
+            within("holder's value", value.len(), HOLDER_VALUE_MAX)?;
             check_lease(*lease)
         }
         SemaphoreAction::Renew { holder, token: _, lease } => {
@@ -203,11 +193,6 @@ fn check_lease(lease: Duration) -> Result<(), Refused> {
             what: "a lease may last from 100 ms to 24 hours; it can be renewed for ever",
         }),
     }
-}
-
-fn too_large(what: &'static str, len: usize, limit: usize) -> Refused {
-    let (len, limit) = (crate::ids::len_u64(len), crate::ids::len_u64(limit));
-    Refused::TooLarge { what, len, limit }
 }
 
 fn nanos(time: Duration) -> u64 {

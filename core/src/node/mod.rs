@@ -36,6 +36,7 @@ mod requests;
 mod ring;
 #[cfg(test)]
 mod tests;
+mod topics;
 mod transactions;
 mod transfer;
 mod turn;
@@ -51,6 +52,7 @@ use alloc::vec::Vec;
 
 use self::reads::Reads;
 use crate::config::{Config, ConfigError, validate};
+use crate::consumer::{self, Consumer, Subscriptions};
 use crate::coordinator::{self, Coordinator};
 use crate::directory::{ChangeRefused, Director, DirectorSettings, Table, is_called};
 use crate::founding::Founding;
@@ -218,7 +220,11 @@ pub struct Node {
     leases: Leases,
     coordinator: Coordinator,
     resolver: Resolver,
+    consumer: Consumer,
+    subscriptions: Subscriptions,
     versions: Versions,
+    /// The wall clock at the last turn. It only goes into entries.
+    wall_ms: u64,
 }
 
 /// Calls that the node makes of itself.
@@ -230,7 +236,7 @@ struct OwnCalls {
 }
 
 /// What a call that the node made of itself is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Purpose {
     /// The director reads its table.
     ReadTable,
@@ -242,10 +248,14 @@ enum Purpose {
     Transaction(coordinator::Asked),
     /// A step that one of its replicas has asked for.
     Chore(resolver::Asked),
+    /// A step on the way to a claim.
+    Claim(consumer::Asked),
+    /// The renewal of a subscription.
+    Subscription,
 }
 
 impl Purpose {
-    fn is_directors(self) -> bool {
+    fn is_directors(&self) -> bool {
         matches!(self, Self::ReadTable | Self::WriteTable)
     }
 }
@@ -300,6 +310,7 @@ impl Node {
     /// # Errors
     /// [`StartError::Config`] names the field that cannot be used; [`StartError::Halt`] says how what is durable
     /// contradicts itself.
+    #[expect(clippy::too_many_lines, reason = "one line for each field")]
     pub fn new(
         config: Config,
         Restored { log: recovered, store, closed, forgotten }: Restored,
@@ -366,6 +377,9 @@ impl Node {
             director: director(&config),
             directory_due: false,
             leases: Leases::default(),
+            consumer: Consumer::new(rng.fork(8)),
+            subscriptions: Subscriptions::default(),
+            wall_ms: now.wall_ms,
             coordinator: Coordinator::new(rng.fork(7)),
             resolver: Resolver::default(),
             versions: Versions::of(&store),
@@ -488,6 +502,7 @@ impl Node {
                 self.router.expires(),
                 self.early_deadline(),
                 self.coordinator.deadline(),
+                self.consumer.deadline(),
                 self.leases.deadline(),
             ];
             let call = calls.into_iter().flatten().min();
@@ -503,7 +518,9 @@ impl Node {
             self.router.deadline(),
             self.early_deadline(),
             self.coordinator.deadline(),
+            self.consumer.deadline(),
             self.resolver.deadline(),
+            self.subscriptions.deadline(),
         ];
         let call = calls.into_iter().flatten().min();
         let call = call.map(|at| (at, Timer::Call));
@@ -541,6 +558,7 @@ impl Node {
         self.router.close(&mut self.outputs.0);
         self.close_leases();
         self.close_transactions();
+        self.close_topics();
         self.requests.close();
         self.outputs.0.extend(self.requests.effects().map(Output::Request));
         self.held.clear();

@@ -49,12 +49,16 @@ impl Node {
             | Query::Info { .. }
             | Query::Watch(_)
             | Query::Semaphore(_)
+            | Query::Topic { .. }
             | Query::Transactions => None,
         };
         if let Some(cursor) = cursor {
             self.cursors.insert(cursor, now + self.config.timers.cursor_ttl);
         }
         let waits = query.may_wait();
+        if waits && matches!(query, Query::Topic { .. }) {
+            self.name_leader(asker, call, id);
+        }
         let is_local = !linearizable && matches!(query, Query::Get { .. } | Query::Scan(_));
         let (group, since, stage, known) = (id, now, ReadStage::Stored, None);
         let mut pending = PendingRead {
@@ -163,15 +167,20 @@ impl Node {
         }
     }
 
-    /// A read waits for a transaction's lock. A follower may hear a whole beat later than its
-    /// leader that the lock is freed, so it sends the asker there, too.
+    /// A read waits for a transaction's lock.
     pub(super) fn on_read_locked(&mut self, now: Instant, read: ReadId) {
         let Some(pending) = self.reads.get_mut(read) else { return };
         (pending.is_locked, pending.since) = (true, now);
-        let (asker, call) = (pending.asker, pending.call);
-        let leader = self.groups.get(&pending.group).and_then(|group| group.raft.leader());
+        if let PendingRead { asker, call, group, is_local: false, .. } = *pending {
+            self.name_leader(asker, call, group);
+        }
+    }
+
+    /// A question waits for an entry. A follower may hear of it a whole beat later than its leader,
+    /// so it sends the asker there, too.
+    fn name_leader(&mut self, asker: MemberId, call: u64, group: GroupId) {
+        let leader = self.groups.get(&group).and_then(|group| group.raft.leader());
         if let Some(leader) = leader.map(|leader| leader.member).filter(|&at| at != self.me)
-            && !pending.is_local
             && (asker == self.me || self.links.speaks_of(asker) >= Some(3))
         {
             self.send(asker, Message::Answer { call, result: Err(AskError::Locked { leader }) });

@@ -1,17 +1,20 @@
 //! Transactions: from the application's calls and the replicas' chores to commands of shards.
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 
-use super::calls::within;
-use super::{Node, Purpose, leases};
+use super::calls::{home_shard, within};
+use super::{Node, Purpose, topics};
 use crate::config::Limits;
 use crate::coordinator::{STEP_TIME, Step};
 use crate::ids::{RequestId, len_usize};
-use crate::io::{Failure, Output, Refused, Reply, TransactionAction};
+use crate::io::{Output, Refused, TransactionAction};
 use crate::resolver;
 use crate::ring::shard_of;
 use crate::shard::command::{Command, Expect, Query};
 use crate::shard::semaphore::command::HOLDER_BYTES_MAX;
+use crate::shard::topic::command::APPENDS_MAX;
 use crate::shard::transaction::command::{OPS_MAX, Op, RANGE_KEYS_MAX, TransactionOutcome};
 use crate::time::Instant;
 
@@ -23,20 +26,29 @@ impl Node {
         deadline: Instant,
         action: TransactionAction,
     ) {
-        let ops = match action {
-            TransactionAction::Commit { ops } => ops,
+        match action {
+            TransactionAction::Commit { ops } => self.commit(now, request, deadline, ops),
             TransactionAction::Open { shard } => {
-                let query = Query::Transactions;
-                return self.router.query(now, request, deadline, shard, query, true);
+                self.router.query(now, request, deadline, shard, Query::Transactions, true);
             }
-        };
+        }
+    }
+
+    /// Begins a transaction of the application, or of the node's own.
+    pub(super) fn commit(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        deadline: Instant,
+        ops: Vec<Op<Bytes>>,
+    ) {
         let shards = self.shards();
         let placed = ops.into_iter().map(|op| {
             let Op::Release { name, holder, token } = &op else {
-                return (shard_of(op.subject().0, shards), op);
+                let place = if matches!(op, Op::Topic { .. }) { home_shard } else { shard_of };
+                return (place(op.subject().0, shards), op);
             };
-            let home = leases::home(str::from_utf8(name).expect("the name was checked"));
-            let group = shard_of(home.as_bytes(), shards);
+            let group = home_shard(name, shards);
             self.leases.on_transaction_begun(request, group, (name, holder, *token));
             (group, op)
         });
@@ -76,7 +88,12 @@ impl Node {
                 }
                 Step::Reply { request, result } => {
                     self.leases.on_transaction_ended(request, &result);
-                    self.outputs.0.push(Output::Reply { request, result });
+                    self.subscriptions.on_ended(request, &result);
+                    if !request.is_internal() {
+                        self.outputs.0.push(Output::Reply { request, result });
+                    } else if let Some(Purpose::Claim(asked)) = self.own.asked.remove(&request) {
+                        self.consumer.on_answer(now, asked, result);
+                    }
                 }
             }
         }
@@ -87,23 +104,25 @@ impl Node {
     pub(super) fn close_transactions(&mut self) {
         self.coordinator.close();
         for step in self.coordinator.take_steps() {
-            if let Step::Reply { request, result } = step {
+            if let Step::Reply { request, result } = step
+                && !request.is_internal()
+            {
                 self.outputs.0.push(Output::Reply { request, result });
             }
         }
     }
 }
 
-/// The outcome in the answer to a step.
-pub(super) fn outcome_of(result: Result<Reply, Failure>) -> Result<TransactionOutcome, Failure> {
-    if let Reply::Step(outcome) = result? { Ok(outcome) } else { Err(Failure::OutcomeUnknown) }
-}
-
 /// Checks every length of a transaction; returns the bytes it holds.
 pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused> {
     within("transaction (operations)", ops.len(), limits.batch_ops.min(OPS_MAX))?;
+    within("commit (topics)", ops.iter().filter(|op| op.is_append()).count(), APPENDS_MAX)?;
     let mut range_keys: usize = 0;
     for op in ops {
+        if let Op::Topic { topic, op } = op {
+            topics::check_op(topic, op, limits)?;
+            continue;
+        }
         let (name, key) = op.subject();
         within("partition name", name.len(), limits.name_bytes)?;
         if name.is_empty() || str::from_utf8(name).is_err() {
@@ -123,7 +142,7 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
                 within("key", to.as_ref().map_or(0, Bytes::len), limits.key_bytes + 1)?;
                 range_keys = range_keys.saturating_add(len_usize(u64::from(*keys)));
             }
-            Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } => {}
+            Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } | Op::Topic { .. } => {}
         }
     }
     within("transaction (keys in scanned ranges)", range_keys, RANGE_KEYS_MAX)?;

@@ -52,6 +52,7 @@ impl Reach for Reachable<'_> {
 impl Node {
     /// Ends a turn: everything that the node asks of the world because of this turn's inputs, in order.
     pub fn flush(&mut self, now: Now, out: &mut Outbox) {
+        self.wall_ms = now.wall_ms;
         let now = now.instant;
         self.touched.clear();
         if !self.halted && self.awake_at.is_none() {
@@ -68,7 +69,7 @@ impl Node {
             if !self.halted {
                 // Their steps wait in the router, and end at their deadlines.
                 self.on_own_answers(now);
-                self.drive_transactions(now);
+                while self.drive_topics(now) | self.drive_transactions(now) {}
                 self.drive_leases(now);
             }
             self.expire_early(now);
@@ -154,7 +155,7 @@ impl Node {
                 self.send(to, message);
             }
             self.on_own_answers(now);
-            if self.drive_leases(now) | self.drive_transactions(now) {
+            if self.drive_leases(now) | self.drive_topics(now) | self.drive_transactions(now) {
                 continue;
             }
             if self.directory_due {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Node;
 use crate::ids::{GroupId, MemberId, Seq, SessionId};
+use crate::shard::PAYLOAD_VERSION;
 use crate::shard::command::version_of;
 use crate::time::Instant;
 use crate::wire::message::Message;
@@ -42,7 +43,7 @@ impl Node {
         let version = self.versions.cluster;
         for command in commands {
             // The next answer of somebody who knows says that the cluster has this version.
-            if version_of(&command.1) > version {
+            if version < PAYLOAD_VERSION && version_of(&command.1) > version {
                 self.send(from, Message::Busy { group: id });
                 break;
             }

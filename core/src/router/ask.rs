@@ -9,6 +9,8 @@ use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
 use crate::io::{Failure, Output, Reply};
 use crate::shard::command::{Answer, Page, Query, WATCH_WAIT};
 use crate::shard::semaphore::command::SemaphoreQuery;
+use crate::shard::topic::command::TopicOutcome;
+use crate::shard::topic::query::TopicAnswer;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Leave, MemberStatus, Message};
 
@@ -139,11 +141,14 @@ impl Router {
                     self.ask_due.insert((ask.due, id));
                     return;
                 }
-                // First the own replica, else the leader; then one after the other. A turn at a semaphore is known to
-                // the leader first.
+                // First the own replica, else the leader; then one after the other. A turn at a
+                // semaphore and new logs are known to the leader first.
                 let leader = leader_of(routes, *group);
                 let own = reach.local_replica(*group);
-                let is_turn = matches!(query, Query::Semaphore(SemaphoreQuery::Await { .. }));
+                let is_turn = matches!(
+                    query,
+                    Query::Semaphore(SemaphoreQuery::Await { .. }) | Query::Topic { .. }
+                );
                 let first = if is_turn { leader.or(own) } else { own.or(leader) };
                 let first = hint.or(first.filter(|_| ask.turn == 0));
                 ask.target = choose_replica(*group, ask.turn, first, reach);
@@ -224,6 +229,11 @@ impl Router {
             Answer::NoCursor => Err(Failure::Interrupted),
             Answer::Semaphore(answer) => Ok(Reply::SemaphoreAnswer(answer)),
             Answer::Transactions(open) => Ok(Reply::Transactions(open)),
+            Answer::Topic(answer) => Ok(if let TopicAnswer::Refused(error) = *answer {
+                Reply::Topic(TopicOutcome::Refused(error))
+            } else {
+                Reply::TopicAnswer(answer)
+            }),
             Answer::Page(page) => {
                 let cursor = self.note_cursor(now, from, &ask.what, &page);
                 Ok(Reply::Page { page, cursor, age: None })
@@ -260,6 +270,7 @@ impl Router {
             | Answer::Compacted { .. }
             | Answer::Semaphore(_)
             | Answer::Transactions(_)
+            | Answer::Topic(_)
             | Answer::NoCursor => Err(Failure::Malformed),
         };
         self.end_call(ask.request, result, out);

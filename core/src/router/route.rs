@@ -384,6 +384,8 @@ fn reply_of(outcome: Outcome) -> Result<Reply, Failure> {
         Outcome::Semaphore(outcome) => Ok(Reply::Semaphore(outcome)),
         Outcome::Malformed => Err(Failure::Malformed),
         Outcome::Transaction(outcome) => Ok(Reply::Step(outcome)),
+        Outcome::Topic(outcome) => Ok(Reply::Topic(outcome)),
+        Outcome::Placed { wall_ms, ids } => Ok(Reply::Placed { wall_ms, ids }),
         // No skip is sent while the caller waits, so the shard itself has passed the command over.
         Outcome::Skipped => Err(Failure::Locked),
     }

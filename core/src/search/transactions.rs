@@ -102,7 +102,7 @@ impl Caller {
 impl Program for Caller {
     fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
         let what = self.asked.remove(&request).expect("ONCE: a second answer");
-        self.coordinator.on_answer(now, what, result.map(outcome_of));
+        self.coordinator.on_reply(now, what, result);
     }
 
     fn drive(&mut self, now: Instant, router: &mut Router) -> bool {

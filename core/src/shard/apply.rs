@@ -25,7 +25,7 @@ use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
 
 /// The newest version of payloads that this library applies. It applies all before, too.
-pub const PAYLOAD_VERSION: u8 = 3;
+pub const PAYLOAD_VERSION: u8 = 4;
 
 /// Why nothing more can be applied: the store failed, or an entry is beyond this library. The
 /// member halts.
@@ -50,8 +50,15 @@ pub(super) fn apply(
     entries: &[Entry],
     answers: bool,
 ) -> Result<Vec<Vec<ItemOutcome>>, Stop> {
-    let mut applier =
-        Applier { state, view, pending, outcomes: Vec::new(), gone: Vec::new(), trail: Vec::new() };
+    let mut applier = Applier {
+        state,
+        view,
+        pending,
+        wall_ms: 0,
+        outcomes: Vec::new(),
+        gone: Vec::new(),
+        trail: Vec::new(),
+    };
     let mut outcomes = Vec::with_capacity(if answers { entries.len() } else { 0 });
     for entry in entries {
         applier.apply_entry(entry)?;
@@ -68,6 +75,8 @@ pub(super) struct Applier<'a, V> {
     pub(super) state: &'a mut State,
     pub(super) view: &'a V,
     pub(super) pending: &'a mut Pending,
+    /// The leader's wall clock in the present entry.
+    pub(super) wall_ms: u64,
     /// Of the present entry.
     outcomes: Vec<ItemOutcome>,
     /// Sessions that the present entry ended.
@@ -103,7 +112,8 @@ impl<V: View> Applier<'_, V> {
             }
             EntryBody::Data(data) => {
                 self.trail.push(2);
-                let payload = self.decode(data)?;
+                let (payload, wall_ms) = self.decode(data)?;
+                self.wall_ms = wall_ms;
                 self.apply_payload(&payload)?;
             }
         }
@@ -111,7 +121,7 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    fn decode<'d>(&self, data: &'d Bytes) -> Result<Payload<&'d [u8]>, Stop> {
+    fn decode<'d>(&self, data: &'d Bytes) -> Result<(Payload<&'d [u8]>, u64), Stop> {
         let meta = &self.state.meta;
         let place = format_args!("entry {} of {}", meta.index, meta.group);
         match data.first() {
@@ -124,10 +134,7 @@ impl<V: View> Applier<'_, V> {
             }
             None => return Err(Stop(format!("{place} is empty"))),
         }
-        match postcard::take_from_bytes(data) {
-            Ok((payload, [])) => Ok(payload),
-            Ok(_) | Err(_) => Err(Stop(format!("{place} cannot be decoded"))),
-        }
+        Payload::decode(data).ok_or_else(|| Stop(format!("{place} cannot be decoded")))
     }
 
     fn apply_payload(&mut self, payload: &Payload<&[u8]>) -> Result<(), Stop> {
@@ -139,6 +146,8 @@ impl<V: View> Applier<'_, V> {
         self.state.transactions.expire(meta.stamp);
         self.expire_semaphores();
         self.expire_keys();
+        self.expire_procs();
+        self.collect_due()?;
         self.outcomes.reserve(payload.items.len());
         for item in &payload.items {
             let outcome = self.apply_item(item)?;
@@ -209,8 +218,9 @@ impl<V: View> Applier<'_, V> {
             Command::PutLiving { partition, key, value, life } => {
                 Ok(self.put_living(partition, key, value, life))
             }
-            Command::Transaction(command) => {
-                self.apply_transaction(command, session, encoded).map(Outcome::Transaction)
+            Command::Transaction(command) => self.apply_transaction(command, session, encoded),
+            Command::Topic { topic, command } => {
+                self.apply_topic(topic, &command).map(Outcome::Topic)
             }
         };
         outcome.map(Some)

@@ -14,11 +14,16 @@ use super::ending::Life;
 use super::semaphore::command::{
     SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, SemaphoreQuery,
 };
-use super::transaction::command::{OpenTransactions, TransactionCommand, TransactionOutcome};
+use super::topic::command::{APPENDS_MAX, TopicCommand, TopicOutcome};
+use super::topic::id::LogId;
+use super::topic::query::{TopicAnswer, TopicQuery};
+use super::transaction::command::{Op, OpenTransactions, TransactionCommand, TransactionOutcome};
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 use crate::wire::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
 
 /// A shard's log entry: everything its leader gathered in one turn.
+///
+/// Since version 4 the leader's wall clock may follow it, in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Payload<B> {
     /// Version of this format. An applier that does not know it halts the member. It never falls along a log.
@@ -27,6 +32,35 @@ pub struct Payload<B> {
     pub stamp: u64,
     /// In the order in which they apply.
     pub items: Vec<Item<B>>,
+}
+
+impl Payload<Bytes> {
+    /// The entry's data, with the leader's wall clock if its version has a place for that.
+    #[must_use]
+    pub fn encode(&self, wall_ms: u64) -> Bytes {
+        let length = |item: &Item<Bytes>| match item {
+            Item::Command { command, .. } => command.len() + 16,
+            Item::Open { .. } => 21,
+        };
+        let room = Vec::with_capacity(24 + self.items.iter().map(length).sum::<usize>());
+        let data = match self.version {
+            ..4 => postcard::to_extend(self, room),
+            4.. => postcard::to_extend(&(self, wall_ms), room),
+        };
+        Bytes::from(data.expect("memory is the only limit"))
+    }
+}
+
+impl<'a> Payload<&'a [u8]> {
+    /// Reads an entry's data, with its wall clock or 0. None when it is damaged.
+    #[must_use]
+    pub fn decode(data: &'a [u8]) -> Option<(Self, u64)> {
+        let (payload, rest) = postcard::take_from_bytes::<Self>(data).ok()?;
+        let has_clock = payload.version >= 4 && !rest.is_empty();
+        let (wall_ms, rest) =
+            if has_clock { postcard::take_from_bytes(rest).ok()? } else { (0, rest) };
+        rest.is_empty().then_some((payload, wall_ms))
+    }
 }
 
 /// One item of a payload. Variants are only added, at the end.
@@ -107,6 +141,13 @@ pub enum Command<B> {
     },
     /// A step of a transaction. Since version 3.
     Transaction(TransactionCommand<B>),
+    /// Adds logs to a topic, or removes some. Since version 4.
+    Topic {
+        /// The topic.
+        topic: B,
+        /// What happens to it.
+        command: TopicCommand<B>,
+    },
 }
 
 impl<B> Command<B> {
@@ -120,25 +161,22 @@ impl<B> Command<B> {
             | Self::CompareAndSet { .. }
             | Self::Batch { .. } => 1,
             Self::Semaphore(_) | Self::PutLiving { .. } => 2,
+            Self::Transaction(
+                TransactionCommand::Transact { ops }
+                | TransactionCommand::Prepare { ops, .. }
+                | TransactionCommand::Decide { ops, .. },
+            ) if ops.iter().any(|op| matches!(op, Op::Topic { .. })) => 4,
             Self::Transaction(_) => 3,
+            Self::Topic { .. } => 4,
         }
     }
 }
 
-/// The version of entries that a command needs, by its encoded form: the first byte counts the variants.
+/// The version of entries that an encoded command needs. A damaged one is malformed in all.
 #[must_use]
 pub fn version_of(command: &[u8]) -> u8 {
-    match command.first() {
-        Some(FIRST_OF_3..) => 3,
-        Some(FIRST_OF_2..) => 2,
-        Some(_) | None => 1,
-    }
+    postcard::from_bytes::<Command<&[u8]>>(command).map_or(1, |command| command.since())
 }
-
-/// The first variant of [`Command`] that came with version 2.
-const FIRST_OF_2: u8 = 5;
-/// The first one that came with version 3.
-const FIRST_OF_3: u8 = 7;
 
 /// What a compare-and-set expects.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -188,6 +226,16 @@ pub enum Outcome {
     Semaphore(SemaphoreOutcome),
     /// What became of a step of a transaction.
     Transaction(TransactionOutcome),
+    /// What became of a plain write to a topic.
+    Topic(TopicOutcome),
+    /// A part that adds logs is prepared, or has committed: whichever its step asked for.
+    Placed {
+        /// The wall clock of its entry.
+        wall_ms: u64,
+        /// The id of the first log of each `Append`.
+        #[serde(deserialize_with = "bounded::list::<APPENDS_MAX, _, _>")]
+        ids: Vec<LogId>,
+    },
 }
 
 /// What became of one item of an applied entry.
@@ -251,6 +299,13 @@ pub enum Query {
     Semaphore(SemaphoreQuery),
     /// The transactions that are open in the shard. Answered with [`Answer::Transactions`].
     Transactions,
+    /// Something about a topic or a proc. Answered with [`Answer::Topic`].
+    Topic {
+        /// The topic.
+        topic: Bytes,
+        /// The question.
+        query: Box<TopicQuery>,
+    },
 }
 
 impl Query {
@@ -259,6 +314,7 @@ impl Query {
     pub fn may_wait(&self) -> bool {
         match self {
             Self::Watch(watch) => watch.wait,
+            Self::Topic { query, .. } => query.may_wait(),
             Self::Semaphore(
                 SemaphoreQuery::Await { .. } | SemaphoreQuery::Leader { known: Some(_), .. },
             ) => true,
@@ -338,6 +394,8 @@ pub enum Answer {
     Semaphore(Box<SemaphoreAnswer>),
     /// The transactions that are open in the shard.
     Transactions(Box<OpenTransactions>),
+    /// What was found about a topic or a proc.
+    Topic(Box<TopicAnswer>),
 }
 
 /// A change of a key.

@@ -11,6 +11,8 @@
 //! | `02 group:4 epoch:4 04` | the last token given |
 //! | `02 group:4 epoch:4 04 name` | permits:4 of a semaphore |
 //! | `02 group:4 epoch:4 05 token:8` | a [`Row`](super::semaphore::Row): a holder or a waiter |
+//! | `02 group:4 epoch:4 06 kind:1 key` | a [`TopicRecord`](super::topic::TopicRecord) |
+//! | `02 group:4 epoch:4 07 len:1 topic:len seq:8` | a block of logs, of which this is the last |
 //! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | nothing: the key ends at this shard time |
 //! | `02 group:4 epoch:4 0a token:8 len:1 name:len key` | nothing: the key ends with this lease |
 //!
@@ -37,6 +39,8 @@ pub(super) const DATA: u8 = 2;
 pub(super) const TRANSACTION: u8 = 3;
 pub(super) const SEMAPHORE: u8 = 4;
 pub(super) const HOLDER: u8 = 5;
+pub(super) const TOPIC: u8 = 6;
+pub(super) const BLOCK: u8 = 7;
 pub(super) const END: u8 = 9;
 pub(super) const BOUND: u8 = 10;
 
@@ -181,6 +185,12 @@ pub(super) fn split_name(both: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(usize::from(*len)).filter(|(name, _)| !name.is_empty())
 }
 
+/// The key of a block of logs. The topic's name was checked.
+pub(super) fn block(prefix: &[u8; PREFIX], topic: &[u8], seq: u64) -> Vec<u8> {
+    let len = u8::try_from(topic.len()).expect("the name was checked");
+    [prefix, &[BLOCK, len][..], topic, &seq.to_be_bytes()].concat()
+}
+
 /// What stands before name and key where it says when the key ends.
 pub(super) fn end_begin(end: End) -> [u8; 9] {
     let (kind, number) = match end {
@@ -249,6 +259,7 @@ mod tests {
         assert_eq!(end_begin(End::At(258)), *b"\x09\0\0\0\0\0\0\x01\x02");
         assert_eq!(end_begin(End::With(Token(3))), *b"\x0a\0\0\0\0\0\0\0\x03");
         assert_eq!(name(b"ab", b"key"), b"\x02abkey");
+        assert_eq!(block(&prefix, b"ab", 258)[PREFIX..], *b"\x07\x02ab\0\0\0\0\0\0\x01\x02");
         let pointer = Pointer { current: Epoch(1), next: Epoch(2) };
         assert_eq!(pointer.encode(), [0, 0, 0, 1, 0, 0, 0, 2]);
     }

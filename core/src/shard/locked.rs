@@ -5,16 +5,17 @@
 //!    behind its lock was the newest at some moment of the call.
 //! 2. A scan waits for a moment without such a lock in its whole range. Keys of different moments
 //!    could show a transaction and miss an earlier one.
+//! 3. A question about a topic or a proc waits for the parts that were prepared before it came.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::command::{Query, Scan};
-use super::key;
 use super::partition::KEY_BYTES_MAX;
 use super::state::State;
 use super::transaction::command::TxnId;
 use super::transaction::{Span, is_name};
+use super::{key, topic};
 use crate::ids::{GroupId, ReadId};
 
 /// The reads of all groups that wait for a lock.
@@ -46,6 +47,9 @@ impl LockedReads {
         let (group, now) = (state.meta.group, state.meta.stamp);
         let is_free = |_: &(GroupId, ReadId), locked: &mut Locked| {
             let Some(txn) = writer(&locked.query, state) else { return true };
+            if matches!(locked.query, Query::Topic { .. }) {
+                return state.transactions.since(txn) > locked.since;
+            }
             let Query::Scan(scan) = &locked.query else { return txn != locked.txn };
             let waited = now.saturating_sub(locked.since);
             if waited >= SCAN_PATIENCE && !is_stuck(scan, state) {
@@ -81,6 +85,11 @@ fn writer(query: &Query, state: &State) -> Option<TxnId> {
         && key.len() <= KEY_BYTES_MAX
     {
         return locks.writer(&key::name(partition, key));
+    }
+    if let Query::Topic { topic, query } = query {
+        let names = topic::locks_of(&state.topics, topic, query);
+        let writers = names.iter().filter_map(|name| locks.writer(name));
+        return writers.min_by_key(|&txn| state.transactions.since(txn));
     }
     let Query::Scan(scan) = query else { return None };
     locks.writers(&span(scan)?).next().map(|(_, txn)| txn)

@@ -14,6 +14,7 @@
 //! | [`ending`] | keys that end |
 //! | [`semaphore`] | semaphores, locks and elections |
 //! | [`transaction`] | prepared parts, their locks, and decisions |
+//! | [`topic`] | topics and their procs |
 //! | `session` | exactly once: what a group remembers of each client |
 //! | `state` | what a group has in memory, and how it stands in the store |
 //! | `read` | questions, and the snapshots of scans |
@@ -22,7 +23,7 @@
 //! | `history` | the last changes, for those who watch |
 //! | `transfer` | a group's state on its way to another replica, and its installation |
 //! | `key` | the layout of keys in the store |
-//! | `pending`, `kept` | the batch in the making; things kept for a while |
+//! | `pending`, `records`, `kept` | the batch in the making; tables in memory; things kept for a while |
 //!
 //! # Exactly once
 //!
@@ -52,6 +53,7 @@
 pub mod command;
 pub mod ending;
 pub mod semaphore;
+pub mod topic;
 pub mod transaction;
 
 mod apply;
@@ -62,6 +64,7 @@ mod locked;
 mod partition;
 mod pending;
 mod read;
+mod records;
 mod session;
 mod state;
 mod transfer;

@@ -82,6 +82,13 @@ impl Pending {
         })
     }
 
+    /// The value of the least key in `from..to` that these writes set.
+    pub(super) fn first_written(&mut self, from: &[u8], to: &[u8]) -> Option<&[u8]> {
+        self.index_all();
+        let mut within = self.index.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+        within.find_map(|(_, &place)| self.writes[place].1.as_deref())
+    }
+
     fn index_all(&mut self) {
         while let Some((key, _)) = self.writes.get(self.indexed) {
             self.index.insert(key.clone(), self.indexed);

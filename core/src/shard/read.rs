@@ -11,9 +11,9 @@ use super::kept::Kept;
 use super::key;
 use super::partition::damaged;
 use super::pending::Pending;
-use super::semaphore;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
+use super::{semaphore, topic};
 use crate::config::Limits;
 use crate::ids::{CursorId, GroupId, Revision, len_u64, len_usize};
 use crate::store::{Store, StoreError, View};
@@ -77,6 +77,10 @@ impl<S: Store> Reader<S> {
             }
             Query::Info { partition } => info(state, store, partition),
             Query::Watch(watch) => Ok(self.watch(state, watch, watch.after)),
+            Query::Topic { topic, query } => {
+                let page = (self.page_keys, self.page_bytes);
+                Ok(Answer::Topic(topic::answer(state, store, (topic, query), page)?.into()))
+            }
             Query::Transactions => {
                 let open = state.transactions.show(state.meta.group, state.meta.stamp);
                 Ok(Answer::Transactions(Box::new(open)))

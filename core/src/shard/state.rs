@@ -14,6 +14,7 @@ use super::pending::Pending;
 use super::semaphore::command::Kind;
 use super::semaphore::{Row, Semaphores};
 use super::session::{RULES, Rules, Session, Sessions};
+use super::topic::{TopicRecord, Topics};
 use super::transaction::{Record, Transactions};
 use super::{key, semaphore};
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, Term, Token};
@@ -83,6 +84,7 @@ pub(super) struct State {
     /// Keys that end.
     pub(super) endings: Endings,
     pub(super) transactions: Transactions,
+    pub(super) topics: Topics,
     /// The last changes.
     pub(super) history: History,
     /// What its keys begin with.
@@ -121,48 +123,51 @@ impl State {
         if state.meta.group != group {
             return Err(damaged("it holds another group's state"));
         }
-        let from = key::join(&prefix, &[key::SESSION]);
-        let to = key::join(&prefix, &[key::SESSION + 1]);
-        let mut all_well = true;
-        view.scan(&from, &to, false, &mut |full, value| {
-            let id = full.get(key::PREFIX..).and_then(key::session_id);
-            match (id, Session::decode(value)) {
-                (Some(id), Some(session)) => state.sessions.restore(id, session),
-                (None, _) | (_, None) => all_well = false,
-            }
-            all_well
+        state.load_all(view, key::SESSION, "a session", |state, suffix, value| {
+            state.sessions.restore(key::session_id(suffix)?, Session::decode(value)?);
+            Some(())
         })?;
-        if !all_well {
-            return Err(damaged("a session is damaged"));
-        }
         state.load_semaphores(view)?;
         state.load_endings(view)?;
-        state.load_transactions(view)?;
+        state.load_all(view, key::TRANSACTION, "a transaction", |state, suffix, value| {
+            Record::decode(suffix, value).map(|record| state.transactions.restore(record))
+        })?;
+        state.load_all(view, key::TOPIC, "a topic", |state, suffix, value| {
+            TopicRecord::decode(suffix, value).map(|record| state.topics.restore(record))
+        })?;
         Ok(state)
     }
 
+    /// Shows `take` suffix and value of all keys of one kind. It answers none if `what` is damaged.
+    fn load_all(
+        &mut self,
+        view: &impl View,
+        kind: u8,
+        what: &str,
+        mut take: impl FnMut(&mut Self, &[u8], &[u8]) -> Option<()>,
+    ) -> Result<(), StoreError> {
+        let from = key::join(&self.prefix, &[kind]);
+        let mut taken = Some(());
+        view.scan(&from, &key::after(&from), false, &mut |full, value| {
+            taken = full.get(key::PREFIX..).and_then(|suffix| take(self, suffix, value));
+            taken.is_some()
+        })?;
+        let (group, epoch) = (self.meta.group, self.epoch);
+        taken.ok_or_else(|| StoreError(format!("{group} epoch {epoch}: {what} is damaged")))
+    }
+
     fn load_semaphores(&mut self, view: &impl View) -> Result<(), StoreError> {
-        let prefix = self.prefix;
-        let damaged = || StoreError(format!("a holder of {} is damaged", self.meta.group));
+        let (prefix, group) = (self.prefix, self.meta.group);
+        let damaged = || StoreError(format!("a holder of {group} is damaged"));
         if let Some(last) = view.get(&key::join(&prefix, &key::semaphore(&[])))? {
             let last = postcard::from_bytes(&last).map_err(|_| damaged())?;
             self.semaphores.restore_last(last);
         }
         let mut rows: Vec<(Token, Row)> = Vec::new();
-        let mut all_well = true;
-        let (from, to) =
-            (key::join(&prefix, &[key::HOLDER]), key::join(&prefix, &[key::HOLDER + 1]));
-        view.scan(&from, &to, false, &mut |full, value| {
-            let token = full.get(key::PREFIX..).and_then(key::holder_token);
-            match (token, Row::decode(value)) {
-                (Some(token), Some(row)) => rows.push((token, row)),
-                (None, _) | (_, None) => all_well = false,
-            }
-            all_well
+        self.load_all(view, key::HOLDER, "a holder", |_, suffix, value| {
+            rows.push((key::holder_token(suffix)?, Row::decode(value)?));
+            Some(())
         })?;
-        if !all_well {
-            return Err(damaged());
-        }
         if rows.last().is_some_and(|&(token, _)| token > self.semaphores.last()) {
             return Err(damaged());
         }
@@ -179,37 +184,15 @@ impl State {
     }
 
     fn load_endings(&mut self, view: &impl View) -> Result<(), StoreError> {
-        let (from, to) =
-            (key::join(&self.prefix, &[key::END]), key::join(&self.prefix, &[key::BOUND + 1]));
-        let endings = &mut self.endings;
-        let mut all_well = true;
-        view.scan(&from, &to, false, &mut |full, _| {
-            match full.get(key::PREFIX..).and_then(key::split_end) {
-                Some((end, key)) => endings.restore(end, Bytes::copy_from_slice(key)),
-                None => all_well = false,
-            }
-            all_well
-        })?;
-        if !all_well {
-            return Err(StoreError(format!("the end of a key of {} is damaged", self.meta.group)));
+        for kind in [key::END, key::BOUND] {
+            self.load_all(view, kind, "the end of a key", |state, suffix, _| {
+                let (end, key) = key::split_end(suffix)?;
+                state.endings.restore(end, Bytes::copy_from_slice(key));
+                Some(())
+            })?;
         }
-        let semaphores = &self.semaphores;
-        endings.restore_over(|token| semaphores.is_held(token));
+        self.endings.restore_over(|token| self.semaphores.is_held(token));
         Ok(())
-    }
-
-    fn load_transactions(&mut self, view: &impl View) -> Result<(), StoreError> {
-        let from = key::join(&self.prefix, &[key::TRANSACTION]);
-        let mut all_well = true;
-        view.scan(&from, &key::after(&from), false, &mut |full, value| {
-            match full.get(key::PREFIX..).and_then(|suffix| Record::decode(suffix, value)) {
-                Some(record) => self.transactions.restore(record),
-                None => all_well = false,
-            }
-            all_well
-        })?;
-        let damaged = || StoreError(format!("a transaction of {} is damaged", self.meta.group));
-        all_well.then_some(()).ok_or_else(damaged)
     }
 
     pub(super) fn store_state(&self) -> StoreState {
@@ -227,7 +210,7 @@ impl State {
 
     /// The shard time at which something ends next.
     pub(super) fn due(&self) -> Option<u64> {
-        [self.semaphores.due(), self.endings.due(), self.transactions.due()]
+        [self.semaphores.due(), self.endings.due(), self.transactions.due(), self.topics.due()]
             .into_iter()
             .flatten()
             .min()
@@ -250,9 +233,11 @@ impl State {
             let suffix = token.map_or(key::semaphore(&[]), |token| key::holder(token).to_vec());
             pending.push(key::join(&prefix, &suffix), row.map(Bytes::from));
         });
-        self.transactions.write(|suffix, record| {
+        let mut put = |suffix: Vec<u8>, record: Option<Vec<u8>>| {
             pending.push(key::join(&prefix, &suffix), record.map(Bytes::from));
-        });
+        };
+        self.transactions.write(&mut put);
+        self.topics.write(put);
         let meta = Bytes::from(self.meta.encode());
         pending.push(key::join(&prefix, &[key::META]), Some(meta));
     }
@@ -263,6 +248,7 @@ impl State {
             semaphores: Semaphores::default(),
             endings: Endings::default(),
             transactions: Transactions::default(),
+            topics: Topics::default(),
             history: History::after(meta.revision),
             prefix: key::epoch(meta.group, epoch),
             meta,

@@ -21,6 +21,7 @@ use super::pending::Pending;
 use super::semaphore::{self, Row};
 use super::session::Session;
 use super::state::{COUNTER_MAX, Meta, State};
+use super::topic::{self, TopicRecord};
 use super::transaction::Record;
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, SnapshotId, Token};
 use crate::store::{Store, StoreDone, StoreError, StoreState, View};
@@ -303,6 +304,12 @@ impl Receiving {
             }
             Some(&key::TRANSACTION) if self.meta.version >= 3 => {
                 Record::decode(suffix, value).map(|_| ()).ok_or("a damaged transaction")
+            }
+            Some(&key::TOPIC) if self.meta.version >= 4 => {
+                TopicRecord::decode(suffix, value).map(|_| ()).ok_or("a damaged topic")
+            }
+            Some(&key::BLOCK) if self.meta.version >= 4 => {
+                topic::is_block(suffix, value).then_some(()).ok_or("damaged logs")
             }
             Some(&key::HOLDER) => {
                 let token = key::holder_token(suffix).ok_or("no token")?;

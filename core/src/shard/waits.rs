@@ -1,12 +1,12 @@
 //! Questions that wait for what is yet to happen: a change in a partition, a turn at a semaphore,
-//! another leader.
+//! another leader, logs.
 //!
 //! Each is answered with the apply that decides it. One that has waited for long is answered with
 //! what there is, and its asker asks again. A replica keeps them in memory, and loses none that
 //! matters: who is not answered asks again.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use super::command::{Answer, Query, Watch};
 use super::read::Reader;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
+use super::topic::query::{TopicAnswer, TopicQuery};
 use crate::ids::{ReadId, Revision, Token};
 use crate::store::{Store, StoreDone};
 
@@ -25,7 +26,8 @@ pub(super) struct Waits {
     watches: BTreeMap<ReadId, (Watch, Revision)>,
     turns: BTreeMap<(Token, ReadId), ()>,
     elections: BTreeMap<(Bytes, ReadId), Option<Token>>,
-    /// What each of the last two kinds waits for.
+    topics: BTreeMap<(Bytes, ReadId), Box<TopicQuery>>,
+    /// What each of the last three kinds waits for.
     asked: BTreeMap<ReadId, Asked>,
 }
 
@@ -33,6 +35,7 @@ pub(super) struct Waits {
 enum Asked {
     Turn(Token),
     Election(Bytes),
+    Topic(Bytes),
 }
 
 impl Waits {
@@ -60,6 +63,32 @@ impl Waits {
             _ => return false,
         }
         true
+    }
+
+    /// Keeps a question about a topic that has nothing to tell yet.
+    pub(super) fn keep_topic(&mut self, read: ReadId, topic: &Bytes, query: &TopicQuery) {
+        self.topics.insert((topic.clone(), read), Box::new(query.clone()));
+        self.asked.insert(read, Asked::Topic(topic.clone()));
+    }
+
+    /// Takes out the questions about the `changed` topics, or about any, that can be answered now.
+    pub(super) fn take_woken(
+        &mut self,
+        state: &State,
+        changed: Option<BTreeSet<Bytes>>,
+    ) -> Vec<(ReadId, Query)> {
+        let all = || self.topics.keys().map(|(topic, _)| topic.clone()).collect();
+        let mut woken = Vec::new();
+        for topic in changed.unwrap_or_else(all) {
+            let its = (topic.clone(), ReadId(0))..=(topic.clone(), ReadId(u64::MAX));
+            let free =
+                self.topics.extract_if(its, |_, query| !state.topics.must_wait(&topic, query));
+            for ((topic, read), query) in free {
+                self.asked.remove(&read);
+                woken.push((read, Query::Topic { topic, query }));
+            }
+        }
+        woken
     }
 
     /// Answers those for whom what a group has just done decides it.
@@ -107,6 +136,7 @@ impl Waits {
             match asked {
                 Asked::Turn(token) => self.tell_turn(token, state, answers),
                 Asked::Election(name) => self.tell_election(&name, state, answers),
+                Asked::Topic(_) => {}
             }
         }
     }
@@ -148,6 +178,10 @@ impl Waits {
             Asked::Turn(token) => {
                 self.turns.remove(&(token, read));
                 semaphore(SemaphoreAnswer::Waiting)
+            }
+            Asked::Topic(topic) => {
+                self.topics.remove(&(topic, read));
+                Answer::Topic(Box::new(TopicAnswer::Again))
             }
             Asked::Election(name) => {
                 let leader =

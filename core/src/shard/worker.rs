@@ -17,6 +17,7 @@
 
 #[cfg(test)]
 mod search;
+mod topics;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -62,6 +63,8 @@ pub struct Worker<S: Store> {
     sender: Sender<S>,
     /// Ranges of keys that no longer count.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
+    /// Keys and bytes written since some were last dropped. As many more are dropped, to keep up.
+    written: (usize, usize),
     failed: bool,
 }
 
@@ -120,7 +123,7 @@ impl<S: Store> Worker<S> {
             };
             groups.insert(group, Group { pointer, state, receiving: None, installed: None });
         }
-        let worker = Self {
+        let mut worker = Self {
             store,
             groups,
             pending: Pending::default(),
@@ -133,9 +136,13 @@ impl<S: Store> Worker<S> {
             locked: LockedReads::default(),
             sender: Sender::new(limits.chunk_bytes),
             garbage,
+            written: (0, 0),
             failed: false,
         };
         let states = worker.states();
+        for state in &states {
+            worker.take_removed_logs(state.group);
+        }
         Ok((worker, states))
     }
 
@@ -187,6 +194,12 @@ impl<S: Store> Worker<S> {
     #[must_use]
     pub fn is_syncing(&self) -> bool {
         !self.syncing.is_empty() || !self.closing.is_empty()
+    }
+
+    /// True while keys wait to be dropped. A run drops some, also one without tasks.
+    #[must_use]
+    pub fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
     }
 
     /// Waits for the syncs under way and answers the tasks that asked for them.
@@ -278,19 +291,21 @@ impl<S: Store> Worker<S> {
         let (store, pending) = (&self.store, &mut self.pending);
         let outcomes = apply::apply(state, store, pending, entries, answers)?;
         let transactions = state.transactions.take_news(state.meta.stamp);
+        let topic_ahead = state.topics.ahead.take().map(Box::new);
         let answer = StoreDone::Applied {
             group,
             index: state.meta.index,
             outcomes,
             digest: state.meta.digest,
             stamp: state.meta.stamp,
-            news: News { version: state.meta.version, due: state.due(), transactions },
+            news: News { version: state.meta.version, due: state.due(), transactions, topic_ahead },
         };
         state.history.forget(&self.reader.memory, state.meta.stamp);
         if state.touch() {
             self.touched.push(group);
         }
         self.answers.push(answer);
+        self.follow_topics(group, false, done)?;
         self.tell_waits(group, false);
         self.answer_freed(group, done)?;
         if self.pending.bytes() >= BATCH_BYTES || self.pending.writes().len() >= BATCH_KEYS {
@@ -349,6 +364,12 @@ impl<S: Store> Worker<S> {
         query: &Query,
         done: &mut Vec<StoreDone>,
     ) -> Result<(), Stop> {
+        if let Query::Topic { topic, query } = query
+            && state_of(&mut self.groups, group).topics.must_wait(topic, query)
+        {
+            self.waits.entry(group).or_default().keep_topic(read, topic, query);
+            return Ok(());
+        }
         if self.locked.keep(read, query, state_of(&mut self.groups, group)) {
             self.answers.push(StoreDone::Locked { read });
             return Ok(());
@@ -445,6 +466,8 @@ impl<S: Store> Worker<S> {
         if self.pending.writes().is_empty() {
             return Ok(());
         }
+        self.written.0 += self.pending.writes().len();
+        self.written.1 += self.pending.bytes();
         let whole = self.touched.is_empty();
         self.store.write(self.pending.take(whole))
     }
@@ -484,6 +507,7 @@ impl<S: Store> Worker<S> {
         let slot = self.groups.get_mut(&group).expect("a dropped group closes nothing");
         slot.state = Some(state);
         slot.installed = Some((id, receiving.hash()));
+        self.follow_topics(group, true, done)?;
         self.tell_waits(group, true);
         self.answer_freed(group, done)?;
         if *before != Epoch(0) {
@@ -570,14 +594,16 @@ impl<S: Store> Worker<S> {
     /// and other groups wait for this thread.
     fn tidy(&mut self) -> Result<(), Stop> {
         let mut batch = WriteBatch { writes: Vec::new(), whole: self.touched.is_empty() };
+        let written = core::mem::take(&mut self.written);
+        let (keys_max, bytes_max) = (TIDY_KEYS + written.0, TIDY_BYTES + written.1);
         let mut bytes = 0;
         while let Some((from, to)) = self.garbage.front_mut() {
             self.store.scan(from, to, false, &mut |key, value| {
                 batch.writes.push((Bytes::copy_from_slice(key), None));
                 bytes += value.len();
-                batch.writes.len() < TIDY_KEYS && bytes < TIDY_BYTES
+                batch.writes.len() < keys_max && bytes < bytes_max
             })?;
-            if batch.writes.len() >= TIDY_KEYS || bytes >= TIDY_BYTES {
+            if batch.writes.len() >= keys_max || bytes >= bytes_max {
                 // The next step does not go through the removed keys once more.
                 let (last, _) = batch.writes.last().expect("some were removed");
                 *from = [last, &[0][..]].concat();
@@ -620,7 +646,7 @@ fn epoch_range(group: GroupId, epoch: Epoch) -> (Vec<u8>, Vec<u8>) {
 const BATCH_BYTES: usize = 4 << 20;
 /// ... or this many keys.
 const BATCH_KEYS: usize = 16_384;
-/// Most keys dropped at once...
+/// Most keys dropped at once in a store at rest...
 const TIDY_KEYS: usize = 256;
 /// ... until they had so many bytes of values, which a store may have to read for that.
 const TIDY_BYTES: usize = 256 << 10;

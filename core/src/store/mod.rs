@@ -333,4 +333,6 @@ pub struct News {
     pub due: Option<u64>,
     /// What transactions need.
     pub transactions: TransactionNews,
+    /// A topic whose ids are ahead of the leader's wall clock, and by how many milliseconds.
+    pub topic_ahead: Option<Box<(Bytes, u64)>>,
 }

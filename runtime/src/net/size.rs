@@ -10,6 +10,7 @@ use ring_core::shard::command::{Answer, Query};
 use ring_core::shard::semaphore::command::{
     Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreQuery,
 };
+use ring_core::shard::topic::query::{Offer, TopicAnswer};
 use ring_core::wire::Message;
 use ring_core::wire::message::{Identity, MemberStatus, Refusal};
 
@@ -47,6 +48,7 @@ pub(super) fn size(message: &Message) -> usize {
                     let to = watch.to.as_ref().map_or(0, Bytes::len);
                     watch.partition.len() + watch.from.len() + to
                 }
+                Query::Topic { topic, query } => topic.len() + query.proc().len(),
                 Query::Info { partition } => partition.len(),
                 Query::Semaphore(
                     SemaphoreQuery::Read { name } | SemaphoreQuery::Leader { name, .. },
@@ -165,7 +167,26 @@ fn answer(answer: &Answer) -> usize {
                 }
             }
         }
+        Answer::Topic(answer) => size_of_val(&**answer) + topic(answer),
         Answer::NoCursor | Answer::Info(_) | Answer::Compacted { .. } => 0,
+    }
+}
+
+fn topic(answer: &TopicAnswer) -> usize {
+    match answer {
+        TopicAnswer::Logs { logs, .. } | TopicAnswer::Offer(Offer { logs, .. }) => {
+            logs.iter().map(|log| size_of_val(log) + log.body.len()).sum()
+        }
+        TopicAnswer::Topics(all) => all.iter().map(|t| size_of_val(t) + t.topic.len()).sum(),
+        TopicAnswer::Procs(all) => {
+            all.iter().map(|p| size_of_val(p) + p.topic.len() + p.name.len()).sum()
+        }
+        TopicAnswer::Topic(_)
+        | TopicAnswer::Idle(_)
+        | TopicAnswer::Proc(_)
+        | TopicAnswer::Found(_)
+        | TopicAnswer::Again
+        | TopicAnswer::Refused(_) => 0,
     }
 }
 

@@ -13,10 +13,11 @@ use super::locks::{Claim, Name, Span, is_name};
 use super::records::{Decision, Part, RESERVED_BYTES};
 use crate::ids::{Revision, SessionId, len_u64};
 use crate::shard::apply::{Applier, Stop};
-use crate::shard::command::Command;
+use crate::shard::command::{Command, Outcome};
 use crate::shard::ending::End;
-use crate::shard::key;
 use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX, damaged, is_expected};
+use crate::shard::topic::command::APPENDS_MAX;
+use crate::shard::{key, records, topic};
 use crate::store::View;
 
 /// What locks do to a plain write.
@@ -46,6 +47,9 @@ pub(in crate::shard) fn is_within_limits(command: &TransactionCommand<&[u8]>) ->
 }
 
 fn fit(ops: &[Op<&[u8]>]) -> bool {
+    if ops.iter().filter(|op| op.is_append()).count() > APPENDS_MAX {
+        return false;
+    }
     let mut range_keys = 0;
     ops.iter().all(|op| {
         let (name, key) = op.subject();
@@ -56,6 +60,7 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
                 range_keys <= len_u64(RANGE_KEYS_MAX)
                     && to.is_none_or(|to| to.len() <= KEY_BYTES_MAX + 1)
             }
+            Op::Topic { topic, op } => topic::fits(topic, op),
             Op::Put { value, .. } => value.len() <= VALUE_BYTES_MAX,
             Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } => true,
         };
@@ -66,6 +71,31 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
 impl<V: View> Applier<'_, V> {
     /// One step, which came in `session` as the bytes `encoded`.
     pub(in crate::shard) fn apply_transaction(
+        &mut self,
+        mut command: TransactionCommand<&[u8]>,
+        session: SessionId,
+        encoded: &[u8],
+    ) -> Result<Outcome, Stop> {
+        let mut ids = Vec::new();
+        if let TransactionCommand::Transact { ops }
+        | TransactionCommand::Prepare { ops, .. }
+        | TransactionCommand::Decide { ops, .. } = &mut command
+        {
+            ids = self.state.topics.place(ops, self.wall_ms);
+        }
+        // A part is kept with the time of its logs, so that they get the ids that are told now.
+        let is_placed = !ids.is_empty() && matches!(command, TransactionCommand::Prepare { .. });
+        let placed = is_placed.then(|| records::encode(&Command::Transaction(command.clone())));
+        let outcome = self.step(command, session, placed.as_deref().unwrap_or(encoded))?;
+        let succeeds =
+            matches!(outcome, TransactionOutcome::Prepared | TransactionOutcome::Committed);
+        if succeeds && !ids.is_empty() {
+            return Ok(Outcome::Placed { wall_ms: self.wall_ms, ids });
+        }
+        Ok(Outcome::Transaction(outcome))
+    }
+
+    fn step(
         &mut self,
         command: TransactionCommand<&[u8]>,
         session: SessionId,
@@ -82,7 +112,7 @@ impl<V: View> Applier<'_, V> {
                 return self.decide(txn, session, Decision { others }, &ops);
             }
             TransactionCommand::Inquire { txn } => return Ok(self.inquire(txn)),
-            TransactionCommand::Resolve { txn, commits } => self.resolve(txn, commits),
+            TransactionCommand::Resolve { txn, commits } => self.resolve(txn, commits)?,
             TransactionCommand::Forget { txns } => {
                 for txn in txns {
                     if transactions.decisions.remove(&txn).is_some() {
@@ -111,7 +141,10 @@ impl<V: View> Applier<'_, V> {
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
         }
-        self.change(ops);
+        if let Some(error) = self.state.topics.first_refusal(ops) {
+            return Ok(TransactionOutcome::Refused(error));
+        }
+        self.change(ops)?;
         Ok(TransactionOutcome::Committed)
     }
 
@@ -137,6 +170,9 @@ impl<V: View> Applier<'_, V> {
         }
         if let Some(op) = self.first_conflict(ops)? {
             return Ok(TransactionOutcome::Conflict { op });
+        }
+        if let Some(error) = self.state.topics.first_refusal(ops) {
+            return Ok(TransactionOutcome::Refused(error));
         }
         if claims.iter().any(|claim| self.reads_ended_key(claim)) {
             return Ok(TransactionOutcome::Locked);
@@ -184,14 +220,15 @@ impl<V: View> Applier<'_, V> {
         TransactionOutcome::Aborted
     }
 
-    fn resolve(&mut self, txn: TxnId, commits: bool) {
-        let Some(part) = self.state.transactions.parts.remove(&txn) else { return };
+    fn resolve(&mut self, txn: TxnId, commits: bool) -> Result<(), Stop> {
+        let Some(part) = self.state.transactions.parts.remove(&txn) else { return Ok(()) };
         let (_, ops) = part.open();
         self.state.transactions.unlock(txn, &part, ops.iter().map(Claim::of));
         self.state.endings.resume();
         if commits {
-            self.change(&ops);
+            self.change(&ops)?;
         }
+        Ok(())
     }
 
     /// Whether a claim reads a key that is over and only waits for its locks. Readers that overlap
@@ -223,7 +260,7 @@ impl<V: View> Applier<'_, V> {
                 Op::Release { name, holder, token } => {
                     self.state.semaphores.is_held_by(name, holder, token)
                 }
-                Op::Put { .. } | Op::Delete { .. } => true,
+                Op::Put { .. } | Op::Delete { .. } | Op::Topic { .. } => true,
             };
             if !holds {
                 return Ok(Some(place));
@@ -248,7 +285,7 @@ impl<V: View> Applier<'_, V> {
     }
 
     /// Makes the changes of a part, all at one revision.
-    fn change(&mut self, ops: &[Op<&[u8]>]) {
+    fn change(&mut self, ops: &[Op<&[u8]>]) -> Result<(), Stop> {
         let mut revision = None;
         for op in ops {
             let (partition, key, value) = match *op {
@@ -259,11 +296,16 @@ impl<V: View> Applier<'_, V> {
                     self.release(name, holder, Some(token));
                     continue;
                 }
+                Op::Topic { topic, ref op } => {
+                    self.change_topic(topic, op)?;
+                    continue;
+                }
                 Op::Expect { .. } | Op::ExpectRange { .. } => continue,
             };
             let revision = *revision.get_or_insert_with(|| self.next_revision());
             self.write(partition, key, value, revision);
         }
+        Ok(())
     }
 }
 
@@ -354,6 +396,7 @@ fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
         Command::Batch { partition, changes } => {
             changes.iter().map(|change| key::name(partition, change.key)).collect()
         }
+        Command::Topic { topic, .. } => Vec::from([topic::end_lock(topic)]),
         Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => Vec::new(),
     }
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{GroupId, Revision, SessionId, Token};
 use crate::shard::command::Expect;
+use crate::shard::topic::command::{TopicError, TopicOp};
 use crate::wire::bounded;
 
 /// One operation of a transaction. All conditions are checked before any change is made, and
@@ -63,10 +64,26 @@ pub enum Op<B> {
         /// The holder's token.
         token: Token,
     },
+    /// Adds logs, or changes a proc. Since version 4.
+    Topic {
+        /// The topic.
+        topic: B,
+        /// What happens to it.
+        op: TopicOp<B>,
+    },
+}
+
+impl<B> Op<B> {
+    /// Whether it adds logs.
+    #[must_use]
+    pub fn is_append(&self) -> bool {
+        matches!(self, Self::Topic { op: TopicOp::Append { .. }, .. })
+    }
 }
 
 impl<B: AsRef<[u8]>> Op<B> {
-    /// What it is about: partition and key, partition and first key, or semaphore and holder.
+    /// What it is about: partition and key, partition and first key, or semaphore and holder. Of
+    /// a topic both are the name by which its shard is found.
     #[must_use]
     pub fn subject(&self) -> (&B, &B) {
         match self {
@@ -75,6 +92,8 @@ impl<B: AsRef<[u8]>> Op<B> {
             | Self::Put { partition, key, .. }
             | Self::Delete { partition, key } => (partition, key),
             Self::Release { name, holder, .. } => (name, holder),
+            Self::Topic { op: TopicOp::Register(name) | TopicOp::Unregister(name), .. }
+            | Self::Topic { topic: name, .. } => (name, name),
         }
     }
 
@@ -86,7 +105,14 @@ impl<B: AsRef<[u8]>> Op<B> {
             Self::Expect { expect: Expect::Value(rest), .. }
             | Self::ExpectRange { to: rest, .. } => rest.as_ref(),
             Self::Put { value, .. } => Some(value),
-            Self::Expect { .. } | Self::Delete { .. } | Self::Release { .. } => None,
+            Self::Topic { topic, op: TopicOp::Append { bodies, .. } } => {
+                return bodies.iter().chain([topic]).map(|body| body.as_ref().len() + 1).sum();
+            }
+            Self::Topic { op: TopicOp::Proc { name, .. }, .. } => Some(name),
+            Self::Expect { .. }
+            | Self::Delete { .. }
+            | Self::Release { .. }
+            | Self::Topic { .. } => None,
         };
         name.as_ref().len() + key.as_ref().len() + rest.map_or(0, |rest| rest.as_ref().len())
     }
@@ -197,6 +223,8 @@ pub enum TransactionOutcome {
     },
     /// The step was carried out.
     Done,
+    /// A topic or a proc says no. Nothing changed. Since version 4.
+    Refused(TopicError),
 }
 
 /// The transactions that are open in one shard.

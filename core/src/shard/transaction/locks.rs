@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 
 use super::command::{Op, TxnId};
 use crate::ids::Token;
-use crate::shard::key;
+use crate::shard::topic::command::TopicOp;
+use crate::shard::{key, topic};
 
 /// Partition and key in one, as [`key::name`] joins them.
 pub(in crate::shard) type Name = Vec<u8>;
@@ -116,6 +117,8 @@ impl Claim {
                 Self::Write(key::name(partition, key))
             }
             Op::Release { token, .. } => Self::Write(lease(token)),
+            Op::Topic { topic, op: TopicOp::ReadEnd } => Self::Read(topic::end_lock(topic)),
+            Op::Topic { topic, ref op } => Self::Write(topic::lock_of(topic, op)),
         }
     }
 

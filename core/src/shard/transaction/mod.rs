@@ -155,6 +155,11 @@ impl Transactions {
         self.has_parts() && self.locks.writer(&locks::lease(token)).is_some()
     }
 
+    /// When a part that holds a lock was prepared.
+    pub(super) fn since(&self, txn: TxnId) -> u64 {
+        self.parts[&txn].since
+    }
+
     pub(super) fn is_stuck(&self, txn: TxnId, now: u64) -> bool {
         self.parts.get(&txn).is_some_and(|part| now.saturating_sub(part.since) >= STUCK)
     }
@@ -224,7 +229,7 @@ impl Transactions {
         let mut keys: Vec<((Name, TxnId), u32)> = keys.into_iter().collect();
         keys.sort_by_key(|((_, txn), count)| (Reverse(*count), self.parts[txn].since));
         let locked = keys.iter().take(SHOWN_MAX).filter_map(|&((ref name, txn), turned_away)| {
-            let (partition, key) = key::split_name(name)?; // A lease has none.
+            let (partition, key) = key::split_name(name)?; // Leases and topics have none.
             let copy = Bytes::copy_from_slice;
             Some(LockedKey { partition: copy(partition), key: copy(key), txn, turned_away })
         });

@@ -1,13 +1,8 @@
-//! What a group stores of transactions. The records live in memory and go to the store with whole
-//! batches, so one that comes and goes between two of them is never written.
+//! What a group stores of transactions.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::mem;
-use core::ops::Deref;
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::apply::is_within_limits;
@@ -16,17 +11,11 @@ use super::locks::Name;
 use crate::ids::{GroupId, SessionId};
 use crate::shard::command::Command;
 use crate::shard::key;
+use crate::shard::records::{self, decode};
 use crate::wire::bounded;
 
-/// All records of one kind. The suffix of each is `03`, `KIND`, and its key as postcard writes it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Records<const KIND: u8, K, V> {
-    all: BTreeMap<K, V>,
-    /// The store has another value for these, or one that is removed here.
-    changed: BTreeSet<K>,
-    /// The store has nothing for these.
-    added: BTreeSet<K>,
-}
+/// All records of one kind.
+pub(super) type Records<const KIND: u8, K, V> = records::Records<{ key::TRANSACTION }, KIND, K, V>;
 
 /// A prepared part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -53,56 +42,6 @@ pub(in crate::shard) enum Record {
     ReservedKey(Name, u64),
     ReservedPartition(Vec<u8>, u64),
     WantedKey(Name, u64),
-}
-
-impl<const KIND: u8, K: Ord + Clone + Serialize, V: Serialize> Records<KIND, K, V> {
-    pub(super) fn restore(&mut self, key: K, value: V) {
-        self.all.insert(key, value);
-    }
-
-    pub(super) fn insert(&mut self, key: K, value: V) {
-        let is_new = self.all.insert(key.clone(), value).is_none();
-        if !self.changed.contains(&key) && !self.added.contains(&key) {
-            if is_new { &mut self.added } else { &mut self.changed }.insert(key);
-        }
-    }
-
-    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
-        let (key, value) = self.all.remove_entry(key)?;
-        if !self.added.remove(&key) {
-            self.changed.insert(key);
-        }
-        Some(value)
-    }
-
-    pub(super) fn remove_if(&mut self, is_over: impl Fn(&V) -> bool) {
-        let over = self.all.iter().filter(|(_, value)| is_over(value)).map(|(key, _)| key.clone());
-        for key in over.collect::<Vec<K>>() {
-            self.remove(&key);
-        }
-    }
-
-    /// Hands over suffix and value of each record that the store lacks.
-    pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
-        for key in mem::take(&mut self.changed).into_iter().chain(mem::take(&mut self.added)) {
-            let suffix = [&[key::TRANSACTION, KIND], &encode(&key)[..]].concat();
-            put(suffix, self.all.get(&key).map(encode));
-        }
-    }
-}
-
-impl<const KIND: u8, K, V> Default for Records<KIND, K, V> {
-    fn default() -> Self {
-        Self { all: BTreeMap::new(), changed: BTreeSet::new(), added: BTreeSet::new() }
-    }
-}
-
-impl<const KIND: u8, K, V> Deref for Records<KIND, K, V> {
-    type Target = BTreeMap<K, V>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.all
-    }
 }
 
 impl Part {
@@ -140,15 +79,6 @@ impl Record {
             _ => return None,
         })
     }
-}
-
-fn encode(what: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(what).expect("memory does not fail")
-}
-
-/// Takes only the bytes that `encode` writes: a key in another form could never be removed.
-fn decode<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
-    postcard::from_bytes(bytes).ok().filter(|what| encode(what) == bytes)
 }
 
 pub(super) const PART: u8 = 0;

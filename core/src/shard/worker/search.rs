@@ -31,6 +31,7 @@ impl Clone for Worker<MemoryStore> {
             locked: self.locked.clone(),
             sender: Sender::new(limits.chunk_bytes),
             garbage: self.garbage.clone(),
+            written: (0, 0),
             failed: self.failed,
         }
     }

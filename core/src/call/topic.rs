@@ -1,0 +1,92 @@
+//! What an application asks about topics and procs.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use crate::ids::{GroupId, RequestId};
+use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand};
+use crate::shard::topic::id::{ClaimToken, Offset};
+use crate::shard::topic::query::{Log, TopicQuery};
+use crate::time::Instant;
+
+/// What is asked of a topic: the call's partition is its name. A name that begins with
+/// `{partition}` lives in the shard of that partition. Each may be answered with `Reply::Topic` and
+/// a refusal. A commit over several topics, or with an ack, is a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum TopicAction {
+    /// Adds or removes logs. Answered with `Reply::Topic`. Those of one topic keep their order.
+    Write(TopicCommand<Bytes>),
+    /// A question. Answered with `Reply::TopicAnswer`.
+    Ask {
+        /// The question.
+        query: TopicQuery,
+        /// For lists: the shard, if it is not that of the topic.
+        shard: Option<GroupId>,
+    },
+    /// Changes a proc. Answered with `Reply::Committed`. The node keeps a subscription that it has
+    /// created until it destroys it.
+    Proc {
+        /// The proc.
+        name: Bytes,
+        /// Any but `Claim`, `Bury` and `Keep`.
+        op: ProcOp<Bytes>,
+    },
+    /// Claims the next logs of one of some procs. Answered with `Reply::Claimed`. The call's
+    /// partition is ignored.
+    Claim(ClaimWish),
+    /// Ends a `Claim` call with `Interrupted`, if it is under way. Answered with
+    /// `Reply::Committed`. The call's partition is ignored.
+    Cancel(RequestId),
+}
+
+/// Which logs a caller wants to claim.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ClaimWish {
+    /// The procs. Those that have logs take turns from call to call.
+    pub procs: Vec<Source>,
+    /// Most logs. It gets fewer if they have more bytes than a page of a scan.
+    pub count: u32,
+    /// How long it waits for logs, at most until the call's deadline; zero: not at all.
+    pub wait: Duration,
+    /// Whether a disabled proc counts as one without logs. Otherwise it refuses the call.
+    pub skips_disabled: bool,
+}
+
+/// A proc to claim from.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Source {
+    /// Its topic.
+    pub topic: Bytes,
+    /// Its name.
+    pub name: Bytes,
+    /// How it is made if it does not exist; none: it must.
+    pub create: Option<(Offset, ProcRules<Bytes>)>,
+}
+
+/// Logs that the caller alone holds.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Claimed {
+    /// What ends the claim.
+    pub token: ClaimToken,
+    /// One at least, in order.
+    pub logs: Vec<Log>,
+    /// How many claims in a row have failed before this one.
+    pub reclaims: u32,
+    /// The claim does not time out before this; none: never.
+    pub until: Option<Instant>,
+}
+
+impl TopicAction {
+    /// Bytes of bodies in it, and of what holds them.
+    pub(super) fn weight(&self) -> usize {
+        match self {
+            Self::Write(TopicCommand::Commit { bodies }) => {
+                bodies.iter().map(|body| body.len() + 1).sum()
+            }
+            Self::Claim(wish) => size_of_val(&*wish.procs),
+            Self::Write(_) | Self::Ask { .. } | Self::Proc { .. } | Self::Cancel(_) => 0,
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Records that live in memory and go to the store with whole batches. One that comes and goes
+//! between two of them is never written.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::mem;
+use core::ops::Deref;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// All records of one kind. Each stands under `MACHINE`, `KIND`, and its key as postcard writes it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Records<const MACHINE: u8, const KIND: u8, K, V> {
+    all: BTreeMap<K, V>,
+    /// The store has another value for these, or one that is removed here.
+    changed: BTreeSet<K>,
+    /// The store has nothing for these.
+    added: BTreeSet<K>,
+}
+
+impl<const MACHINE: u8, const KIND: u8, K: Ord + Clone + Serialize, V: Serialize>
+    Records<MACHINE, KIND, K, V>
+{
+    pub(super) fn restore(&mut self, key: K, value: V) {
+        self.all.insert(key, value);
+    }
+
+    pub(super) fn insert(&mut self, key: K, value: V) {
+        let is_new = self.all.insert(key.clone(), value).is_none();
+        if !self.changed.contains(&key) && !self.added.contains(&key) {
+            if is_new { &mut self.added } else { &mut self.changed }.insert(key);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
+        let (key, value) = self.all.remove_entry(key)?;
+        if !self.added.remove(&key) {
+            self.changed.insert(key);
+        }
+        Some(value)
+    }
+
+    pub(super) fn remove_if(&mut self, is_over: impl Fn(&V) -> bool) {
+        let over = self.all.iter().filter(|(_, value)| is_over(value)).map(|(key, _)| key.clone());
+        for key in over.collect::<Vec<K>>() {
+            self.remove(&key);
+        }
+    }
+
+    /// Hands over suffix and value of each record that the store lacks.
+    pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
+        for key in mem::take(&mut self.changed).into_iter().chain(mem::take(&mut self.added)) {
+            let suffix = [&[MACHINE, KIND], &encode(&key)[..]].concat();
+            put(suffix, self.all.get(&key).map(encode));
+        }
+    }
+}
+
+impl<const MACHINE: u8, const KIND: u8, K, V> Default for Records<MACHINE, KIND, K, V> {
+    fn default() -> Self {
+        Self { all: BTreeMap::new(), changed: BTreeSet::new(), added: BTreeSet::new() }
+    }
+}
+
+impl<const MACHINE: u8, const KIND: u8, K, V> Deref for Records<MACHINE, KIND, K, V> {
+    type Target = BTreeMap<K, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.all
+    }
+}
+
+pub(super) fn encode(what: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(what).expect("memory does not fail")
+}
+
+/// Takes only the bytes that `encode` writes: a key in another form could never be removed.
+pub(super) fn decode<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
+    postcard::from_bytes(bytes).ok().filter(|what| encode(what) == bytes)
+}

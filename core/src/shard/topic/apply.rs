@@ -1,0 +1,150 @@
+//! What commits and the removal of logs do to a group.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::blocks::{Blocks, Mark};
+use super::command::{Excess, PERIOD_MIN, TopicCommand, TopicError, TopicOutcome};
+use super::id::{LogId, is_topic};
+use super::{Head, Topics};
+use crate::ids::len_u64;
+use crate::shard::apply::{Applier, Stop, note};
+use crate::shard::key;
+use crate::shard::partition::VALUE_BYTES_MAX;
+use crate::store::View;
+
+/// Whether all replicas take a command.
+pub(in crate::shard) fn is_within_limits(topic: &[u8], command: &TopicCommand<&[u8]>) -> bool {
+    is_topic(topic)
+        && match command {
+            TopicCommand::Commit { bodies } => are_bodies(bodies),
+            TopicCommand::Retain(Some(retention)) => retention.interval >= PERIOD_MIN,
+            TopicCommand::Retain(None) | TopicCommand::Collect(_) => true,
+        }
+}
+
+pub(super) fn are_bodies(bodies: &[&[u8]]) -> bool {
+    !bodies.is_empty() && bodies.iter().all(|body| body.len() <= VALUE_BYTES_MAX)
+}
+
+impl<V: View> Applier<'_, V> {
+    pub(in crate::shard) fn apply_topic(
+        &mut self,
+        topic: &[u8],
+        command: &TopicCommand<&[u8]>,
+    ) -> Result<TopicOutcome, Stop> {
+        let topics = &mut self.state.topics;
+        Ok(match *command {
+            TopicCommand::Collect(excess) => {
+                let before = topics.head(topic);
+                if before.next == 0 {
+                    return Ok(TopicOutcome::Refused(TopicError::NoTopic));
+                }
+                self.collect(topic, excess)?;
+                TopicOutcome::Collected(self.state.topics.head(topic).first - before.first)
+            }
+            TopicCommand::Commit { .. } | TopicCommand::Retain(_)
+                if !topics.has_room_for(topic) =>
+            {
+                TopicOutcome::Refused(TopicError::Full)
+            }
+            TopicCommand::Commit { ref bodies } => {
+                TopicOutcome::Appended(self.append(topic, self.wall_ms, bodies))
+            }
+            TopicCommand::Retain(retention) => {
+                let mut head = Head { retention, ..topics.head(topic) };
+                head.due = head.due.filter(|_| retention.is_some());
+                head.arm(self.state.meta.stamp);
+                topics.set_head(topic, head);
+                TopicOutcome::Done
+            }
+        })
+    }
+
+    /// Adds logs at the time `ms`, unless the topic is ahead. Answers the id of the first.
+    pub(super) fn append(&mut self, topic: &[u8], ms: u64, bodies: &[&[u8]]) -> LogId {
+        let (mut head, stamp) = (self.state.topics.head(topic), self.state.meta.stamp);
+        let id = LogId { ms: head.ms.max(ms), seq: head.next };
+        self.blocks(topic).write(Mark { id, stamp, before: head.bytes }, bodies);
+        head.ms = id.ms;
+        head.next += len_u64(bodies.len());
+        head.bytes += len_u64(bodies.iter().map(|body| body.len()).sum());
+        head.arm(stamp);
+        let topics = &mut self.state.topics;
+        topics.set_head(topic, head);
+        if !topics.early.is_empty() {
+            topics.move_early_procs(topic, id, head.next);
+        }
+        let ahead = id.ms.saturating_sub(self.wall_ms);
+        if ahead >= AHEAD_MS && stamp >= topics.quiet_until {
+            topics.ahead = Some((Bytes::copy_from_slice(topic), ahead));
+            topics.quiet_until = stamp.saturating_add(AHEAD_TOLD_EVERY);
+        }
+        id
+    }
+
+    /// Applies the retentions whose time has come. A topic at rest needs no more entries.
+    pub(in crate::shard) fn collect_due(&mut self) -> Result<(), Stop> {
+        let now = self.state.meta.stamp;
+        for _ in 0..COLLECTIONS_MAX {
+            let due = self.state.topics.heads_due.first().filter(|&&(at, _)| at <= now);
+            let Some((_, topic)) = due.cloned() else { break };
+            let mut due = None;
+            if let Some(retention) = self.state.topics.head(&topic).retention {
+                let aged = self.collect(&topic, retention.excess)?;
+                due = aged.map(|at| at.max(now.saturating_add(retention.interval)));
+            }
+            let head = Head { due, ..self.state.topics.head(&topic) };
+            note(&mut self.trail, &head);
+            self.state.topics.set_head(&topic, head);
+        }
+        Ok(())
+    }
+
+    /// Removes logs. Answers when the next one will be old enough, if only its age keeps it.
+    fn collect(&mut self, topic: &[u8], excess: Excess) -> Result<Option<u64>, Stop> {
+        let (head, now) = (self.state.topics.head(topic), self.state.meta.stamp);
+        let needed = self.state.topics.procs_of(topic).map(|proc| proc.next).min();
+        let is_needed = |mark: &Mark| needed.is_some_and(|needed| mark.id.seq >= needed);
+        let is_excess = |mark: &Mark| {
+            excess.age.is_some_and(|age| now.saturating_sub(mark.stamp) >= age)
+                || excess.bytes.is_some_and(|bytes| head.bytes.saturating_sub(mark.before) > bytes)
+                || excess.count.is_some_and(|count| head.next - mark.id.seq > count)
+        };
+        let stays = |mark: &Mark| is_needed(mark) || !is_excess(mark);
+        let oldest = self.blocks(topic).search(head.kept(), stays)?;
+        let (first, removed_bytes) = oldest
+            .map_or((head.next, head.bytes), |mark| (mark.id.seq, mark.before.min(head.bytes)));
+        if first > head.first {
+            self.state.topics.garbage.push((Bytes::copy_from_slice(topic), head.first..first));
+            self.state.topics.set_head(topic, Head { first, removed_bytes, ..head });
+        }
+        let free = oldest.filter(|mark| !is_needed(mark));
+        Ok(free.zip(excess.age).map(|(mark, age)| mark.stamp.saturating_add(age)))
+    }
+
+    pub(super) fn blocks<'a>(&'a mut self, topic: &'a [u8]) -> Blocks<'a, V> {
+        Blocks { prefix: &self.state.prefix, topic, view: self.view, pending: self.pending }
+    }
+}
+
+impl Topics {
+    /// The logs `first..end` have come.
+    fn move_early_procs(&mut self, topic: &[u8], first: LogId, end: u64) {
+        let begin = Bytes::from(key::name(topic, &[]));
+        let early = self.early.range(begin.clone()..).take_while(|both| both.starts_with(&begin));
+        for both in early.cloned().collect::<Vec<Bytes>>() {
+            let mut proc = self.take_proc(&both).expect("an early proc exists");
+            proc.pass_over(first, end);
+            self.put_proc(both, proc);
+        }
+    }
+}
+
+/// Most topics whose retention one entry applies: each takes a search in the store.
+const COLLECTIONS_MAX: usize = 64;
+/// A topic that is this many milliseconds ahead of its leader's clock is worth an event.
+const AHEAD_MS: u64 = 60_000;
+/// Nanoseconds between two such events of a shard.
+const AHEAD_TOLD_EVERY: u64 = 600_000_000_000;

@@ -1,0 +1,234 @@
+//! Names of topics, logs and claims, with the text that people and bindings use for them.
+
+use alloc::string::String;
+use core::fmt;
+use core::str::FromStr;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::call::Refused;
+use crate::shard::transaction::is_name;
+
+/// Names a log within its topic. Its text is `{ms}-{seq}`.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct LogId {
+    /// Milliseconds since 1970, by the clock of a shard's leader. Never falls along a topic.
+    pub ms: u64,
+    /// Counts the logs of the topic from 0, without a gap.
+    pub seq: u64,
+}
+
+/// A place in a topic. No log has to stand there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Position {
+    /// `{ms}-{seq}`.
+    Id(LogId),
+    /// `{ms}`: all logs of that millisecond.
+    Ms(u64),
+    /// `:{seq}`.
+    Seq(u64),
+}
+
+/// Where a new proc begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Offset {
+    /// `>`: at the first log that is kept.
+    #[default]
+    All,
+    /// `$>`: at the first log that is committed after the proc was made.
+    Live,
+    /// At the first log after this place, which may lie in the future.
+    After(Position),
+}
+
+/// Names one claim of a proc. No other claim has it, not even one of a later proc of that name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ClaimId {
+    /// Counts the procs that were made for the topic.
+    pub proc: u64,
+    /// Counts the claims of the proc, from 1.
+    pub number: u64,
+}
+
+/// All that is needed to end a claim, from any node. Its text is `{proc}.{number}.{name}@{topic}`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ClaimToken {
+    /// The topic.
+    pub topic: Bytes,
+    /// The proc.
+    pub name: Bytes,
+    /// The claim.
+    pub id: ClaimId,
+}
+
+impl LogId {
+    /// The id of the log that stands so many places later in the same commit.
+    #[must_use]
+    pub fn plus(self, places: u64) -> Self {
+        Self { seq: self.seq.saturating_add(places), ..self }
+    }
+}
+
+impl Offset {
+    /// Whether a new log with this id comes after it.
+    #[must_use]
+    pub fn takes(self, id: LogId) -> bool {
+        match self {
+            Self::All | Self::Live => true,
+            Self::After(Position::Id(last)) => id > last,
+            Self::After(Position::Ms(ms)) => id.ms > ms,
+            Self::After(Position::Seq(seq)) => id.seq > seq,
+        }
+    }
+}
+
+/// Whether a topic may have this name: `[a-zA-Z0-9_-]+`, perhaps after `{partition}`.
+#[must_use]
+pub fn is_topic(name: &[u8]) -> bool {
+    let own = match (name.first(), name.iter().position(|&byte| byte == b'}')) {
+        (Some(b'{'), Some(end @ 2..)) => &name[end + 1..],
+        _ => name,
+    };
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-".contains(byte);
+    is_name(name) && !own.is_empty() && own.iter().all(is_plain)
+}
+
+/// Whether a proc or a subscription may have this name.
+#[must_use]
+pub fn is_proc(name: &[u8]) -> bool {
+    is_name(name) && !name.iter().any(|byte| *byte == b'@' || byte.is_ascii_control())
+}
+
+/// Whether a proc is a subscription: its name is registered nowhere, and it has a lease.
+#[must_use]
+pub fn is_subscription(name: &[u8]) -> bool {
+    name.starts_with(b"~")
+}
+
+impl From<LogId> for Position {
+    fn from(id: LogId) -> Self {
+        Self::Id(id)
+    }
+}
+
+impl fmt::Display for LogId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.ms, self.seq)
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => id.fmt(f),
+            Self::Ms(ms) => write!(f, "{ms}"),
+            Self::Seq(seq) => write!(f, ":{seq}"),
+        }
+    }
+}
+
+impl fmt::Display for Offset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::All => f.write_str(">"),
+            Self::Live => f.write_str("$>"),
+            Self::After(position) => position.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for ClaimToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [name, topic] = [&self.name, &self.topic].map(|name| String::from_utf8_lossy(name));
+        write!(f, "{}.{}.{name}@{topic}", self.id.proc, self.id.number)
+    }
+}
+
+impl FromStr for Position {
+    type Err = Refused;
+
+    fn from_str(text: &str) -> Result<Self, Refused> {
+        let position = match (text.strip_prefix(':'), text.split_once('-')) {
+            (Some(seq), _) => number(seq).map(Self::Seq),
+            (None, Some((ms, seq))) => {
+                number(ms).zip(number(seq)).map(|(ms, seq)| Self::Id(LogId { ms, seq }))
+            }
+            (None, None) => number(text).map(Self::Ms),
+        };
+        position.ok_or(Refused::Invalid { what: "a bound of a range: write MS-SEQ, MS or :SEQ" })
+    }
+}
+
+impl FromStr for Offset {
+    type Err = Refused;
+
+    fn from_str(text: &str) -> Result<Self, Refused> {
+        let what = "an offset of a proc: write >, $>, MS-SEQ, MS or :SEQ";
+        match text {
+            ">" => Ok(Self::All),
+            "$>" => Ok(Self::Live),
+            _ => text.parse().map(Self::After).map_err(|_| Refused::Invalid { what }),
+        }
+    }
+}
+
+impl FromStr for ClaimToken {
+    type Err = Refused;
+
+    fn from_str(text: &str) -> Result<Self, Refused> {
+        let parse = || {
+            let (claim, topic) = text.split_once('@')?;
+            let mut parts = claim.splitn(3, '.');
+            let id = ClaimId { proc: number(parts.next()?)?, number: number(parts.next()?)? };
+            let [topic, name] = [topic, parts.next()?].map(|name| Bytes::from(String::from(name)));
+            (is_topic(&topic) && is_proc(&name)).then_some(Self { topic, name, id })
+        };
+        parse().ok_or(Refused::Invalid { what: "a claim token: pass it as the claim gave it" })
+    }
+}
+
+/// Digits only: `parse` would take a sign, too.
+fn number(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|_| !text.starts_with('+'))
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString;
+
+    use super::*;
+
+    #[test]
+    fn offsets_and_tokens_are_read_as_they_are_shown() {
+        for text in [">", "$>", "17-0", "17", ":0", ":18446744073709551615"] {
+            assert_eq!(text.parse::<Offset>().unwrap().to_string(), text);
+        }
+        let token: ClaimToken = "1.2.mail.de@{a@b}orders".parse().unwrap();
+        assert_eq!((&token.name[..], &token.topic[..]), (&b"mail.de"[..], &b"{a@b}orders"[..]));
+        assert_eq!(token.to_string(), "1.2.mail.de@{a@b}orders");
+    }
+
+    #[test]
+    fn other_text_is_refused() {
+        for text in ["", ":", "-", "1-", "-1", "1-2-3", ":1-2", "+1", " 1", "18446744073709551616"]
+        {
+            assert!(text.parse::<Offset>().is_err(), "{text}");
+        }
+        for text in ["", "1.2.p", "1.p@t", "1.2.@t", "1.2.p@", "x.2.p@t"] {
+            assert!(text.parse::<ClaimToken>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_topic_has_a_plain_name_after_its_partition() {
+        for name in ["a", "A_b-9", "{any thing é}a"] {
+            assert!(is_topic(name.as_bytes()), "{name}");
+        }
+        for name in ["", "a b", "é", "{p}", "{}a", "{pa", "a{p}", &"a".repeat(256)] {
+            assert!(!is_topic(name.as_bytes()), "{name}");
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! What the worker does after topics have changed.
+
+use alloc::vec::Vec;
+use core::mem;
+
+use super::{Stop, Worker, key, state_of};
+use crate::ids::GroupId;
+use crate::store::{Store, StoreDone};
+
+impl<S: Store> Worker<S> {
+    /// Answers those who waited for logs or procs; `as_whole`: the group's state came as a whole.
+    pub(super) fn follow_topics(
+        &mut self,
+        group: GroupId,
+        as_whole: bool,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        let state = state_of(&mut self.groups, group);
+        if state.topics.changed.is_empty() && !as_whole {
+            return Ok(());
+        }
+        let changed = Some(mem::take(&mut state.topics.changed)).filter(|_| !as_whole);
+        let woken = self.waits.get_mut(&group).map(|waits| waits.take_woken(state, changed));
+        self.take_removed_logs(group);
+        for (read, query) in woken.unwrap_or_default() {
+            self.answer(read, group, &query, done)?;
+        }
+        Ok(())
+    }
+
+    /// Blocks whose last log was removed become garbage. They are dropped in a later batch than
+    /// the apply's, and a crash leaves a whole batch, so no head ever names a dropped block.
+    pub(super) fn take_removed_logs(&mut self, group: GroupId) {
+        let state = state_of(&mut self.groups, group);
+        for (topic, seqs) in state.topics.garbage.drain(..) {
+            let block = |seq| key::block(&state.prefix, &topic, seq);
+            self.garbage.push_back((block(seqs.start), block(seqs.end)));
+        }
+    }
+}
