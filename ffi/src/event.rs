@@ -20,8 +20,9 @@ use crate::types::{
     RING_EV_DONE, RING_EV_FAULT, RING_EV_GATHERING, RING_EV_HALTED, RING_EV_LEADER,
     RING_EV_LEASE_LOST, RING_EV_LEFT, RING_EV_LOST, RING_EV_MEMBER, RING_EV_MOVE, RING_EV_READY,
     RING_EV_RECONNECTING, RING_EV_REFUSED, RING_EV_REFUSED_BY, RING_EV_STATE, RING_EV_STAYS,
-    RING_EV_STEAL, RING_EV_UNREACHABLE, RING_MEMBER_FAILED, RING_MEMBER_JOINED, RING_MEMBER_LEFT,
-    RING_MEMBER_RECOVERED, RING_MEMBER_SUSPECT, RING_MEMBER_UPDATED,
+    RING_EV_STEAL, RING_EV_TOPIC_AHEAD, RING_EV_UNREACHABLE, RING_MEMBER_FAILED,
+    RING_MEMBER_JOINED, RING_MEMBER_LEFT, RING_MEMBER_RECOVERED, RING_MEMBER_SUSPECT,
+    RING_MEMBER_UPDATED,
 };
 
 /// The end of an operation that did not succeed.
@@ -77,6 +78,11 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             | Reply::Changes { .. }
             | Reply::Compacted { .. }
             | Reply::Transactions(_)
+            | Reply::Placed { .. }
+            | Reply::Appended(_)
+            | Reply::Topic(_)
+            | Reply::TopicAnswer(_)
+            | Reply::Claimed(_)
             | Reply::Step(_),
         ) => {
             let fault = Fault::new(status::RING_PANICKED, "a reply of the wrong kind");
@@ -147,6 +153,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::Member { peer, change } => {
             made(RING_EV_STATE, peer.id.0, code_of(*change), bytes_of(&peer.name))
         }
+        NodeEvent::TopicAhead { topic, ms } => made(RING_EV_TOPIC_AHEAD, *ms, 0, bytes_of(topic)),
         NodeEvent::Ready => made(RING_EV_READY, 0, 1, Bytes::new()),
         NodeEvent::NotReady => made(RING_EV_READY, 0, 0, Bytes::new()),
         NodeEvent::Gathering { found, expect, .. } => {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use libring::{
     ConfigError, Error, Failure, HandleError, OpenError, Refused, RequestFailure, SemaphoreError,
-    TrackError,
+    TopicError, TrackError,
 };
 
 use crate::status::{self, ring_status_t};
@@ -49,6 +49,7 @@ impl From<Error> for Fault {
             Error::Track(TrackError::NotMine(_) | TrackError::Mine) => status::RING_CONFLICT,
             Error::Track(TrackError::Full) => status::RING_AGAIN,
             Error::Semaphore(error) => code_of_semaphore(*error),
+            Error::Topic(error) => code_of_topic(*error),
             Error::Conflict(_) => status::RING_CONFLICT,
         };
         Self::new(code, error.to_string())
@@ -65,6 +66,20 @@ pub(crate) fn code_of_semaphore(error: SemaphoreError) -> ring_status_t {
         SemaphoreError::Fenced => status::RING_FENCED,
         SemaphoreError::NotHeld | SemaphoreError::Lost => status::RING_NOT_HELD,
         SemaphoreError::Full => status::RING_AGAIN,
+    }
+}
+
+fn code_of_topic(error: TopicError) -> ring_status_t {
+    match error {
+        TopicError::NoTopic => status::RING_NO_TOPIC,
+        TopicError::NoProc => status::RING_NO_PROC,
+        TopicError::NameTaken => status::RING_NAME_TAKEN,
+        TopicError::Disabled => status::RING_DISABLED,
+        TopicError::Fenced => status::RING_FENCED,
+        TopicError::Acked => status::RING_ACKED,
+        TopicError::NoClaim => status::RING_NO_CLAIM,
+        TopicError::Full => status::RING_AGAIN,
+        TopicError::Collected => status::RING_COLLECTED,
     }
 }
 

@@ -58,7 +58,8 @@ pub const RING_UNSUPPORTED: ring_status_t = -21;
 
 /// Others held it for as long as the caller would wait. It holds nothing.
 pub const RING_TAKEN: ring_status_t = -22;
-/// The lease had ended, and another holder has had its turn since. Nothing happened.
+/// The lease had ended, and another holder has had its turn since; or the claim has ended.
+/// Nothing happened.
 pub const RING_FENCED: ring_status_t = -23;
 /// The holder has nothing there: it was released before, or its lease had ended. Nothing happened.
 pub const RING_NOT_HELD: ring_status_t = -24;
@@ -66,6 +67,21 @@ pub const RING_NOT_HELD: ring_status_t = -24;
 pub const RING_OLD_CLUSTER: ring_status_t = -25;
 /// A transaction kept a key locked for too long: try again later. Nothing happened.
 pub const RING_LOCKED: ring_status_t = -26;
+
+/// No log was ever committed to the topic.
+pub const RING_NO_TOPIC: ring_status_t = -27;
+/// There is no such proc, or the subscription has ended. Nothing happened.
+pub const RING_NO_PROC: ring_status_t = -28;
+/// A proc of another topic has this name. Nothing happened.
+pub const RING_NAME_TAKEN: ring_status_t = -29;
+/// The proc is disabled: resume it. Nothing happened.
+pub const RING_DISABLED: ring_status_t = -30;
+/// The claim was acked before. Nothing happened this time.
+pub const RING_ACKED: ring_status_t = -31;
+/// The proc has never given this claim. Nothing happened.
+pub const RING_NO_CLAIM: ring_status_t = -32;
+/// Logs were removed before a range or a tail got to them.
+pub const RING_COLLECTED: ring_status_t = -33;
 
 /// A code's name as it stands in the header, NUL-terminated.
 pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
@@ -97,6 +113,13 @@ pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
         RING_NOT_HELD => c"RING_NOT_HELD",
         RING_OLD_CLUSTER => c"RING_OLD_CLUSTER",
         RING_LOCKED => c"RING_LOCKED",
+        RING_NO_TOPIC => c"RING_NO_TOPIC",
+        RING_NO_PROC => c"RING_NO_PROC",
+        RING_NAME_TAKEN => c"RING_NAME_TAKEN",
+        RING_DISABLED => c"RING_DISABLED",
+        RING_ACKED => c"RING_ACKED",
+        RING_NO_CLAIM => c"RING_NO_CLAIM",
+        RING_COLLECTED => c"RING_COLLECTED",
         _ => c"RING_UNKNOWN_STATUS",
     }
 }

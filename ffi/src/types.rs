@@ -185,6 +185,9 @@ pub const RING_EV_LOST: u32 = 28;
 pub const RING_EV_LEASE_LOST: u32 = 29;
 /// RING_OP_OBSERVE: who leads now has token `a` (0: nobody), and publishes `data`.
 pub const RING_EV_ELECTED: u32 = 30;
+/// The ids of topic `data` are `a` milliseconds ahead of the clock of this member, which leads its
+/// shard. Their `ms` stands still until the clock has caught up. Told every ten minutes.
+pub const RING_EV_TOPIC_AHEAD: u32 = 31;
 
 /// RING_HANDLER_ERROR: the response was larger than its node allows.
 pub const RING_CODE_TOO_LARGE: u32 = 0xFFFF_FFFF;

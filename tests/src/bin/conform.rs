@@ -2,6 +2,8 @@
 
 #[path = "conform/semaphore.rs"]
 mod semaphore;
+#[path = "conform/topic.rs"]
+mod topic;
 #[path = "conform/transaction.rs"]
 mod transaction;
 
@@ -161,6 +163,7 @@ impl From<Error> for Failed {
             | Error::Request(RequestFailure::Closed { .. }) => "closed",
             Error::Request(RequestFailure::NoRoute) => "no_handler",
             Error::Semaphore(error) => semaphore::code_of(*error),
+            Error::Topic(error) => topic::code_of(*error),
             Error::Conflict(conflict) => {
                 let answer = Answer::default().bytes("in", &[conflict.partition.as_bytes()]);
                 return Self("conflict", answer.bytes("key", &[&conflict.key]));
