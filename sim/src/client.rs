@@ -358,6 +358,11 @@ impl Client {
             | Reply::Committed
             | Reply::Conflict(_)
             | Reply::Transactions(_)
+            | Reply::Placed { .. }
+            | Reply::Appended(_)
+            | Reply::Topic(_)
+            | Reply::TopicAnswer(_)
+            | Reply::Claimed(_)
             | Reply::Step(_) => odd(&reply),
         }
     }
@@ -460,6 +465,11 @@ fn age_of(reply: &Reply) -> Option<Option<Duration>> {
         | Reply::Committed
         | Reply::Conflict(_)
         | Reply::Transactions(_)
+        | Reply::Placed { .. }
+        | Reply::Appended(_)
+        | Reply::Topic(_)
+        | Reply::TopicAnswer(_)
+        | Reply::Claimed(_)
         | Reply::Step(_) => None,
     }
 }

@@ -522,7 +522,7 @@ impl Lookout {
             self.reached.add_if(Rare::OrderFollowed, membership.order > order);
         }
         let EntryBody::Data(data) = &entry.body else { return };
-        let Ok(payload) = postcard::from_bytes::<Payload<&[u8]>>(data) else { return };
+        let Some((payload, _)) = Payload::decode(data) else { return };
         for item in payload.items {
             if let Item::Command { session, seq, .. } = item {
                 let fresh = self.applied.insert((group, session, seq));
@@ -609,6 +609,7 @@ impl Lookout {
             | Event::Member { .. }
             | Event::LeaseRenewed { .. }
             | Event::PeerConnected { .. }
+            | Event::TopicAhead { .. }
             | Event::PeerDisconnected { .. } => {}
         }
     }

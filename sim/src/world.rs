@@ -746,6 +746,7 @@ impl World for SimWorld {
             | Event::ChangeRefused { .. }
             | Event::PeerRefused { .. }
             | Event::PromiseLost { .. }
+            | Event::TopicAhead { .. }
             | Event::PeerFault { .. } => {}
         }
         self.sim.say(me, format!("{event:?}"));

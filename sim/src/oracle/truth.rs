@@ -156,7 +156,7 @@ impl Shard {
 
     fn apply_payload(&mut self, group: GroupId, data: &Bytes) -> Found<Vec<Due>> {
         // A member that cannot read an entry halts; see HALT.
-        let Ok(payload) = postcard::from_bytes::<Payload<&[u8]>>(data) else {
+        let Some((payload, _)) = Payload::decode(data) else {
             return Ok(Vec::new());
         };
         let (stamp, version) = (self.stamp(), self.version);
@@ -409,7 +409,7 @@ impl Turn<'_> {
     fn carry_out(&mut self, content: &mut Content, command: &Command<&[u8]>) -> Found<Outcome> {
         let data = self.data;
         let partition = match command {
-            Command::Skip => return Ok(Outcome::Skipped),
+            Command::Skip | Command::Topic { .. } => return Ok(Outcome::Skipped),
             Command::Transaction(_) => unreachable!("a step needs its session"),
             Command::Semaphore(command) if content.is_being_released(command) => {
                 return Ok(Outcome::Semaphore(SemaphoreOutcome::Taken));
@@ -426,7 +426,10 @@ impl Turn<'_> {
         let keys = content.partitions.entry(partition.clone()).or_default();
         let before = self.revision;
         let outcome = match command {
-            Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => {
+            Command::Skip
+            | Command::Semaphore(_)
+            | Command::Transaction(_)
+            | Command::Topic { .. } => {
                 unreachable!("these have no partition")
             }
             Command::Put { key, value, .. } => self.put(keys, key, value)?,

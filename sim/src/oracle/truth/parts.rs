@@ -69,7 +69,10 @@ impl Parts {
             Command::Batch { partition, changes } => {
                 (*partition, changes.iter().map(|change| change.key).collect())
             }
-            Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => {
+            Command::Skip
+            | Command::Semaphore(_)
+            | Command::Transaction(_)
+            | Command::Topic { .. } => {
                 return Passage::Free;
             }
         };
@@ -262,7 +265,7 @@ impl Content {
                 let place = self.queues.place(*token).filter(|_| self.queues.is_held(*token));
                 place.is_some_and(|place| (&place.name, &place.holder) == (name, holder))
             }
-            Op::Put { .. } | Op::Delete { .. } => true,
+            Op::Put { .. } | Op::Delete { .. } | Op::Topic { .. } => true,
         }
     }
 }
@@ -285,7 +288,7 @@ fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
         Op::ExpectRange { partition, from, to, .. } => {
             partition == of && from[..] <= *name && to.as_deref().is_none_or(|to| name < to)
         }
-        Op::Release { .. } => false,
+        Op::Release { .. } | Op::Topic { .. } => false,
     }
 }
 
