@@ -8,10 +8,10 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::message::{Ask, Part, SKIPPED_MAX, headers_bytes, streams_bytes};
+use super::message::{Ask, Part, SKIPPED_MAX, StreamOf, headers_bytes, streams_bytes};
 use super::{
     Broken, Effect, Failure, Fault, Kind, NAME_BYTES_MAX, Reach, Request, Requests, Response,
-    STREAM_WINDOW, Side, Target, Via, Waited, Way, check_parts, lanes,
+    STREAM_WINDOW, Side, StreamId, Target, Via, Waited, Way, check_parts, lanes,
 };
 use crate::ids::{ConnId, MemberId, RequestId, len_u64};
 use crate::io::Refused;
@@ -400,6 +400,7 @@ impl Requests {
             Via::Local => {
                 let part = self.depart(now, request).expect("queued just now");
                 self.local.push_back(part);
+                self.stop_unread(via, request);
             }
         }
     }
@@ -409,7 +410,24 @@ impl Requests {
         let asked = self.callers.requests.get(&request)?;
         // It may have been given up, or tried elsewhere, while it waited.
         let At::Queued(Via::Conn(queued), _) = asked.at else { return None };
-        if queued == conn { self.depart(now, request) } else { None }
+        let part = if queued == conn { self.depart(now, request)? } else { return None };
+        self.stop_unread(Via::Conn(conn), request);
+        Some(part)
+    }
+
+    /// Behind a request, tells the handler of the streams that were given up before it left.
+    fn stop_unread(&mut self, via: Via, request: RequestId) {
+        let Some(asked) = self.callers.requests.get(&request) else { return };
+        let side = Side::Caller(request);
+        let unread = (0..).zip(&asked.request.streams).filter(|&(index, &(_, way))| {
+            way != Way::Up && !self.streams.is_read(StreamId { side, index })
+        });
+        for index in unread.map(|(index, _)| index).collect::<Vec<u16>>() {
+            self.send(
+                via,
+                Part::Stop { of: StreamOf { by_caller: true, number: request.0, index } },
+            );
+        }
     }
 
     /// The request as it is sent now. From here on it may be handled.

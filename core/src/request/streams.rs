@@ -76,6 +76,10 @@ impl Streams {
         self.of(side, 0).next().is_some()
     }
 
+    pub(super) fn is_read(&self, stream: StreamId) -> bool {
+        self.open.get(&stream).is_some_and(|open| open.read.is_some())
+    }
+
     /// All sides that have open streams.
     pub(super) fn sides(&self) -> Vec<Side> {
         let mut sides: Vec<Side> = self.open.keys().map(|stream| stream.side).collect();
@@ -188,7 +192,7 @@ impl Requests {
         if !self.streams.close(stream, half) {
             return;
         }
-        // A request that is not sent yet has nothing to stop: its stream's first bytes are answered so.
+        // A request that is not sent yet tells of it when it leaves.
         if let Some((via, of)) = address {
             let part = match half {
                 Half::Read => Part::Stop { of },

@@ -215,6 +215,18 @@ fn a_stream_that_ends_before_it_begins_tells_its_reader() {
     assert_eq!(one.effects(), []);
 }
 
+/// A handler that writes nothing would else keep its end for as long as the connection lasts.
+#[test]
+fn a_stream_that_is_given_up_before_its_request_leaves_tells_its_writer() {
+    let mut one = One::new(&[A]);
+    one.machine.request(one.now, RequestId(1), with_streams(&[Way::Down, Way::Down])).unwrap();
+    one.machine.stream_give_up(caller(1), Half::Read);
+    one.drive();
+    let sent = one.sent();
+    assert!(matches!(sent[0], (_, Part::Ask(_))));
+    assert_eq!(sent[1..], [(ConnId(2), Part::Stop { of: of_caller(1) })]);
+}
+
 #[test]
 fn streams_break_with_their_request() {
     let ways = [Way::Up, Way::Down];
