@@ -471,7 +471,8 @@ impl Action {
     pub(crate) fn since(&self) -> u8 {
         match self {
             // Without them nothing is held.
-            Self::Semaphore(SemaphoreAction::ReleaseAll) | Self::Topic(TopicAction::Cancel(_)) => 1,
+            Self::Semaphore(SemaphoreAction::ReleaseAll)
+            | Self::Topic(TopicAction::Cancel(_) | TopicAction::Close) => 1,
             Self::PutLiving { .. } | Self::Semaphore(_) => 2,
             Self::Transaction(TransactionAction::Commit { ops })
                 if ops.iter().any(|op| matches!(op, Op::Topic { .. })) =>
@@ -538,6 +539,7 @@ impl Action {
             self,
             Self::PutLiving { life: KeyLife::WithNode, .. }
                 | Self::Semaphore(SemaphoreAction::Acquire { .. })
+                | Self::Topic(TopicAction::Claim(_) | TopicAction::Proc { .. })
         )
     }
 

@@ -173,14 +173,19 @@ impl Calls {
     /// Gives back everything that the node holds, so that nobody has to wait for its leases to end.
     /// Blocks for a moment, longer where no majority can be reached.
     pub(crate) fn give_back(&self) {
-        let (done, given) = mpsc::channel();
-        let answer = Box::new(move |_, _| {
-            let _: Result<(), mpsc::SendError<()>> = done.send(());
-        });
-        let action = Action::Semaphore(SemaphoreAction::ReleaseAll);
-        if self.may_hold() && self.begin("", action, GIVE_BACK, answer).is_ok() {
-            let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(GIVE_BACK * 2);
+        if !self.may_hold() {
+            return;
         }
+        let (done, given) = mpsc::channel::<()>();
+        for action in
+            [Action::Semaphore(SemaphoreAction::ReleaseAll), Action::Topic(TopicAction::Close)]
+        {
+            let done = done.clone();
+            drop(self.begin("", action, GIVE_BACK, Box::new(move |_, _| drop(done))));
+        }
+        drop(done);
+        // The channel closes when both have ended.
+        let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(GIVE_BACK * 2);
     }
 
     /// Nobody waits for a call any more: ends it for its caller, not for core. None: it has ended.

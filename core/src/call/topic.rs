@@ -39,6 +39,9 @@ pub enum TopicAction {
     /// Ends a `Claim` call with `Interrupted`, if it is under way. Answered with
     /// `Reply::Committed`. The call's partition is ignored.
     Cancel(RequestId),
+    /// The node is about to close: ends its `Claim` calls and its subscriptions. Answered with
+    /// `Reply::Committed` once the claims that no caller got are given back, or at the deadline.
+    Close,
 }
 
 /// Which logs a caller wants to claim.
@@ -86,7 +89,11 @@ impl TopicAction {
                 bodies.iter().map(|body| body.len() + 1).sum()
             }
             Self::Claim(wish) => size_of_val(&*wish.procs),
-            Self::Write(_) | Self::Ask { .. } | Self::Proc { .. } | Self::Cancel(_) => 0,
+            Self::Write(_)
+            | Self::Ask { .. }
+            | Self::Proc { .. }
+            | Self::Cancel(_)
+            | Self::Close => 0,
         }
     }
 }

@@ -7,6 +7,7 @@
 //! 2. A claim that no caller gets is given back.
 //! 3. "Nothing" is answered only if each proc had nothing to offer at some moment of the call.
 //! 4. The node has one question waiting for each proc, however many calls come and go.
+//! 5. No step but a return outlives its call by more than `STEP_TIME`.
 
 mod subscriptions;
 
@@ -41,6 +42,10 @@ pub(crate) struct Consumer {
     due: BTreeSet<(Instant, RequestId)>,
     /// The procs for which a question waits, with the calls that want its answer.
     watches: BTreeMap<ProcKey, BTreeSet<Place>>,
+    /// How many looks at each proc are under way.
+    looks: BTreeMap<ProcKey, usize>,
+    /// Calls that wait until all is given back, with their deadlines.
+    closing: BTreeSet<(Instant, RequestId)>,
     /// When each proc of a list last had its turn, counted in `turns`.
     served: BTreeMap<ProcKey, u64>,
     turns: u64,
@@ -65,7 +70,7 @@ pub(crate) enum Step {
 /// What a call of the node's own is for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Asked {
-    Look(Place),
+    Look(Place, ProcKey),
     Watch(ProcKey),
     /// A proc is made, or a log buried. The call then looks again.
     Repair(Place),
@@ -77,7 +82,8 @@ pub(crate) enum Asked {
         holder: u64,
         is_fresh: bool,
     },
-    Return,
+    /// It is repeated until its outcome is clear: the claim may have no time-out.
+    Return(Vec<Op<Bytes>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -94,13 +100,15 @@ struct Claiming {
     unseen: BTreeSet<usize>,
     /// What the caller gets if the claim that is under way succeeds.
     taking: Option<Box<Claimed>>,
+    /// How long that claim may keep the call from its other procs.
+    patience: Duration,
     due: Option<Instant>,
 }
 
 impl Consumer {
     pub(crate) fn new(rng: Rng) -> Self {
-        let (all, due, watches, served, steps) = Default::default();
-        Self { all, due, watches, served, turns: 0, rng, steps }
+        let (all, due, watches, looks, closing, served, steps) = Default::default();
+        Self { all, due, watches, looks, closing, served, turns: 0, rng, steps }
     }
 
     /// Takes a call.
@@ -111,9 +119,14 @@ impl Consumer {
         deadline: Instant,
         mut wish: ClaimWish,
     ) {
-        // A proc for which a question waits has had nothing lately, so it is looked at last.
+        // Last come the procs that have had nothing lately, and those that may be out of reach.
         wish.procs.sort_by_cached_key(|source| {
-            (self.watches.contains_key(&key(source)), self.served.get(&key(source)).copied())
+            let proc = key(source);
+            (
+                self.looks.contains_key(&proc),
+                self.watches.contains_key(&proc),
+                self.served.get(&proc).copied(),
+            )
         });
         let places = 0..wish.procs.len();
         let call = Claiming {
@@ -124,6 +137,7 @@ impl Consumer {
             busy: BTreeSet::new(),
             unseen: places.collect(),
             taking: None,
+            patience: if wish.procs.len() > 1 { CLAIM_PATIENCE } else { STEP_TIME },
             due: None,
             wish,
         };
@@ -136,10 +150,31 @@ impl Consumer {
         self.end(request, Err(Failure::Interrupted));
     }
 
+    /// The node is about to close: all calls for claims end. `request` ends with `end_closing`.
+    pub(crate) fn begin_closing(&mut self, request: RequestId, deadline: Instant) {
+        self.close();
+        self.closing.insert((deadline, request));
+    }
+
+    /// Ends such calls at their deadline, or as soon as nothing `is_under_way` any more.
+    pub(crate) fn end_closing(&mut self, now: Instant, is_under_way: impl Fn() -> bool) {
+        while let Some(&(deadline, request)) = self.closing.first()
+            && (deadline <= now || (self.steps.is_empty() && !is_under_way()))
+        {
+            self.closing.pop_first();
+            self.steps.push(Step::Reply { request, result: Ok(Reply::Committed) });
+        }
+    }
+
     /// A call of the node's own has ended.
     pub(crate) fn on_answer(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
         match what {
-            Asked::Look(place) => self.on_looked(now, place, result),
+            Asked::Look(place, proc) => {
+                if let Some(more @ 2..) = self.looks.remove(&proc) {
+                    self.looks.insert(proc, more - 1);
+                }
+                self.on_looked(now, place, result);
+            }
             Asked::Watch(proc) => {
                 let offer = result.ok().and_then(offer_in);
                 for place in self.watches.remove(&proc).unwrap_or_default() {
@@ -163,14 +198,15 @@ impl Consumer {
                 let is_granted = result == Ok(Reply::Committed);
                 let is_wanted = self.all.contains_key(&place.0);
                 if result == Err(Failure::OutcomeUnknown) || (is_granted && !is_wanted) {
-                    let ops = ops_of(proc, ProcOp::Return { id, holder: Some(holder) });
-                    let (deadline, what) = (now + STEP_TIME, Asked::Return);
-                    self.steps.push(Step::Commit { ops, deadline, what });
+                    self.give_back(now, ops_of(proc, ProcOp::Return { id, holder: Some(holder) }));
                 }
                 self.on_claimed(now, place, result, is_fresh);
             }
-            // If it was lost the claim times out.
-            Asked::Return => {}
+            Asked::Return(ops) => {
+                if let Err(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked) = result {
+                    self.give_back(now, ops);
+                }
+            }
         }
     }
 
@@ -185,7 +221,7 @@ impl Consumer {
 
     /// When `drive` has something to do again.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.due.first().map(|&(at, _)| at)
+        self.due.first().into_iter().chain(self.closing.first()).map(|&(at, _)| at).min()
     }
 
     pub(crate) fn take_steps(&mut self) -> Vec<Step> {
@@ -204,6 +240,11 @@ impl Consumer {
         }
     }
 
+    fn give_back(&mut self, now: Instant, ops: Vec<Op<Bytes>>) {
+        let (deadline, what) = (now + STEP_TIME, Asked::Return(ops.clone()));
+        self.steps.push(Step::Commit { ops, deadline, what });
+    }
+
     /// Ends a call or takes its next look, and notes when it is due again.
     fn advance(&mut self, now: Instant, request: RequestId) {
         let Some(call) = self.all.get_mut(&request) else { return };
@@ -220,9 +261,16 @@ impl Consumer {
         {
             call.busy.insert(at);
             call.look_at = now + LOOK_PATIENCE;
-            let (topic, name) = key(&call.wish.procs[at]);
+            let proc = key(&call.wish.procs[at]);
+            *self.looks.entry(proc.clone()).or_default() += 1;
+            let ((topic, name), deadline) = (proc.clone(), deadline.min(now + STEP_TIME));
             let query = TopicQuery::Next { name, count: call.wish.count, known: None };
-            self.steps.push(Step::Ask { topic, query, deadline, what: Asked::Look((request, at)) });
+            self.steps.push(Step::Ask {
+                topic,
+                query,
+                deadline,
+                what: Asked::Look((request, at), proc),
+            });
         }
         let look = Some(call.look_at).filter(|_| is_free && !call.queue.is_empty());
         let over = Some(call.wait_until).filter(|&until| until > now);
@@ -243,6 +291,9 @@ impl Consumer {
         let Some(call) = self.all.get_mut(&place.0) else { return };
         call.busy.remove(&place.1);
         call.look_at = now;
+        if result == Err(Failure::Deadline) {
+            return self.look_again(now, place);
+        }
         let source = &mut call.wish.procs[place.1];
         if refusal_in(&result) == Some(TopicError::NoProc)
             && let Some((offset, rules)) = source.create.clone()
@@ -261,7 +312,6 @@ impl Consumer {
                     None => self.end(place.0, Err(Failure::Malformed)),
                 }
             }
-            Err(Failure::Deadline) => self.advance(now, place.0),
             other => self.end(place.0, other),
         }
     }
@@ -305,14 +355,14 @@ impl Consumer {
         call.taking = Some(Box::new(Claimed { token, logs, reclaims, until }));
         let ops = ops_of(proc.clone(), ProcOp::Claim { id, count, holder, timeout });
         let what = Asked::Claim { place, proc, id, holder, is_fresh };
-        self.steps.push(Step::Commit { ops, deadline: call.deadline, what });
+        let deadline = call.deadline.min(now + call.patience);
+        self.steps.push(Step::Commit { ops, deadline, what });
         self.advance(now, place.0);
     }
 
     fn repair(&mut self, now: Instant, place: Place, ops: Vec<Op<Bytes>>) {
         let call = self.all.get_mut(&place.0).expect("it is under way");
         call.busy.insert(place.1);
-        // Not the call's deadline: a call that has ended must not act a long time later.
         let deadline = call.deadline.min(now + STEP_TIME);
         self.steps.push(Step::Commit { ops, deadline, what: Asked::Repair(place) });
         self.advance(now, place.0);
@@ -339,6 +389,9 @@ impl Consumer {
         }
         if result == Err(Failure::Malformed) {
             return self.end(place.0, result);
+        }
+        if result.is_err() {
+            call.patience = STEP_TIME.min(call.patience * 2);
         }
         if is_fresh && refusal_in(&result) == Some(TopicError::Fenced) {
             call.unseen.remove(&place.1); // Another caller has had the claim since the look.
@@ -389,5 +442,7 @@ fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> {
 
 /// How long a silent proc keeps a call from looking at the next one of its list.
 const LOOK_PATIENCE: Duration = Duration::from_millis(50);
+/// The same for a first claim that gets no answer.
+const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
 /// Most procs whose last turn is remembered.
 const SERVED_MAX: usize = 65_536;

@@ -43,6 +43,11 @@ impl Subscriptions {
         self.due = self.due.filter(|_| !self.all.is_empty());
     }
 
+    /// Forgets all, and says which they were.
+    pub(crate) fn take_all(&mut self) -> Vec<ProcKey> {
+        core::mem::take(self).all.into_keys().collect()
+    }
+
     /// Those that are to be renewed now.
     pub(crate) fn take_due(&mut self, now: Instant) -> Vec<ProcKey> {
         let Some(due) = self.due.as_mut().filter(|due| **due <= now) else { return Vec::new() };

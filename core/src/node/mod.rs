@@ -250,7 +250,7 @@ enum Purpose {
     Chore(resolver::Asked),
     /// A step on the way to a claim.
     Claim(consumer::Asked),
-    /// The renewal of a subscription.
+    /// The renewal or the end of a subscription.
     Subscription,
 }
 

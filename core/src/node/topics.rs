@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::calls::within;
 use super::{Node, Purpose};
 use crate::config::Limits;
-use crate::consumer::{Step, ops_of};
+use crate::consumer::{Asked, Step, ops_of};
 use crate::coordinator::STEP_TIME;
 use crate::ids::{GroupId, RequestId};
 use crate::io::{ClaimWish, Output, Refused, Reply, TopicAction};
@@ -41,14 +41,25 @@ impl Node {
             }
             TopicAction::Proc { name, op } => {
                 let proc = (topic, name);
-                if op == ProcOp::Destroy {
+                let ops = ops_of(proc.clone(), op.clone());
+                if matches!(op, ProcOp::Return { .. }) {
+                    self.own.asked.insert(request, Purpose::Claim(Asked::Return(ops.clone())));
+                } else if op == ProcOp::Destroy {
+                    self.own.asked.insert(request, Purpose::Subscription);
                     self.subscriptions.forget(&proc);
                 } else if is_subscription(&proc.1) && matches!(op, ProcOp::Create { .. }) {
-                    self.subscriptions.on_begun(now, request, proc.clone());
+                    self.subscriptions.on_begun(now, request, proc);
                 }
-                self.commit(now, request, deadline, ops_of(proc, op));
+                self.commit(now, request, deadline, ops);
             }
             TopicAction::Claim(wish) => self.consumer.claim(now, request, deadline, wish),
+            TopicAction::Close => {
+                self.consumer.begin_closing(request, deadline);
+                for proc in self.subscriptions.take_all() {
+                    let request = self.own_call(Purpose::Subscription);
+                    self.commit(now, request, deadline, ops_of(proc, ProcOp::Destroy));
+                }
+            }
             TopicAction::Cancel(claim) => {
                 self.consumer.cancel(claim);
                 let early = self.versions.early.get_mut(&claim);
@@ -61,6 +72,13 @@ impl Node {
     /// Takes the steps that claims and subscriptions want. True when there were any.
     pub(super) fn drive_topics(&mut self, now: Instant) -> bool {
         self.consumer.drive(now);
+        let holds = |purpose: &Purpose| {
+            matches!(
+                purpose,
+                Purpose::Subscription | Purpose::Claim(Asked::Claim { .. } | Asked::Return(_))
+            )
+        };
+        self.consumer.end_closing(now, || self.own.asked.values().any(holds));
         let (steps, renewed) = (self.consumer.take_steps(), self.subscriptions.take_due(now));
         let is_busy = !steps.is_empty() || !renewed.is_empty();
         for step in steps {
@@ -91,6 +109,7 @@ impl Node {
     /// The node has halted: every call for a claim ends.
     pub(super) fn close_topics(&mut self) {
         self.consumer.close();
+        self.consumer.end_closing(Instant(u64::MAX), || false);
         for step in self.consumer.take_steps() {
             if let Step::Reply { request, result } = step {
                 self.outputs.0.push(Output::Reply { request, result });
@@ -107,7 +126,7 @@ pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Resu
         TopicAction::Ask { query, shard: Some(_) } => {
             return within("proc's name", query.proc().len(), limits.name_bytes).map(|_| ());
         }
-        TopicAction::Cancel(_) => return Ok(()),
+        TopicAction::Cancel(_) | TopicAction::Close => return Ok(()),
         TopicAction::Write(TopicCommand::Commit { bodies }) => check_bodies(bodies, limits)?,
         TopicAction::Write(TopicCommand::Retain(Some(retention))) => {
             demand(retention.interval >= PERIOD_MIN, "a retention's interval below 100 ms")?;

@@ -14,7 +14,7 @@ use crate::resolver;
 use crate::ring::shard_of;
 use crate::shard::command::{Command, Expect, Query};
 use crate::shard::semaphore::command::HOLDER_BYTES_MAX;
-use crate::shard::topic::command::APPENDS_MAX;
+use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX};
 use crate::shard::transaction::command::{OPS_MAX, Op, RANGE_KEYS_MAX, TransactionOutcome};
 use crate::time::Instant;
 
@@ -89,10 +89,11 @@ impl Node {
                 Step::Reply { request, result } => {
                     self.leases.on_transaction_ended(request, &result);
                     self.subscriptions.on_ended(request, &result);
+                    if let Some(Purpose::Claim(asked)) = self.own.asked.remove(&request) {
+                        self.consumer.on_answer(now, asked, result.clone());
+                    }
                     if !request.is_internal() {
                         self.outputs.0.push(Output::Reply { request, result });
-                    } else if let Some(Purpose::Claim(asked)) = self.own.asked.remove(&request) {
-                        self.consumer.on_answer(now, asked, result);
                     }
                 }
             }
@@ -117,6 +118,7 @@ impl Node {
 pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused> {
     within("transaction (operations)", ops.len(), limits.batch_ops.min(OPS_MAX))?;
     within("commit (topics)", ops.iter().filter(|op| op.is_append()).count(), APPENDS_MAX)?;
+    within("commit (logs)", ops.iter().map(Op::logs).sum(), LOGS_MAX)?;
     let mut range_keys: usize = 0;
     for op in ops {
         if let Op::Topic { topic, op } = op {

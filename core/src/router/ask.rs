@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{At, PAUSE, Reach, Router, choose_replica, leader_of};
+use super::{At, Lane, PAUSE, Reach, Route, Router, choose_replica, leader_of};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
 use crate::io::{Failure, Output, Reply};
 use crate::shard::command::{Answer, Page, Query, WATCH_WAIT};
@@ -213,6 +213,15 @@ impl Router {
                     (ask.hint, ask.due) = (Some(leader), now);
                 }
                 self.ask_due.insert((ask.due, id));
+                // A reader that never writes would else get each page from both of them.
+                if let What::Query { group, query: Query::Topic { .. }, .. } = ask.what
+                    && let Some(leader) = ask.hint
+                {
+                    self.routes
+                        .entry(*Lane::both(group).start())
+                        .or_insert_with(|| Route::new(now));
+                    self.on_leader(group, leader);
+                }
             }
             return;
         };

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use ring_core::directory::Assignment;
 use ring_core::genesis::Genesis;
-use ring_core::ids::len_usize;
+use ring_core::ids::{Seq, len_usize};
 use ring_core::membership::{SyncMessage, Update};
 use ring_core::raft::message::{Body, Entry, Replica};
-use ring_core::shard::command::{Answer, Query};
+use ring_core::shard::command::{Answer, ItemOutcome, Outcome, Query};
 use ring_core::shard::semaphore::command::{
     Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreQuery,
 };
@@ -38,7 +38,7 @@ pub(super) fn size(message: &Message) -> usize {
             Message::Propose { commands, .. } => {
                 commands.iter().map(|(seq, c)| size_of_val(seq) + bytes(c)).sum()
             }
-            Message::Proposed { outcomes, .. } => size_of_val(&**outcomes),
+            Message::Proposed { outcomes, .. } => outcomes.iter().map(outcome).sum(),
             Message::Ask { query, .. } => match query {
                 Query::Get { partition, key } => partition.len() + key.len(),
                 Query::Scan(scan) => {
@@ -88,6 +88,11 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::Ping
             | Message::Pong => 0,
         }
+}
+
+fn outcome(item: &(Seq, ItemOutcome)) -> usize {
+    let ItemOutcome::Done(Outcome::Placed { ids, .. }) = &item.1 else { return size_of_val(item) };
+    size_of_val(item) + size_of_val(&**ids)
 }
 
 fn comparison(sync: &SyncMessage) -> usize {

@@ -63,7 +63,12 @@ impl Topic {
         };
         let from = match offset {
             Offset::All => kept.start,
-            Offset::After(Position::Seq(seq)) => seq.saturating_add(1).max(kept.start),
+            Offset::After(Position::Seq(seq)) => seq.saturating_add(1),
+            Offset::After(Position::Id(id))
+                if id.seq < kept.start && id.ms <= self.first_ms().await? =>
+            {
+                id.seq + 1
+            }
             Offset::After(time) if !kept.is_empty() => {
                 let mut later = self.range((Bound::Excluded(time), Bound::Unbounded)).limit(1);
                 later.next().await?.map_or(kept.end, |log| log.id.seq)
@@ -71,6 +76,11 @@ impl Topic {
             Offset::Live | Offset::After(_) => kept.end,
         };
         Ok(self.logs(Rest::Tail(from, offset)))
+    }
+
+    /// The `ms` of the first log which is kept.
+    async fn first_ms(&self) -> Result<u64, Error> {
+        Ok(self.range(..).limit(1).next().await?.map_or(u64::MAX, |log| log.id.ms))
     }
 
     fn logs(&self, rest: Rest) -> Logs {

@@ -35,8 +35,8 @@ use crate::node::Node;
 
 /// An ordered, replicated log. It begins with its first commit. Cheap to clone.
 ///
-/// Calls are linearizable. Errors are those of [`Error`]; what the topic itself says is
-/// [`Error::Topic`].
+/// Calls are linearizable, but lists and removals may miss an ack of a moment ago. Errors are those
+/// of [`Error`]; what the topic itself says is [`Error::Topic`].
 #[derive(Clone, Debug)]
 pub struct Topic {
     node: Node,
@@ -76,7 +76,8 @@ impl Node {
         }
     }
 
-    /// Adds logs to any topics, all of them or none. Answers their ids, in the same order.
+    /// Adds logs to any topics, all of them or none. Answers their ids, in the same order. A commit
+    /// over several topics may overtake others that are under way.
     ///
     /// # Errors
     /// As [`crate::Transaction::commit`].
@@ -84,6 +85,15 @@ impl Node {
         &self,
         logs: impl IntoIterator<Item = (impl AsRef<str>, impl Into<Bytes>)>,
     ) -> Result<Vec<LogId>, Error> {
+        let logs: Vec<(String, Bytes)> =
+            logs.into_iter().map(|(topic, body)| (topic.as_ref().into(), body.into())).collect();
+        if let Some((first, _)) = logs.first()
+            && logs.iter().all(|(topic, _)| topic == first)
+        {
+            let topic = self.topic(first);
+            let bodies: Vec<Bytes> = logs.into_iter().map(|(_, body)| body).collect();
+            return topic.commit_all(bodies).await;
+        }
         let transaction = self.transaction();
         logs.into_iter().for_each(|(topic, body)| transaction.append(topic.as_ref(), body));
         transaction.commit_with_ids().await

@@ -1,7 +1,6 @@
 //! Procs, their claims, and subscriptions.
 
 use std::hash::{BuildHasher, RandomState};
-use std::slice;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +11,7 @@ use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, ProcRules, TopicEr
 use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, is_subscription};
 use ring_core::shard::topic::query::{Log, ProcInfo, TopicAnswer, TopicQuery};
 use ring_core::time::Instant;
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 
 use super::{Topic, accepted, nanos, wrong_answer};
 use crate::calls::{Answer, wrong};
@@ -61,12 +60,15 @@ pub struct Claim {
 pub struct Subscription {
     proc: Proc,
     count: u32,
+    /// The call under way. It outlives a future of `next`, so that a busy `select!` gets logs, too.
+    claiming: Mutex<Option<Claiming>>,
     is_cancelled: bool,
 }
 
-/// A call for a claim. If its future is dropped, the call ends and its claim is given back.
-struct Claiming<'a> {
-    node: &'a Node,
+/// A call for a claim. If this is dropped, the call ends and its claim is given back.
+#[derive(Debug)]
+struct Claiming {
+    node: Node,
     request: RequestId,
     answer: oneshot::Receiver<Answer>,
 }
@@ -108,7 +110,8 @@ impl Topic {
         count: u32,
     ) -> Result<Subscription, Error> {
         let proc = self.existing_proc(&self.node.new_subscription());
-        let subscription = Subscription { proc, count, is_cancelled: false };
+        let subscription =
+            Subscription { proc, count, claiming: Mutex::default(), is_cancelled: false };
         let op = ProcOp::Create { offset: options.offset, rules: options.into(), updates: false };
         subscription.proc.change(op).await?;
         Ok(subscription)
@@ -139,7 +142,7 @@ impl Node {
     ) -> Result<Option<Claim>, Error> {
         let deadline = procs.iter().map(|proc| proc.topic.deadline).max().unwrap_or_default();
         let procs = procs.iter().map(|proc| proc.source.clone()).collect();
-        self.claim(ClaimWish { procs, count, wait, skips_disabled: true }, deadline).await
+        self.claim(ClaimWish { procs, count, wait, skips_disabled: true }, deadline)?.answer().await
     }
 
     /// As [`Claim::ack`], by token.
@@ -177,8 +180,7 @@ impl Node {
         self.topic(&show_name(&token.topic)).call(action).await.map(|_| ())
     }
 
-    /// Ends a claim whose logs nobody has tried. It counts as no failure. It does not wait: if the
-    /// shard cannot be reached, the claim times out.
+    /// Ends a claim whose logs nobody has tried. It counts as no failure. It does not wait.
     pub fn give_back(&self, token: &ClaimToken) {
         self.inner.shared.calls.return_claim(token);
     }
@@ -195,7 +197,7 @@ impl Node {
         moment.since(self.inner.shared.clock.instant())
     }
 
-    async fn claim(&self, wish: ClaimWish, deadline: Duration) -> Result<Option<Claim>, Error> {
+    fn claim(&self, wish: ClaimWish, deadline: Duration) -> Result<Claiming, Error> {
         let deadline = Some(deadline.saturating_add(wish.wait));
         let ((tell, answer), shared) = (oneshot::channel(), self.inner.shared.clone());
         let done = move |_, result| {
@@ -204,12 +206,17 @@ impl Node {
             }
         };
         let request = self.submit("", Action::Topic(TopicAction::Claim(wish)), deadline, done)?;
-        let mut claiming = Claiming { node: self, request, answer };
-        let reply = accepted((&mut claiming.answer).await.unwrap_or(Err(Refused::Halted.into()))?)?;
+        Ok(Claiming { node: self.clone(), request, answer })
+    }
+}
+
+impl Claiming {
+    async fn answer(&mut self) -> Result<Option<Claim>, Error> {
+        let reply = accepted((&mut self.answer).await.unwrap_or(Err(Refused::Halted.into()))?)?;
         let Reply::Claimed(claimed) = reply else { return wrong(&reply) };
         Ok(claimed.map(|claimed| {
             let Claimed { token, logs, reclaims, until } = *claimed;
-            Claim { logs, token, reclaims, until, node: self.clone() }
+            Claim { logs, token, reclaims, until, node: self.node.clone() }
         }))
     }
 }
@@ -239,15 +246,16 @@ impl Proc {
         self.change(ProcOp::Create { offset, rules, updates: true }).await
     }
 
-    /// Claims the next logs: up to `count`, and fewer if they pass 1 MiB. If there are none, or
-    /// another claim is open, it waits for up to `wait`. The future may be dropped without loss.
+    /// Claims the next logs: up to `count`, and no more than a page of a scan (4,096 logs, 1 MiB).
+    /// If there are none, or another claim is open, it waits for up to `wait`.
+    /// To drop the future gives its claim back.
     ///
     /// # Errors
     /// [`TopicError::Disabled`], [`TopicError::NameTaken`], [`TopicError::NoProc`]; see [`Topic`].
     pub async fn claim(&self, count: u32, wait: Duration) -> Result<Option<Claim>, Error> {
         let wish =
             ClaimWish { procs: vec![self.source.clone()], count, wait, skips_disabled: false };
-        self.topic.node.claim(wish, self.topic.deadline).await
+        self.topic.node.claim(wish, self.topic.deadline)?.answer().await
     }
 
     /// Its state.
@@ -335,9 +343,17 @@ impl Subscription {
     /// # Errors
     /// [`TopicError::NoProc`] when the subscription has ended. After others it can go on.
     pub async fn next(&self) -> Result<Claim, Error> {
-        let (node, procs) = (&self.proc.topic.node, slice::from_ref(&self.proc));
+        let (Proc { topic, source }, count) = (&self.proc, self.count);
+        let mut claiming = self.claiming.lock().await;
         loop {
-            if let Some(claim) = node.available(procs, self.count, LONG_WAIT).await? {
+            let call = claiming.take().map(Ok).unwrap_or_else(|| {
+                let procs = vec![source.clone()];
+                let wish = ClaimWish { procs, count, wait: LONG_WAIT, skips_disabled: true };
+                topic.node.claim(wish, topic.deadline)
+            })?;
+            let claimed = claiming.insert(call).answer().await;
+            *claiming = None;
+            if let Some(claim) = claimed?.filter(|claim| claim.left() != Some(Duration::ZERO)) {
                 return Ok(claim);
             }
         }
@@ -370,7 +386,7 @@ impl Drop for Subscription {
     }
 }
 
-impl Drop for Claiming<'_> {
+impl Drop for Claiming {
     fn drop(&mut self) {
         self.answer.close();
         match self.answer.try_recv() {

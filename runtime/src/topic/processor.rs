@@ -3,7 +3,8 @@
 //! The loops run on the node's own threads, and each run of a handler is a task of its own. So a
 //! handler that panics or hangs cannot keep its claim from being ended.
 
-use std::pin::Pin;
+use std::collections::BTreeSet;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use crate::request::HandlerError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorOptions {
     /// The topics that it reads. With one its proc has the processor's name. With several each has
-    /// a proc `{name}__{topic}`.
+    /// a proc `{name}__{topic}`. A topic that has the other of these two procs goes on with it.
     pub from: Vec<String>,
     /// The topics that get its output, each all of it.
     pub to: Vec<String>,
@@ -82,7 +83,12 @@ impl Node {
         options.check()?;
         let mut procs = Vec::new();
         for topic in &options.from {
-            let name = if options.from.len() > 1 { &format!("{name}__{topic}") } else { name };
+            let long = format!("{name}__{topic}");
+            let (usual, other) =
+                if options.from.len() > 1 { (&*long, name) } else { (name, &*long) };
+            let known = self.topic(topic).procs().await?;
+            let exists = |name: &str| known.iter().any(|proc| proc.name == name);
+            let name = if exists(other) && !exists(usual) { other } else { usual };
             self.topic(topic).proc(name, options.proc.clone()).create().await?;
             procs.push(self.topic(topic).existing_proc(name));
         }
@@ -121,6 +127,11 @@ impl ProcessorOptions {
             "a processor with a count or a concurrency of 0"
         } else if !self.from.iter().chain(&self.to).all(|topic| is_topic(topic.as_bytes())) {
             "a topic of a processor: use letters, digits, _ and -, perhaps after {partition}"
+        } else if [&self.from, &self.to]
+            .iter()
+            .any(|all| BTreeSet::from_iter(*all).len() < all.len())
+        {
+            "a processor that names a topic twice"
         } else {
             return Ok(());
         };
@@ -195,6 +206,12 @@ impl Work {
         task.spawn_on(async move { handler(given).await }, &self.executor);
         let bodies = match timeout(claim.left().unwrap_or(Duration::MAX), task.join_next()).await {
             Ok(Some(Ok(output))) => output.map_err(|error| error.text)?,
+            // The application's runtime has ended. That is no fault of the logs.
+            Ok(Some(Err(ended))) if ended.is_cancelled() => {
+                self.node.give_back(&claim.token);
+                self.stop.send_replace(true);
+                return Ok(());
+            }
             Ok(Some(Err(panic))) => return Err(panic.to_string()),
             Ok(None) | Err(_) => return Err("the handler took longer than reclaim_timeout".into()),
         };
@@ -202,7 +219,17 @@ impl Work {
         for topic in &self.options.to {
             logs.extend(bodies.iter().map(|body| (topic.clone(), body.clone())));
         }
-        match self.insist(|| claim.ack_commit(logs.clone())).await {
+        let mut acked = pin!(self.insist(|| claim.ack_commit(logs.clone())));
+        let patience = claim.left().map_or(Duration::MAX, |left| left / 4 * 3);
+        let result = match timeout(patience, &mut acked).await {
+            Ok(result) => result,
+            Err(_) => {
+                // Nor is an outage of the output's shard. The first of ack and return counts.
+                self.node.give_back(&claim.token);
+                acked.await
+            }
+        };
+        match result {
             Ok(_) | Err(Error::Topic(TopicError::NoProc)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }

@@ -106,6 +106,9 @@ impl<V: View> Applier<'_, V> {
     fn collect(&mut self, topic: &[u8], excess: Excess) -> Result<Option<u64>, Stop> {
         let (head, now) = (self.state.topics.head(topic), self.state.meta.stamp);
         let needed = self.state.topics.procs_of(topic).map(|proc| proc.next).min();
+        if needed == Some(head.first) {
+            return Ok(None);
+        }
         let is_needed = |mark: &Mark| needed.is_some_and(|needed| mark.id.seq >= needed);
         let is_excess = |mark: &Mark| {
             excess.age.is_some_and(|age| now.saturating_sub(mark.stamp) >= age)

@@ -76,8 +76,8 @@ impl<V: View> Blocks<'_, V> {
         is_late: impl Fn(&Mark) -> bool,
     ) -> Result<Option<Mark>, StoreError> {
         let mut found = None;
+        let mut middle = within.start; // A retention often finds that the oldest log stays.
         while !within.is_empty() {
-            let middle = within.start.midpoint(within.end);
             for (mark, _) in self.header_at(middle)?.logs() {
                 if !within.contains(&mark.id.seq) {
                     continue;
@@ -88,6 +88,7 @@ impl<V: View> Blocks<'_, V> {
                     within.start = mark.id.seq + 1;
                 }
             }
+            middle = within.start.midpoint(within.end);
         }
         Ok(found)
     }

@@ -165,7 +165,8 @@ pub enum TopicError {
     Disabled,
     /// The claim has ended.
     Fenced,
-    /// The claim was acked before. A proc remembers that of its last 64 claims.
+    /// The claim was acked before. A proc remembers that until a later claim has failed and 64
+    /// more were given. Then it says `Fenced`.
     Acked,
     /// The proc has never given this claim.
     NoClaim,

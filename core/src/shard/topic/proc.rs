@@ -24,6 +24,8 @@ pub(in crate::shard) struct Proc {
     claims: u64,
     /// Bit n says that the claim n before the last was acked.
     acked: u64,
+    /// The last claim before those 64 that was not acked.
+    unacked: u64,
     claim: Option<Claim>,
     pub(super) reclaims: u32,
     /// Logs before this one are handed out one by one, to find the one that fails.
@@ -193,12 +195,16 @@ impl Proc {
         match (self.claims - id.number, self.claim) {
             (0, Some(claim)) => Ok(claim),
             (back @ ..64, _) if (self.acked >> back) & 1 == 1 => Err(TopicError::Acked),
+            (64.., _) if id.number > self.unacked => Err(TopicError::Acked),
             _ => Err(TopicError::Fenced),
         }
     }
 
     fn grant(&mut self, claim: Claim, now: Clocks) {
         self.claims += 1;
+        if self.acked >> 63 == 0 {
+            self.unacked = self.claims.saturating_sub(64);
+        }
         self.acked <<= 1;
         (self.claim, self.claimed_ms) = (Some(claim), Some(now.wall_ms));
     }

@@ -16,7 +16,7 @@ use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
 use crate::shard::ending::End;
 use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX, damaged, is_expected};
-use crate::shard::topic::command::APPENDS_MAX;
+use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX};
 use crate::shard::{key, records, topic};
 use crate::store::View;
 
@@ -47,7 +47,9 @@ pub(in crate::shard) fn is_within_limits(command: &TransactionCommand<&[u8]>) ->
 }
 
 fn fit(ops: &[Op<&[u8]>]) -> bool {
-    if ops.iter().filter(|op| op.is_append()).count() > APPENDS_MAX {
+    if ops.iter().filter(|op| op.is_append()).count() > APPENDS_MAX
+        || ops.iter().map(Op::logs).sum::<usize>() > LOGS_MAX
+    {
         return false;
     }
     let mut range_keys = 0;
@@ -138,11 +140,12 @@ impl<V: View> Applier<'_, V> {
                 return Ok(TransactionOutcome::Locked);
             }
         }
-        if let Some(op) = self.first_conflict(ops)? {
-            return Ok(TransactionOutcome::Conflict { op });
-        }
+        // Refusals come first: a repeated ack conflicts with what its first try has changed.
         if let Some(error) = self.state.topics.first_refusal(ops) {
             return Ok(TransactionOutcome::Refused(error));
+        }
+        if let Some(op) = self.first_conflict(ops)? {
+            return Ok(TransactionOutcome::Conflict { op });
         }
         self.change(ops)?;
         Ok(TransactionOutcome::Committed)
@@ -168,11 +171,11 @@ impl<V: View> Applier<'_, V> {
         {
             return Ok(TransactionOutcome::Locked);
         }
-        if let Some(op) = self.first_conflict(ops)? {
-            return Ok(TransactionOutcome::Conflict { op });
-        }
         if let Some(error) = self.state.topics.first_refusal(ops) {
             return Ok(TransactionOutcome::Refused(error));
+        }
+        if let Some(op) = self.first_conflict(ops)? {
+            return Ok(TransactionOutcome::Conflict { op });
         }
         if claims.iter().any(|claim| self.reads_ended_key(claim)) {
             return Ok(TransactionOutcome::Locked);

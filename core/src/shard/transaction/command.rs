@@ -74,6 +74,16 @@ pub enum Op<B> {
 }
 
 impl<B> Op<B> {
+    /// How many logs it adds.
+    #[must_use]
+    pub fn logs(&self) -> usize {
+        if let Self::Topic { op: TopicOp::Append { bodies, .. }, .. } = self {
+            bodies.len()
+        } else {
+            0
+        }
+    }
+
     /// Whether it adds logs.
     #[must_use]
     pub fn is_append(&self) -> bool {
