@@ -10,7 +10,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 
 use crate::file::{self, Origins};
 use crate::stop::{Code, Stop};
-use crate::{elect, lock, out, sem, txn};
+use crate::{elect, lock, out, sem, topic, txn};
 
 /// A library that makes a program a member of a cluster, and its command line.
 #[derive(Debug, Parser)]
@@ -76,6 +76,8 @@ pub(crate) enum Command {
     Kv(Kv),
     /// Commit reads and changes of any partitions as one transaction
     Txn(txn::Txn),
+    /// Commit, read and remove logs of topics, and look after their procs
+    Topic(topic::Topic),
     /// Hold semaphores by hand, and see who holds and awaits what
     Sem(sem::Sem),
     /// Run a command while a lock is held

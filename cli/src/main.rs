@@ -40,6 +40,7 @@ mod sem;
 mod serve;
 mod status;
 mod stop;
+mod topic;
 mod txn;
 mod under;
 
@@ -71,6 +72,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Leave(args) => on_tokio(members::leave(&common, &args)),
         Command::Kv(args) => on_tokio(kv::run(&common, &args)),
         Command::Txn(args) => on_tokio(txn::run(&common, &args)),
+        Command::Topic(args) => on_tokio(topic::run(&common, &args)),
         Command::Sem(args) => on_tokio(sem::run(&common, &args)),
         Command::Lock(args) => on_tokio(lock::run(&common, &args)),
         Command::Elect(args) => on_tokio(elect::elect(&common, &args)),

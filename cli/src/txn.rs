@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 
 use clap::Args;
-use libring::{Bytes, Error, Expect, Revision, Token, Transaction};
+use libring::{Bytes, ClaimToken, Error, Expect, Revision, Token, Transaction};
 use serde_json::{Map, Value, json};
 
 use crate::args::Common;
@@ -25,7 +25,7 @@ pub(crate) struct Txn {
     line: Vec<String>,
 }
 
-/// One line: the partition or semaphore, the key or holder, and what to do with them.
+/// One line: the partition, semaphore or topic, the key, holder or body, and what to do with them.
 #[derive(Debug, PartialEq, Eq)]
 struct Line {
     name: String,
@@ -40,6 +40,8 @@ enum Verb {
     Delete,
     Expect(Expect<Bytes>),
     Release(Token),
+    Append,
+    Ack(ClaimToken),
 }
 
 /// Commits the script, and prints what it has read.
@@ -78,6 +80,8 @@ async fn carry_out(t: &Transaction, lines: &[Line]) -> Result<Vec<Option<Bytes>>
             Verb::Delete => t.delete(name, key),
             Verb::Expect(expect) => t.expect(name, key, expect.clone()),
             Verb::Release(token) => t.release_as(name, key, *token),
+            Verb::Append => t.append(name, key),
+            Verb::Ack(token) => t.ack(token),
         }
     }
     Ok(found)
@@ -144,6 +148,10 @@ fn parse_line(text: &str) -> Result<Option<Line>, String> {
             (name, key, Verb::Expect(Expect::Revision(revision)))
         }
         ["release", name, token, holder] => (name, holder, Verb::Release(Token(number(token)?))),
+        ["append", topic, body] => (topic, body, Verb::Append),
+        ["ack", token] => {
+            ("", "", Verb::Ack(token.parse::<ClaimToken>().map_err(|e| e.to_string())?))
+        }
         [verb, ..] => {
             return Err(match FORMS.iter().find(|form| form.split(' ').next() == Some(verb)) {
                 Some(form) => format!("write `{form}`, with quotes around what has blanks"),
@@ -158,7 +166,7 @@ fn mistake(line: usize, problem: &str) -> Stop {
     Stop::new(Code::Usage, format!("txn: line {line}: {problem}"))
 }
 
-const FORMS: [&str; 7] = [
+const FORMS: [&str; 9] = [
     "get PARTITION KEY",
     "put PARTITION KEY VALUE",
     "del PARTITION KEY",
@@ -166,6 +174,8 @@ const FORMS: [&str; 7] = [
     "expect-absent PARTITION KEY",
     "expect-revision PARTITION KEY REVISION",
     "release SEMAPHORE TOKEN HOLDER",
+    "append TOPIC BODY",
+    "ack TOKEN",
 ];
 
 #[cfg(test)]

@@ -1,0 +1,113 @@
+//! Topics on real processes: `ring topic`, and a pipeline whose stages and members are killed.
+
+use std::collections::BTreeSet;
+use std::env;
+use std::fs::{self, File};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tests::members::Members;
+use tests::program::{Exit, Program};
+
+fn topic(members: &Members, words: &str) -> Exit {
+    members.run(&["topic"].into_iter().chain(words.split(' ')).collect::<Vec<_>>())
+}
+
+fn bodies(exit: &Exit) -> Vec<&str> {
+    exit.ok().lines().filter_map(|line| Some(line.split_once('\t')?.1)).collect()
+}
+
+fn parsed(exit: &Exit) -> Value {
+    serde_json::from_str(exit.ok()).expect("one line of JSON")
+}
+
+#[test]
+fn logs_are_committed_read_followed_claimed_and_removed() {
+    let mut members = Members::new(1, 4);
+    members.start_all();
+    let run = |words: &str| topic(&members, words);
+    let follower = Program::spawn(members.calling(&[0], &["topic", "tail", "-f", "t"]));
+    run("range t").refused(1, &["\"t\"", "no such topic"]);
+    run("commit a/b x").refused(5, &["a topic's name"]);
+    run("range t --from 1-").refused(2, &["MS-SEQ"]);
+    run("gc t").refused(2, &["--age"]);
+    run("gc t --age 7").refused(2, &["7d"]);
+
+    let id = run("commit t a").ok().trim().to_owned();
+    let file = members.dir().join("lines");
+    fs::write(&file, "b\r\nc\nd").expect("the temporary directory can be written");
+    let lines = File::open(&file).expect("just written").into();
+    let piped = Program::spawn_with_input(members.calling(&[0], &["topic", "commit", "t"]), lines);
+    assert_eq!(piped.wait_exit().ok().lines().count(), 3);
+    let _: String = follower.wait_line("-3\td");
+    follower.interrupt();
+    assert_eq!(bodies(&follower.wait_exit()), ["a", "b", "c", "d"]);
+    assert_eq!(bodies(&run(&format!("range t --from {id} --to :3 --exclusive"))), ["b", "c"]);
+    assert_eq!(bodies(&run("range t --reverse --limit 2")), ["d", "c"]);
+    assert_eq!(bodies(&run("tail t -n 2")), ["c", "d"]);
+    assert_eq!(parsed(&run("range t --to :0 --json")), json!({ "id": id, "body": "a" }));
+
+    let claim = run("claim t p --count 2 --reclaim-timeout 10m");
+    assert_eq!(bodies(&claim), ["a", "b"]);
+    let token = claim.ok().lines().next().expect("the token comes first");
+    run("claim t p").refused(1, &["another claim is open"]);
+    assert_eq!(parsed(&run("procs --json"))["procs"][0]["claim"], token);
+    let both = members.run(&["txn", "-e", &format!("ack {token}"), "-e", "append u ab"]);
+    assert_eq!((both.ok().trim(), bodies(&run("range u"))), ("committed", vec!["ab"]));
+    assert_eq!(run("disable p").ok().trim(), "disabled");
+    run("claim t p").refused(5, &["resume it"]);
+    assert_eq!(run("gc t --age 0s").ok().trim(), "removed 2");
+    assert_eq!(run("destroy p").ok().trim(), "removed");
+    run("resume p").refused(1, &["no such proc"]);
+    assert_eq!(run("gc --all --count 1").ok().trim(), "removed 1");
+    assert_eq!(parsed(&run("list --json"))["topics"][0]["length"], 1);
+}
+
+/// Kill -9 of one of three stages and of one member, `RING_CYCLES` times (3 without it).
+#[test]
+fn each_log_passes_a_pipeline_once_while_stages_and_members_are_killed() {
+    let cycles = env::var("RING_CYCLES").map_or(3, |text| text.parse().expect("a number"));
+    let mut members = Members::new(3, 8);
+    let shards = [&b"one"[..], b"two", b"three"].map(|name| ring_core::ring::shard_of(name, 8));
+    assert!(shards[0] != shards[1] || shards[1] != shards[2], "an ack_commit spans two shards");
+    members.start_all();
+    let addresses = members.addresses();
+    let start = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_stage"));
+        command.arg(&addresses);
+        let stage = Program::spawn(command);
+        let _: String = stage.wait_line("is through");
+        stage
+    };
+    let mut said = String::new();
+    let mut kill = |stage: &Program| {
+        assert!(!stage.has_ended(), "{}", stage.output());
+        stage.kill();
+        said += &stage.output();
+    };
+    let mut stages = [(); 3].map(|()| start());
+    for cycle in 0..cycles {
+        let victim = cycle % 3;
+        kill(&stages[victim]);
+        members.kill(victim);
+        stages[victim] = start();
+        members.start(victim);
+        members.wait_up(victim);
+    }
+    stages.iter().for_each(kill);
+    let fed = topic(&members, "range one");
+    start().kill(); // Its first log comes through behind all those.
+
+    let sent = bodies(&fed);
+    assert_eq!(BTreeSet::from_iter(&sent).len(), sent.len(), "no commit happened twice");
+    let kept = BTreeSet::from_iter(fed.ok().lines());
+    let acknowledged: Vec<_> = said.lines().filter_map(|l| l.split_once("committed ")).collect();
+    assert!(acknowledged.len() >= cycles);
+    for (_, log) in acknowledged {
+        assert!(kept.contains(&*log.replace(' ', "\t")), "{log} is lost");
+    }
+    for later in ["two", "three"] {
+        let through = topic(&members, &format!("range {later} --limit {}", sent.len()));
+        assert!(bodies(&through) == sent, "{later} differs from the {} logs of one", sent.len());
+    }
+}
