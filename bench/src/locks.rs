@@ -112,7 +112,7 @@ type Held = Vec<[Cores; 2]>;
 pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut notes = Vec::new();
     let ring = cluster::ring::build()?;
-    let results = cluster::beside_etcd(plan.rounds, &mut notes, |system, round| {
+    let results = cluster::beside(System::Etcd, plan.rounds, &mut notes, |system, round| {
         run_round(plan, system, &ring, round)
     })?;
     let (changed, held) = run_one_lock(plan, &ring)?;
@@ -147,7 +147,7 @@ fn run_round(
             }
             #[cfg(not(feature = "peers"))]
             System::Etcd => unreachable!("left out by `available`"),
-            System::Redis => unreachable!("it is not asked for"),
+            System::Redis | System::JetStream => unreachable!("it is not asked for"),
         }
     })
 }

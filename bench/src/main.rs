@@ -14,6 +14,7 @@ mod report;
 mod requests;
 mod ring;
 mod simulator;
+mod topics;
 mod transactions;
 
 use std::fs;
@@ -69,6 +70,8 @@ enum What {
     Locks(TurnsArguments),
     /// Transactions, beside puts and etcd.
     Transactions(TurnsArguments),
+    /// Topics and procs, beside puts and JetStream.
+    Topics(TurnsArguments),
     /// How fast the simulator is.
     Sim,
     /// The hash ring: lookups, balance, what moves.
@@ -189,6 +192,7 @@ fn main() -> ExitCode {
         | What::Cluster(_)
         | What::Locks(_)
         | What::Transactions(_)
+        | What::Topics(_)
         | What::Sim
         | What::Ring
         | What::Requests(_)
@@ -219,6 +223,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         "cluster",
         "locks",
         "transactions",
+        "topics",
         "requests",
         "sim",
         "ring",
@@ -234,6 +239,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         | What::Cluster(_)
         | What::Locks(_)
         | What::Transactions(_)
+        | What::Topics(_)
         | What::Sim
         | What::Ring
         | What::Requests(_)
@@ -290,7 +296,8 @@ impl Common {
                 data,
             })?,
             What::Locks(given) => locks::run(&self.locks(given))?,
-            What::Transactions(given) => transactions::run(&self.transactions(given))?,
+            What::Transactions(given) => transactions::run(&self.turns(given, 0.8))?,
+            What::Topics(given) => topics::run(&self.turns(given, 1.5))?,
             What::Sim => simulator::run(self.pick(40, 10))?,
             What::Ring => ring::run(&ring::Plan {
                 members: vec![3, 10, 100, 1000],
@@ -354,11 +361,11 @@ impl Common {
         }
     }
 
-    fn transactions(&self, given: &TurnsArguments) -> transactions::Plan {
+    fn turns(&self, given: &TurnsArguments, seconds: f64) -> transactions::Plan {
         transactions::Plan {
             callers: given.callers.clone(),
             rounds: given.rounds.unwrap_or(self.pick(3, 1)),
-            window: Duration::from_secs_f64(self.pick(0.8, 0.5)),
+            window: Duration::from_secs_f64(self.pick(seconds, 0.5)),
             data: self.data.clone(),
         }
     }

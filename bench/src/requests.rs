@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use crate::process::{Directory, Server, free_ports, own_cpu};
 use crate::report::{Columns, Section, float, median, show};
 
-mod nats;
+pub(crate) mod nats;
 
 /// How it is measured.
 #[derive(Clone, Debug)]

@@ -40,6 +40,9 @@ pub(crate) enum System {
     Spread,
     Etcd,
     Redis,
+    /// Only beside topics.
+    #[value(skip)]
+    JetStream,
 }
 
 /// How it is measured.
@@ -115,6 +118,7 @@ impl System {
             Self::Spread => "libring, spread",
             Self::Etcd => "etcd",
             Self::Redis => "redis",
+            Self::JetStream => "JetStream",
         }
     }
 
@@ -124,6 +128,7 @@ impl System {
             Self::Ring | Self::Spread => return None,
             Self::Etcd => "etcd",
             Self::Redis => "redis-server",
+            Self::JetStream => return crate::topics::peer_missing(),
         };
         if !cfg!(feature = "peers") {
             return Some(format!("{program}: this was built without --features peers"));
@@ -200,6 +205,7 @@ pub(crate) fn with_client<U: Use>(
             }
             #[cfg(not(feature = "peers"))]
             System::Etcd | System::Redis => unreachable!("left out by `available`"),
+            System::JetStream => unreachable!("it has no keys"),
         }
     })
 }
@@ -253,13 +259,14 @@ impl Use for Measure<'_> {
     }
 }
 
-/// Runs rounds in which libring and etcd take turns, and notes what went wrong.
-pub(crate) fn beside_etcd(
+/// Runs rounds in which libring and a peer take turns, and notes what went wrong.
+pub(crate) fn beside(
+    peer: System,
     rounds: usize,
     notes: &mut Vec<String>,
-    run_round: impl Fn(System, usize) -> Result<Vec<(Place, Measured)>, String>,
+    mut run_round: impl FnMut(System, usize) -> Result<Vec<(Place, Measured)>, String>,
 ) -> Result<Results, String> {
-    let all = [System::Ring, System::Spread, System::Etcd];
+    let all = [System::Ring, System::Spread, peer];
     let systems = available(&all, notes);
     let mut results = Results::new();
     for round in 0..rounds {

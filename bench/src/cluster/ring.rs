@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{env, io};
 
 use bytes::Bytes;
-use libring::{Lock, Node, Options, Partition};
+use libring::{Lock, Node, Options, Partition, Topic};
 use ring_core::ring::shard_of;
 
 use super::load::Client;
@@ -82,6 +82,11 @@ impl Ring {
     pub(crate) fn lock(&self, number: u64) -> Lock {
         let partition = self.partition(number).name();
         self.node.lock(&format!("{{{partition}}}lock-{number}"))
+    }
+
+    /// A topic in that shard.
+    pub(crate) fn topic(&self, number: u64, name: &str) -> Topic {
+        self.node.topic(&format!("{{{}}}{name}", self.partition(number).name()))
     }
 
     fn partition(&self, key: u64) -> &Partition {

@@ -28,13 +28,13 @@ pub(super) fn start(port: u16, dir: &Path) -> Result<Server, String> {
 
 /// What waits to be written, all at once.
 #[derive(Default)]
-struct Outgoing {
+pub(crate) struct Outgoing {
     bytes: Mutex<BytesMut>,
     more: Notify,
 }
 
 impl Outgoing {
-    fn publish(&self, subject: &str, reply: &str, body: &[u8]) {
+    pub(crate) fn publish(&self, subject: &str, reply: &str, body: &[u8]) {
         let head = format!("PUB {subject} {reply} {}\r\n", body.len());
         let mut bytes = self.bytes.lock();
         bytes.extend_from_slice(head.as_bytes());
@@ -57,14 +57,14 @@ impl Outgoing {
 }
 
 /// A message: its subject, where to answer, its body.
-struct Message {
-    subject: String,
-    reply: Option<String>,
-    body: Bytes,
+pub(crate) struct Message {
+    pub(crate) subject: String,
+    pub(crate) reply: Option<String>,
+    pub(crate) body: Bytes,
 }
 
 /// Connects, subscribes, and gives each message to `take`.
-async fn connect(
+pub(crate) async fn connect(
     port: u16,
     subscribe: &str,
     take: impl Fn(&Outgoing, Message) + Send + 'static,

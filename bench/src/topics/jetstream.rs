@@ -1,0 +1,174 @@
+//! JetStream: three processes `nats-server`, asked by its JSON API (docs.nats.io, "JetStream wire
+//! API Reference").
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::{sleep, timeout};
+
+use super::{COMMIT, CONSUME, COUNT, PROCS, SMALL, WARMUP};
+use crate::cluster::load::{Caller, Span};
+use crate::cluster::{self, Measured, Place, Servers};
+use crate::process::{Server, free_ports};
+use crate::requests::nats::{self, Message, Outgoing};
+use crate::transactions::Plan;
+
+/// One connection, with a mailbox for each caller.
+struct Connection {
+    inbox: &'static str,
+    outgoing: Arc<Outgoing>,
+    mailboxes: Arc<Mutex<HashMap<String, UnboundedSender<Message>>>>,
+}
+
+/// One caller: a publisher, or the consumer of its name.
+struct Asker {
+    name: String,
+    reply: String,
+    consumes: bool,
+    outgoing: Arc<Outgoing>,
+    mailbox: UnboundedReceiver<Message>,
+}
+
+/// What the server says of itself, if it is new enough to sync always.
+pub(super) fn version() -> Option<String> {
+    let output = Command::new("nats-server").arg("--version").output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let version = text.trim().rsplit_once('v')?.1;
+    let numbers: Vec<u32> = version.split('.').map_while(|part| part.parse().ok()).collect();
+    (numbers[..] >= [2, 10][..]).then(|| format!("nats-server {version}"))
+}
+
+pub(super) async fn run_round(
+    plan: &Plan,
+    dir: &Path,
+    round: usize,
+) -> Result<Vec<(Place, Measured)>, String> {
+    let ports = free_ports(6)?;
+    let servers = start(dir, &ports)?;
+    let stream = json!({ "name": "t", "subjects": ["t"], "num_replicas": 3, "storage": "file" });
+    let made =
+        Connection::open(ports[0], "first").await?.set_up("STREAM.CREATE.t", &stream).await?;
+    // Each server is named after its port. The load goes to the leader, as that of libring does.
+    let leader = made["cluster"]["leader"].as_str().and_then(|name| name[1..].parse().ok());
+    let connection = Connection::open(leader.ok_or("no leader")?, "load").await?;
+    let publish = async |callers, window| {
+        let askers = (0..callers).map(|_| connection.asker(false)).collect();
+        cluster::measure(&servers, round, Span { warmup: WARMUP, window }, askers).await
+    };
+    let mut all = Vec::new();
+    for &callers in &plan.callers {
+        all.push(((COMMIT, callers), publish(callers, plan.window).await));
+    }
+    let length = async || connection.set_up("STREAM.INFO.t", &json!({})).await;
+    while length().await?["state"]["messages"].as_u64() < Some(BACKLOG) {
+        publish(256, plan.window).await;
+    }
+    let askers: Vec<Asker> = (0..PROCS).map(|_| connection.asker(true)).collect();
+    for Asker { name, .. } in &askers {
+        let config = json!({ "durable_name": name, "ack_policy": "all" });
+        let consumer = json!({ "stream_name": "t", "config": config });
+        connection.set_up(&format!("CONSUMER.DURABLE.CREATE.t.{name}"), &consumer).await?;
+    }
+    let span = Span { warmup: WARMUP, window: plan.window };
+    all.push(((CONSUME, PROCS), cluster::measure(&servers, round, span, askers).await));
+    Ok(all)
+}
+
+fn start(dir: &Path, ports: &[u16]) -> Result<Servers, String> {
+    let (clients, peers) = ports.split_at(3);
+    let routes: Vec<String> = peers.iter().map(|port| format!("nats://127.0.0.1:{port}")).collect();
+    let mut servers = Vec::new();
+    for (client, peer) in clients.iter().zip(peers) {
+        let name = format!("n{client}");
+        let config = json!({
+            "server_name": name,
+            "listen": format!("127.0.0.1:{client}"),
+            "jetstream": { "store_dir": dir.join(&name), "sync_interval": "always" },
+            "cluster": { "name": "bench", "listen": format!("127.0.0.1:{peer}"), "routes": routes },
+        });
+        let file = dir.join(format!("{name}.conf"));
+        fs::write(&file, format!("{config:#}\n"))
+            .map_err(|e| format!("{}: {e}", file.display()))?;
+        let words = ["nats-server", "--config", &file.to_string_lossy()].map(String::from);
+        servers.push(Server::spawn(&name, &words, dir)?);
+    }
+    Ok(Servers { servers, addresses: Vec::new() })
+}
+
+impl Connection {
+    async fn open(port: u16, inbox: &'static str) -> Result<Self, String> {
+        let mailboxes = Arc::<Mutex<HashMap<String, UnboundedSender<Message>>>>::default();
+        let known = Arc::clone(&mailboxes);
+        let subjects = format!("{inbox}.*");
+        let outgoing = nats::connect(port, &subjects, move |_, message| {
+            // A log keeps its own subject. Its consumer is named in the subject of its ack.
+            let mut words = message.reply.as_ref().unwrap_or(&message.subject).split('.');
+            let known = known.lock();
+            if let Some(mailbox) = words.find_map(|word| known.get(word)) {
+                drop(mailbox.send(message));
+            }
+        });
+        Ok(Self { inbox, outgoing: outgoing.await?, mailboxes })
+    }
+
+    fn asker(&self, consumes: bool) -> Asker {
+        let (mut mailboxes, (sender, mailbox)) = (self.mailboxes.lock(), unbounded_channel());
+        let name = format!("c{}", mailboxes.len());
+        mailboxes.insert(name.clone(), sender);
+        let (reply, outgoing) = (format!("{}.{name}", self.inbox), Arc::clone(&self.outgoing));
+        Asker { name, reply, consumes, outgoing, mailbox }
+    }
+
+    /// Asks the API until the cluster is ready for it.
+    async fn set_up(&self, what: &str, body: &Value) -> Result<Value, String> {
+        let mut problem = String::new();
+        for _ in 0..30 {
+            let (subject, body) = (format!("$JS.API.{what}"), body.to_string());
+            match self.asker(false).ask(&subject, body.as_bytes(), 1).await {
+                Ok(answer) => {
+                    return serde_json::from_slice(&answer.body).map_err(|e| e.to_string());
+                }
+                Err(said) => problem = said,
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+        Err(format!("{what}: {problem}"))
+    }
+}
+
+impl Asker {
+    /// The last of so many answers.
+    async fn ask(&mut self, subject: &str, body: &[u8], answers: u16) -> Result<Message, String> {
+        self.outgoing.publish(subject, &self.reply, body);
+        let last = async {
+            for _ in 1..answers {
+                self.mailbox.recv().await;
+            }
+            self.mailbox.recv().await
+        };
+        let last = timeout(Duration::from_secs(5), last).await.ok().flatten().ok_or("no answer")?;
+        let text = String::from_utf8_lossy(&last.body);
+        if text.contains("\"error\"") { Err(text.into_owned()) } else { Ok(last) }
+    }
+}
+
+impl Caller for Asker {
+    async fn call(&mut self) -> Result<(), String> {
+        if !self.consumes {
+            return self.ask("t", &[b'x'; SMALL], 1).await.map(drop);
+        }
+        let next = format!("$JS.API.CONSUMER.MSG.NEXT.t.{}", self.name);
+        let last = self.ask(&next, COUNT.to_string().as_bytes(), COUNT).await?;
+        self.ask(&last.reply.ok_or("a log that cannot be acked")?, b"+ACK", 1).await.map(drop)
+    }
+}
+
+/// Logs of the stream before it is read: more than a consumer takes in a window.
+const BACKLOG: u64 = 20_000;
