@@ -32,6 +32,7 @@
 #define RING_EV_LOST 28
 #define RING_EV_LEASE_LOST 29
 #define RING_EV_ELECTED 30
+#define RING_EV_TOPIC_AHEAD 31
 #define RING_CODE_TOO_LARGE 4294967295
 #define RING_CODE_PANICKED 4294967294
 #define RING_CODE_DROPPED 4294967293
@@ -121,6 +122,7 @@
 #define RING_IN_DISCONNECTED 5
 #define RING_IN_STORED 6
 #define RING_IN_STORE_FAILED 7
+#define RING_IN_WALL_CLOCK 8
 #define RING_FX_NONE 0
 #define RING_FX_CONNECT 1
 #define RING_FX_SEND 2
@@ -129,6 +131,35 @@
 #define RING_FX_DISCARD 5
 #define RING_FX_EVENT 6
 #define RING_FX_HALT 7
+#define RING_PROC_EXISTING 1
+#define RING_PROC_CONTINUE 2
+#define RING_OP_COMMIT 29
+#define RING_OP_RANGE 30
+#define RING_OP_TAIL 31
+#define RING_OP_TOPICS 32
+#define RING_OP_GC 33
+#define RING_OP_RETAIN 34
+#define RING_OP_PROC_CREATE 35
+#define RING_OP_SUBSCRIBE 36
+#define RING_OP_CLAIM 37
+#define RING_OP_ACK 38
+#define RING_OP_RECLAIM 39
+#define RING_OP_GIVE_BACK 40
+#define RING_OP_PROC_INSPECT 41
+#define RING_OP_PROC_DISABLE 42
+#define RING_OP_PROC_RESUME 43
+#define RING_OP_PROC_DESTROY 44
+#define RING_OP_PROCS 45
+#define RING_OP_WAIT_FOR_PROCS 46
+#define RING_SKIP_START 64
+#define RING_SKIP_END 128
+#define RING_SKIP_DISABLED 256
+#define RING_BY_AGE 512
+#define RING_BY_BYTES 1024
+#define RING_BY_COUNT 2048
+#define RING_STEP_APPEND 6
+#define RING_STEP_ACK 7
+#define RING_EV_LOG 32
 #define RING_ABI 0
 typedef struct ring_core_t ring_core_t;
 typedef struct ring_cq_t ring_cq_t;
@@ -224,6 +255,15 @@ typedef struct {
   ring_bytes_t value;
 } ring_step_t;
 typedef struct {
+  uint32_t flags;
+  uint32_t max_reclaims;
+  int64_t reclaim_timeout_ns;
+  ring_bytes_t topic;
+  ring_bytes_t name;
+  ring_bytes_t offset;
+  ring_bytes_t dead_letter;
+} ring_proc_t;
+typedef struct {
   uint32_t size;
   uint16_t op;
   uint16_t flags;
@@ -250,6 +290,13 @@ typedef struct {
   int64_t lease_ns;
   const ring_step_t *steps;
   size_t n_steps;
+  const ring_pair_t *logs;
+  size_t n_logs;
+  const ring_proc_t *procs;
+  size_t n_procs;
+  int64_t wait_ns;
+  int64_t age_ns;
+  uint64_t max_bytes;
 } ring_op_t;
 typedef struct {
   uint32_t size;
@@ -307,6 +354,13 @@ typedef struct {
 #define RING_NOT_HELD -24
 #define RING_OLD_CLUSTER -25
 #define RING_LOCKED -26
+#define RING_NO_TOPIC -27
+#define RING_NO_PROC -28
+#define RING_NAME_TAKEN -29
+#define RING_DISABLED -30
+#define RING_ACKED -31
+#define RING_NO_CLAIM -32
+#define RING_COLLECTED -33
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);

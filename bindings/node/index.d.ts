@@ -1,6 +1,11 @@
 /// <reference types="node" />
 import { EventEmitter } from 'node:events';
 import { Duplex, Readable, Writable } from 'node:stream';
+import type { Claim, ClaimOptions, LogBody, LogId, NewLog, Proc, ProcInfo } from './topics.js';
+import type { Processor, ProcessorHandler, ProcessorOptions } from './topics.js';
+import type { PruneOptions, Topic, TopicInfo } from './topics.js';
+
+export * from './topics.js';
 
 /** A key or a value: bytes, or a text as UTF-8. */
 export type Bytes = string | Uint8Array | ArrayBuffer | ArrayBufferView;
@@ -356,6 +361,7 @@ export interface Events {
   gathering: [{ found: string[]; expect: number }];
   lost: [{ member: MemberId | undefined; shards: number; reason: string }];
   leaseLost: [{ name: string | undefined; holder: string; token: number }];
+  topicAhead: [{ topic: string; ms: number }];
   stays: [{ reason: string }];
   left: [];
   halt: [RingError];
@@ -397,6 +403,29 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
     work: (transaction: Transaction) => T | Promise<T>,
     options?: CallOptions,
   ): Promise<T>;
+  topic(name: string): Topic;
+  /** Adds logs to any topics, all or none. */
+  commit(logs: readonly NewLog[], options?: CallOptions): Promise<LogId[]>;
+  commit(log: NewLog, options?: CallOptions): Promise<LogId>;
+  topics(options?: CallOptions): Promise<TopicInfo[]>;
+  procs(options?: CallOptions): Promise<ProcInfo[]>;
+  /** As `topic.gc`, for every topic. */
+  gc(options: PruneOptions): Promise<number>;
+  findProc(name: string, options?: CallOptions): Promise<Proc>;
+  /** Claims from any of these procs. Those that have logs take turns. */
+  available(procs: Proc[], options?: ClaimOptions): Promise<Claim | undefined>;
+  ack(token: string, options?: CallOptions): Promise<void>;
+  ackCommit(token: string, logs: NewLog | NewLog[], options?: CallOptions): Promise<LogId[]>;
+  reclaim(token: string, options?: CallOptions): Promise<void>;
+  giveBack(token: string, options?: CallOptions): Promise<void>;
+  /** Until these procs (default: all) have acked all logs. Without `timeout` there is no limit. */
+  waitForProcs(names?: string | string[], options?: CallOptions): Promise<void>;
+  /** Given the path or URL of a module, its default export runs on worker threads. */
+  processor(
+    name: string,
+    options: ProcessorOptions,
+    handler: ProcessorHandler | string | URL,
+  ): Promise<Processor>;
   /** Without a number of permits the semaphore must exist. */
   semaphore(name: string, permits?: number): Semaphore;
   lock(name: string): Lock;
@@ -469,8 +498,12 @@ export class Transaction {
   release(lease: Lease): void;
   /** As `release`, for a holder of `semaphore.acquireAs`. */
   releaseAs(name: string, holder: string, token: number): void;
+  /** Adds a log with the commit, which resolves with the ids. */
+  append(topic: string, body: LogBody): void;
+  /** Acks a claim with the commit. It commits only if the claim is still open. */
+  ack(token: string): void;
   /** Makes all changes or none. Await all reads first. Not inside `node.transact`. */
-  commit(): Promise<void>;
+  commit(): Promise<LogId[]>;
 }
 
 /** What only some can hold at once: others wait, and the first that came is the next. */

@@ -4,19 +4,26 @@ const addon = require('./lib/addon.js');
 const { HandlerError, RingError } = require('./lib/error.js');
 const { RingNode, open } = require('./lib/node.js');
 const { Lease } = require('./lib/lease.js');
+const { Log } = require('./lib/log.js');
 const { Partition } = require('./lib/partition.js');
+const { Claim, Proc } = require('./lib/proc.js');
 const { Election, Lock, Semaphore } = require('./lib/semaphore.js');
+const { Topic } = require('./lib/topic.js');
 const { Transaction } = require('./lib/transaction.js');
 
 module.exports = {
+  Claim,
   Election,
   HandlerError,
   Lease,
   Lock,
+  Log,
   Partition,
+  Proc,
   RingError,
   RingNode,
   Semaphore,
+  Topic,
   Transaction,
   open,
   version: addon.version,

@@ -1,5 +1,5 @@
 import libring from './index.js';
 
 export const { Election, HandlerError, Lease, Lock, Partition, RingError, RingNode } = libring;
-export const { Semaphore, Transaction, open, version } = libring;
+export const { Claim, Log, Proc, Semaphore, Topic, Transaction, open, version } = libring;
 export default libring;

@@ -15,6 +15,7 @@ use crate::fault::Fault;
 use crate::queue::Event;
 use crate::semaphore;
 use crate::status::{self, ring_status_t};
+use crate::topic::answers;
 use crate::transaction;
 use crate::types::{
     RING_EV_DONE, RING_EV_FAULT, RING_EV_GATHERING, RING_EV_HALTED, RING_EV_LEADER,
@@ -72,6 +73,10 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         Ok(Reply::Semaphore(outcome)) => semaphore::done(event, &outcome),
         Ok(Reply::SemaphoreAnswer(answer)) => semaphore::found(event, &answer),
         Ok(Reply::Committed) => event,
+        Ok(Reply::Appended(ids)) => answers::appended(event, &ids),
+        Ok(Reply::Topic(outcome)) => answers::done(event, outcome),
+        Ok(Reply::TopicAnswer(answer)) => answers::found(event, &answer),
+        Ok(Reply::Claimed(None)) => answers::unclaimed(tag, id),
         Ok(Reply::Conflict(conflict)) => transaction::conflict(tag, id, conflict),
         Ok(
             Reply::Page { .. }
@@ -79,10 +84,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             | Reply::Compacted { .. }
             | Reply::Transactions(_)
             | Reply::Placed { .. }
-            | Reply::Appended(_)
-            | Reply::Topic(_)
-            | Reply::TopicAnswer(_)
-            | Reply::Claimed(_)
+            | Reply::Claimed(Some(_))
             | Reply::Step(_),
         ) => {
             let fault = Fault::new(status::RING_PANICKED, "a reply of the wrong kind");

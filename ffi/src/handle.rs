@@ -369,6 +369,8 @@ impl Handle {
         }
         let action = match op.what {
             What::Call(action) => action,
+            What::Topic(call) => return self.begin_topic((tag, timeout), *call, sink),
+            What::Job(job) => return self.begin_job((tag, partition, timeout), *job, sink),
             What::Hold(hold) => return self.begin_hold((tag, partition, timeout), *hold, sink),
             What::Contended => return self.begin_contended((tag, timeout), sink),
             What::Status(member) => {
@@ -449,6 +451,17 @@ impl Handle {
             }
             (answer, _) => this.end(tag, request, answer, &sink),
         };
+        self.submit_action(partition, action, timeout, told)
+    }
+
+    /// Hands a call to the node, and says its id.
+    pub(crate) fn submit_action(
+        &self,
+        partition: &str,
+        action: Action,
+        timeout: Option<Duration>,
+        told: impl FnOnce(RequestId, Result<Reply, Error>) + Send + 'static,
+    ) -> Result<u64, Fault> {
         let begun = if let Action::Transaction(TransactionAction::Commit { ops }) = action {
             self.node.submit_transaction(ops, timeout, told)
         } else {

@@ -30,6 +30,7 @@
 //! | [`op`] | operations: from the header's struct to core's actions |
 //! | [`scan`] | the pages of a scan and of a watch |
 //! | [`semaphore`] | semaphores, locks and elections: operations read, answers told |
+//! | [`topic`] | topics and procs |
 //! | [`transaction`] | the steps of a transaction, and its conflict |
 //!
 //! `unsafe` stands only in the modules that export and in `raw`, `guard` and `wake`. The others are
@@ -68,6 +69,7 @@ mod serve;
 mod status;
 mod stream;
 mod sync;
+mod topic;
 mod transaction;
 mod types;
 mod wake;

@@ -24,14 +24,16 @@ use ring_core::{Config, Input, Node, Outbox, Restored, World, carry_out};
 
 use crate::event::{done, event_from, failed};
 use crate::fault::{Fault, code_of_refused};
-use crate::op::{Listed, Op, There, What, answered};
+use crate::op::{Listed, Op, Question, There, What, answered};
 use crate::queue::Event;
 use crate::scan::Paging;
 use crate::status;
+use crate::topic::{self, Ending, answers};
 use crate::types::{
     RING_EV_DONE, RING_FX_CONNECT, RING_FX_DISCARD, RING_FX_DISCONNECT, RING_FX_EVENT,
     RING_FX_HALT, RING_FX_SEND, RING_FX_STORE, RING_IN_BYTES, RING_IN_CONNECT_FAILED,
     RING_IN_CONNECTED, RING_IN_DISCONNECTED, RING_IN_STORE_FAILED, RING_IN_STORED, RING_IN_WAKEUP,
+    RING_IN_WALL_CLOCK,
 };
 
 /// A member and what it asks for.
@@ -40,6 +42,8 @@ pub(crate) struct Machine {
     /// None: a client.
     worker: Option<Worker<MemoryStore>>,
     now: Instant,
+    /// Both clocks at the last RING_IN_WALL_CLOCK.
+    wall: Now,
     outbox: Outbox,
     desk: Desk,
     /// Something was told since the last turn.
@@ -64,6 +68,7 @@ struct Pending {
     /// The operation's id: that of its first call.
     id: u64,
     scan: Option<ScanOf>,
+    ending: Ending,
 }
 
 struct ScanOf {
@@ -95,15 +100,17 @@ struct Conn {
 impl Machine {
     pub(crate) fn new(config: Config, seed: u64, now: u64) -> Result<Self, Fault> {
         let now = Instant(now);
+        let wall = Now { instant: Instant(0), wall_ms: 0 };
         let client = config.client;
         let made = Worker::new(MemoryStore::new(), &config.limits);
         let (worker, _) = made.map_err(|e| Fault::new(status::RING_IO, e.to_string()))?;
-        let started = Node::new(config, Restored::default(), seed, clocks(now));
+        let started = Node::new(config, Restored::default(), seed, clocks(now, wall));
         let node = started.map_err(|e| Fault::invalid(e.to_string()))?;
         Ok(Self {
             node,
             worker: Some(worker).filter(|_| !client),
             now,
+            wall,
             outbox: Outbox::new(),
             desk: Desk::default(),
             dirty: true,
@@ -125,6 +132,7 @@ impl Machine {
         let conn = ConnId(peer);
         match kind {
             RING_IN_WAKEUP => self.handle(Input::Wakeup),
+            RING_IN_WALL_CLOCK => self.wall = Now { instant: self.now, wall_ms: token },
             RING_IN_CONNECTED => return self.connected(conn, token),
             RING_IN_CONNECT_FAILED => {
                 let dial = self.desk.take_dial(token)?;
@@ -158,6 +166,11 @@ impl Machine {
         let mut timeout = op.timeout.unwrap_or(TIMEOUT);
         let (action, scan) = match op.what {
             What::Call(action) => (action, None),
+            What::Topic(call) => return self.begin_topic(op.tag, *call, timeout),
+            What::Job(_) => {
+                let text = "a sans-IO member reads logs by claims, and lists nothing: open a node";
+                return Err(Fault::new(status::RING_UNSUPPORTED, text));
+            }
             What::Status(member) => {
                 let member: MemberId = member.unwrap_or_else(|| self.node.view().me());
                 (Action::Status { member }, None)
@@ -167,30 +180,13 @@ impl Machine {
                 (Action::Leave { member: member.unwrap_or(me), force }, None)
             }
             What::Join(address) => {
-                self.node.join(clocks(self.now), &[address]).map_err(refused)?;
+                self.node.join(self.clocks(), &[address]).map_err(refused)?;
                 self.dirty = true;
                 self.desk.event(Event { tag: op.tag, kind: RING_EV_DONE, ..Event::default() });
                 return Ok(0);
             }
             What::Ask(question) => {
-                let ring = Arc::clone(self.node.ring().placement());
-                let view = self.node.view();
-                let connected: BTreeSet<MemberId> = view.connected().collect();
-                let listed = |m: Registered| {
-                    let Registered { id, name, address, birth: _, weight, standing } = m;
-                    let peer = view.peer(id);
-                    let own = (id == view.me()).then_some(MemberState::Alive);
-                    let state = own.or(peer.map(|peer| peer.state));
-                    let tags = peer.map_or_else(Vec::new, |peer| peer.tags.clone());
-                    let connected = own.is_some() || connected.contains(&id);
-                    Listed { id, name, address, weight, standing, state, tags, connected }
-                };
-                let there = || {
-                    let members = view.registered().into_iter().map(listed).collect();
-                    let clients = connected.iter().copied().filter(|id| id.is_client()).collect();
-                    There { members, clients }
-                };
-                let answer = answered(op.tag, &question, view.me(), &ring, there);
+                let answer = self.answer(op.tag, &question);
                 self.dirty = true;
                 self.desk.event(answer);
                 return Ok(0);
@@ -230,7 +226,8 @@ impl Machine {
             What::PanicHere => panic!("asked for, in a call"),
         };
         let request = self.call(op.partition, action, timeout).map_err(refused)?;
-        self.ops.insert(request, Pending { tag: op.tag, id: request.0, scan });
+        self.ops
+            .insert(request, Pending { tag: op.tag, id: request.0, scan, ending: Ending::Plain });
         Ok(request.0)
     }
 
@@ -257,12 +254,49 @@ impl Machine {
         hash.finish()
     }
 
+    fn answer(&mut self, tag: u64, question: &Question) -> Event {
+        let ring = Arc::clone(self.node.ring().placement());
+        let view = self.node.view();
+        let connected: BTreeSet<MemberId> = view.connected().collect();
+        let listed = |m: Registered| {
+            let Registered { id, name, address, birth: _, weight, standing } = m;
+            let peer = view.peer(id);
+            let own = (id == view.me()).then_some(MemberState::Alive);
+            let state = own.or(peer.map(|peer| peer.state));
+            let tags = peer.map_or_else(Vec::new, |peer| peer.tags.clone());
+            let connected = own.is_some() || connected.contains(&id);
+            Listed { id, name, address, weight, standing, state, tags, connected }
+        };
+        let there = || {
+            let members = view.registered().into_iter().map(listed).collect();
+            let clients = connected.iter().copied().filter(|id| id.is_client()).collect();
+            There { members, clients }
+        };
+        answered(tag, question, view.me(), &ring, there)
+    }
+
+    fn begin_topic(
+        &mut self,
+        tag: u64,
+        call: topic::Call,
+        timeout: Duration,
+    ) -> Result<u64, Fault> {
+        let timeout = timeout.saturating_add(call.wait().unwrap_or_default());
+        let request = self.call(&call.topic, call.action, timeout).map_err(refused)?;
+        self.ops.insert(request, Pending { tag, id: request.0, scan: None, ending: call.ending });
+        Ok(request.0)
+    }
+
+    fn clocks(&self) -> Now {
+        clocks(self.now, self.wall)
+    }
+
     fn advance(&mut self, now: u64) {
         self.now = self.now.max(Instant(now)); // a monotonic clock does not go back
     }
 
     fn handle(&mut self, input: Input) {
-        self.node.handle(clocks(self.now), input);
+        self.node.handle(self.clocks(), input);
         self.dirty = true;
     }
 
@@ -274,7 +308,7 @@ impl Machine {
     ) -> Result<RequestId, Refused> {
         let request = RequestId(self.last_request + 1);
         let call = Call { deadline: self.now + timeout, partition: partition.to_owned(), action };
-        self.node.submit(clocks(self.now), request, call)?;
+        self.node.submit(self.clocks(), request, call)?;
         self.last_request = request.0;
         self.dirty = true;
         Ok(request)
@@ -318,7 +352,7 @@ impl Machine {
 
     fn turn(&mut self) {
         self.dirty = false;
-        let now = clocks(self.now);
+        let now = self.clocks();
         for input in std::mem::take(&mut self.desk.next) {
             self.node.handle(now, input);
         }
@@ -348,9 +382,13 @@ impl Machine {
 
     fn on_reply(&mut self, request: RequestId, result: Result<Reply, Error>) {
         // Unknown: a scan's snapshot was let go of.
-        let Some(Pending { tag, id, scan }) = self.ops.remove(&request) else { return };
+        let Some(Pending { tag, id, scan, ending }) = self.ops.remove(&request) else { return };
+        if let Ok(Reply::Claimed(Some(claim))) = &result {
+            let event = Event { tag, id, kind: RING_EV_DONE, ..Event::default() };
+            return self.desk.event(answers::claimed(event, claim, |until| until.since(self.now)));
+        }
         let Some(mut scan) = scan else {
-            self.desk.event(done(tag, id, result));
+            self.desk.event(done(tag, id, ending.apply(result)));
             return;
         };
         let mut events = Vec::new();
@@ -362,7 +400,7 @@ impl Machine {
             let partition = scan.partition.clone();
             match self.call(&partition, scan.pages.ask(), scan.timeout) {
                 Ok(next) => {
-                    self.ops.insert(next, Pending { tag, id, scan: Some(scan) });
+                    self.ops.insert(next, Pending { tag, id, scan: Some(scan), ending });
                 }
                 Err(refused) => {
                     let done = failed(tag, id, &Error::Refused(refused).into());
@@ -513,9 +551,10 @@ impl Hasher for Fnv {
     }
 }
 
-/// The host's one clock; only topics, which are not here yet, would look at the other.
-fn clocks(instant: Instant) -> Now {
-    Now { instant, wall_ms: instant.0 / 1_000_000 }
+/// Both clocks at a moment, counted on from an earlier one.
+fn clocks(instant: Instant, known: Now) -> Now {
+    let passed = instant.0.saturating_sub(known.instant.0) / 1_000_000;
+    Now { instant, wall_ms: known.wall_ms.saturating_add(passed) }
 }
 
 /// How long an operation may take that does not say.

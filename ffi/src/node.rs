@@ -164,7 +164,8 @@ pub unsafe extern "C" fn ring_node_open(
     )
 }
 
-/// Begins to close a node: nothing more is accepted. Scans, watches, handlers and tracks are cancelled; requests that
+/// Begins to close a node: nothing more is accepted. Scans, watches, handlers and tracks are
+/// cancelled, as are ranges, tails and waits for claims and procs; requests that
 /// were handed out are answered for the host, RING_CODE_DROPPED; what else is under way ends by itself, or at
 /// `timeout_ns` with the node (negative: as long as it takes; every operation has its deadline). Then streams break,
 /// everything is written, and RING_EV_CLOSED comes to `cq` with `tag`: the last event of the node, in any queue. Nobody
@@ -274,7 +275,8 @@ pub unsafe extern "C" fn ring_lease_left(n: *mut ring_node_t, holder: ring_bytes
 
 /// Makes an operation that one event tells, and waits for its end, which *out tells as RING_EV_DONE would. Those that
 /// are told by more need a queue: RING_OP_SCAN, RING_OP_WATCH, RING_OP_HANDLE, RING_OP_TRACK, RING_OP_REPLICA,
-/// and requests and responses with streams or RING_STREAMS are RING_INVALID here.
+/// RING_OP_RANGE, RING_OP_TAIL, and requests and responses with streams or RING_STREAMS are
+/// RING_INVALID here.
 /// *out is to be given to ring_events_release() unless no operation began; then it is empty.
 /// Any thread but a callback's, many at a time; blocks, at most until the operation's deadline, and nobody else. While it
 /// waits the thread does nothing for the host's queues: one that also drains a queue must not wait here for what only

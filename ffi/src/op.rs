@@ -21,6 +21,8 @@ use crate::request::{Ask, Awaited, Parts, To};
 use crate::scan::{Changes, Pages, Paging};
 use crate::semaphore::{self, Hold};
 use crate::serve::{Reply, Wish};
+use crate::topic;
+use crate::topic::types::{RING_OP_COMMIT, RING_OP_WAIT_FOR_PROCS};
 use crate::transaction;
 use crate::types::{
     RING_AFTER, RING_BY_HAND, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE,
@@ -47,6 +49,8 @@ pub(crate) struct Op<'a> {
 /// What an operation does.
 pub(crate) enum What {
     Call(Action),
+    Topic(Box<topic::Call>),
+    Job(Box<topic::jobs::Job>),
     /// Something to hold.
     Hold(Box<Hold>),
     /// For what most wait.
@@ -86,7 +90,8 @@ impl What {
     pub(crate) fn outlives_its_submission(&self) -> bool {
         match self {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
-            Self::Handle(_) | Self::Track(..) | Self::Hold(_) => true,
+            Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::Job(_) => true,
+            Self::Topic(call) => call.wait().is_some(),
             Self::Call(_) | Self::Status(_) | Self::Leave { .. } | Self::Ask(_) => false,
             Self::Join(_) | Self::Metrics | Self::Serve | Self::Contended => false,
             #[cfg(feature = "test-ops")]
@@ -191,7 +196,7 @@ impl Op<'_> {
         let known = match op.op {
             RING_OP_ACQUIRE => RING_EXCLUSIVE | RING_SHARED | RING_LEAD | RING_TRY | RING_BY_HAND,
             RING_OP_PUT => RING_WHILE_UP,
-            _ => 0,
+            other => topic::read::flags_of(other),
         };
         if op.more_flags & !known != 0 {
             let unknown = op.more_flags & !known;
@@ -201,6 +206,7 @@ impl Op<'_> {
         if op.lease_ns != 0 && !matches!(op.op, RING_OP_ACQUIRE | RING_OP_RENEW | RING_OP_PUT) {
             return Err(Fault::invalid("lease_ns: only to acquire, to renew and to put"));
         }
+        topic::read::check_fields(&op)?;
         if op.n_steps != 0 && op.op != RING_OP_TRANSACT {
             return Err(Fault::invalid("steps: only with RING_OP_TRANSACT"));
         }
@@ -272,7 +278,9 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
             Action::Batch { changes: unsafe { read_changes(op)? } }
         }
         // SAFETY: the caller's.
-        RING_OP_TRANSACT => known(0).and_then(|()| unsafe { transaction::read(op) })?,
+        RING_OP_TRANSACT => return known(0).and_then(|()| unsafe { transaction::read(op) }),
+        // SAFETY: the caller's.
+        RING_OP_COMMIT..=RING_OP_WAIT_FOR_PROCS => return unsafe { topic::read::read(op) },
         RING_OP_SCAN => {
             known(RING_PREFIX | RING_REVERSE | RING_LOCAL)?;
             return scan(op, copy(op.key, "key")?, copy(op.value, "value")?, consistency);
@@ -296,10 +304,7 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
             let force = op.flags & RING_FORCE != 0;
             return Ok(What::Leave { member: member(op.target), force });
         }
-        RING_OP_INFO => {
-            known(0)?;
-            Action::Info
-        }
+        RING_OP_INFO => known(0).map(|()| Action::Info)?,
         RING_OP_WATCH | RING_OP_REQUEST | RING_OP_RESPOND | RING_OP_HANDLE | RING_OP_TRACK
         | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_ACQUIRE
         | RING_OP_RENEW | RING_OP_RELEASE | RING_OP_CREATE | RING_OP_DESTROY | RING_OP_HOLDERS
@@ -394,7 +399,7 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
     }
 }
 
-fn check_flags(op: &ring_op_t, flags: u16) -> Result<(), Fault> {
+pub(crate) fn check_flags(op: &ring_op_t, flags: u16) -> Result<(), Fault> {
     match op.flags & !flags {
         0 => Ok(()),
         unknown => Err(Fault::invalid(format!("op {}: unknown flags {unknown:#x}", op.op))),

@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
-use libring::{Canceller, Failure};
+use libring::{Canceller, Failure, RequestId};
 use ring_core::ids::len_u64;
 use ring_core::request::STREAMS_MAX;
 use tokio::sync::oneshot;
@@ -83,7 +83,7 @@ impl Ops {
             Does::Request(..) | Does::Task { .. } => Some(&mut self.requests),
             Does::Handle(_) | Does::Track(_) => Some(&mut self.lasting),
             Does::Respond => None, // as many as there are requests handed out
-            Does::Hold(_) => None, // as many as core has calls
+            Does::Hold(_) | Does::Claim(_) => None, // as many as core has calls
         }
     }
 }
@@ -107,6 +107,8 @@ pub(crate) enum Does {
     },
     /// Waits for a permit, a lock or a leadership.
     Hold(Arc<Waiting>),
+    /// Waits for a subscription, or for a claim: then with the call that ends when it is cancelled.
+    Claim(Arc<OnceLock<RequestId>>),
     /// Dropped, it ends the task.
     Track(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
 }
@@ -117,6 +119,7 @@ enum Found {
     Handle(Arc<Route>),
     Respond,
     Hold(Arc<Waiting>),
+    Claim(Arc<OnceLock<RequestId>>),
     Track,
     Task { changes: bool },
 }
@@ -185,6 +188,20 @@ impl Own {
         Some(entry)
     }
 
+    pub(crate) fn has_op(&self, id: u64) -> bool {
+        lock(&self.ops).all.contains_key(&id)
+    }
+
+    /// Adds events of an operation, unless it has ended: none may follow its DONE.
+    pub(crate) fn push_while_open(&self, id: u64, queue: &Queue, events: Vec<Event>) {
+        let ops = lock(&self.ops);
+        if ops.all.contains_key(&id) {
+            let added = queue.add(events);
+            drop(ops);
+            queue.announce(added);
+        }
+    }
+
     pub(crate) fn add_stream(&self, stream: &Arc<Stream>) {
         lock(&self.streams).insert(stream.id(), Arc::clone(stream));
     }
@@ -245,6 +262,7 @@ impl Handle {
             Does::Hold(waiting) => Found::Hold(Arc::clone(waiting)),
             Does::Task { changes } => Found::Task { changes: *changes },
             Does::Track(_) => Found::Track,
+            Does::Claim(call) => Found::Claim(Arc::clone(call)),
         });
         match found {
             // Its DONE comes when core knows what became of it.
@@ -264,6 +282,13 @@ impl Handle {
                 }
                 ended
             }
+            Some(Found::Claim(call)) => {
+                let ended = self.end_op(id, Err(cancelled()));
+                if let Some(&request) = call.get() {
+                    self.node.abandon(request);
+                }
+                ended
+            }
             Some(Found::Respond) => false,
             None => {
                 let session = lock(&self.own.sessions).open.remove(&id);
@@ -275,7 +300,7 @@ impl Handle {
     /// The node is to end: what lasts until it is cancelled is cancelled.
     pub(crate) fn cancel_lasting(self: &Arc<Self>) {
         let lasts = |entry: &Entry| match entry.does {
-            Does::Handle(_) | Does::Track(_) | Does::Hold(_) => true,
+            Does::Handle(_) | Does::Track(_) | Does::Hold(_) | Does::Claim(_) => true,
             Does::Request(..) | Does::Respond | Does::Task { .. } => false,
         };
         let pagers: Vec<u64> = lock(&self.own.pagers).keys().copied().collect();
@@ -310,7 +335,11 @@ impl Handle {
                 Does::Task { changes: false } => {
                     self.fault(libring::Error::Failed(Failure::Closed { maybe: false }))
                 }
-                Does::Handle(_) | Does::Respond | Does::Track(_) | Does::Hold(_) => cancelled(),
+                Does::Handle(_)
+                | Does::Respond
+                | Does::Track(_)
+                | Does::Hold(_)
+                | Does::Claim(_) => cancelled(),
             };
             self.tell_end(&entry.sink, failed(entry.tag, id, &fault));
         }

@@ -8,6 +8,7 @@ use std::ffi::c_char;
 use std::mem::{MaybeUninit, align_of, offset_of, size_of};
 
 use crate::fault::Fault;
+use crate::topic::types::ring_proc_t;
 use crate::types::{
     ring_bytes_t, ring_change_t, ring_core_options_t, ring_cq_options_t, ring_error_t,
     ring_input_t, ring_op_t, ring_options_t, ring_pair_t, ring_step_t, ring_stream_t,
@@ -39,6 +40,7 @@ unsafe impl Sized32 for ring_op_t {
         offset_of!(ring_op_t, route),
         offset_of!(ring_op_t, more_flags),
         offset_of!(ring_op_t, steps),
+        offset_of!(ring_op_t, logs),
     ];
 }
 // SAFETY: as above.
@@ -127,6 +129,8 @@ unsafe impl Plain for ring_bytes_t {}
 unsafe impl Plain for ring_change_t {}
 // SAFETY: integers and views.
 unsafe impl Plain for ring_step_t {}
+// SAFETY: integers and views.
+unsafe impl Plain for ring_proc_t {}
 // SAFETY: views.
 unsafe impl Plain for ring_pair_t {}
 // SAFETY: a view and integers.

@@ -257,6 +257,17 @@ impl Handle {
         changes: bool,
         task: impl Future<Output = Result<Bytes, Error>> + Send + 'static,
     ) -> Result<u64, Fault> {
+        self.begin_counting((tag, timeout), sink, changes, async { Ok((0, task.await?)) })
+    }
+
+    /// As `begin_task`, for a task that also has a number for `a`.
+    pub(crate) fn begin_counting(
+        self: &Arc<Self>,
+        (tag, timeout): (u64, Option<Duration>),
+        sink: Sink,
+        changes: bool,
+        task: impl Future<Output = Result<(u64, Bytes), Error>> + Send + 'static,
+    ) -> Result<u64, Fault> {
         self.own.check_requests(self.requests_max)?;
         let id = self.own.new_op(0);
         self.own.add_op(id, Entry { tag, sink, does: Does::Task { changes } });
@@ -268,7 +279,7 @@ impl Handle {
             let result = result.unwrap_or(Err(Error::Failed(late)));
             // Without a word, as when the node ends, `end_own` tells its end.
             if let Some(handle) = handle.upgrade() {
-                let result = result.map(|data| (0, data)).map_err(|error| handle.fault(error));
+                let result = result.map_err(|error| handle.fault(error));
                 handle.end_op_with(id, result);
             }
         });
@@ -334,7 +345,14 @@ impl Handle {
 }
 
 /// Tells something, and waits until the host has taken it.
-async fn drained(queue: &Queue, event: Event) {
+async fn drained(queue: &Queue, mut event: Event) {
+    let taken = when_taken(&mut event);
+    queue.push(event);
+    let _: Result<(), oneshot::error::RecvError> = taken.await;
+}
+
+/// A channel that closes when the event was taken, or is gone with its queue.
+pub(crate) fn when_taken(event: &mut Event) -> oneshot::Receiver<()> {
     struct Signal(Mutex<Option<oneshot::Sender<()>>>);
     impl Taken for Signal {
         fn on_taken(self: Arc<Self>) {
@@ -342,8 +360,6 @@ async fn drained(queue: &Queue, event: Event) {
         }
     }
     let (signal, taken) = oneshot::channel();
-    let then: Arc<dyn Taken> = Arc::new(Signal(Mutex::new(Some(signal))));
-    queue.push(Event { then: Some(then), ..event });
-    // Dropped without a word is what it waits for: the event was taken, or is gone with its queue.
-    let _: Result<(), oneshot::error::RecvError> = taken.await;
+    event.then = Some(Arc::new(Signal(Mutex::new(Some(signal)))));
+    taken
 }

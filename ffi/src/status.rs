@@ -36,7 +36,7 @@ pub const RING_FORKED: ring_status_t = -11;
 pub const RING_PANICKED: ring_status_t = -12;
 /// The memory given is too small for what must go there.
 pub const RING_TOO_SMALL: ring_status_t = -13;
-/// No such key, or no such semaphore.
+/// No such key, no such semaphore, or no logs to claim.
 pub const RING_NOT_FOUND: ring_status_t = -14;
 /// The member has halted: it met something that it must not go on with. Nothing happened.
 pub const RING_HALTED: ring_status_t = -15;
@@ -53,7 +53,8 @@ pub const RING_COMPACTED: ring_status_t = -19;
 pub const RING_RESET: ring_status_t = -20;
 
 /// This kind of member does not do that, whatever its state: a sans-IO member (ring_core_t) neither asks nor handles, tracks
-/// no keys and has no metrics. Nothing happened.
+/// no keys and has no metrics. Of topics it has no ranges, tails and subscriptions, and nothing
+/// that lists, finds or waits for procs or concerns all topics. Nothing happened.
 pub const RING_UNSUPPORTED: ring_status_t = -21;
 
 /// Others held it for as long as the caller would wait. It holds nothing.

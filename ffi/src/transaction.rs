@@ -3,14 +3,17 @@
 #![expect(unsafe_code, reason = "views of the host")]
 
 use bytes::Bytes;
-use libring::{Action, Conflict, Error, Expect, Op, Revision, Token, TransactionAction};
+use libring::{Appends, Conflict, Error, Expect, Op, Revision, Token};
 use ring_core::shard::transaction::command::OPS_MAX;
 
 use crate::event::failed;
 use crate::fault::Fault;
-use crate::op::range;
+use crate::op::{What, range};
 use crate::queue::Event;
 use crate::raw;
+use crate::topic::read::ack;
+use crate::topic::types::{RING_STEP_ACK, RING_STEP_APPEND};
+use crate::topic::{Call, Ending};
 use crate::types::{
     RING_IF_VALUE, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT, RING_STEP_EXPECT_RANGE,
     RING_STEP_PUT, RING_STEP_RELEASE, ring_op_t, ring_step_t,
@@ -20,15 +23,20 @@ use crate::types::{
 ///
 /// # Safety
 /// Every step is readable, and every view in them.
-pub(crate) unsafe fn read(op: &ring_op_t) -> Result<Action, Fault> {
+pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     // SAFETY: the caller's.
     let steps = unsafe { raw::array(op.steps, op.n_steps, OPS_MAX, "steps")? };
-    let ops = steps.iter().enumerate().map(|(place, step)| {
+    let (mut ops, mut places, mut logs) = (Vec::new(), Vec::new(), Appends::default());
+    for (place, step) in (0..).zip(steps) {
+        let named = |fault: Fault| Fault::invalid(format!("steps[{place}]: {}", fault.text));
         // SAFETY: the caller's.
-        let op = unsafe { read_step(step) };
-        op.map_err(|fault| Fault::invalid(format!("steps[{place}]: {}", fault.text)))
-    });
-    Ok(Action::Transaction(TransactionAction::Commit { ops: ops.collect::<Result<_, _>>()? }))
+        if let Some(op) = unsafe { read_step(step, &mut logs) }.map_err(named)? {
+            ops.push(op);
+            places.push(place);
+        }
+    }
+    ops.extend(logs.take_ops());
+    Ok(What::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
 }
 
 /// The end of a transaction with a condition that does not hold.
@@ -37,15 +45,17 @@ pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
     Event { a, ..failed(tag, id, &Error::Conflict(conflict).into()) }
 }
 
+/// None: it is a log, which has gone to `logs`.
+///
 /// # Safety
 /// Every view in `step` is as [`raw::bytes`] asks.
-unsafe fn read_step(step: &ring_step_t) -> Result<Op<Bytes>, Fault> {
+unsafe fn read_step(step: &ring_step_t, logs: &mut Appends) -> Result<Option<Op<Bytes>>, Fault> {
     // SAFETY: the caller's.
     let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
     let (partition, key) = (copy(step.partition, "partition")?, copy(step.key, "key")?);
     let value = || copy(step.value, "value");
     let revision = Revision(step.expect);
-    Ok(match (step.kind, step.flags) {
+    Ok(Some(match (step.kind, step.flags) {
         (RING_STEP_EXPECT, 0) => Op::Expect { partition, key, expect: Expect::Revision(revision) },
         (RING_STEP_EXPECT, RING_IF_VALUE) => {
             Op::Expect { partition, key, expect: Expect::Value(Some(value()?)) }
@@ -62,8 +72,13 @@ unsafe fn read_step(step: &ring_step_t) -> Result<Op<Bytes>, Fault> {
         (RING_STEP_RELEASE, 0) => {
             Op::Release { name: partition, holder: key, token: Token(step.expect) }
         }
+        (RING_STEP_APPEND, 0) => {
+            logs.push(&partition, value()?);
+            return Ok(None);
+        }
+        (RING_STEP_ACK, 0) => ack(str::from_utf8(&key).unwrap_or_default())?,
         (kind, flags) => {
             return Err(Fault::invalid(format!("kind {kind} with flags {flags:#x}: not known")));
         }
-    })
+    }))
 }

@@ -4,6 +4,7 @@
 use std::ffi::{c_char, c_void};
 
 use crate::status::ring_status_t;
+use crate::topic::types::ring_proc_t;
 
 /// Names an operation of a node, a request that came to it, or its end of a stream: never used twice by one node; 0 is
 /// none.
@@ -454,6 +455,21 @@ pub struct ring_op_t {
     pub steps: *const ring_step_t,
     /// How many steps there are; at most 4,096.
     pub n_steps: usize,
+    /// RING_OP_COMMIT, RING_OP_ACK: the logs, each the name of a topic and a body.
+    pub logs: *const ring_pair_t,
+    /// How many logs there are; at most 65,536 for each of 256 topics.
+    pub n_logs: usize,
+    /// RING_OP_CLAIM, RING_OP_PROC_CREATE, RING_OP_SUBSCRIBE, RING_OP_WAIT_FOR_PROCS: the procs.
+    pub procs: *const ring_proc_t,
+    /// How many procs there are; at most 1,024 for a claim.
+    pub n_procs: usize,
+    /// RING_OP_CLAIM: how long it waits for logs; 0 or less: not at all. RING_OP_RETAIN: how long
+    /// a log may wait for its removal.
+    pub wait_ns: i64,
+    /// The limit of RING_BY_AGE.
+    pub age_ns: i64,
+    /// The limit of RING_BY_BYTES.
+    pub max_bytes: u64,
 }
 
 /// The value of a key. DONE: `data` is the value, `a` its revision; RING_NOT_FOUND without one. With RING_LOCAL `b` says how
@@ -668,6 +684,10 @@ pub const RING_IN_DISCONNECTED: u32 = 5;
 pub const RING_IN_STORED: u32 = 6;
 /// A write of the log failed; `data` says why. The member halts.
 pub const RING_IN_STORE_FAILED: u32 = 7;
+/// The wall clock shows `token` milliseconds since 1970. The member counts on from there with the
+/// monotonic clock. Give it after ring_core_open(), and when the clock was set. Only the ids of
+/// logs and the dates of procs use it; without it they show the monotonic clock.
+pub const RING_IN_WALL_CLOCK: u32 = 8;
 
 /// Something that a sans-IO member asks of the host. Views are valid until the next call on it.
 #[repr(C)]

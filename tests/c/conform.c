@@ -66,6 +66,8 @@ static const char *const CALLS[][2] = {
     {"txn_expect", "RING_STEP_EXPECT"},
     {"txn_release", "RING_STEP_RELEASE"},
     {"txn_release_as", "RING_STEP_RELEASE"},
+    {"txn_append", "RING_STEP_APPEND"},
+    {"txn_ack", "RING_STEP_ACK"},
     {"txn_commit", "RING_OP_TRANSACT"},
     {"leave", "RING_OP_LEAVE"},
     {"tell_to_leave", "RING_OP_LEAVE"},
@@ -686,6 +688,7 @@ static void list_members(const ring_event_t *ev) {
 }
 
 #include "conform_semaphore.h"
+#include "conform_topic.h"
 #include "conform_transaction.h"
 
 static void cluster(member_t *on) {
@@ -729,6 +732,8 @@ static void make_call(void) {
   member_t *on = members;
   if (is("calls")) {
     for (size_t k = 0; k < sizeof CALLS / sizeof *CALLS; k++) put_bytes(CALLS[k][0], ring_text(CALLS[k][1]));
+    for (const struct topic_call *call = TOPIC_CALLS; call->name; call++)
+      put_bytes(call->name, ring_text(call->spelled));
     return;
   }
   while (on->node && strcmp(on->name, raw("on")) != 0) on++;
@@ -740,7 +745,7 @@ static void make_call(void) {
     ring_event_t ev = take(last_tag, 0);
     CHECK(ev.kind == RING_EV_CLOSED);
   } else if (!partition(on) && !ring(on) && !handling(on) && !asking(on) && !semaphore(on) &&
-             !transaction(on)) {
+             !transaction(on) && !topic(on)) {
     cluster(on);
   }
 }

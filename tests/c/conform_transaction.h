@@ -92,6 +92,10 @@ static int transaction(member_t *on) {
     add_step(RING_STEP_RELEASE, ring_text(at->name), holder)->expect = at->token;
   } else if (is("txn_release_as")) {
     add_step(RING_STEP_RELEASE, bytes("name"), bytes("holder"))->expect = number("token");
+  } else if (is("txn_append")) {
+    add_step(RING_STEP_APPEND, bytes("topic"), none())->value = lasting(bytes("body"));
+  } else if (is("txn_ack")) {
+    add_step(RING_STEP_ACK, none(), bytes("token"));
   } else if (is("txn_commit")) {
     commit(on);
   } else {

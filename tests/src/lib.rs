@@ -80,3 +80,8 @@ pub struct Requests;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/transactions.md")]
 pub struct Transactions;
+
+/// The pipeline of the page about topics.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/topics.md")]
+pub struct Topics;

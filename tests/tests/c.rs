@@ -22,7 +22,7 @@ struct Case {
     valgrind: bool,
 }
 
-const CASES: [Case; 20] = [
+const CASES: [Case; 21] = [
     Case { name: "arguments", arguments: &[], valgrind: true },
     Case { name: "callback", arguments: &[], valgrind: true },
     Case { name: "cancel", arguments: &[], valgrind: false },
@@ -40,6 +40,7 @@ const CASES: [Case; 20] = [
     Case { name: "sans", arguments: &["1", "2", "3", "4", "5"], valgrind: false },
     Case { name: "sigpipe", arguments: &["ADDRESS"], valgrind: false },
     Case { name: "streams", arguments: &["ADDRESS"], valgrind: true },
+    Case { name: "topic", arguments: &[], valgrind: false },
     Case { name: "transaction", arguments: &[], valgrind: false },
     Case { name: "waiting", arguments: &[], valgrind: true },
     Case { name: "watch", arguments: &["ADDRESS", "SECOND"], valgrind: false },
@@ -182,6 +183,10 @@ fn what_the_documents_show_works() {
     let bank = place.compile(&place.write("bank.c", bank), "c99", "bank");
     let exit = Program::spawn(place.command(&[&*bank.to_string_lossy()])).wait_exit();
     assert_eq!(exit.ok(), "70 left\n");
+    let (shout, _) = block(include_str!("../../docs/topics.md"), "c");
+    let shout = place.compile(&place.write("shout.c", shout), "c99", "shout");
+    let exit = Program::spawn(place.command(&[&*shout.to_string_lossy()])).wait_exit();
+    assert_eq!(exit.ok(), "HELLO\nWORLD\n");
 }
 
 /// `operations.c` has each operation of the header, in C and in C++.

@@ -302,6 +302,88 @@ static void transact(void) {
   release(done);
 }
 
+/* Makes an operation that must succeed, and returns its number `a`. */
+static uint64_t succeed(ring_op_t op) {
+  ring_event_t done = call(op);
+  must(done.status == RING_OK, "an operation on a topic");
+  release(done);
+  return done.a;
+}
+
+/* A topic is named as a partition is, and has nothing to do with the one of its name. */
+static void commit_and_read(void) {
+  succeed(on_key(RING_OP_COMMIT, "", "apple"));
+  succeed(on_key(RING_OP_COMMIT, "", "pear"));
+  must(succeed(on_key(RING_OP_TOPICS, "", "")) == 2, "the topic's length");
+  ring_op_t tail = on_key(RING_OP_TAIL, ":0", ""); /* after the first log */
+  tail.limit = 1;
+  begin(tail, 40);
+  begin(on_key(RING_OP_RANGE, ":1", ""), 41); /* from the second log on */
+  for (int ended = 0; ended < 2;) {
+    ring_event_t event = next_event();
+    if (event.kind == RING_EV_LOG) must(is(ring_event_log(&event).body, "pear"), "the second log");
+    ended += event.kind == RING_EV_DONE && event.tag >= 40;
+    release(event);
+  }
+}
+
+static ring_op_t with_proc(uint16_t code, const ring_proc_t *proc) {
+  ring_op_t op = ring_op(code);
+  op.procs = proc;
+  op.n_procs = 1;
+  return op;
+}
+
+/* Claims up to ten logs, and ends the claim with the operation `how`. */
+static void claim_and_end(const ring_proc_t *proc, uint16_t how) {
+  ring_op_t op = with_proc(RING_OP_CLAIM, proc);
+  op.limit = 10;
+  op.wait_ns = 5000000000;
+  ring_event_t claim = call(op);
+  ring_bytes_t rest = ring_logs(&claim);
+  ring_log_t first;
+  must(ring_log_next(&rest, &first) && is(first.body, "apple"), "the claim's first log");
+  op = ring_op(how);
+  op.key = ring_event_claim(&claim);
+  succeed(op);
+  release(claim);
+}
+
+static void procs(void) {
+  ring_proc_t proc = ring_proc(ring_text("fruit"), ring_text("press"));
+  proc.dead_letter = ring_text("compost");
+  succeed(with_proc(RING_OP_PROC_CREATE, &proc));
+  succeed(on_key(RING_OP_PROC_DISABLE, "press", ""));
+  succeed(on_key(RING_OP_PROC_RESUME, "press", ""));
+  must(succeed(on_key(RING_OP_PROC_INSPECT, "press", "")) == 2, "two logs are not acked");
+  claim_and_end(&proc, RING_OP_GIVE_BACK);
+  claim_and_end(&proc, RING_OP_ACK);
+  succeed(with_proc(RING_OP_WAIT_FOR_PROCS, &proc));
+  must(succeed(ring_op(RING_OP_PROCS)) == 1, "there is one proc");
+}
+
+static void subscribe(void) {
+  ring_proc_t proc = ring_proc(ring_text("fruit"), ring_text(""));
+  proc.flags = RING_PROC_CONTINUE;
+  ring_event_t made = call(with_proc(RING_OP_SUBSCRIBE, &proc));
+  proc.name = made.data;
+  claim_and_end(&proc, RING_OP_RECLAIM);
+  ring_op_t cancel = on_key(RING_OP_PROC_DESTROY, "", "");
+  cancel.key = proc.name;
+  succeed(cancel);
+  release(made);
+}
+
+/* Keeps the newest log: once, and then as a rule. */
+static void remove_logs(void) {
+  ring_op_t op = on_key(RING_OP_GC, "", "");
+  op.more_flags = RING_BY_COUNT;
+  op.limit = 1;
+  must(succeed(op) == 1, "one log is removed");
+  op.op = RING_OP_RETAIN;
+  succeed(op);
+}
+
 int main(void) {
   ring_error_t err = {sizeof err, RING_OK, 0, ""};
   ring_options_t options;
@@ -326,6 +408,10 @@ int main(void) {
   semaphore();
   election();
   transact();
+  commit_and_read();
+  procs();
+  subscribe();
+  remove_logs();
   tell(RING_OP_STATUS);
   tell(RING_OP_MEMBERS);
   tell(RING_OP_METRICS);

@@ -53,6 +53,11 @@ const { words, floats, ids } = numbers;
  * @property {(string | Uint8Array)[]} [headers] a name and its value, and so on
  * @property {string[]} [streams] a name and its ways, a digit, and so on
  * @property {(string | Uint8Array | undefined)[]} [steps] of a transaction
+ * @property {(string | Uint8Array)[]} [logs] a topic and a body, and so on
+ * @property {(string | Uint8Array)[]} [procs]
+ * @property {number} [wait] milliseconds
+ * @property {number} [age] milliseconds
+ * @property {number} [bytes]
  */
 
 /** An operation that has not ended. */
@@ -129,15 +134,18 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
     floats[3] = 0;
     ids[4] = 0n;
     floats[5] = 0;
-    floats[8] = 0;
+    floats[8] = floats[9] = floats[10] = floats[11] = 0;
     status = addon.submit(queue, partition, key, value);
   } else {
-    const { compare, route, changes, headers, streams, steps } = more;
+    const { compare, route, changes, headers, streams, steps, logs, procs } = more;
     words[3] = more.code ?? 0;
     floats[3] = more.limit ?? 0;
     ids[4] = more.target ?? 0n;
     floats[5] = more.expect ?? 0;
     floats[8] = more.lease ?? 0;
+    floats[9] = more.wait ?? 0;
+    floats[10] = more.age ?? 0;
+    floats[11] = more.bytes ?? 0;
     status = addon.submit(
       queue,
       partition,
@@ -149,6 +157,8 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
       headers,
       streams,
       steps,
+      logs,
+      procs,
     );
   }
   if (status === RING_OK) return undefined;
@@ -164,6 +174,11 @@ class Calls {
   #streams = new Map();
   /** What this node holds, by holder. @type {Map<string, Lease>} */
   leases = new Map();
+  /**
+   * What ends each processor and subscription when the node closes, within some milliseconds.
+   * @type {Set<(timeout: number) => void>}
+   */
+  consumers = new Set();
   #goesOn = false;
   isClosing = false;
   /** Told of the node's own events. @type {(record: Record) => void} */

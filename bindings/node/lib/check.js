@@ -138,6 +138,17 @@ function milliseconds(field, value) {
 }
 
 /**
+ * A time in milliseconds that may be 0.
+ * @param {string} field
+ * @param {unknown} value
+ * @returns {number}
+ */
+function time(field, value) {
+  if (typeof value === 'number' && value >= 0) return value;
+  throw wrong(field, 'a number of milliseconds', value);
+}
+
+/**
  * @param {string} field
  * @param {unknown} value
  * @returns {boolean}
@@ -225,4 +236,5 @@ exports.positive = positive;
 exports.signal = signal;
 exports.text = text;
 exports.texts = texts;
+exports.time = time;
 exports.wrong = wrong;

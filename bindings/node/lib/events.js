@@ -90,6 +90,10 @@ const EVENTS = {
     const name = data.toString('utf8', 0, record.b) || undefined;
     return ['leaseLost', { name, holder: data.toString('utf8', record.b), token: record.a }];
   },
+  [constants.RING_EV_TOPIC_AHEAD]: (record) => [
+    'topicAhead',
+    { topic: record.text(), ms: record.a },
+  ],
   [constants.RING_EV_GATHERING]: (record) => [
     'gathering',
     { found: JSON.parse(record.text()), expect: record.b },

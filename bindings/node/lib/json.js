@@ -13,4 +13,21 @@ function toIds(json) {
   );
 }
 
+/** Fields whose names are not just written otherwise here. @type {{ [name: string]: string }} */
+const DATES = { created_ms: 'createdAt', claimed_ms: 'claimedAt', acked_ms: 'ackedAt' };
+
+/**
+ * Reads the library's JSON about topics: names in camel case and without a unit, and no nulls.
+ * @param {string} json
+ */
+function toCamel(json) {
+  const rename = (/** @type {string} */ name) =>
+    DATES[name] ?? name.replace(/_ms$/, '').replace(/_(.)/g, (_, first) => first.toUpperCase());
+  return JSON.parse(json, (_, value) => {
+    if (value?.constructor !== Object) return value ?? undefined;
+    return Object.fromEntries(Object.entries(value).map(([name, one]) => [rename(name), one]));
+  });
+}
+
+exports.toCamel = toCamel;
 exports.toIds = toIds;

@@ -1,7 +1,6 @@
 // @ts-check
 'use strict';
 
-const { EventEmitter } = require('node:events');
 const addon = require('./addon.js');
 const { Call, Calls } = require('./calls.js');
 const check = require('./check.js');
@@ -14,6 +13,7 @@ const { LEVELS, read: readOptions } = require('./options.js');
 const { Partition } = require('./partition.js');
 const { fire, request } = require('./requests.js');
 const { CONTENDED, Election, Lock, Semaphore } = require('./semaphore.js');
+const { Topics } = require('./topics.js');
 const { Transaction } = require('./transaction.js');
 
 const { RING_OK, RING_CANCELLED, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
@@ -44,6 +44,9 @@ const {
 /** @typedef {(next: bigint, before: bigint | undefined) => void} OnNext */
 /** @typedef {{ signal?: AbortSignal, onNext?: OnNext }} TrackOptions */
 /** @typedef {(value?: any) => void} Settle */
+
+/** Milliseconds for which a node that closes tries to end its claims and subscriptions. */
+const GIVE_BACK_TIME = 1000;
 
 const nothing = () => undefined;
 
@@ -149,7 +152,7 @@ function open(given) {
 }
 
 /** A member of a cluster, or a client of one. */
-class RingNode extends EventEmitter {
+class RingNode extends Topics {
   #calls;
   #handlers;
   #onGathering;
@@ -171,7 +174,7 @@ class RingNode extends EventEmitter {
    * @param {((event: object) => void) | undefined} onGathering
    */
   constructor(calls, onGathering) {
-    super();
+    super(calls);
     this.#calls = calls;
     this.#onGathering = onGathering;
     this.#handlers = new Handlers(this, calls);
@@ -495,6 +498,7 @@ class RingNode extends EventEmitter {
     const { timeout = -1 } = check.options(options, ['timeout']);
     if (timeout !== -1) check.milliseconds('timeout', timeout);
     const closed = new Promise((resolve) => (this.#onClosed = resolve));
+    for (const end of calls.consumers) end(GIVE_BACK_TIME);
     const status = addon.closeNode(calls.queue, timeout);
     if (status !== RING_OK) {
       this.#closed = undefined;

@@ -316,6 +316,7 @@ function stalenessOf(nanoseconds) {
 }
 
 exports.Observer = Observer;
+exports.Pages = Pages;
 exports.Scan = Scan;
 exports.Watch = Watch;
 exports.stalenessOf = stalenessOf;

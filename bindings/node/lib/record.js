@@ -20,7 +20,7 @@ function listen(onMessage) {
 const numbers = {
   /** op, flags, tag, code */
   words: new Uint32Array(slate),
-  /** 2: timeout, 3: limit, 5: expect, 7: taken, 8: lease */
+  /** 2: timeout, 3: limit, 5: expect, 7: taken, 8: lease, 9: wait, 10: age, 11: bytes */
   floats: new Float64Array(slate),
   /** 4: target, 6: id */
   ids: new BigUint64Array(slate),

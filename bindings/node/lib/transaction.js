@@ -7,12 +7,14 @@ const addon = require('./addon.js');
 const check = require('./check.js');
 const { RingError } = require('./error.js');
 const { Lease } = require('./lease.js');
+const { idsOf, toBody } = require('./log.js');
 const { Partition } = require('./partition.js');
 
 const { RING_OK, RING_CANCELLED, RING_CONFLICT, RING_INVALID, RING_MISUSE } = addon.constants;
 const { RING_NOT_HELD, RING_OP_TRANSACT, RING_IF_VALUE, RING_STEP_EXPECT } = addon.constants;
 const { RING_STEP_EXPECT_RANGE, RING_STEP_PUT, RING_STEP_DELETE, RING_STEP_RELEASE } =
   addon.constants;
+const { RING_STEP_APPEND, RING_STEP_ACK } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -45,10 +47,12 @@ class Transaction {
   #reads = new Map();
   /** @type {Step[]} */
   #scans = [];
-  /** Expectations and releases. @type {Step[]} */
+  /** Expectations, releases, logs and acks. @type {Step[]} */
   #stated = [];
   /** By place, the last change. @type {Map<string, Step>} */
   #changes = new Map();
+  /** Of its logs, after the commit. @type {string[]} */
+  #ids = [];
   /** Reads under way. */
   #reading = 0;
   #isOver = false;
@@ -217,11 +221,32 @@ class Transaction {
     this.#stated.push(step);
   }
 
-  /** Makes all changes or none, and ends the transaction either way. */
+  /**
+   * Adds a log to a topic with the commit.
+   * @param {string} topic
+   * @param {unknown} body
+   */
+  append(topic, body) {
+    const step = this.#step(RING_STEP_APPEND, check.name('topic', topic), '');
+    this.#stated.push({ ...step, value: Buffer.from(toBody(body)) });
+  }
+
+  /**
+   * Acks a claim with the commit. The transaction commits only if the claim is still open.
+   * @param {string} token
+   */
+  ack(token) {
+    this.#mustBeOpen();
+    const key = Buffer.from(check.text('token', token));
+    this.#stated.push({ kind: RING_STEP_ACK, partition: '', key });
+  }
+
+  /** Makes all changes or none, and ends the transaction. Resolves with the ids of its logs. */
   async commit() {
     if (this.#isLent) throw new RingError(RING_MISUSE, '`transact` commits its transaction itself');
     const stale = await this.#commit();
     if (stale) throw stale;
+    return this.#ids;
   }
 
   /**
@@ -269,6 +294,7 @@ class Transaction {
     const read = (/** @type {Record} */ record) => {
       if (record.status !== RING_OK) return { place: record.a, text: record.text() };
       for (const lease of leases) lease.end();
+      if (record.length > 0) this.#ids = idsOf(record);
       return undefined;
     };
     const operation = { op: RING_OP_TRANSACT, flags: 0, answer: RING_CONFLICT, read };

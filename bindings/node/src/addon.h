@@ -37,6 +37,7 @@ typedef struct {
   uint64_t id;
   double taken;
   double lease; /* milliseconds; 0: not given */
+  double wait, age, bytes; /* of topics; the times in milliseconds */
 } slate_t;
 
 typedef struct node node_t;

@@ -4,7 +4,9 @@
 #include <string.h>
 
 /* Arguments of `submit` and `ask`; those at the end may be left out. */
-enum { QUEUE, PARTITION, KEY, VALUE, COMPARE, ROUTE, CHANGES, HEADERS, STREAMS, STEPS, ARGS };
+enum {
+  QUEUE, PARTITION, KEY, VALUE, COMPARE, ROUTE, CHANGES, HEADERS, STREAMS, STEPS, LOGS, PROCS, ARGS
+};
 
 /* Changes: a key and its new value, or undefined to remove it. */
 static bool read_changes(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
@@ -67,6 +69,40 @@ static bool read_steps(napi_env env, arena_t *arena, napi_value list, ring_op_t 
   return true;
 }
 
+/* Logs: a topic and a body of each. */
+static bool read_logs(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
+  ring_bytes_t *views;
+  size_t count;
+  if (!read_list(env, arena, list, &views, &count) || count % 2 != 0) return false;
+  op->logs = (const ring_pair_t *)views;
+  op->n_logs = count / 2;
+  return true;
+}
+
+/* Procs: of each its numbers in a buffer, its topic, name, offset and dead-letter topic. */
+static bool read_procs(napi_env env, arena_t *arena, napi_value list, ring_op_t *op) {
+  struct { double flags, max_reclaims, timeout; } numbers;
+  ring_bytes_t *views;
+  size_t count;
+  if (!read_list(env, arena, list, &views, &count) || count % 5 != 0) return false;
+  if (count == 0) return true;
+  ring_proc_t *procs = arena_take(arena, count / 5 * sizeof *procs);
+  if (!procs) return false;
+  for (size_t i = 0; i < count / 5; i++, views += 5) {
+    if (views[0].len != sizeof numbers) return false;
+    memcpy(&numbers, views[0].ptr, sizeof numbers);
+    procs[i] = ring_proc(views[1], views[2]);
+    procs[i].offset = views[3];
+    procs[i].dead_letter = views[4];
+    procs[i].flags = (uint32_t)numbers.flags;
+    procs[i].max_reclaims = (uint32_t)numbers.max_reclaims;
+    procs[i].reclaim_timeout_ns = nanoseconds(numbers.timeout);
+  }
+  op->procs = procs;
+  op->n_procs = count / 5;
+  return true;
+}
+
 static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *args, ring_op_t *op) {
   const slate_t *slate = host->slate;
   arena_t *arena = &host->scratch;
@@ -77,6 +113,9 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
   op->code = slate->code;
   op->timeout_ns = nanoseconds(slate->timeout);
   op->lease_ns = nanoseconds(slate->lease);
+  op->wait_ns = nanoseconds(slate->wait);
+  op->age_ns = nanoseconds(slate->age);
+  op->max_bytes = (uint64_t)slate->bytes;
   op->limit = (uint64_t)slate->limit;
   op->target = slate->target;
   op->expect = (uint64_t)slate->expect;
@@ -88,7 +127,8 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
   if (!read_list(env, arena, args[HEADERS], &headers, &op->n_headers) || op->n_headers % 2 != 0) return false;
   op->headers = (const ring_pair_t *)headers; /* a pair is two views */
   op->n_headers /= 2;
-  return read_streams(env, arena, args[STREAMS], op) && read_steps(env, arena, args[STEPS], op);
+  return read_streams(env, arena, args[STREAMS], op) && read_steps(env, arena, args[STEPS], op) &&
+         read_logs(env, arena, args[LOGS], op) && read_procs(env, arena, args[PROCS], op);
 }
 
 /* ring_submit() says no more than that an operation is invalid. ring_call() refuses it too, and
@@ -112,6 +152,7 @@ static napi_value reason(napi_env env, node_t *node, ring_op_t *op) {
     case RING_OP_CREATE:
     case RING_OP_DESTROY:
     case RING_OP_HOLDERS:
+    case RING_OP_COMMIT ... RING_OP_WAIT_FOR_PROCS: /* these are read before a queue is missed */
       op->n_streams = 0;
       op->flags &= (uint16_t)~RING_STREAMS;
       op->timeout_ns = 1;

@@ -6,6 +6,7 @@
 const { once } = require('node:events');
 const readline = require('node:readline');
 const { HandlerError, open } = require('../index.js');
+const { TOPIC_CALLS } = require('./conform-topics.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
 /** @typedef {import('../index.js').Handler} Handler */
@@ -573,7 +574,13 @@ const CALLS = {
     'transaction.releaseAs',
     ({ t }, args) => t.releaseAs(args.text('name'), args.text('holder'), Number(args.id('token'))),
   ],
-  txn_commit: ['transaction.commit', ({ t }) => t.commit()],
+  txn_append: [
+    'transaction.append',
+    ({ t }, args) => t.append(args.text('topic'), args.bytes('body')),
+  ],
+  txn_ack: ['transaction.ack', ({ t }, args) => t.ack(args.text('token'))],
+  txn_commit: ['transaction.commit', async ({ t }) => void (await t.commit())],
+  ...TOPIC_CALLS,
   leave: ['node.leave', ({ node }) => node.leave()],
   tell_to_leave: [
     'node.tellToLeave',
@@ -666,5 +673,7 @@ async function main() {
   }
   await Promise.all([...hosts.values()].map(({ node }) => node.close()));
 }
+
+exports.Args = Args;
 
 main();

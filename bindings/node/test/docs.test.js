@@ -74,6 +74,10 @@ test('the transfer of the page about transactions prints what it says', async (t
   assert.equal(await run(t, program), '70 left\n');
 });
 
+test('the pipeline of the page about topics prints what it says', async (t) => {
+  assert.equal(await run(t, programsOf('docs/topics.md')[0]), 'HELLO\nWORLD\n');
+});
+
 test('the client of the manual talks to `ring dev`', async (t) => {
   const data = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
   const port = await findPort();

@@ -13,6 +13,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final, TypeAlias
 
+from conform_topics import TOPIC_CALLS, topic_call
+
 import libring
 from libring import HandlerError, NotFound, NotHeld, Request, Response, RingError, Taken
 from libring._ring import lib
@@ -512,6 +514,14 @@ async def txn_release_as(host: Host, args: Args) -> None:
     host.transaction.release_as(args.text("name"), args.data("holder"), args.id("token"))
 
 
+async def txn_append(host: Host, args: Args) -> None:
+    host.transaction.append(args.text("topic"), args.data("body"))
+
+
+async def txn_ack(host: Host, args: Args) -> None:
+    host.transaction.ack(args.text("token"))
+
+
 async def txn_commit(host: Host, args: Args) -> None:
     await host.transaction.commit()
 
@@ -588,6 +598,8 @@ CALLS: Final[dict[str, tuple[str, Run]]] = {
     "txn_expect": ("transaction.expect", txn_expect),
     "txn_release": ("transaction.release", txn_release),
     "txn_release_as": ("transaction.release_as", txn_release_as),
+    "txn_append": ("transaction.append", txn_append),
+    "txn_ack": ("transaction.ack", txn_ack),
     "txn_commit": ("transaction.commit", txn_commit),
     "leave": ("node.leave", leave),
     "tell_to_leave": ("node.tell_to_leave", tell_to_leave),
@@ -609,9 +621,11 @@ async def answer(line: str) -> Pairs | None:
     args = Args(words)
     if call == "calls":
         spelled = [(name, spelling) for name, (spelling, _) in CALLS.items()]
-        return [("open", "libring.open"), *spelled]
+        return [("open", "libring.open"), *spelled, *TOPIC_CALLS.items()]
     if call == "open":
         return await open_node(args)
+    if call in TOPIC_CALLS:
+        return await topic_call(call, hosts[args.text("on")].node, args)
     run = STEPS[call] if call in STEPS else CALLS[call][1]
     return await run(hosts[args.text("on")], args)
 

@@ -50,6 +50,13 @@ def test_the_transfer_of_the_page_about_transactions() -> None:
     assert (ended.stdout, ended.stderr) == ("70 left\n", "")
 
 
+def test_the_pipeline_of_the_page_about_topics() -> None:
+    page = (CHECKOUT / "docs/topics.md").read_text()
+    [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+    ended = run_python(program)
+    assert (ended.stdout, ended.stderr) == ("HELLO\nWORLD\n", "")
+
+
 @pytest.fixture
 def port(tmp_path: Path) -> Iterator[int]:
     """The first port of a cluster that `ring dev` runs."""

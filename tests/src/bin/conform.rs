@@ -216,7 +216,7 @@ impl Driver {
                     answer.bytes(name, &[spelled.as_bytes()])
                 };
                 let all = CALLS.iter().chain(semaphore::CALLS).chain(transaction::CALLS);
-                return Ok(all.fold(done, add));
+                return Ok(all.chain(topic::CALLS).fold(done, add));
             }
             "open" => return self.open(call).await,
             _ => {}
@@ -246,6 +246,9 @@ impl Driver {
             }
             name if transaction::CALLS.iter().any(|(call, _)| *call == name) => {
                 open.transacting(call).await
+            }
+            name if topic::CALLS.iter().any(|(call, _)| *call == name) => {
+                Ok(topic::call(&open.node, call).await?)
             }
             _ => open.cluster(call).await,
         }

@@ -209,6 +209,18 @@ async function transactions(node: RingNode, lease: Lease, error: RingError): Pro
   console.log(found, error.partition?.length, error.key?.length);
 }
 
+async function topics(node: RingNode): Promise<void> {
+  const topic = node.topic('orders');
+  const start: string = await node.commit({ topic: topic.name, body: { total: 1 } });
+  for await (const log of topic.range({ start, exclusive: 'start' })) console.log(log.json());
+  await using subscription = await topic.subscribe({ offset: '$>', deadLetter: 'dead' });
+  for await (const claim of subscription) await node.transact((t) => t.ack(claim.token));
+  await using processor = await node.processor('p', { from: 'orders' }, ({ logs }) => logs);
+  // @ts-expect-error there may be no claim
+  await (await node.available(processor.procs)).ack();
+  node.on('topicAhead', ({ ms }) => console.log(ms));
+}
+
 async function life(): Promise<void> {
   const node = await open(options);
   node.on('member', ({ name, change }) => console.log(name, change === 'failed'));
@@ -231,4 +243,4 @@ async function life(): Promise<void> {
   console.log(uptime, groups, metrics, other.whoami(), version);
 }
 
-export { life, partitions, requests, ring, semaphores, transactions };
+export { life, partitions, requests, ring, semaphores, topics, transactions };

@@ -17,9 +17,12 @@ if _lib.ring_abi() != _lib.RING_ABI:
     )
 
 from libring._errors import (
+    Acked,
     Cancelled,
+    Collected,
     Compacted,
     Conflict,
+    Disabled,
     Fenced,
     HandlerError,
     Interrupted,
@@ -27,10 +30,14 @@ from libring._errors import (
     LeaseLost,
     Locked,
     Misuse,
+    NameTaken,
+    NoClaim,
     NoHandler,
+    NoProc,
     NotFound,
     NotHeld,
     NotLeader,
+    NoTopic,
     OldCluster,
     OutcomeUnknown,
     RingBusy,
@@ -47,6 +54,7 @@ from libring._errors import (
 )
 from libring._events import Event, Events
 from libring._leases import Lease
+from libring._logs import Batch, Log, LogBody, LogId
 from libring._messages import Request, Response
 from libring._node import Member, Node, Opening, Track, open, slot
 from libring._options import Options
@@ -61,6 +69,8 @@ from libring._partition import (
     Value,
     Watch,
 )
+from libring._processors import Processor
+from libring._procs import Claim, Proc, ProcInfo, ProcOptions
 from libring._requests import PendingRequest
 from libring._semaphores import (
     Candidacy,
@@ -74,6 +84,8 @@ from libring._semaphores import (
     SemaphoreInfo,
 )
 from libring._streams import Stream
+from libring._subscriptions import Subscription
+from libring._topics import Logs, Retention, Topic, TopicInfo
 from libring._transactions import Transaction
 from libring._values import Body, Data
 
@@ -81,14 +93,19 @@ __version__: str = _ffi.string(_lib.ring_version()).decode()
 """The version of libring.so."""
 
 __all__ = [
+    "Acked",
+    "Batch",
     "Body",
     "Cancelled",
     "Candidacy",
     "Change",
+    "Claim",
+    "Collected",
     "Compacted",
     "Compared",
     "Conflict",
     "Data",
+    "Disabled",
     "Election",
     "Event",
     "Events",
@@ -106,9 +123,17 @@ __all__ = [
     "Local",
     "Lock",
     "Locked",
+    "Log",
+    "LogBody",
+    "LogId",
+    "Logs",
     "Member",
     "Misuse",
+    "NameTaken",
+    "NoClaim",
     "NoHandler",
+    "NoProc",
+    "NoTopic",
     "Node",
     "NotFound",
     "NotHeld",
@@ -120,8 +145,13 @@ __all__ = [
     "OutcomeUnknown",
     "Partition",
     "PendingRequest",
+    "Proc",
+    "ProcInfo",
+    "ProcOptions",
+    "Processor",
     "Request",
     "Response",
+    "Retention",
     "RingBusy",
     "RingClosed",
     "RingError",
@@ -134,8 +164,11 @@ __all__ = [
     "SemaphoreInfo",
     "Stream",
     "StreamBroken",
+    "Subscription",
     "SystemRefused",
     "Taken",
+    "Topic",
+    "TopicInfo",
     "Track",
     "Transaction",
     "Unsupported",

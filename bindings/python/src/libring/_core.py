@@ -67,6 +67,12 @@ class Calls(Protocol):
     def feed(self, op: Op) -> Feed: ...
 
 
+class Consumer(Protocol):
+    """A processor or a subscription. It ends when its node closes."""
+
+    def abandon(self) -> None: ...
+
+
 class Feed:
     """An operation with a queue of its own, which ends with this object.
 
@@ -82,7 +88,7 @@ class Feed:
         self._events = Events(BATCH)
         self._id = lib.py_submit(node, self._queue, op.c)
         if self._id >= REFUSED:
-            raise refusal(node, self._id, None)
+            raise refusal(node, self._id, op)
 
     def drain(self) -> list[Told]:
         """The events that wait, a batch at most; `is_drained` says whether those were all."""
@@ -112,8 +118,12 @@ class Feed:
         """Ends the operation early; an event tells that to who waits."""
         lib.py_cancel(self._node, self._id)
 
-    def __del__(self) -> None:
-        lib.ring_cq_free(self._queue)
+    def close(self) -> None:
+        """Frees the queue, which ends the operation."""
+        queue, self._queue = self._queue, ffi.NULL
+        lib.ring_cq_free(queue)
+
+    __del__ = close
 
 
 def settle(future: Future[None]) -> None:
@@ -156,6 +166,7 @@ class Core:
         self.streams: dict[int, End] = {}
         self.requests: dict[int, Request] = {}
         self.leases: dict[bytes, LeaseState] = {}
+        self.consumers: weakref.WeakValueDictionary[int, Consumer] = weakref.WeakValueDictionary()
         self.log: LogReader | None = None
         self.tasks: set[asyncio.Task[None]] = set()
         self.tags = itertools.count(FIRST_TAG, 2)

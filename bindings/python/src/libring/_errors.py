@@ -96,11 +96,39 @@ class NotHeld(RingError):
 
 
 class Fenced(NotHeld):
-    """The lease had ended, and another holder has had its turn since."""
+    """The lease had ended, and another holder has had its turn since; or the claim has ended."""
 
 
 class LeaseLost(NotHeld):
     """A lease was lost before the block that ran under it had ended."""
+
+
+class NoTopic(NotFound):
+    """No log was ever committed to the topic."""
+
+
+class NoProc(NotFound):
+    """There is no such proc, or the subscription has ended."""
+
+
+class NameTaken(RingError):
+    """A proc of another topic has this name."""
+
+
+class Disabled(RingError):
+    """The proc is disabled: resume it."""
+
+
+class Acked(RingError):
+    """The claim was acked before. Nothing happened this time."""
+
+
+class NoClaim(RingError):
+    """The proc has never given this claim."""
+
+
+class Collected(RingError):
+    """Logs were removed before a range or a tail got to them."""
 
 
 class OldCluster(RingError):
@@ -197,6 +225,13 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_FENCED: Fenced,
     lib.RING_OLD_CLUSTER: OldCluster,
     lib.RING_LOCKED: Locked,
+    lib.RING_NO_TOPIC: NoTopic,
+    lib.RING_NO_PROC: NoProc,
+    lib.RING_NAME_TAKEN: NameTaken,
+    lib.RING_DISABLED: Disabled,
+    lib.RING_ACKED: Acked,
+    lib.RING_NO_CLAIM: NoClaim,
+    lib.RING_COLLECTED: Collected,
 }
 
 

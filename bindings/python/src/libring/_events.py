@@ -42,6 +42,9 @@ class Event:
     """`lease_lost`: the holder's name, that of `Lease.holder`."""
     token: int = 0
     """`lease_lost`: the lease's token."""
+    topic: str = ""
+    ms: int = 0
+    """`topic_ahead`: by how many milliseconds the ids of `topic` are ahead of the clock."""
     text: str = ""
     """What happened and what to do, for people."""
 
@@ -76,6 +79,8 @@ def to_event(told: Told) -> Event | None:
     if told.kind == lib.RING_EV_LEASE_LOST:
         name, holder = told.data[: told.b].decode(), told.data[told.b :]
         return Event(kind, name=name, holder=holder.decode(errors="replace"), token=told.a)
+    if told.kind == lib.RING_EV_TOPIC_AHEAD:
+        return Event(kind, topic=text, ms=told.a)
     if told.kind == lib.RING_EV_GATHERING:
         return Event(kind, found=tuple(json.loads(text)), expected=told.b)
     return Event(kind, member, text=text)
@@ -192,6 +197,7 @@ KINDS: Final = {
     lib.RING_EV_GATHERING: "gathering",
     lib.RING_EV_LOST: "lost",
     lib.RING_EV_LEASE_LOST: "lease_lost",
+    lib.RING_EV_TOPIC_AHEAD: "topic_ahead",
 }
 CHANGES: Final = {
     lib.RING_MEMBER_JOINED: "joined",

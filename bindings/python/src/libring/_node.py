@@ -18,10 +18,12 @@ from libring._handlers import Handler, Handlers, Pattern
 from libring._messages import Response, to_ways
 from libring._options import NodeOptions, Options
 from libring._partition import Partition
+from libring._procs import Link
 from libring._requests import PendingRequest, ask, new_request, start
 from libring._ring import ffi, lib
 from libring._semaphores import Election, Lock, Semaphore, SemaphoreInfo, to_info
 from libring._streams import wake
+from libring._topics import Topics
 from libring._transactions import Transaction, check_work, transact
 from libring._values import Body, Data, Json, Op, to_count, to_nanos, to_text, to_view
 
@@ -94,7 +96,7 @@ def open(**options: Unpack[Options]) -> Opening:
     return Opening(options)
 
 
-class Node:
+class Node(Topics):
     """A member of a cluster, or a client of one. It belongs to one event loop."""
 
     def __init__(self, core: Core, news: News, name: str, timeout: float) -> None:
@@ -141,6 +143,9 @@ class Node:
             under_way = [request.task for request in core.requests.values() if request.task]
             if under_way:
                 await asyncio.wait(under_way, timeout=nanos / 1e9 if nanos > 0 else None)
+            for known in core.consumers.valuerefs():
+                if (consumer := known()) is not None:
+                    consumer.abandon()
             core.lose_leases()  # others may have them from now on
             tag, queue, pending = core.begin()
             if lib.py_node_close(core.node, queue, tag, nanos) == 0:
@@ -418,6 +423,9 @@ class Node:
         self._ask(Op(lib.RING_OP_SERVE))
 
     # How it is done
+
+    def _link(self) -> Link:
+        return Link(self, self.core)
 
     async def _perform(self, op: Op) -> Answer:
         answer = await self.core.perform(op)

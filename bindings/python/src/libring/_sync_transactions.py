@@ -10,6 +10,7 @@ from typing import TypeVar
 import libring
 from libring import _transactions
 from libring._blocking import Blocking, now
+from libring._logs import LogBody, LogId
 from libring._sync_semaphores import Lease
 from libring._values import Data
 
@@ -73,9 +74,17 @@ class Transaction:
         """As `release`, for a holder of `Semaphore.acquire_as`."""
         self._transaction.release_as(name, holder, token)
 
-    def commit(self) -> None:
+    def append(self, topic: str, body: LogBody) -> None:
+        """Adds a log to a topic with the commit, which returns the ids."""
+        self._transaction.append(topic, body)
+
+    def ack(self, token: str) -> None:
+        """Acks a claim with the commit. The transaction commits only if the claim is still open."""
+        self._transaction.ack(token)
+
+    def commit(self) -> list[LogId]:
         """Makes all changes or none, and ends the transaction either way."""
-        now(self._transaction.commit())
+        return now(self._transaction.commit())
 
 
 def transact(

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 from libring._core import Calls
 from libring._errors import Conflict, RingError, error_of
 from libring._leases import Lease, LeaseState
+from libring._logs import LogBody, LogId, to_ids, to_log_body, to_token
 from libring._partition import Partition, Value
 from libring._ring import lib
 from libring._values import Data, Op, Step, to_bytes, to_count, to_nanos, to_text
@@ -37,7 +38,8 @@ class Transaction:
         self._nanos = to_nanos(timeout)
         self._reads: dict[Place, Value | None] = {}  # what was found first
         self._scans: list[Step] = []
-        self._stated: list[Step] = []  # expectations and releases
+        self._stated: list[Step] = []  # expectations, releases, logs and acks
+        self._ids: list[LogId] = []
         self._changes: dict[Place, bytes | None] = {}
         self._leases: list[Lease] = []  # a lease that is dropped is given back
         self._reading = 0
@@ -143,7 +145,18 @@ class Transaction:
         step = Step(lib.RING_STEP_RELEASE, to_text(name, "name"), to_bytes(holder, "holder"))
         self._stated.append(step._replace(expect=to_count(token, "token", least=1)))
 
-    async def commit(self) -> None:
+    def append(self, topic: str, body: LogBody) -> None:
+        """Adds a log to a topic with the commit, which returns the ids."""
+        self._must_be_open()
+        step = Step(lib.RING_STEP_APPEND, to_text(topic, "topic"), b"", to_log_body(body))
+        self._stated.append(step)
+
+    def ack(self, token: str) -> None:
+        """Acks a claim with the commit. The transaction commits only if the claim is still open."""
+        self._must_be_open()
+        self._stated.append(Step(lib.RING_STEP_ACK, b"", to_token(token)))
+
+    async def commit(self) -> list[LogId]:
         """Makes all changes or none, and ends the transaction either way.
 
         `Conflict` names a key that is not as it was read or expected. `NotHeld`: a lease had ended.
@@ -152,6 +165,7 @@ class Transaction:
             raise error_of(lib.RING_MISUSE, "`transact` commits its transaction itself")
         if (stale := await self._commit()) is not None:
             raise stale
+        return self._ids
 
     def _place(self, partition: str, key: Data) -> Place:
         self._must_be_open()
@@ -209,6 +223,7 @@ class Transaction:
                     lease.give_up()
             raise
         if not status:
+            self._ids = to_ids(text)
             for lease in leases:
                 lease.forget()
             return None

@@ -98,6 +98,18 @@ class Step(NamedTuple):
     flags: int = 0
 
 
+class ProcFields(NamedTuple):
+    """A proc, as `ring_proc_t` has it."""
+
+    topic: bytes
+    name: bytes
+    offset: bytes = b""
+    dead_letter: bytes = b""
+    flags: int = 0
+    max_reclaims: int = 0
+    reclaim_timeout_ns: int = 0
+
+
 class Op:
     """A `ring_op_t` with all that it points to."""
 
@@ -159,3 +171,23 @@ class Op:
             self.view(to.value, step.value)
         self._kept.append(array)
         self.c.steps, self.c.n_steps = array, len(steps)
+
+    def logs(self, logs: list[tuple[bytes, bytes]]) -> None:
+        array = ffi.new("ring_pair_t[]", len(logs))
+        for to, (topic, body) in zip(array, logs, strict=True):
+            self.view(to.name, topic)
+            self.view(to.value, body)
+        self._kept.append(array)
+        self.c.logs, self.c.n_logs = array, len(logs)
+
+    def procs(self, procs: list[ProcFields]) -> None:
+        array = ffi.new("ring_proc_t[]", len(procs))
+        for to, proc in zip(array, procs, strict=True):
+            to.flags, to.max_reclaims = proc.flags, proc.max_reclaims
+            to.reclaim_timeout_ns = proc.reclaim_timeout_ns
+            self.view(to.topic, proc.topic)
+            self.view(to.name, proc.name)
+            self.view(to.offset, proc.offset)
+            self.view(to.dead_letter, proc.dead_letter)
+        self._kept.append(array)
+        self.c.procs, self.c.n_procs = array, len(procs)

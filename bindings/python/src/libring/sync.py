@@ -23,6 +23,7 @@ from libring._requests import ask
 from libring._ring import lib
 from libring._semaphores import SemaphoreInfo
 from libring._sync_semaphores import Election, Lease, Lock, Observer, Semaphore
+from libring._sync_topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
 from libring._sync_transactions import Transaction, transact
 from libring._values import Data, Json, to_count, to_view
 
@@ -37,20 +38,26 @@ T = TypeVar("T")
 
 __all__ = [
     "Body",
+    "Claim",
     "Election",
     "Events",
     "Handler",
     "Lease",
     "Lock",
+    "Logs",
     "Node",
     "Observer",
     "Partition",
     "PendingRequest",
+    "Proc",
+    "Processor",
     "Request",
     "Response",
     "Scan",
     "Semaphore",
     "Stream",
+    "Subscription",
+    "Topic",
     "Track",
     "Transaction",
     "Watch",
@@ -69,12 +76,13 @@ def open(**options: Unpack[Options]) -> Node:
     return Node(background.run(wait()))
 
 
-class Node:
+class Node(Topics):
     """A member of a cluster, or a client of one. Any thread may use it."""
 
     def __init__(self, node: libring.Node) -> None:
         self._node = node
         self._calls = Blocking(node.core)
+        super().__init__(node, self._calls)
         self.name = node.name
 
     def __repr__(self) -> str:

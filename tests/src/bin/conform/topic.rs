@@ -1,6 +1,82 @@
 //! Topics and procs.
 
-use libring::TopicError;
+use std::ops::Bound;
+use std::str::FromStr;
+use std::time::Duration;
+
+use libring::{
+    Bytes, Claim, Error, Log, LogId, Node, OnMaxReclaims, Position, ProcOptions, ProcessorOptions,
+    Prune, Refused, TopicError,
+};
+use tests::PATIENCE;
+
+use crate::{Answer, Call};
+
+/// Each call, and how Rust spells it.
+pub(crate) const CALLS: &[(&str, &str)] = &[
+    ("commit", "Topic::commit"),
+    ("commit_all", "Topic::commit_all"),
+    ("commit_many", "Node::commit"),
+    ("range", "Topic::range"),
+    ("revrange", "Topic::revrange"),
+    ("tail", "Topic::tail"),
+    ("length", "Topic::length"),
+    ("topics", "Node::topics"),
+    ("gc", "Topic::gc"),
+    ("retain", "Topic::retain"),
+    ("procs", "Topic::procs"),
+    ("proc_create", "Proc::create"),
+    ("claim", "Proc::claim"),
+    ("available", "Node::available"),
+    ("ack", "Node::ack"),
+    ("ack_commit", "Node::ack_commit"),
+    ("reclaim", "Node::reclaim"),
+    ("give_back", "Node::give_back"),
+    ("inspect", "Proc::inspect"),
+    ("disable", "Proc::disable"),
+    ("resume", "Proc::resume"),
+    ("proc_destroy", "Proc::destroy"),
+    ("find_proc", "Node::find_proc"),
+    ("wait_for_procs", "Node::wait_for_procs"),
+    ("subscribe", "Topic::subscribe"),
+    ("processor", "Node::processor"),
+];
+
+pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Error> {
+    let (done, topic) = (Answer::default(), node.topic(&call.text("topic")));
+    let limit = call.number("limit").unwrap_or(u64::MAX);
+    let bound = |name| match call.raw(name) {
+        None => Ok(Bound::<Position>::Unbounded),
+        Some(_) if call.is("exclusive") => parse(call, name).map(Bound::Excluded),
+        Some(_) => parse(call, name).map(Bound::Included),
+    };
+    let bounds = (bound("start")?, bound("end")?);
+    let (bytes, count) = (call.number("bytes"), call.number("count"));
+    let prune = Prune { age: time(call, "age_ms"), bytes, count };
+    Ok(match &*call.name {
+        "commit" => ids(&[topic.commit(call.bytes("body")).await?]),
+        "commit_all" => ids(&topic.commit_all(call.all("body").flatten()).await?),
+        "commit_many" => ids(&node.commit(pairs(call, "log")).await?),
+        "range" => logs(done, &topic.range(bounds).limit(limit).collect().await?),
+        "revrange" => logs(done, &topic.revrange(bounds).limit(limit).collect().await?),
+        "tail" => {
+            let tail = topic.tail(options(call)?.offset).await?;
+            logs(done, &tail.limit(limit).collect().await?)
+        }
+        "length" => done.with("length", topic.length().await?),
+        "topics" => names(node.topics().await?.iter().map(|info| &info.topic)),
+        "gc" if topic.name().is_empty() => done.with("removed", node.gc(prune).await?),
+        "gc" => done.with("removed", topic.gc(prune).await?),
+        "retain" => topic.retain(prune, Duration::from_millis(100)).await.map(|()| done)?,
+        "procs" if topic.name().is_empty() => names(node.procs().await?.iter().map(|p| &p.name)),
+        "procs" => names(topic.procs().await?.iter().map(|info| &info.name)),
+        _ => on_proc(node, call).await?,
+    })
+}
+
+pub(crate) fn parse<T: FromStr<Err = Refused>>(call: &Call, name: &str) -> Result<T, Error> {
+    Ok(call.text(name).parse::<T>()?)
+}
 
 pub(crate) fn code_of(error: TopicError) -> &'static str {
     match error {
@@ -14,4 +90,98 @@ pub(crate) fn code_of(error: TopicError) -> &'static str {
         TopicError::Full => "again",
         TopicError::Collected => "collected",
     }
+}
+
+async fn on_proc(node: &Node, call: &Call) -> Result<Answer, Error> {
+    let (mut done, name) = (Answer::default(), call.text("name"));
+    let topic = node.topic(&call.text("topic"));
+    let proc = topic.proc(&name, options(call)?);
+    let count = u32::try_from(call.number("count").unwrap_or(1)).expect("few");
+    let wait = time(call, "wait_ms");
+    match &*call.name {
+        "proc_create" => proc.create().await?,
+        "claim" => done = claimed(proc.claim(count, wait.unwrap_or_default()).await?),
+        "available" => {
+            let procs = pairs(call, "proc");
+            let procs = procs.map(|(topic, name)| node.topic(&topic).existing_proc(&name));
+            done = claimed(node.available(&Vec::from_iter(procs), count, Duration::ZERO).await?);
+        }
+        "ack" => node.ack(&parse(call, "token")?).await?,
+        "ack_commit" => {
+            done = ids(&node.ack_commit(&parse(call, "token")?, pairs(call, "log")).await?);
+        }
+        "reclaim" => node.reclaim(&parse(call, "token")?).await?,
+        "give_back" => node.give_back(&parse(call, "token")?),
+        "inspect" => {
+            let info = proc.inspect().await?;
+            done = done.with("lag", info.lag).with("disabled", info.is_disabled);
+        }
+        "disable" => proc.disable().await?,
+        "resume" => proc.resume().await?,
+        "proc_destroy" => proc.destroy().await?,
+        "find_proc" => done = done.with("topic", node.find_proc(&name).await?.topic().name()),
+        "wait_for_procs" => node.wait_for_procs(&[&name], wait.unwrap_or(PATIENCE)).await?,
+        "subscribe" => {
+            let subscription = topic.subscribe(options(call)?.offset, count).await?;
+            done = claimed(Some(subscription.next().await?));
+            subscription.cancel().await?;
+        }
+        _ => {
+            let options = ProcessorOptions::new(&[topic.name()], &[&call.text("to")]);
+            let upper = |claim: Claim| async move {
+                Ok(vec![Bytes::from(claim.logs[0].body.to_ascii_uppercase())])
+            };
+            let processor = node.processor(&name, options, upper).await?;
+            node.wait_for_procs(&[&name], PATIENCE).await?;
+            processor.stop().await;
+        }
+    }
+    Ok(done)
+}
+
+fn options(call: &Call) -> Result<ProcOptions, Error> {
+    let mut options = ProcOptions::default();
+    if call.raw("offset").is_some() {
+        options.offset = parse(call, "offset")?;
+    }
+    if let Some(most) = call.number("max_reclaims") {
+        options.max_reclaims = most.try_into().expect("few");
+    }
+    if call.is("continue") {
+        options.on_max_reclaims = OnMaxReclaims::Continue;
+    } else if call.raw("dead_letter").is_some() {
+        options.on_max_reclaims = OnMaxReclaims::DeadLetter(call.bytes("dead_letter"));
+    }
+    options.reclaim_timeout = time(call, "timeout_ms").or(options.reclaim_timeout);
+    Ok(options)
+}
+
+fn time(call: &Call, name: &str) -> Option<Duration> {
+    call.number(name).map(Duration::from_millis)
+}
+
+fn pairs(call: &Call, name: &str) -> impl Iterator<Item = (String, String)> {
+    let text = |part: &Bytes| String::from_utf8_lossy(part).into_owned();
+    call.all(name).map(move |parts| (text(&parts[0]), text(&parts[1])))
+}
+
+fn ids(ids: &[LogId]) -> Answer {
+    let add = |answer: Answer, id: &LogId| answer.with("id", format!("{id},{},{}", id.ms, id.seq));
+    ids.iter().fold(Answer::default(), add)
+}
+
+fn logs(answer: Answer, logs: &[Log]) -> Answer {
+    logs.iter().fold(answer, |answer, log| {
+        answer.bytes("log", &[log.id.seq.to_string().as_bytes(), &log.body])
+    })
+}
+
+fn names<'a>(names: impl Iterator<Item = &'a Bytes>) -> Answer {
+    names.fold(Answer::default(), |answer, name| answer.bytes("name", &[name]))
+}
+
+fn claimed(claim: Option<Claim>) -> Answer {
+    let Some(claim) = claim else { return Answer::default() };
+    let answer = Answer::default().bytes("token", &[claim.token.to_string().as_bytes()]);
+    logs(answer.with("reclaims", claim.reclaims), &claim.logs)
 }

@@ -2,7 +2,7 @@
 
 use libring::{Error, Token};
 
-use crate::{Answer, Call, Failed, Open, expected, range};
+use crate::{Answer, Call, Failed, Open, expected, range, topic};
 
 /// Each call, and how Rust spells it.
 pub(crate) const CALLS: &[(&str, &str)] = &[
@@ -15,6 +15,8 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("txn_expect", "Transaction::expect"),
     ("txn_release", "Transaction::release"),
     ("txn_release_as", "Transaction::release_as"),
+    ("txn_append", "Transaction::append"),
+    ("txn_ack", "Transaction::ack"),
     ("txn_commit", "Transaction::commit"),
 ];
 
@@ -51,6 +53,8 @@ impl Open {
                 let token = Token(call.number("token").expect("a token"));
                 begun().release_as(&call.text("name"), call.bytes("holder"), token);
             }
+            "txn_append" => begun().append(&call.text("topic"), call.bytes("body")),
+            "txn_ack" => begun().ack(&topic::parse(call, "token")?),
             _ => self.transaction.take().expect("it was begun").commit().await?,
         }
         Ok(done)

@@ -1,0 +1,83 @@
+// @ts-check
+'use strict';
+// Logs and their bodies. Worker threads load this file, so it does without the addon.
+
+const { isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
+const check = require('./check.js');
+
+/** One entry of a topic. */
+class Log {
+  /**
+   * @param {number} ms
+   * @param {number} seq
+   * @param {Buffer} body
+   */
+  constructor(ms, seq, body) {
+    this.id = `${ms}-${seq}`;
+    this.ms = ms;
+    this.seq = seq;
+    this.body = body;
+  }
+
+  text() {
+    return this.body.toString();
+  }
+
+  json() {
+    return JSON.parse(this.body.toString());
+  }
+}
+
+/**
+ * Bytes and text stay as they are, a log gives its body, and any other value becomes JSON.
+ * @param {unknown} body
+ * @returns {string | Uint8Array}
+ */
+function toBody(body) {
+  if (typeof body === 'string' || isArrayBufferView(body) || isAnyArrayBuffer(body))
+    return check.bytes('body', body);
+  if (body instanceof Log) return body.body;
+  let json;
+  try {
+    json = body instanceof Promise ? undefined : JSON.stringify(body);
+  } catch (error) {
+    throw check.invalid(`body: ${error}`);
+  }
+  if (json === undefined) throw check.wrong('body', 'bytes, a string or a JSON value', body);
+  return json;
+}
+
+/**
+ * What a processor's handler has returned: nothing, one body, or an array of them.
+ * @param {unknown} output
+ */
+function toBodies(output) {
+  if (output === undefined || output === null) return [];
+  return Array.isArray(output) ? Array.from(output, toBody) : [toBody(output)];
+}
+
+/**
+ * Topics and bodies in turn, as the addon takes them.
+ * @param {unknown} logs one `{ topic, body }`, or an array of them
+ */
+function flattenLogs(logs) {
+  return [logs].flat().flatMap((/** @type {any} */ log) => {
+    if (typeof log !== 'object' || log === null) throw check.wrong('logs', '{ topic, body }', log);
+    return [check.name('topic', log.topic), toBody(log.body)];
+  });
+}
+
+/**
+ * The ids in the end of a commit.
+ * @param {import('./record.js').Record} record
+ */
+function idsOf(record) {
+  const words = new BigUint64Array(new Uint8Array(record.bytes()).buffer);
+  return Array.from({ length: words.length / 2 }, (_, i) => `${words[2 * i]}-${words[2 * i + 1]}`);
+}
+
+exports.Log = Log;
+exports.flattenLogs = flattenLogs;
+exports.idsOf = idsOf;
+exports.toBodies = toBodies;
+exports.toBody = toBody;

@@ -1,0 +1,128 @@
+// @ts-check
+'use strict';
+// Where the handler of a processor runs: on this thread, or on a worker thread.
+
+const { pathToFileURL } = require('node:url');
+const { Worker } = require('node:worker_threads');
+const abort = require('./abort.js');
+const check = require('./check.js');
+const { toBodies } = require('./log.js');
+
+/** @typedef {import('./proc.js').Claim} Claim */
+/**
+ * Runs a handler on one claim at a time. `start` and `run` reject when their signal is aborted.
+ * @typedef {object} Runner
+ * @property {(signal: AbortSignal) => Promise<void>} start
+ * @property {(claim: Claim, signal: AbortSignal) => Promise<(string | Uint8Array)[]>} run
+ * @property {() => void} close
+ */
+
+/** As a text it also starts under `--input-type`, which a worker inherits. */
+const PROGRAM = `import(${JSON.stringify(pathToFileURL(require.resolve('./worker.js')))})`;
+
+/** A module on a worker thread. The thread is replaced when it dies, hangs or has had its runs. */
+class Thread {
+  #workerData;
+  #runsMax;
+  #runs = 0;
+  /** @type {Worker | undefined} */
+  #worker = undefined;
+  /** Gets the worker's next answer. @type {(answer: { error?: unknown, bodies?: any }) => void} */
+  #settle = () => {};
+
+  /**
+   * @param {{ url: string, hasOutput: boolean }} workerData
+   * @param {number} runsMax
+   */
+  constructor(workerData, runsMax) {
+    this.#workerData = workerData;
+    this.#runsMax = runsMax;
+  }
+
+  /** @param {AbortSignal} signal */
+  async start(signal) {
+    if (this.#worker && this.#runs < this.#runsMax) return;
+    this.close();
+    const worker = new Worker(PROGRAM, { eval: true, workerData: this.#workerData });
+    const onEnd = (/** @type {unknown} */ error) => {
+      if (this.#worker !== worker) return;
+      this.#worker = undefined;
+      this.#settle({ error });
+    };
+    worker.on('message', (answer) => this.#worker === worker && this.#settle(answer));
+    worker.on('error', onEnd);
+    worker.on('exit', (code) => onEnd(new Error(`the worker has exited with code ${code}`)));
+    [this.#worker, this.#runs] = [worker, 0];
+    await this.#answer(signal);
+  }
+
+  /**
+   * @param {Claim} claim
+   * @param {AbortSignal} signal
+   */
+  async run({ logs, topic, token, reclaims }, signal) {
+    await this.start(signal); // it may have died while it was idle
+    this.#runs++;
+    this.#worker?.postMessage({ logs, topic, token, reclaims });
+    return this.#answer(signal);
+  }
+
+  close() {
+    this.#worker?.terminate();
+    this.#worker = undefined;
+  }
+
+  /** @param {AbortSignal} signal */
+  async #answer(signal) {
+    const next = new Promise((resolve) => (this.#settle = resolve));
+    const answer = await unlessAborted(next, signal).catch((error) => {
+      this.close();
+      throw error;
+    });
+    if ('error' in answer) throw answer.error;
+    return answer.bodies;
+  }
+}
+
+/**
+ * @param {unknown} handler a function, or the path or URL of a module
+ * @param {boolean} hasOutput whether what it returns is used
+ * @param {number | undefined} restartAfter
+ * @returns {Runner}
+ */
+function runnerOf(handler, hasOutput, restartAfter) {
+  if (typeof handler === 'string' || handler instanceof URL) {
+    const isPath = typeof handler === 'string' && !handler.startsWith('file:');
+    const url = String(isPath ? pathToFileURL(handler) : handler);
+    if (restartAfter !== undefined) check.positive('restartAfter', restartAfter);
+    return new Thread({ url, hasOutput }, restartAfter ?? Infinity);
+  }
+  if (typeof handler !== 'function')
+    throw check.wrong('handler', 'a function, or the path or URL of a module,', handler);
+  if (restartAfter !== undefined) throw check.invalid('restartAfter: only for a module');
+  return {
+    async start() {},
+    async run({ logs, topic, token, reclaims }, signal) {
+      const batch = { logs: [...logs], topic, token, reclaims, signal };
+      const output = await unlessAborted(Promise.resolve(handler(batch)), signal);
+      return hasOutput ? toBodies(output) : [];
+    },
+    close() {},
+  };
+}
+
+/**
+ * @param {Promise<any>} promise
+ * @param {AbortSignal} signal
+ * @returns {Promise<any>}
+ */
+function unlessAborted(promise, signal) {
+  return new Promise((resolve, reject) => {
+    const onAbort = () => reject(signal.reason);
+    if (signal.aborted) onAbort();
+    else abort.listen(signal, onAbort);
+    promise.then(resolve, reject).finally(() => abort.forget(signal, onAbort));
+  });
+}
+
+exports.runnerOf = runnerOf;

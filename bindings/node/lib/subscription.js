@@ -1,0 +1,127 @@
+// @ts-check
+'use strict';
+// Subscriptions: procs without a name of their own, as async iterators of claims.
+
+const { setTimeout: sleep } = require('node:timers/promises');
+const abort = require('./abort.js');
+const { constants } = require('./addon.js');
+const check = require('./check.js');
+const { RingError } = require('./error.js');
+const { PROC_OPTIONS, Proc, flattenProc, mayPass } = require('./proc.js');
+
+/** @typedef {import('./calls.js').Calls} Calls */
+/** @typedef {import('./proc.js').Claim} Claim */
+
+/** @type {import('./calls.js').Operation} */
+const SUBSCRIBE = { op: constants.RING_OP_SUBSCRIBE, flags: 0, read: (record) => record.text() };
+/** Milliseconds: the wait of one call for logs, and the pause after one that failed. */
+const [LONG_WAIT, PAUSE] = [30_000, 20];
+
+const nothing = () => undefined;
+
+class Subscription {
+  #calls;
+  #count;
+  #signal;
+  #end = new AbortController();
+  /** @type {Promise<void> | undefined} */
+  #cancelled = undefined;
+
+  /**
+   * @param {Calls} calls
+   * @param {Proc} proc
+   * @param {number} count
+   * @param {AbortSignal | undefined} signal
+   */
+  constructor(calls, proc, count, signal) {
+    this.#calls = calls;
+    this.#count = count;
+    this.#signal = signal;
+    this.proc = proc;
+    calls.consumers.add(this.#drop);
+    if (signal?.aborted) this.#drop();
+    else if (signal) abort.listen(signal, this.#drop);
+  }
+
+  /**
+   * Waits for the next logs. They come once the last claim has ended.
+   * @returns {Promise<IteratorResult<Claim, undefined>>}
+   */
+  async next() {
+    try {
+      const value = await nextClaim(this.#calls, [this.proc], this.#count, this.#end.signal);
+      if (value) return { done: false, value };
+    } catch (error) {
+      this.#drop(); // `for await` does not call `return` after an error
+      throw error;
+    }
+    if (this.#signal?.aborted) throw new RingError(constants.RING_CANCELLED).causedBy(this.#signal);
+    return { done: true, value: undefined };
+  }
+
+  /** Removes it. @param {import('./calls.js').CallOptions} [options] */
+  cancel(options) {
+    this.#end.abort();
+    this.#calls.consumers.delete(this.#drop);
+    if (this.#signal) abort.forget(this.#signal, this.#drop);
+    return (this.#cancelled ??= this.proc.destroy(options).catch((error) => {
+      if (error.code !== 'RING_NO_PROC') throw error;
+    }));
+  }
+
+  /** @returns {Promise<{ done: true, value: undefined }>} */
+  async return() {
+    await this.#drop();
+    return { done: true, value: undefined };
+  }
+
+  [Symbol.asyncIterator]() {
+    return this;
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.#drop();
+  }
+
+  /** A subscription that cannot be removed ends with its lease. @param {number} [timeout] */
+  #drop = (timeout) => this.cancel({ timeout }).catch(nothing);
+}
+
+/**
+ * @param {Calls} calls
+ * @param {string} topic
+ * @param {import('../index.js').SubscribeOptions | undefined} options
+ */
+async function subscribe(calls, topic, options) {
+  const known = [...PROC_OPTIONS, 'count', 'timeout', 'signal'];
+  const { count = 1, timeout, signal, ...rules } = check.options(options, known);
+  check.positive('count', count);
+  if (rules.deadLetter === undefined) rules.onMaxReclaims ??= 'continue';
+  const more = { procs: flattenProc(topic, '', rules) };
+  const name = await calls.run(SUBSCRIBE, { timeout, signal }, '', '', '', more);
+  return new Subscription(calls, new Proc(calls, topic, name), count, signal);
+}
+
+/**
+ * Waits for a claim, also through an outage.
+ * @param {Calls} calls
+ * @param {Proc[]} procs
+ * @param {number} count
+ * @param {AbortSignal} signal
+ * @returns {Promise<Claim | undefined>} undefined: the signal has ended the wait
+ */
+async function nextClaim(calls, procs, count, signal) {
+  while (!signal.aborted) {
+    try {
+      const claim = await Proc.available(calls, procs, { count, wait: LONG_WAIT, signal });
+      if (claim) return claim;
+    } catch (error) {
+      if (mayPass(error)) await sleep(PAUSE);
+      else if (!signal.aborted) throw error;
+    }
+  }
+  return undefined;
+}
+
+exports.nextClaim = nextClaim;
+exports.subscribe = subscribe;

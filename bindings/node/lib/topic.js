@@ -1,0 +1,259 @@
+// @ts-check
+'use strict';
+// Topics: commits, ranges and tails, and the removal of logs.
+
+const { constants } = require('./addon.js');
+const check = require('./check.js');
+const { submit } = require('./calls.js');
+const { toCamel } = require('./json.js');
+const { Log, flattenLogs, idsOf, toBody } = require('./log.js');
+const { Pages } = require('./pages.js');
+const { PROCS, Proc } = require('./proc.js');
+const { subscribe } = require('./subscription.js');
+
+const { RING_OP_COMMIT, RING_OP_RANGE, RING_OP_TAIL, RING_OP_TOPICS, RING_OP_GC } = constants;
+const { RING_OP_RETAIN, RING_EV_LOG, RING_REVERSE, RING_SKIP_START, RING_SKIP_END } = constants;
+const { RING_BY_AGE, RING_BY_BYTES, RING_BY_COUNT } = constants;
+
+/** @typedef {import('./calls.js').Calls} Calls */
+/** @typedef {import('./calls.js').CallOptions} CallOptions */
+/** @typedef {import('./calls.js').Operation} Operation */
+/** @typedef {import('./record.js').Record} Record */
+/** @typedef {import('../index.js').LogRangeOptions} LogRangeOptions */
+/** @typedef {import('../index.js').PruneOptions} PruneOptions */
+
+const nothing = () => undefined;
+const numberOf = (/** @type {Record} */ record) => record.a;
+
+/** @type {Operation} */
+const COMMIT = { op: RING_OP_COMMIT, flags: 0, read: (record) => `${record.a}-${record.b}` };
+const COMMIT_ALL = { op: RING_OP_COMMIT, flags: 0, read: idsOf };
+const TAIL = { op: RING_OP_TAIL, flags: 0, read: nothing };
+const LENGTH = { op: RING_OP_TOPICS, flags: 0, read: numberOf };
+/** @type {Operation} */
+const TOPICS = { op: RING_OP_TOPICS, flags: 0, read: (record) => toCamel(record.text()) };
+
+const PRUNE = ['age', 'bytes', 'count', 'timeout', 'signal'];
+/** The flags for each value of `exclusive`. @type {Map<unknown, number>} */
+const SKIPS = new Map()
+  .set(false, 0)
+  .set('start', RING_SKIP_START)
+  .set('end', RING_SKIP_END)
+  .set(true, RING_SKIP_START | RING_SKIP_END);
+
+/** An ordered, replicated log. It begins with its first commit. */
+class Topic {
+  #calls;
+
+  /**
+   * @param {Calls} calls
+   * @param {string} name
+   */
+  constructor(calls, name) {
+    this.#calls = calls;
+    this.name = check.name('name', name);
+  }
+
+  /**
+   * Adds a log. Commits of one node to one topic keep the order in which they began.
+   * @param {unknown} body
+   * @param {CallOptions} [options]
+   * @returns {Promise<string>} its id
+   */
+  async commit(body, options) {
+    return this.#calls.run(COMMIT, options, this.name, undefined, toBody(body));
+  }
+
+  /**
+   * Adds logs, all of them or none, with no other log between them.
+   * @param {unknown[]} bodies
+   * @param {CallOptions} [options]
+   */
+  async commitAll(bodies, options) {
+    if (!Array.isArray(bodies)) throw check.wrong('bodies', 'an array', bodies);
+    const logs = [];
+    for (const body of bodies) logs.push(this.name, toBody(body));
+    return this.#calls.run(COMMIT_ALL, options, undefined, undefined, undefined, { logs });
+  }
+
+  /**
+   * The logs between two places, the oldest first.
+   * @param {LogRangeOptions} [options]
+   */
+  range(options) {
+    return this.#range(0, options);
+  }
+
+  /**
+   * The same logs as `range` with the same bounds, the newest first.
+   * @param {LogRangeOptions} [options]
+   */
+  revrange(options) {
+    return this.#range(RING_REVERSE, options);
+  }
+
+  /**
+   * All logs from an offset on, also those to come. It begins at once.
+   * @param {CallOptions & { offset?: string, limit?: number }} [options]
+   */
+  tail(options) {
+    const given = check.options(options, ['offset', 'limit', 'timeout', 'signal']);
+    const begin = this.#reader(TAIL, check.text('offset', given.offset ?? ''), '', given);
+    const tail = new Tail(this.#calls, given.signal, begin);
+    tail.begin();
+    return tail;
+  }
+
+  /** How many logs it keeps. @param {CallOptions} [options] */
+  async length(options) {
+    return this.#calls.run(LENGTH, options, this.name);
+  }
+
+  /** Its length, size, last id and retention. @param {CallOptions} [options] */
+  async info(options) {
+    return this.#calls.run(TOPICS, options, this.name);
+  }
+
+  /** Removes logs once, and says how many. @param {PruneOptions} options */
+  async gc(options) {
+    return gc(this.#calls, this.name, options);
+  }
+
+  /**
+   * Lets the cluster remove logs from now on. Without a limit the rule is taken away.
+   * @param {PruneOptions & { interval?: number }} [options]
+   */
+  async retain(options) {
+    const { interval, ...given } = check.options(options, [...PRUNE, 'interval']);
+    const wait = interval === undefined ? 0 : check.milliseconds('interval', interval);
+    await prune(this.#calls, RING_OP_RETAIN, this.name, given, wait);
+  }
+
+  /**
+   * A proc of this topic. Its first claim makes it with these options, if it does not exist.
+   * @param {string} name
+   * @param {import('../index.js').ProcOptions} [options]
+   */
+  proc(name, options) {
+    return new Proc(this.#calls, this.name, name, options ?? {});
+  }
+
+  /** A proc of this topic that no claim makes. @param {string} name */
+  existingProc(name) {
+    return new Proc(this.#calls, this.name, name);
+  }
+
+  /** Its procs and subscriptions, by name. @param {CallOptions} [options] */
+  async procs(options) {
+    return this.#calls.run(PROCS, options, this.name);
+  }
+
+  /** Follows the topic in claims. @param {import('../index.js').SubscribeOptions} [options] */
+  subscribe(options) {
+    return subscribe(this.#calls, this.name, options);
+  }
+
+  /**
+   * @param {number} flags
+   * @param {LogRangeOptions | undefined} options
+   */
+  #range(flags, options) {
+    const known = ['start', 'end', 'exclusive', 'limit', 'timeout', 'signal'];
+    const { start = '', end = '', exclusive = false, ...given } = check.options(options, known);
+    const skips = SKIPS.get(exclusive);
+    if (skips === undefined) throw check.wrong('exclusive', "true, 'start' or 'end'", exclusive);
+    const range = { op: RING_OP_RANGE, flags: flags | (skips << 16), read: nothing };
+    const begin = this.#reader(range, check.text('start', start), check.text('end', end), given);
+    return new Logs(this.#calls, given.signal, begin);
+  }
+
+  /**
+   * @param {Operation} operation
+   * @param {string} start
+   * @param {string} end
+   * @param {{ limit?: number, timeout?: number }} options
+   * @returns {import('./pages.js').Submit}
+   */
+  #reader(operation, start, end, { limit, timeout }) {
+    if (limit !== undefined) check.positive('limit', limit, Number.MAX_SAFE_INTEGER);
+    if (timeout !== undefined) check.milliseconds('timeout', timeout);
+    return (queue) => submit(queue, operation, 0, timeout, this.name, start, end, { limit });
+  }
+}
+
+/** @extends {Pages<Log>} */
+class Logs extends Pages {
+  /** @param {Record} record */
+  read(record) {
+    return record.kind === RING_EV_LOG ? new Log(record.a, record.b, record.bytes()) : undefined;
+  }
+
+  /** All that are left, in memory. */
+  async toArray() {
+    const all = [];
+    for await (const log of this) all.push(log);
+    return all;
+  }
+}
+
+class Tail extends Logs {
+  /** Resolves when its offset stands: `$>` has every log that is committed from now on. */
+  ready() {
+    return this.begun();
+  }
+
+  /** @param {Record} record */
+  onEnd(record) {
+    return this.calls.isClosing ? undefined : super.onEnd(record);
+  }
+}
+
+/**
+ * @param {Calls} calls
+ * @param {unknown} given
+ * @param {CallOptions | undefined} options
+ */
+async function commit(calls, given, options) {
+  const more = { logs: flattenLogs(given) };
+  const operation = Array.isArray(given) ? COMMIT_ALL : COMMIT;
+  return calls.run(operation, options, undefined, undefined, undefined, more);
+}
+
+/**
+ * @param {Calls} calls
+ * @param {string | undefined} topic undefined: all
+ * @param {PruneOptions} options
+ */
+async function gc(calls, topic, options) {
+  const given = check.options(options, PRUNE);
+  if ((given.age ?? given.bytes ?? given.count) === undefined)
+    throw check.invalid('gc: `age`, `bytes` or `count` is wanted; `age: 0` is all that is acked');
+  return prune(calls, RING_OP_GC, topic, given, 0);
+}
+
+/**
+ * @param {Calls} calls
+ * @param {number} op
+ * @param {string | undefined} topic
+ * @param {PruneOptions} options
+ * @param {number} wait
+ */
+function prune(calls, op, topic, { age, bytes, count, ...options }, wait) {
+  let flags = 0;
+  if (age !== undefined) flags |= RING_BY_AGE;
+  if (bytes !== undefined) flags |= RING_BY_BYTES;
+  if (count !== undefined) flags |= RING_BY_COUNT;
+  const more = {
+    wait,
+    age: age === undefined ? 0 : check.time('age', age),
+    bytes: bytes === undefined ? 0 : check.count('bytes', bytes),
+    limit: count === undefined ? 0 : check.count('count', count),
+  };
+  const operation = { op, flags: flags << 16, read: numberOf };
+  return calls.run(operation, options, topic, undefined, undefined, more);
+}
+
+exports.TOPICS = TOPICS;
+exports.Topic = Topic;
+exports.commit = commit;
+exports.gc = gc;

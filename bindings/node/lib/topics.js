@@ -1,0 +1,119 @@
+// @ts-check
+'use strict';
+// The calls of a node that concern topics and procs.
+
+const { EventEmitter } = require('node:events');
+const check = require('./check.js');
+const { GIVE_BACK, PROCS, RECLAIM, Proc, ackCommit, findProc, waitForProcs } = require('./proc.js');
+const { processor } = require('./processor.js');
+const { TOPICS, Topic, commit, gc } = require('./topic.js');
+
+/** @typedef {import('./calls.js').CallOptions} CallOptions */
+
+/** The base of `RingNode`. */
+class Topics extends EventEmitter {
+  #calls;
+
+  /** @param {import('./calls.js').Calls} calls */
+  constructor(calls) {
+    super();
+    this.#calls = calls;
+  }
+
+  /** @param {string} name one that begins with `{partition}` lives beside that partition */
+  topic(name) {
+    return new Topic(this.#calls, name);
+  }
+
+  /**
+   * Adds logs to any topics, all of them or none.
+   * @param {unknown} logs
+   * @param {CallOptions} [options]
+   */
+  commit(logs, options) {
+    return commit(this.#calls, logs, options);
+  }
+
+  /** @param {CallOptions} [options] */
+  topics(options) {
+    return this.#calls.run(TOPICS, options);
+  }
+
+  /** @param {CallOptions} [options] */
+  procs(options) {
+    return this.#calls.run(PROCS, options);
+  }
+
+  /** @param {import('../index.js').PruneOptions} options */
+  gc(options) {
+    return gc(this.#calls, undefined, options);
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions} [options]
+   */
+  findProc(name, options) {
+    return findProc(this.#calls, name, options);
+  }
+
+  /**
+   * @param {Proc[]} procs
+   * @param {import('../index.js').ClaimOptions} [options]
+   */
+  available(procs, options) {
+    return Proc.available(this.#calls, procs, options);
+  }
+
+  /**
+   * @param {string} token
+   * @param {CallOptions} [options]
+   */
+  async ack(token, options) {
+    await this.ackCommit(token, [], options);
+  }
+
+  /**
+   * @param {string} token
+   * @param {unknown} logs
+   * @param {CallOptions} [options]
+   */
+  ackCommit(token, logs, options) {
+    return ackCommit(this.#calls, token, logs, options);
+  }
+
+  /**
+   * @param {string} token
+   * @param {CallOptions} [options]
+   */
+  async reclaim(token, options) {
+    await this.#calls.run(RECLAIM, options, undefined, check.text('token', token));
+  }
+
+  /**
+   * @param {string} token
+   * @param {CallOptions} [options]
+   */
+  async giveBack(token, options) {
+    await this.#calls.run(GIVE_BACK, options, undefined, check.text('token', token));
+  }
+
+  /**
+   * @param {string | string[]} [names]
+   * @param {CallOptions} [options]
+   */
+  waitForProcs(names = [], options) {
+    return waitForProcs(this.#calls, names, options);
+  }
+
+  /**
+   * @param {string} name
+   * @param {import('../index.js').ProcessorOptions} options
+   * @param {unknown} handler
+   */
+  processor(name, options, handler) {
+    return processor(this.#calls, name, options, handler);
+  }
+}
+
+exports.Topics = Topics;

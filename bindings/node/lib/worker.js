@@ -1,0 +1,46 @@
+// @ts-check
+'use strict';
+// A worker thread of a processor: it loads the handler's module, and answers each batch of logs.
+
+const { inspect } = require('node:util');
+const { parentPort, workerData } = require('node:worker_threads');
+const { Log, toBodies } = require('./log.js');
+
+const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
+
+/** A Buffer arrives as a plain array of bytes. @param {Log} log */
+function revive({ ms, seq, body }) {
+  return new Log(ms, seq, Buffer.from(body.buffer, body.byteOffset, body.byteLength));
+}
+
+/** The thread may be ended after its answer, so what it printed goes first. @param {object} what */
+async function answer(what) {
+  for (const stream of [process.stdout, process.stderr]) {
+    if (stream.writableLength > 0) await new Promise((resolve) => stream.write('', resolve));
+  }
+  port.postMessage(what);
+}
+
+async function main() {
+  const { default: exported } = await import(workerData.url);
+  const handler = exported?.default ?? exported;
+  if (typeof handler !== 'function')
+    throw new TypeError(`${workerData.url}: its default export is no function`);
+  port.on('message', async (batch) => {
+    try {
+      // A run that is late ends with its thread, so this signal is never aborted.
+      const { signal } = new AbortController();
+      const output = await handler({ ...batch, logs: batch.logs.map(revive), signal });
+      await answer({ bodies: workerData.hasOutput ? toBodies(output) : [] });
+    } catch (error) {
+      await answer({ error }).catch(() => answer({ error: new Error(inspect(error)) }));
+    }
+  });
+  await answer({});
+}
+
+main().catch((error) =>
+  process.nextTick(() => {
+    throw error;
+  }),
+);

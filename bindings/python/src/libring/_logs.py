@@ -1,0 +1,102 @@
+"""Logs, their ids and their bodies."""
+
+from __future__ import annotations
+
+import json
+import struct
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from libring._values import Data, Json, to_bytes, to_text
+
+
+class LogId(NamedTuple):
+    """Names a log within its topic. Its text is "{ms}-{seq}"."""
+
+    ms: int
+    """Milliseconds since 1970. Never falls along a topic."""
+    seq: int
+    """Counts the logs of the topic from 0, without a gap."""
+
+    def __str__(self) -> str:
+        return f"{self.ms}-{self.seq}"
+
+
+class Log(NamedTuple):
+    """One entry of a topic."""
+
+    id: LogId
+    body: bytes
+
+    def text(self) -> str:
+        return self.body.decode()
+
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+
+class Batch(NamedTuple):
+    """What one run of a processor's handler gets: the fields of its claim."""
+
+    logs: list[Log]
+    topic: str
+    token: str
+    reclaims: int
+
+
+LogBody: TypeAlias = Data | Json | Log
+"""Bytes and text are stored as they are, of a log its body, and any other value as JSON."""
+
+NewLogs: TypeAlias = Iterable[tuple[str, LogBody]]
+"""Topics, each with a body."""
+
+Position: TypeAlias = str | LogId
+"""A place in a topic: an id, "{ms}" or ":{seq}". An offset may also be ">" or "$>"."""
+
+
+def to_log_body(body: object) -> bytes:
+    if isinstance(body, (str, bytes, bytearray, memoryview)):
+        return to_bytes(body, "body")
+    if isinstance(body, Log):
+        return body.body
+    try:
+        text = ENCODER.encode(body)
+    except (TypeError, ValueError) as error:
+        raise type(error)(f"body: {error}") from error
+    return to_bytes(text, "body")
+
+
+def to_bodies(output: object) -> list[bytes]:
+    """What a processor's handler has returned: nothing, one body, or a list of them."""
+    if isinstance(output, list):
+        return [to_log_body(body) for body in output]
+    return [] if output is None else [to_log_body(output)]
+
+
+def to_pairs(logs: NewLogs) -> list[tuple[bytes, bytes]]:
+    pairs = []
+    for log in logs:
+        if not isinstance(log, (tuple, list)) or len(log) != 2:
+            raise TypeError("logs: pairs of a topic and a body are wanted")
+        pairs.append((to_text(log[0], "topic"), to_log_body(log[1])))
+    return pairs
+
+
+def to_position(place: Position | None, name: str) -> bytes:
+    if place is not None and not isinstance(place, (str, LogId)):
+        raise TypeError(f"{name}: str or LogId is wanted, not {type(place).__name__}")
+    return to_bytes(str(place or ""), name)
+
+
+def to_token(token: str) -> bytes:
+    return to_text(token, "token", most=1024)
+
+
+def to_ids(data: bytes) -> list[LogId]:
+    """The ids in the end of a commit."""
+    return [LogId(ms, seq) for ms, seq in ID.iter_unpack(data)]
+
+
+ID: Final = struct.Struct("=QQ")
+# Other languages could not read NaN.
+ENCODER: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)

@@ -1,0 +1,253 @@
+"""Procs and their claims."""
+
+from __future__ import annotations
+
+import json
+import struct
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypedDict
+
+from libring._core import NOBODY, Answer, Calls
+from libring._errors import Locked, OutcomeUnknown, RingBusy, RingTimeout, error_of
+from libring._logs import Log, LogId, NewLogs, Position, to_ids, to_pairs, to_position, to_token
+from libring._ring import lib
+from libring._values import Op, ProcFields, to_count, to_nanos, to_text
+
+if TYPE_CHECKING:
+    from libring._node import Node
+
+
+class ProcOptions(TypedDict, total=False):
+    """How a proc is made."""
+
+    offset: Position
+    """">": at the first log, the default. "$>": at the next commit. A position: after it."""
+    max_reclaims: int
+    """After how many failed claims in a row `on_max_reclaims` applies. Default: 10."""
+    reclaim_timeout: float | None
+    """Seconds after which a claim fails by itself, 0.1 or more; None: never. Default: 10."""
+    on_max_reclaims: Literal["disable", "continue"] | None
+    """Default: "disable"; of a subscription "continue"."""
+    dead_letter: str | None
+    """In place of `on_max_reclaims`: a log that always fails moves to this topic."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProcInfo:
+    """The state of a proc."""
+
+    topic: str
+    name: str
+    offset: str
+    max_reclaims: int
+    reclaim_timeout: float | None
+    on_max_reclaims: Literal["disable", "continue", "dead_letter"]
+    dead_letter: str | None
+    disabled: bool
+    next: int
+    """The `seq` of the first log that is not acked."""
+    lag: int
+    """How many logs are not acked."""
+    claimed: int
+    """How many logs the open claim has."""
+    reclaims: int
+    """How many claims in a row have failed."""
+    created_ms: int
+    """Milliseconds since 1970."""
+    claimed_ms: int | None
+    acked_ms: int | None
+
+
+class Link(NamedTuple):
+    """A node, which stays open while this is there, and how its operations are made."""
+
+    node: Node
+    calls: Calls
+
+    async def perform(self, op: Op) -> Answer:
+        answer = await self.calls.perform(op)
+        if answer[0]:
+            raise error_of(answer[0], answer[3])
+        return answer
+
+    async def obtain(self, op: Op) -> Answer:
+        """Makes a claim or a subscription, in a queue of its own.
+
+        If the caller is cancelled the queue is freed, and the library undoes what is in it.
+        """
+        feed = self.calls.feed(op)
+        try:
+            while not (events := feed.drain()):
+                await feed.wait()
+        finally:
+            feed.close()
+        [end] = events
+        if end.status not in (0, lib.RING_NOT_FOUND):
+            raise error_of(end.status, end.data)
+        return end.status, end.a, end.b, end.head + end.data, None
+
+    def tell(self, op: Op) -> None:
+        """Begins an operation for which nobody waits. From any thread."""
+        op.c.tag = NOBODY
+        lib.py_submit(self.node.core.node, self.node.core.queue, op.c)
+
+    async def commit(self, op: Op, logs: NewLogs) -> list[LogId]:
+        op.logs(to_pairs(logs))
+        return to_ids((await self.perform(op))[3])
+
+    async def claim(
+        self, procs: list[Proc], flags: int, count: int, wait: float, timeout: float | None
+    ) -> Claim | None:
+        op = new_op(lib.RING_OP_CLAIM, timeout)
+        op.procs([proc._fields for proc in procs])
+        op.c.more_flags = flags
+        op.c.limit = to_count(count, "count", least=1)
+        op.c.wait_ns = 0 if wait == 0 else to_nanos(wait, "wait")
+        status, reclaims, left, data, _ = await self.obtain(op)
+        return None if status else Claim(self, reclaims, left, data)
+
+
+class Proc:
+    """A named reader of a topic. It hands out the next logs to one holder at a time."""
+
+    def __init__(self, link: Link, topic: str, name: str, options: ProcOptions | None) -> None:
+        self._link = link
+        self._fields = to_fields(to_text(topic, "topic"), to_text(name, "name"), options)
+        self.topic = topic
+        self.name = name
+
+    def __repr__(self) -> str:
+        return f"<libring.Proc {self.name!r} of {self.topic!r}>"
+
+    async def create(self, *, timeout: float | None = None) -> None:
+        """Makes it now. One that exists keeps its place, and takes the other options."""
+        op = new_op(lib.RING_OP_PROC_CREATE, timeout)
+        op.procs([self._fields])
+        await self._link.perform(op)
+
+    async def claim(
+        self, count: int = 1, *, wait: float = 0, timeout: float | None = None
+    ) -> Claim | None:
+        """Claims up to `count` logs. It may be cancelled without loss.
+
+        None: for `wait` seconds there were no logs, or another claim was open.
+        """
+        return await self._link.claim([self], 0, count, wait, timeout)
+
+    async def inspect(self, *, timeout: float | None = None) -> ProcInfo:
+        """Its state."""
+        answer = await self._link.perform(self._new(lib.RING_OP_PROC_INSPECT, timeout))
+        return to_proc_info(json.loads(answer[3]))
+
+    async def disable(self, *, timeout: float | None = None) -> None:
+        """It hands out no more logs. An open claim goes on."""
+        await self._link.perform(self._new(lib.RING_OP_PROC_DISABLE, timeout))
+
+    async def resume(self, *, timeout: float | None = None) -> None:
+        """It hands out logs again, and counts failures from 0."""
+        await self._link.perform(self._new(lib.RING_OP_PROC_RESUME, timeout))
+
+    async def destroy(self, *, timeout: float | None = None) -> None:
+        """Removes it, ends its claim, and frees its name."""
+        await self._link.perform(self._new(lib.RING_OP_PROC_DESTROY, timeout))
+
+    def _new(self, code: int, timeout: float | None) -> Op:
+        return new_op(code, timeout, self._fields.topic, self._fields.name)
+
+
+class Claim:
+    """Logs that the caller alone holds, until it acks or reclaims them, or their time is over.
+
+    `token` ends it from any node. `reclaims` says how many claims in a row have failed before.
+    """
+
+    def __init__(self, link: Link, reclaims: int, left: int, data: bytes) -> None:
+        self._link = link
+        self._until = None if left == 2**64 - 1 else time.monotonic() + left / 1e9
+        self.reclaims = reclaims
+        at = LENGTH.size + LENGTH.unpack_from(data)[0]
+        self.token = data[LENGTH.size : at].decode()
+        self.proc, _, self.topic = self.token.split(".", 2)[2].partition("@")
+        self.logs: list[Log] = []
+        while at < len(data):
+            ms, seq, size = LOG_HEAD.unpack_from(data, at)
+            at += LOG_HEAD.size + size
+            self.logs.append(Log(LogId(ms, seq), data[at - size : at]))
+
+    def __repr__(self) -> str:
+        return f"<libring.Claim {self.token!r}>"
+
+    @property
+    def left(self) -> float | None:
+        """How many seconds it lasts at least; None: it has no time-out."""
+        return None if self._until is None else max(0.0, self._until - time.monotonic())
+
+    async def ack(self, *, timeout: float | None = None) -> None:
+        """The logs are done. `Fenced`: the claim has ended. It is safe to ask again."""
+        await self.ack_commit((), timeout=timeout)
+
+    async def ack_commit(self, logs: NewLogs, *, timeout: float | None = None) -> list[LogId]:
+        """Acks and commits in one step. If it was acked before, it adds nothing and has no ids."""
+        return await self._link.commit(on_claim(lib.RING_OP_ACK, self.token, timeout), logs)
+
+    async def reclaim(self, *, timeout: float | None = None) -> None:
+        """It has failed: its logs are handed out again."""
+        await self._link.perform(on_claim(lib.RING_OP_RECLAIM, self.token, timeout))
+
+    async def give_back(self, *, timeout: float | None = None) -> None:
+        """As `reclaim`, for logs that nobody has tried: it counts as no failure."""
+        await self._link.perform(on_claim(lib.RING_OP_GIVE_BACK, self.token, timeout))
+
+
+def new_op(code: int, timeout: float | None, topic: bytes = b"", key: bytes = b"") -> Op:
+    op = Op(code, timeout=to_nanos(timeout))
+    op.view(op.c.partition, topic)
+    op.view(op.c.key, key)
+    return op
+
+
+def on_claim(code: int, token: str, timeout: float | None) -> Op:
+    return new_op(code, timeout, key=to_token(token))
+
+
+def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFields:
+    """Without options the proc must exist."""
+    if options is None:
+        return ProcFields(topic, name, flags=lib.RING_PROC_EXISTING)
+    if unknown := sorted(options.keys() - ProcOptions.__annotations__.keys()):
+        raise TypeError(f"{unknown[0]}: no such option of a proc")
+    then, dead_letter = options.get("on_max_reclaims"), options.get("dead_letter")
+    if then not in (None, "disable", "continue"):
+        raise ValueError(f'on_max_reclaims: "disable" or "continue" is wanted, not {then!r}')
+    if then and dead_letter is not None:
+        raise TypeError("dead_letter: it stands in place of `on_max_reclaims`")
+    return ProcFields(
+        topic,
+        name,
+        to_position(options.get("offset"), "offset"),
+        b"" if dead_letter is None else to_text(dead_letter, "dead_letter"),
+        lib.RING_PROC_CONTINUE if then == "continue" else 0,
+        to_count(options.get("max_reclaims", 10), "max_reclaims", 1, 2**32 - 1),
+        to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout") or -1,
+    )
+
+
+def to_proc_info(found: dict[str, Any]) -> ProcInfo:
+    found["reclaim_timeout"] = to_seconds(found["reclaim_timeout_ms"])
+    return ProcInfo(*(found[name] for name in ProcInfo.__slots__))
+
+
+def to_seconds(ms: int | None) -> float | None:
+    return None if ms is None else ms / 1000
+
+
+# A claim's data, as ring_logs() of ring.h reads it.
+LENGTH: Final = struct.Struct("=Q")
+LOG_HEAD: Final = struct.Struct("=QQQ")
+# Errors that come of an outage or of load.
+PASSING: Final = (RingBusy, RingTimeout, OutcomeUnknown, Locked)
+# Seconds: the wait of one call where logs are awaited without end.
+LONG_WAIT: Final = 30
+# Seconds for which a node that closes tries to end its claims and subscriptions.
+GIVE_BACK_TIME: Final = 1

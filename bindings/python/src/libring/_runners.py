@@ -1,0 +1,175 @@
+"""Where the handler of a processor runs: in a task, on a thread, or in a process."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import multiprocessing
+import os
+import pickle
+import signal
+import socket
+import struct
+import sys
+import threading
+import traceback
+from collections.abc import Callable
+from multiprocessing.process import BaseProcess
+from typing import Any, Final, TypeAlias
+
+from libring._core import in_thread
+from libring._logs import Batch, to_bodies
+
+BatchHandler: TypeAlias = Callable[[Batch], object]
+"""Returns nothing, one body, or a list of bodies. It may be an `async def`."""
+
+
+class Runner:
+    """Runs a handler in this process. A plain function gets a thread, since it may block."""
+
+    def __init__(self, handler: BatchHandler, has_output: bool) -> None:
+        self._handler = handler
+        self._has_output = has_output
+
+    async def start(self) -> None:
+        """Gets ready for a run."""
+
+    async def run(self, batch: Batch) -> list[bytes]:
+        try:
+            if inspect.iscoroutinefunction(self._handler):
+                output: object = self._handler(batch)
+            else:
+                output = await on_thread(self._handler, batch)
+            if inspect.isawaitable(output):
+                output = await output
+        except SystemExit as error:  # as itself it would end the event loop
+            raise RuntimeError("the handler has called exit()") from error
+        return to_bodies(output) if self._has_output else []
+
+    def close(self) -> None:
+        """Ends what `start` began."""
+
+
+class ProcessRunner(Runner):
+    """Runs a handler in a process, which is replaced when it dies, hangs or has had its runs."""
+
+    def __init__(self, handler: BatchHandler, has_output: bool, runs_max: int | None) -> None:
+        try:
+            self._setup = frame((handler, has_output))
+        except (pickle.PicklingError, AttributeError, TypeError) as error:
+            text = "handler: with `processes` it must be a function at the top of a module"
+            raise TypeError(text) from error
+        self._runs_max = runs_max
+        self._runs = 0
+        self._child: tuple[BaseProcess, socket.socket] | None = None
+
+    async def start(self) -> None:
+        if self._child and self._child[0].is_alive() and self._runs != self._runs_max:
+            return
+        self.close()
+        ours, theirs = socket.socketpair()
+        # After fork() a child would have the locks of threads that it lacks.
+        context = multiprocessing.get_context("spawn")
+        process = context.Process(target=serve, args=(theirs,), name="libring", daemon=True)
+        with ours, theirs:
+            process.start()
+            self._child, self._runs = (process, ours.dup()), 0
+        self._child[1].setblocking(False)
+        if problem := await self._ask(self._setup):
+            self.close()
+            raise RuntimeError(f"the handler cannot be loaded in its process:\n{problem}")
+
+    async def run(self, batch: Batch) -> list[bytes]:
+        await self.start()  # it may have died while it was idle
+        self._runs += 1
+        answer: list[bytes] | str = await self._ask(frame(batch))
+        if isinstance(answer, str):
+            raise RuntimeError(f"the handler has failed in its process:\n{answer}")
+        return answer
+
+    def close(self) -> None:
+        if self._child is not None:
+            (process, channel), self._child = self._child, None
+            process.kill()
+            process.join(REAP_TIME)
+            channel.close()
+
+    async def _ask(self, message: bytes) -> Any:
+        assert self._child is not None
+        process, channel = self._child
+        try:
+            await asyncio.get_running_loop().sock_sendall(channel, message)
+            [size] = SIZE.unpack(await receive(channel, SIZE.size))
+            return pickle.loads(await receive(channel, size))
+        except (OSError, EOFError):
+            self.close()
+            raise RuntimeError(f"the handler's process has ended: {process.exitcode}") from None
+        except BaseException:
+            self.close()
+            raise
+
+
+async def on_thread(handler: BatchHandler, batch: Batch) -> object:
+    """A pool would run out of threads when handlers hang."""
+
+    def work() -> tuple[object, BaseException | None]:
+        try:
+            return handler(batch), None
+        except BaseException as error:
+            return None, error
+
+    output, error = await in_thread(asyncio.get_running_loop(), work, lambda _: None)
+    if error is not None:
+        raise error
+    return output
+
+
+async def receive(channel: socket.socket, size: int) -> bytearray:
+    data = bytearray(size)
+    rest = memoryview(data)
+    while rest:
+        if not (count := await asyncio.get_running_loop().sock_recv_into(channel, rest)):
+            raise EOFError
+        rest = rest[count:]
+    return data
+
+
+def frame(message: object) -> bytes:
+    data = pickle.dumps(message)
+    return SIZE.pack(len(data)) + data
+
+
+def serve(channel: socket.socket) -> None:
+    """The handler's process. It gets the handler, then batches; a failure is answered as text."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent
+    threading.Thread(target=end_with_parent, daemon=True).start()
+    channel.setblocking(True)
+    channel.set_inheritable(False)
+    handler, has_output = None, False
+    with channel, channel.makefile("rb") as messages, asyncio.Runner() as loop:
+        while head := messages.read(SIZE.size):
+            answer: list[bytes] | str = []
+            try:
+                message = pickle.loads(messages.read(SIZE.unpack(head)[0]))
+                if handler is None:
+                    handler, has_output = message
+                else:
+                    output = handler(message)
+                    output = loop.run(output) if inspect.iscoroutine(output) else output
+                    answer = to_bodies(output) if has_output else []
+            except Exception:
+                answer = traceback.format_exc()
+            print(end="", flush=True)  # the process may be killed after its answer
+            print(end="", flush=True, file=sys.stderr)
+            channel.sendall(frame(answer))
+
+
+def end_with_parent() -> None:
+    if parent := multiprocessing.parent_process():
+        parent.join()
+        os._exit(1)
+
+
+SIZE: Final = struct.Struct("=Q")
+# Seconds to wait for a killed process. `multiprocessing` collects a slower one later.
+REAP_TIME: Final = 0.05

@@ -1,0 +1,104 @@
+"""Subscriptions: procs without a name of their own, as iterators over claims."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from contextlib import suppress
+from typing import Any
+
+from libring._errors import NoProc, RingError, RingTimeout, error_of
+from libring._procs import (
+    GIVE_BACK_TIME,
+    LONG_WAIT,
+    Claim,
+    Link,
+    Proc,
+    ProcOptions,
+    new_op,
+    to_fields,
+)
+from libring._ring import lib
+from libring._values import to_count
+
+
+class Subscription:
+    """An iterator over `Claim`s. The next one comes when the last one has ended.
+
+    It begins with `await`, `async with` or its first claim. It ends with `cancel`, with its block,
+    with its node, and when it is dropped.
+    """
+
+    _proc: Proc | None = None
+    _is_over = False
+
+    def __init__(self, link: Link, topic: str, count: int, options: ProcOptions) -> None:
+        if options.get("dead_letter") is None and options.get("on_max_reclaims") is None:
+            options["on_max_reclaims"] = "continue"
+        self._link = link
+        self._topic = topic
+        self._count = to_count(count, "count", least=1)
+        self._fields = to_fields(topic.encode(), b"", options)
+
+    @property
+    def proc(self) -> Proc:
+        """Its proc, to inspect, disable or resume."""
+        if self._proc is None:
+            raise error_of(lib.RING_MISUSE, "the subscription has not begun: await it")
+        return self._proc
+
+    def __await__(self) -> Generator[Any, Any, Subscription]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Subscription:
+        if self._proc is None and not self._is_over:
+            op = new_op(lib.RING_OP_SUBSCRIBE, None)
+            op.procs([self._fields])
+            name = (await self._link.obtain(op))[3].decode()
+            self._adopt(Proc(self._link, self._topic, name, None))
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        with suppress(RingError):  # it then ends with its lease
+            await self.cancel()
+
+    def __aiter__(self) -> Subscription:
+        return self
+
+    async def __anext__(self) -> Claim:
+        await self.__aenter__()
+        while not self._is_over:
+            try:
+                flags = lib.RING_SKIP_DISABLED
+                if claim := await self._link.claim(
+                    [self.proc], flags, self._count, LONG_WAIT, None
+                ):
+                    return claim
+            except RingError as error:
+                if not self._is_over and not isinstance(error, RingTimeout):
+                    raise
+        raise StopAsyncIteration
+
+    async def cancel(self) -> None:
+        """Removes it, and waits for that."""
+        if proc := self._end():
+            with suppress(NoProc):
+                await proc.destroy()
+
+    def abandon(self) -> None:
+        """Removes it, and does not wait."""
+        if proc := self._end():
+            self._link.tell(proc._new(lib.RING_OP_PROC_DESTROY, GIVE_BACK_TIME))
+
+    __del__ = abandon
+
+    def _adopt(self, proc: Proc) -> None:
+        if self._proc is None and not self._is_over:
+            self._proc = proc
+            self._link.node.core.consumers[id(self)] = self
+        else:  # another task has begun or cancelled it meanwhile
+            self._link.tell(proc._new(lib.RING_OP_PROC_DESTROY, None))
+
+    def _end(self) -> Proc | None:
+        """The proc that is to be removed."""
+        was_over, self._is_over = self._is_over, True
+        return None if was_over else self._proc

@@ -1,0 +1,224 @@
+"""Topics and procs for programs without an event loop."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterable
+from functools import update_wrapper
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+
+import libring
+from libring import _topics
+from libring._blocking import Blocking, background, now, step
+from libring._procs import Link
+
+P = ParamSpec("P")
+T = TypeVar("T")
+U = TypeVar("U")
+
+
+def wrapping(
+    method: Callable[Concatenate[Any, P], T], wrap: Callable[[T], U]
+) -> Callable[Concatenate[Any, P], U]:
+    """A method of `_inner`, with its arguments and its documentation, whose result is wrapped."""
+
+    def call(self: Any, /, *arguments: P.args, **keywords: P.kwargs) -> U:
+        return wrap(method(self._inner, *arguments, **keywords))
+
+    update_wrapper(call, method)
+    return call
+
+
+def waiting(
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Any, P], T]:
+    """An asynchronous method of `_inner`, which waits on the caller's thread."""
+    return wrapping(method, now)
+
+
+class Claim:
+    """Logs that the caller alone holds. See `libring.Claim`."""
+
+    def __init__(self, claim: libring.Claim) -> None:
+        self._inner = claim
+        self.logs, self.token, self.reclaims = claim.logs, claim.token, claim.reclaims
+        self.topic, self.proc = claim.topic, claim.proc
+
+    def __repr__(self) -> str:
+        return f"<libring.sync.Claim {self.token!r}>"
+
+    @property
+    def left(self) -> float | None:
+        """How many seconds it lasts at least; None: it has no time-out."""
+        return self._inner.left
+
+    ack = waiting(libring.Claim.ack)
+    ack_commit = waiting(libring.Claim.ack_commit)
+    reclaim = waiting(libring.Claim.reclaim)
+    give_back = waiting(libring.Claim.give_back)
+
+
+def claimed(work: Coroutine[Any, Any, libring.Claim | None]) -> Claim | None:
+    claim = now(work)
+    return None if claim is None else Claim(claim)
+
+
+class Proc:
+    """A named reader of a topic. See `libring.Proc`."""
+
+    def __init__(self, proc: libring.Proc) -> None:
+        self._inner = proc
+        self.topic, self.name = proc.topic, proc.name
+
+    def __repr__(self) -> str:
+        return f"<libring.sync.Proc {self.name!r} of {self.topic!r}>"
+
+    create = waiting(libring.Proc.create)
+    claim = wrapping(libring.Proc.claim, claimed)
+    inspect = waiting(libring.Proc.inspect)
+    disable = waiting(libring.Proc.disable)
+    resume = waiting(libring.Proc.resume)
+    destroy = waiting(libring.Proc.destroy)
+
+
+class Logs:
+    """A range or a tail: an iterator over `Log`s. `with` ends it."""
+
+    def __init__(self, logs: libring.Logs) -> None:
+        self._inner = now(logs.__aenter__())
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> libring.Log:
+        return step(self._inner, self._inner.__anext__())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Ends it. So does dropping it."""
+        self._inner.close()
+
+
+class Subscription:
+    """An iterator over `Claim`s. `with` cancels it. See `libring.Subscription`."""
+
+    def __init__(self, subscription: libring.Subscription) -> None:
+        self._inner = now(subscription.__aenter__())
+        self.proc = Proc(subscription.proc)
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Claim:
+        try:
+            return Claim(now(self._inner.__anext__()))
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        now(self._inner.__aexit__())
+
+    cancel = waiting(libring.Subscription.cancel)
+
+
+class Processor:
+    """A handler at work in the background. `with` stops it. See `libring.Processor`."""
+
+    def __init__(self, processor: libring.Processor) -> None:
+        node = processor._link.node
+        if node.core.loop is None:
+            raise node.core.misplaced()
+        self._inner = background.run(processor.__aenter__())
+        link = Link(node, Blocking(node.core))
+        self.procs = [Proc(libring.Proc(link, p.topic, p.name, None)) for p in processor.procs]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, error: object, *_: object) -> None:
+        background.run(self._inner.__aexit__(error))
+
+    def stop(self) -> None:
+        """Claims no more logs, and waits for the runs under way. Its procs stay."""
+        background.run(self._inner.stop())
+
+    def ended(self) -> libring.RingError | None:
+        """Waits until it has stopped. Returns the reason if it did so by itself."""
+        return background.run(self._inner.ended())
+
+
+class Topic:
+    """An ordered, replicated log. See `libring.Topic`."""
+
+    def __init__(self, topic: libring.Topic) -> None:
+        self._inner = topic
+        self.name = topic.name
+
+    def __repr__(self) -> str:
+        return f"<libring.sync.Topic {self.name!r}>"
+
+    commit = waiting(libring.Topic.commit)
+    commit_all = waiting(libring.Topic.commit_all)
+    range = wrapping(libring.Topic.range, Logs)
+    revrange = wrapping(libring.Topic.revrange, Logs)
+    tail = wrapping(libring.Topic.tail, Logs)
+    length = waiting(libring.Topic.length)
+    info = waiting(libring.Topic.info)
+    gc = waiting(libring.Topic.gc)
+    retain = waiting(libring.Topic.retain)
+    proc = wrapping(libring.Topic.proc, Proc)
+    existing_proc = wrapping(libring.Topic.existing_proc, Proc)
+    procs = waiting(libring.Topic.procs)
+    subscribe = wrapping(libring.Topic.subscribe, Subscription)
+
+
+class Linked(_topics.Topics):
+    """A node's calls about topics, made in another way than its own."""
+
+    def __init__(self, link: Link) -> None:
+        self._to = link
+
+    def _link(self) -> Link:
+        return self._to
+
+
+class Topics:
+    """The calls of a node that concern topics and procs."""
+
+    def __init__(self, node: libring.Node, calls: Blocking) -> None:
+        self._inner = Linked(Link(node, calls))
+
+    topic = wrapping(Linked.topic, Topic)
+    commit = waiting(Linked.commit)
+    topics = waiting(Linked.topics)
+    procs = waiting(Linked.procs)
+    gc = waiting(Linked.gc)
+    ack = waiting(Linked.ack)
+    ack_commit = waiting(Linked.ack_commit)
+    reclaim = waiting(Linked.reclaim)
+    give_back = waiting(Linked.give_back)
+    wait_for_procs = waiting(Linked.wait_for_procs)
+    processor = wrapping(Linked.processor, Processor)
+
+    def find_proc(self, name: str, *, timeout: float | None = None) -> Proc:
+        """The proc with this name, of whichever topic."""
+        return Proc(now(self._inner.find_proc(name, timeout=timeout)))
+
+    def available(
+        self,
+        procs: Iterable[Proc],
+        count: int = 1,
+        *,
+        wait: float = 0,
+        timeout: float | None = None,
+    ) -> Claim | None:
+        """As `Proc.claim`, from any of these procs. Those that have logs take turns."""
+        inner = [proc._inner if isinstance(proc, Proc) else proc for proc in procs]
+        return claimed(self._inner.available(inner, count, wait=wait, timeout=timeout))

@@ -1,0 +1,383 @@
+"""Topics: commits, ranges and tails, the removal of logs, and a node's calls about them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, Literal, Self, TypeAlias, Unpack
+
+from libring._core import Told
+from libring._errors import error_of
+from libring._logs import Log, LogBody, LogId, NewLogs, Position, to_log_body, to_position
+from libring._partition import Pages
+from libring._processors import Processor, to_topics
+from libring._procs import (
+    Claim,
+    Link,
+    Proc,
+    ProcInfo,
+    ProcOptions,
+    new_op,
+    on_claim,
+    to_proc_info,
+    to_seconds,
+)
+from libring._ring import lib
+from libring._runners import BatchHandler, ProcessRunner, Runner
+from libring._subscriptions import Subscription
+from libring._values import Op, ProcFields, to_count, to_nanos, to_text
+
+Exclusive: TypeAlias = bool | Literal["start", "end"]
+"""Whether a range leaves out the logs at both of its ends, or at one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """A topic's standing rule for the removal of logs. Times are in seconds."""
+
+    age: float | None
+    bytes: int | None
+    count: int | None
+    interval: float
+
+
+@dataclass(frozen=True, slots=True)
+class TopicInfo:
+    """Numbers about a topic."""
+
+    topic: str
+    length: int
+    bytes: int
+    last: LogId
+    """The last log that was committed, kept or not."""
+    retention: Retention | None
+
+
+class Scope:
+    """What can be asked of one topic and, of a node, of all topics."""
+
+    _topic = b""
+
+    def _link(self) -> Link:
+        raise NotImplementedError
+
+    async def procs(self, *, timeout: float | None = None) -> list[ProcInfo]:
+        """The procs and subscriptions, by topic and name."""
+        return [to_proc_info(one) for one in await self._find(lib.RING_OP_PROCS, timeout)]
+
+    async def gc(
+        self,
+        *,
+        age: float | None = None,
+        bytes: int | None = None,
+        count: int | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Removes logs once, and says how many. Logs that a proc has yet to ack stay.
+
+        A log goes if it is `age` seconds old, or not among the newest `bytes` or `count`.
+        """
+        if age is None and bytes is None and count is None:
+            raise TypeError("gc: give `age`, `bytes` or `count`; age=0 is all that is acked")
+        op = limited(new_op(lib.RING_OP_GC, timeout, self._topic), age, bytes, count)
+        return (await self._link().perform(op))[1]
+
+    async def _find(self, code: int, timeout: float | None, key: bytes = b"") -> Any:
+        return json.loads((await self._link().perform(new_op(code, timeout, self._topic, key)))[3])
+
+
+class Topic(Scope):
+    """An ordered, replicated log. It begins with its first commit."""
+
+    def __init__(self, link: Link, name: str) -> None:
+        self._to = link
+        self._topic = to_text(name, "name")
+        self.name = name
+
+    def __repr__(self) -> str:
+        return f"<libring.Topic {self.name!r}>"
+
+    async def commit(self, body: LogBody, *, timeout: float | None = None) -> LogId:
+        """Adds one log. Commits of one node to one topic keep the order in which they began."""
+        op = new_op(lib.RING_OP_COMMIT, timeout, self._topic)
+        op.view(op.c.value, to_log_body(body))
+        _, ms, seq, _, _ = await self._to.perform(op)
+        return LogId(ms, seq)
+
+    async def commit_all(
+        self, bodies: Iterable[LogBody], *, timeout: float | None = None
+    ) -> list[LogId]:
+        """Adds logs, all of them or none, with no other log between them."""
+        if isinstance(bodies, (str, bytes, bytearray, memoryview, Mapping)):
+            raise TypeError(f"bodies: a list is wanted, not {type(bodies).__name__}")
+        logs = ((self.name, body) for body in bodies)
+        return await self._to.commit(new_op(lib.RING_OP_COMMIT, timeout), logs)
+
+    def range(
+        self,
+        start: Position | None = None,
+        end: Position | None = None,
+        *,
+        limit: int | None = None,
+        exclusive: Exclusive = False,
+        timeout: float | None = None,
+    ) -> Logs:
+        """The logs between two places, the oldest first."""
+        if exclusive not in SKIPS:
+            raise ValueError(f'exclusive: True, "start" or "end" is wanted, not {exclusive!r}')
+        op = new_op(lib.RING_OP_RANGE, timeout, self._topic, to_position(start, "start"))
+        op.view(op.c.value, to_position(end, "end"))
+        op.c.more_flags = SKIPS[exclusive]
+        return Logs(self._to, op, limit)
+
+    def revrange(
+        self,
+        start: Position | None = None,
+        end: Position | None = None,
+        *,
+        limit: int | None = None,
+        exclusive: Exclusive = False,
+        timeout: float | None = None,
+    ) -> Logs:
+        """The same logs as `range` with the same bounds, the newest first."""
+        logs = self.range(start, end, limit=limit, exclusive=exclusive, timeout=timeout)
+        logs._op.c.flags = lib.RING_REVERSE
+        return logs
+
+    def tail(
+        self, offset: Position = ">", *, limit: int | None = None, timeout: float | None = None
+    ) -> Logs:
+        """All logs from an offset on, also those to come. It keeps no log from being removed."""
+        op = new_op(lib.RING_OP_TAIL, timeout, self._topic, to_position(offset, "offset"))
+        logs = Logs(self._to, op, limit)
+        logs._begin()
+        return logs
+
+    async def length(self, *, timeout: float | None = None) -> int:
+        """How many logs it keeps."""
+        return (await self.info(timeout=timeout)).length
+
+    async def info(self, *, timeout: float | None = None) -> TopicInfo:
+        """Its length, size, last id and retention. `NoTopic` before its first log."""
+        return to_topic_info(await self._find(lib.RING_OP_TOPICS, timeout))
+
+    async def retain(
+        self,
+        *,
+        age: float | None = None,
+        bytes: int | None = None,
+        count: int | None = None,
+        interval: float = 30,
+        timeout: float | None = None,
+    ) -> None:
+        """Lets the cluster do `gc` from now on. Without a limit the rule is taken away."""
+        op = limited(new_op(lib.RING_OP_RETAIN, timeout, self._topic), age, bytes, count)
+        op.c.wait_ns = to_nanos(interval, "interval")
+        await self._to.perform(op)
+
+    def proc(self, name: str, **options: Unpack[ProcOptions]) -> Proc:
+        """A proc of this topic. Its first claim makes it, if it does not exist."""
+        return Proc(self._to, self.name, name, options)
+
+    def existing_proc(self, name: str) -> Proc:
+        """A proc of this topic that no claim makes."""
+        return Proc(self._to, self.name, name, None)
+
+    def subscribe(self, *, count: int = 1, **options: Unpack[ProcOptions]) -> Subscription:
+        """Follows the topic in claims of up to `count` logs, which the caller acks."""
+        return Subscription(self._to, self.name, count, options)
+
+    def _link(self) -> Link:
+        return self._to
+
+
+class Logs(Pages):
+    """A range or a tail: an iterator over `Log`s, fetched page by page.
+
+    `async with` waits until the offset of a tail stands, and ends it.
+    """
+
+    def __init__(self, link: Link, op: Op, limit: int | None) -> None:
+        super().__init__(link.calls, op, link.node)
+        op.c.limit = 0 if limit is None else to_count(limit, "limit", least=1)
+        self._stands = op.c.op == lib.RING_OP_RANGE
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Log:
+        while (told := await self._take()) is not None:
+            if told.kind == lib.RING_EV_LOG:
+                return Log(LogId(told.a, told.b), told.head + told.data)
+        raise StopAsyncIteration
+
+    async def __aenter__(self) -> Self:
+        if not self._stands:
+            await self._take()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+    async def _take(self) -> Told | None:
+        told = await self._next()
+        self._stands = True
+        if told is not None and told.kind == lib.RING_EV_DONE:
+            self._end()
+            if told.status:
+                raise error_of(told.status, told.data)
+        return told
+
+
+class Topics(Scope):
+    """The calls of a node that concern topics and procs."""
+
+    def topic(self, name: str) -> Topic:
+        """A topic. A name that begins with "{partition}" lives in the shard of that partition."""
+        return Topic(self._link(), name)
+
+    async def commit(self, logs: NewLogs, *, timeout: float | None = None) -> list[LogId]:
+        """Adds logs to any topics, all or none: pairs of a topic and a body."""
+        return await self._link().commit(new_op(lib.RING_OP_COMMIT, timeout), logs)
+
+    async def topics(self, *, timeout: float | None = None) -> list[TopicInfo]:
+        """All topics, by name."""
+        return [to_topic_info(one) for one in await self._find(lib.RING_OP_TOPICS, timeout)]
+
+    async def find_proc(self, name: str, *, timeout: float | None = None) -> Proc:
+        """The proc with this name, of whichever topic."""
+        found = await self._find(lib.RING_OP_PROC_INSPECT, timeout, to_text(name, "name"))
+        return Proc(self._link(), found["topic"], name, None)
+
+    async def available(
+        self,
+        procs: Iterable[Proc],
+        count: int = 1,
+        *,
+        wait: float = 0,
+        timeout: float | None = None,
+    ) -> Claim | None:
+        """As `Proc.claim`, from any of these procs. Those that have logs take turns."""
+        listed = list(procs)
+        if not all(isinstance(proc, Proc) for proc in listed):
+            raise TypeError("procs: a list of `Proc`s is wanted")
+        return await self._link().claim(listed, lib.RING_SKIP_DISABLED, count, wait, timeout)
+
+    async def ack(self, token: str, *, timeout: float | None = None) -> None:
+        """As `Claim.ack`, by token."""
+        await self.ack_commit(token, (), timeout=timeout)
+
+    async def ack_commit(
+        self, token: str, logs: NewLogs, *, timeout: float | None = None
+    ) -> list[LogId]:
+        """As `Claim.ack_commit`, by token."""
+        return await self._link().commit(on_claim(lib.RING_OP_ACK, token, timeout), logs)
+
+    async def reclaim(self, token: str, *, timeout: float | None = None) -> None:
+        """As `Claim.reclaim`, by token."""
+        await self._link().perform(on_claim(lib.RING_OP_RECLAIM, token, timeout))
+
+    async def give_back(self, token: str, *, timeout: float | None = None) -> None:
+        """As `Claim.give_back`, by token."""
+        await self._link().perform(on_claim(lib.RING_OP_GIVE_BACK, token, timeout))
+
+    async def wait_for_procs(
+        self, names: str | Iterable[str] = (), *, timeout: float | None = None
+    ) -> None:
+        """Waits until these procs, by default all, have acked the last logs of their topics.
+
+        One that is disabled or does not exist counts as done. Without `timeout` there is no limit.
+        """
+        op = new_op(lib.RING_OP_WAIT_FOR_PROCS, timeout)
+        listed = [names] if isinstance(names, str) else names
+        op.procs([ProcFields(b"", to_text(name, "names")) for name in listed])
+        await self._link().perform(op)
+
+    def processor(
+        self,
+        name: str,
+        handler: BatchHandler,
+        *,
+        source: str | Iterable[str],
+        to: str | Iterable[str] = (),
+        count: int = 1,
+        concurrency: int | None = None,
+        processes: bool = False,
+        restart_after: int | None = None,
+        **options: Unpack[ProcOptions],
+    ) -> Processor:
+        """Runs `handler` on the logs of `source`, and commits its output to `to` with the ack.
+
+        With several sources each has a proc "{name}__{topic}". A proc has one run at a time, the
+        processor `concurrency` at most. With `processes` the runs are in a pool of processes, each
+        of which is replaced after `restart_after` runs.
+        """
+        node = self._link().node
+        link = Link(node, node.core)
+        sources, outputs = to_topics(source, "source"), to_topics(to, "to")
+        to_text(name, "name")
+        if not sources:
+            raise ValueError("source: a topic to read from is wanted")
+        if not callable(handler):
+            raise TypeError(f"handler: a function is wanted, not {type(handler).__name__}")
+        if (
+            restart_after is not None
+            and to_count(restart_after, "restart_after", 1)
+            and not processes
+        ):
+            raise TypeError("restart_after: only with `processes`")
+        if concurrency is not None:
+            to_count(concurrency, "concurrency", least=1)
+        make = partial(make_procs, name, [Topic(link, topic) for topic in sources], options)
+        runners = [
+            ProcessRunner(handler, bool(outputs), restart_after)
+            if processes
+            else Runner(handler, bool(outputs))
+            for _ in sources[:concurrency]
+        ]
+        return Processor(link, make, outputs, to_count(count, "count", least=1), runners)
+
+
+async def make_procs(name: str, sources: list[Topic], options: ProcOptions) -> list[Proc]:
+    """A topic goes on with its proc when its processor gains or loses other sources."""
+    procs = []
+    for topic in sources:
+        long, known = f"{name}__{topic.name}", {info.name for info in await topic.procs()}
+        usual, other = (long, name) if len(sources) > 1 else (name, long)
+        own = other if other in known and usual not in known else usual
+        await topic.proc(own, **options).create()
+        procs.append(topic.existing_proc(own))
+    return procs
+
+
+def limited(op: Op, age: float | None, size: int | None, count: int | None) -> Op:
+    """Says which logs an operation removes."""
+    if age is not None:
+        op.c.more_flags |= lib.RING_BY_AGE
+        op.c.age_ns = 0 if age == 0 else to_nanos(age, "age")
+    if size is not None:
+        op.c.more_flags |= lib.RING_BY_BYTES
+        op.c.max_bytes = to_count(size, "bytes")
+    if count is not None:
+        op.c.more_flags |= lib.RING_BY_COUNT
+        op.c.limit = to_count(count, "count")
+    return op
+
+
+def to_topic_info(found: dict[str, Any]) -> TopicInfo:
+    retention = None
+    if rule := found["retention"]:
+        age, interval = to_seconds(rule["age_ms"]), rule["interval_ms"] / 1000
+        retention = Retention(age, rule["bytes"], rule["count"], interval)
+    last = LogId(*map(int, found["last"].split("-")))
+    return TopicInfo(found["topic"], found["length"], found["bytes"], last, retention)
+
+
+SKIPS: Final = {
+    False: 0,
+    "start": lib.RING_SKIP_START,
+    "end": lib.RING_SKIP_END,
+    True: lib.RING_SKIP_START | lib.RING_SKIP_END,
+}

@@ -1,0 +1,186 @@
+/* Topics and procs: a part of conform.c. */
+
+static int64_t time_ns(const char *name) { return (int64_t)number(name) * 1000000; }
+
+/* All values of a name, each of two parts; or of one, which follows the call's topic. */
+static size_t read_pairs(const char *name, ring_pair_t *pairs) {
+  size_t n = 0;
+  for (size_t k = 1; k < n_words; k++) {
+    if (strcmp(names[k], name) != 0) continue;
+    const char *comma = strchr(values[k], ',');
+    pairs[n].name = comma ? decoded(values[k]) : bytes("topic");
+    pairs[n++].value = decoded(comma ? comma + 1 : values[k]);
+  }
+  return n;
+}
+
+static void put_log(ring_log_t one) {
+  put_number("log", one.id.seq);
+  put_text(",");
+  put_encoded(one.body);
+}
+
+/* A pair for each text that follows `field` in the JSON of an event. */
+static void put_texts(const ring_event_t *ev, const char *field, const char *name) {
+  char text[64], *json = strndup((const char *)ev->data.ptr, ev->data.len);
+  for (const char *at = json; (at = json_text(at, field, text, sizeof text));)
+    put_bytes(name, ring_text(text));
+  free(json);
+}
+
+/* Makes an operation, and adds what it found to the answer. */
+static void perform(member_t *on, ring_op_t op) {
+  ring_event_t ev;
+  ring_log_t one;
+  if (!begin(on, &op)) return;
+  for (; (ev = take(op.tag, 0)).kind != RING_EV_DONE; ring_events_release(&ev, 1))
+    if (ev.kind == RING_EV_LOG) put_log(ring_event_log(&ev));
+  if (ev.status != RING_OK) {
+    if (ev.status != RING_NOT_FOUND) failed(&ev, ev.status);
+  } else if (op.op == RING_OP_COMMIT || op.op == RING_OP_ACK) {
+    for (size_t k = 0; k < ring_event_log_count(&ev); k++) {
+      char text[96];
+      unsigned long long ms = ring_event_log_id(&ev, k).ms, seq = ring_event_log_id(&ev, k).seq;
+      snprintf(text, sizeof text, " id=%llu-%llu,%llu,%llu", ms, seq, ms, seq);
+      put_text(text);
+    }
+  } else if (op.op == RING_OP_CLAIM) {
+    put_bytes("token", ring_event_claim(&ev));
+    put_number("reclaims", ring_event_reclaims(&ev));
+    for (ring_bytes_t rest = ring_logs(&ev); ring_log_next(&rest, &one);) put_log(one);
+  } else if (is("inspect")) {
+    const char *field = "\"disabled\":true";
+    int disabled = memmem(ev.data.ptr, ev.data.len, field, strlen(field)) != NULL;
+    put_number("lag", ev.a);
+    put_text(disabled ? " disabled=true" : " disabled=false");
+  } else if (is("length") || is("gc")) {
+    put_number(is("gc") ? "removed" : "length", ev.a);
+  } else if (is("topics") || is("procs") || is("find_proc")) {
+    put_texts(&ev, is("procs") ? "\"name\":" : "\"topic\":", is("find_proc") ? "topic" : "name");
+  }
+  ring_events_release(&ev, 1);
+}
+
+static void subscribe(member_t *on, ring_op_t op, ring_proc_t *proc) {
+  ring_event_t made;
+  CHECK(well(on, &op, &made));
+  proc->name = made.data;
+  op.op = RING_OP_CLAIM;
+  op.wait_ns = 60 * SECONDS;
+  perform(on, op);
+  op = ring_op(RING_OP_PROC_DESTROY);
+  op.partition = proc->topic;
+  op.key = proc->name;
+  perform(on, op);
+  ring_events_release(&made, 1);
+}
+
+static void process(member_t *on, ring_op_t claim) {
+  ring_event_t ev[2];
+  for (; done(on, &claim, ev) && ev->status == RING_OK; ring_events_release(ev, 2)) {
+    ring_log_t one;
+    ring_bytes_t rest = ring_logs(ev);
+    CHECK(ring_log_next(&rest, &one));
+    ring_pair_t output = {bytes("to"), upper(one.body)};
+    ring_op_t ack = ring_op(RING_OP_ACK);
+    ack.key = ring_event_claim(ev);
+    ack.logs = &output;
+    ack.n_logs = 1;
+    CHECK(well(on, &ack, &ev[1]));
+  }
+  ring_events_release(ev, 1);
+}
+
+static void with_procs(member_t *on, uint16_t code) {
+  ring_pair_t listed[WORDS];
+  ring_proc_t procs[WORDS] = {ring_proc(bytes("topic"), bytes("name"))};
+  procs->offset = bytes("offset");
+  procs->dead_letter = bytes("dead_letter");
+  procs->max_reclaims = (uint32_t)number("max_reclaims");
+  procs->reclaim_timeout_ns = time_ns("timeout_ms");
+  procs->flags = raw("continue") ? RING_PROC_CONTINUE : 0;
+  ring_op_t op = ring_op(code);
+  op.procs = procs;
+  op.n_procs = 1;
+  op.limit = number("count");
+  *(code == RING_OP_CLAIM ? &op.wait_ns : &op.timeout_ns) = time_ns("wait_ms");
+  if (is("available")) {
+    op.more_flags = RING_SKIP_DISABLED;
+    op.n_procs = read_pairs("proc", listed);
+    for (size_t k = 0; k < op.n_procs; k++) {
+      procs[k] = ring_proc(listed[k].name, listed[k].value);
+      procs[k].flags = RING_PROC_EXISTING;
+    }
+  }
+  if (is("subscribe")) subscribe(on, op, procs);
+  else if (is("processor")) process(on, op);
+  else perform(on, op);
+}
+
+static void with_logs(member_t *on, uint16_t code) {
+  ring_pair_t logs[WORDS];
+  ring_op_t op = ring_op(code);
+  op.key = bytes("token");
+  op.logs = logs;
+  op.n_logs = read_pairs(is("commit_all") ? "body" : "log", logs);
+  perform(on, op);
+}
+
+static void with_topic(member_t *on, uint16_t code) {
+  ring_op_t op = ring_op(code);
+  op.partition = bytes("topic");
+  op.key = bytes(code == RING_OP_RANGE ? "start" : code == RING_OP_TAIL ? "offset" : "name");
+  op.value = bytes(code == RING_OP_RANGE ? "end" : "body");
+  op.limit = number(raw("count") ? "count" : "limit");
+  op.age_ns = time_ns("age_ms");
+  op.max_bytes = number("bytes");
+  if (is("revrange")) op.flags = RING_REVERSE;
+  if (is("retain")) op.wait_ns = SECONDS / 10;
+  if (raw("exclusive")) op.more_flags = RING_SKIP_START | RING_SKIP_END;
+  if (raw("age_ms")) op.more_flags |= RING_BY_AGE;
+  if (raw("bytes")) op.more_flags |= RING_BY_BYTES;
+  if (raw("count")) op.more_flags |= RING_BY_COUNT;
+  perform(on, op);
+}
+
+#define TOPIC_CALL(name, code, make) {name, #code, code, make}
+static const struct topic_call {
+  const char *name, *spelled;
+  uint16_t code;
+  void (*make)(member_t *on, uint16_t code);
+} TOPIC_CALLS[] = {
+    TOPIC_CALL("commit", RING_OP_COMMIT, with_topic),
+    TOPIC_CALL("commit_all", RING_OP_COMMIT, with_logs),
+    TOPIC_CALL("commit_many", RING_OP_COMMIT, with_logs),
+    TOPIC_CALL("range", RING_OP_RANGE, with_topic),
+    TOPIC_CALL("revrange", RING_OP_RANGE, with_topic),
+    TOPIC_CALL("tail", RING_OP_TAIL, with_topic),
+    TOPIC_CALL("length", RING_OP_TOPICS, with_topic),
+    TOPIC_CALL("topics", RING_OP_TOPICS, with_topic),
+    TOPIC_CALL("gc", RING_OP_GC, with_topic),
+    TOPIC_CALL("retain", RING_OP_RETAIN, with_topic),
+    TOPIC_CALL("procs", RING_OP_PROCS, with_topic),
+    TOPIC_CALL("proc_create", RING_OP_PROC_CREATE, with_procs),
+    TOPIC_CALL("claim", RING_OP_CLAIM, with_procs),
+    TOPIC_CALL("available", RING_OP_CLAIM, with_procs),
+    TOPIC_CALL("ack", RING_OP_ACK, with_logs),
+    TOPIC_CALL("ack_commit", RING_OP_ACK, with_logs),
+    TOPIC_CALL("reclaim", RING_OP_RECLAIM, with_logs),
+    TOPIC_CALL("give_back", RING_OP_GIVE_BACK, with_logs),
+    TOPIC_CALL("inspect", RING_OP_PROC_INSPECT, with_topic),
+    TOPIC_CALL("disable", RING_OP_PROC_DISABLE, with_topic),
+    TOPIC_CALL("resume", RING_OP_PROC_RESUME, with_topic),
+    TOPIC_CALL("proc_destroy", RING_OP_PROC_DESTROY, with_topic),
+    TOPIC_CALL("find_proc", RING_OP_PROC_INSPECT, with_topic),
+    TOPIC_CALL("wait_for_procs", RING_OP_WAIT_FOR_PROCS, with_procs),
+    TOPIC_CALL("subscribe", RING_OP_SUBSCRIBE, with_procs),
+    TOPIC_CALL("processor", RING_OP_CLAIM, with_procs),
+    {NULL, NULL, 0, NULL},
+};
+
+static int topic(member_t *on) {
+  const struct topic_call *call = TOPIC_CALLS;
+  while (call->name && !is(call->name)) call++;
+  if (call->name) call->make(on, call->code);
+  return call->name != NULL;
+}

@@ -1,0 +1,138 @@
+/* Topics: what only C can get wrong. tests/conformance has the calls themselves. */
+#include "check.h"
+
+static ring_node_t *node;
+static ring_proc_t proc;
+
+/* The end of an operation, without its data. */
+static ring_event_t call(ring_op_t op, ring_status_t expected) {
+  ring_event_t ev;
+  CHECK_STATUS(ring_call(node, &op, &ev, NULL), expected);
+  ring_events_release(&ev, 1);
+  return ev;
+}
+
+static ring_op_t with_proc(uint16_t code, const ring_proc_t *one) {
+  ring_op_t op = ring_op(code);
+  op.procs = one;
+  op.n_procs = 1;
+  if (code == RING_OP_CLAIM) op.wait_ns = INT64_MAX;
+  return op;
+}
+
+static void wrong_fields_are_refused(void) {
+  ring_pair_t one = {ring_text("test"), none()};
+  ring_op_t op = new_op(RING_OP_COMMIT, 0, "", "a");
+  op.n_logs = 1;
+  call(op, RING_INVALID); /* NULL */
+  op.logs = &one;
+  call(op, RING_INVALID); /* beside `value` */
+  op = new_op(RING_OP_GC, 0, "", "");
+  op.limit = 5;
+  call(op, RING_INVALID); /* without its flag */
+  ring_proc_t odd = proc;
+  odd.flags = 4;
+  call(with_proc(RING_OP_CLAIM, &odd), RING_INVALID);
+  call(with_proc(RING_OP_SUBSCRIBE, &proc), RING_INVALID);
+  call(ring_op(RING_OP_CLAIM), RING_INVALID);
+  call(ring_op(RING_OP_PROC_CREATE), RING_INVALID);
+  call(ring_op(RING_OP_ACK), RING_INVALID);
+  call(new_op(RING_OP_RANGE, 0, "", ""), RING_INVALID); /* it needs a queue */
+
+  op = new_op(RING_OP_PUT, 0, "k", "v");
+  op.n_logs = 1;
+  call(op, RING_INVALID);
+  op.size = offsetof(ring_op_t, logs); /* the header before topics */
+  call(op, RING_OK);
+}
+
+static void drop_with_its_queue(ring_op_t op) {
+  ring_cq_t *cq = new_queue();
+  CHECK_STATUS(ring_submit(node, cq, &op, NULL), RING_OK);
+  CHECK_STATUS(ring_cq_wait(cq, 60 * SECONDS), RING_OK);
+  ring_cq_free(cq);
+}
+
+static void what_the_host_never_gets_is_undone(void) {
+  call(new_op(RING_OP_COMMIT, 0, "", "a"), RING_OK);
+  ring_proc_t nameless = ring_proc(proc.topic, none());
+  drop_with_its_queue(with_proc(RING_OP_SUBSCRIBE, &nameless));
+  call(ring_op(RING_OP_WAIT_FOR_PROCS), RING_OK);
+  CHECK(call(ring_op(RING_OP_PROCS), RING_OK).a == 0);
+
+  drop_with_its_queue(new_op(RING_OP_TAIL, 0, "", ""));
+  drop_with_its_queue(with_proc(RING_OP_CLAIM, &proc));
+  ring_event_t ev = call(with_proc(RING_OP_CLAIM, &proc), RING_OK);
+  CHECK(ring_event_reclaims(&ev) == 0 && ring_event_left_ns(&ev) == UINT64_MAX);
+}
+
+/* The proc's claim is open, so all of these wait. */
+static void waits_end_by_cancel_and_by_close(void) {
+  ring_cq_t *cq = new_queue();
+  ring_op_t waits[] = {with_proc(RING_OP_CLAIM, &proc), with_proc(RING_OP_WAIT_FOR_PROCS, &proc),
+                       new_op(RING_OP_TAIL, 0, "$>", "")};
+  for (int k = 0; k < 6; k++) {
+    ring_id_t id;
+    CHECK_STATUS(ring_submit(node, cq, &waits[k / 2], &id), RING_OK);
+    if (k % 2) CHECK_STATUS(ring_cancel(node, id), RING_OK);
+  }
+  CHECK_STATUS(ring_node_close(node, cq, 99, -1), RING_OK);
+  int ended = 0;
+  for (ring_event_t ev; (ev = next_event(cq, NULL, 0)).kind != RING_EV_CLOSED;) {
+    if (ev.kind == RING_EV_WATCHING) continue;
+    CHECK_STATUS(ev.status, RING_CANCELLED);
+    ended++;
+  }
+  CHECK(ended == 6);
+  ring_cq_free(cq);
+}
+
+static uint64_t now = SECONDS;
+
+static void tell(ring_core_t *core, uint32_t kind, uint64_t token) {
+  ring_input_t input = {sizeof input, kind, 0, token, {NULL, 0}};
+  CHECK_STATUS(ring_core_input(core, now, &input), RING_OK);
+}
+
+static ring_event_t drive(ring_core_t *core, ring_op_t op) {
+  CHECK_STATUS(ring_core_submit(core, now, &op, NULL), RING_OK);
+  for (;;) {
+    ring_effect_t fx;
+    CHECK_STATUS(ring_core_next(core, &fx), RING_OK);
+    if (fx.kind == RING_FX_EVENT && fx.event.kind == RING_EV_DONE) return fx.event;
+    if (fx.kind == RING_FX_STORE) tell(core, RING_IN_STORED, fx.token);
+    if (fx.kind != RING_FX_NONE) continue;
+    if (ring_core_deadline(core) > (int64_t)now) now = (uint64_t)ring_core_deadline(core);
+    tell(core, RING_IN_WAKEUP, 0);
+  }
+}
+
+static void a_member_without_io_takes_the_wall_clock(void) {
+  const uint64_t wall = 1800000000000;
+  ring_core_options_t options = {.size = sizeof options, .shards = 2, .seed = 1, .now_ns = now};
+  ring_core_t *core;
+  CHECK_STATUS(ring_core_open(&options, &core, NULL), RING_OK);
+  tell(core, RING_IN_WALL_CLOCK, wall);
+  now += SECONDS;
+  CHECK_STATUS(drive(core, new_op(RING_OP_COMMIT, 0, "", "a")).status, RING_OK);
+  ring_event_t ev = drive(core, with_proc(RING_OP_CLAIM, &proc));
+  ring_bytes_t rest = ring_logs(&ev);
+  ring_log_t one;
+  CHECK(ring_log_next(&rest, &one) && rest.len == 0 && one.body.ptr[0] == 'a');
+  CHECK(one.id.ms >= wall + 1000 && one.id.ms <= wall + (now - SECONDS) / 1000000);
+  ring_op_t range = new_op(RING_OP_RANGE, 0, "", "");
+  CHECK_STATUS(ring_core_submit(core, now, &range, NULL), RING_UNSUPPORTED);
+  ring_core_free(core);
+}
+
+int main(void) {
+  node = new_node();
+  proc = ring_proc(ring_text("test"), ring_text("p"));
+  proc.reclaim_timeout_ns = -1;
+  wrong_fields_are_refused();
+  what_the_host_never_gets_is_undone();
+  waits_end_by_cancel_and_by_close();
+  ring_node_free(node);
+  a_member_without_io_takes_the_wall_clock();
+  return 0;
+}
