@@ -31,7 +31,7 @@ impl Cluster {
         self.submit(member, name, Action::Semaphore(action))
     }
 
-    fn submit_within(
+    pub(super) fn submit_within(
         &mut self,
         member: usize,
         partition: &str,

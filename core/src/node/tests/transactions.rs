@@ -9,13 +9,13 @@ use crate::shard::command::{Command, Expect};
 use crate::shard::semaphore::command::Want;
 use crate::shard::transaction::command::{Op, TransactionCommand};
 
-const SECOND: Duration = Duration::from_secs(1);
-const MOMENT: Duration = Duration::from_millis(10);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(super) const MOMENT: Duration = Duration::from_millis(10);
 /// The place of the client that commits.
-const CALLER: usize = 3;
+pub(super) const CALLER: usize = 3;
 
 /// A partition in this shard.
-fn of(shard: u32) -> String {
+pub(super) fn of(shard: u32) -> String {
     let mut names = (0..).map(|number| format!("p{number}"));
     names.find(|name| shard_of(name.as_bytes(), 4) == GroupId(shard)).unwrap()
 }
@@ -30,7 +30,7 @@ fn expect(shard: u32, value: &'static str) -> Op<Bytes> {
 }
 
 /// Whether a message carries such a step.
-fn carries(message: &Message, is_it: fn(&TransactionCommand<&[u8]>) -> bool) -> bool {
+pub(super) fn carries(message: &Message, is_it: fn(&TransactionCommand<&[u8]>) -> bool) -> bool {
     let Message::Propose { commands, .. } = message else { return false };
     commands.iter().any(|(_, command)| {
         matches!(postcard::from_bytes(command), Ok(Command::Transaction(step)) if is_it(&step))
@@ -42,13 +42,13 @@ fn decides(message: &Message) -> bool {
 }
 
 /// Without these a shard commits nothing.
-fn replicates<const SHARD: u32>(message: &Message) -> bool {
+pub(super) fn replicates<const SHARD: u32>(message: &Message) -> bool {
     matches!(message, Message::Raft(raft) if raft.group == GroupId(SHARD))
 }
 
 impl Cluster {
     /// Three members and a client. Key `k` is "old" in each shard.
-    fn with_caller() -> Self {
+    pub(super) fn with_caller() -> Self {
         let mut cluster = Self::start(3);
         cluster.client("m0", Config { shards: 4, ..Config::default() });
         cluster.run(SECOND * 3);
@@ -67,11 +67,11 @@ impl Cluster {
         (cluster, request)
     }
 
-    fn commit(&mut self, member: usize, ops: Vec<Op<Bytes>>) -> RequestId {
+    pub(super) fn commit(&mut self, member: usize, ops: Vec<Op<Bytes>>) -> RequestId {
         self.submit(member, "", Action::Transaction(TransactionAction::Commit { ops }))
     }
 
-    fn after(
+    pub(super) fn after(
         &mut self,
         time: Duration,
         member: usize,
@@ -112,7 +112,7 @@ impl Cluster {
         Op::Release { name: format!("{{{}}}lock", of(shard)).into(), holder: "a".into(), token }
     }
 
-    fn cut_off(&mut self, member: usize) {
+    pub(super) fn cut_off(&mut self, member: usize) {
         self.net.isolated.insert(member);
         self.break_links(|from, _| from == member);
     }

@@ -9,6 +9,7 @@ mod install;
 mod model;
 mod scan;
 mod semaphore;
+mod topic;
 mod transaction;
 mod watch;
 

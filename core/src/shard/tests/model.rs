@@ -72,7 +72,10 @@ impl Twin {
     fn command(&mut self, command: &Command<Bytes>) -> Outcome {
         match command {
             Command::Skip => Outcome::Skipped,
-            Command::Semaphore(_) | Command::Transaction(_) | Command::PutLiving { .. } => {
+            Command::Semaphore(_)
+            | Command::Transaction(_)
+            | Command::Topic { .. }
+            | Command::PutLiving { .. } => {
                 panic!("these have tests of their own")
             }
             Command::Put { key, value, .. } => {

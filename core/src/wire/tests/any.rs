@@ -1,6 +1,7 @@
 //! Any message, for proptest.
 
 mod semaphore;
+mod topic;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -252,6 +253,7 @@ fn outcome() -> impl Strategy<Value = ItemOutcome> {
             .prop_map(|(swapped, revision)| Outcome::Compared { swapped, revision }),
         Just(Outcome::Malformed),
         semaphore::outcome(),
+        topic::outcome(),
     ];
     prop_oneof![
         session().prop_map(ItemOutcome::Opened),
@@ -300,6 +302,7 @@ fn query() -> impl Strategy<Value = Query> {
         cursor().prop_map(|cursor| Query::ScanClose { cursor }),
         data().prop_map(|partition| Query::Info { partition }),
         semaphore::query(),
+        topic::query(),
         (data(), data(), option::of(data()), option::of(revision()), any::<(u32, bool)>())
             .prop_map(|(partition, from, to, after, (limit, wait))| {
                 Query::Watch(Box::new(Watch { partition, from, to, after, limit, wait }))
@@ -325,6 +328,7 @@ fn answer() -> impl Strategy<Value = Answer> {
             .prop_map(|(changes, upto)| Answer::Changes { changes, upto }),
         revision().prop_map(|first| Answer::Compacted { first }),
         semaphore::answer(),
+        topic::answer(),
         (number(), number(), revision(), index(), term(), group()).prop_map(
             |(keys, bytes, revision, applied, applied_term, group)| Answer::Info(PartitionInfo {
                 keys,

@@ -2,6 +2,7 @@
 
 mod requests;
 mod semaphore;
+mod topic;
 mod transaction;
 
 use alloc::boxed::Box;
@@ -535,6 +536,8 @@ fn all() -> Vec<Golden> {
         gathering_and_local_reads(),
         semaphore::semaphores(),
         transaction::transactions(),
+        topic::questions(),
+        topic::answers(),
     ];
     [handshakes(), raft_logs(), raft_rest(), sessions(), questions()]
         .concat()

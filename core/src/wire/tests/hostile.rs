@@ -16,6 +16,9 @@ use crate::ids::{Boot, MemberId, Revision, Seq};
 use crate::membership::{State, Update};
 use crate::raft::message::{Beat, BeatAnswer, Entry, Replica};
 use crate::shard::command::{Change, Changed, ItemOutcome};
+use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX};
+use crate::shard::topic::id::LogId;
+use crate::shard::topic::query::{LISTED_MAX, Log, ProcInfo, TopicInfo};
 use crate::wire::bounded::{ENTRIES_MAX, GROUPS_MAX};
 use crate::wire::frame::{
     FRAME_BYTES_MAX, FRAME_MESSAGES_MAX, HEADER_BYTES, STRANGER_BYTES_MAX, VERSION,
@@ -233,6 +236,26 @@ fn lists_over_their_bound_are_refused() {
     refused(&frame, &malformed(postcard::Error::SerdeDeCustom));
 }
 
+/// Each list is followed by zeros, which make its least elements and the rest of its message.
+#[test]
+fn lists_about_topics_over_their_bound_are_refused() {
+    let lists: [(&[u8], usize); 5] = [
+        (&[14, 1, 0, 8, 0], LOGS_MAX),
+        (&[14, 1, 0, 8, 2, 1, 1], LOGS_MAX),
+        (&[14, 1, 0, 8, 6], LISTED_MAX),
+        (&[14, 1, 0, 8, 7], LISTED_MAX),
+        (&[10, 1, 1, 1, 1, 1, 8, 1], APPENDS_MAX),
+    ];
+    for (head, bound) in lists {
+        let error = |count: usize| {
+            let length = postcard::to_allocvec(&count).unwrap();
+            postcard::from_bytes::<Message>(&[head, &length, &vec![0; 16 * count]].concat()).err()
+        };
+        assert_eq!(error(bound), None, "{head:?}");
+        assert_eq!(error(bound + 1), Some(postcard::Error::SerdeDeCustom), "{head:?}");
+    }
+}
+
 /// The numbers in the manual of this module: memory of an element, and against its least encoding.
 #[test]
 fn elements_are_small_against_their_encoding() {
@@ -254,7 +277,11 @@ fn elements_are_small_against_their_encoding() {
     check::<(Bytes, Bytes, Revision)>(3);
     check::<Change<Bytes>>(2);
     check::<Changed>(3);
-    // The one that is larger has a longer least encoding.
+    check::<Log>(3);
+    check::<LogId>(2);
+    check::<TopicInfo>(6);
+    // The larger ones have longer least encodings.
+    assert!(size_of::<ProcInfo>() <= 256 && size_of::<ProcInfo>() <= 32 * 14);
     assert!(size_of::<Update>() <= 144 && size_of::<Update>() <= 32 * 10);
     assert!(size_of::<Message>() * FRAME_MESSAGES_MAX <= 4 * FRAME_BYTES_MAX);
 }
