@@ -49,7 +49,7 @@ pub(super) fn note_call<T>(asked: &mut BTreeMap<RequestId, T>, what: T) -> Reque
     request
 }
 
-pub(super) fn outcome_of(reply: Reply) -> TransactionOutcome {
+fn outcome_of(reply: Reply) -> TransactionOutcome {
     let Reply::Step(outcome) = reply else { panic!("no step is answered with {reply:?}") };
     outcome
 }

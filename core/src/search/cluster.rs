@@ -10,10 +10,13 @@ use core::fmt;
 use core::hash::Hash;
 use core::time::Duration;
 
+use bytes::Bytes;
+
 use super::client::{Client, Program};
 use super::group::Group;
 use super::hashed::{Hashed, hash_of};
 use crate::ids::{GroupId, MemberId};
+use crate::shard::command::Command;
 use crate::time::Instant;
 use crate::wire::message::Message;
 
@@ -50,12 +53,28 @@ impl<P: Program> Cluster<P> {
         Self { now: Time(0), clients, groups, network: Vec::new(), budget, crashes }
     }
 
+    /// Applies a command to a group before the search begins.
+    pub(super) fn preset(&mut self, group: GroupId, command: &Command<Bytes>) {
+        let host = &mut self.groups[group.0 as usize - 1];
+        let mut actor = Group::clone(&host.actor);
+        actor.preset(command);
+        *host = Host::new(host.id, host.rate, actor);
+    }
+
+    /// Follows one path without faults, up to the moment `until`.
+    pub(super) fn warm_up(&mut self, until: Duration) {
+        let mut turns = Turns::new();
+        while self.now < Time(0).after(until) {
+            self.on_event(self.events().swap_remove(0), &mut turns);
+        }
+    }
+
     pub(super) fn rates(&self) -> Vec<u64> {
         let clients = self.clients.iter().map(|host| host.rate);
         clients.chain(self.groups.iter().map(|host| host.rate)).collect()
     }
 
-    /// All that can happen next; nothing when the cluster is at rest.
+    /// All that can happen next; faults come last. Nothing when the cluster is at rest.
     pub(super) fn events(&self) -> Vec<Event> {
         let clients = self.clients.iter().map(|host| (host.id, host.wakes, host.due));
         let hosts = clients.chain(self.groups.iter().map(|host| (host.id, host.wakes, host.due)));

@@ -1,7 +1,8 @@
 //! A group as one correct log, over the real shard. Raft has a search of its own.
 //!
 //! A proposal is one entry, which commits and applies when it arrives. Stamps and ticks follow
-//! `crate::group`, but a tick comes at its very time and not with the next beat.
+//! `crate::group`, but a tick comes at its very time and not with the next beat. The wall clock
+//! of each group stands still at the group's number.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -13,9 +14,9 @@ use super::chores::Chores;
 use super::client::Client;
 use super::cluster::{Actor, Input, leader_of};
 use crate::config::Limits;
-use crate::ids::{GroupId, MemberId, ReadId, Term};
+use crate::ids::{GroupId, MemberId, ReadId, Seq, Term};
 use crate::raft::message::{Entry, EntryBody, Membership};
-use crate::shard::command::{Item, ItemOutcome, Payload, Query, WATCH_WAIT};
+use crate::shard::command::{Command, Item, ItemOutcome, Payload, Query, WATCH_WAIT};
 use crate::shard::{PAYLOAD_VERSION, Worker};
 use crate::store::{MemoryStore, News, StoreDone, StoreTask};
 use crate::time::Instant;
@@ -27,6 +28,8 @@ pub(super) struct Group {
     pub(super) worker: Worker<MemoryStore>,
     /// Questions that the worker has not answered.
     pub(super) questions: BTreeMap<ReadId, Question>,
+    /// Answers to writes that have met a lock. They leave when a lock is freed.
+    blocked: Sends,
     /// The leader as a caller of groups.
     member: Client<Chores>,
     news: News,
@@ -57,10 +60,20 @@ impl Group {
             worker,
             member,
             questions: BTreeMap::new(),
+            blocked: Vec::new(),
             news: News::default(),
             stamp: 0,
             behind: 0,
         }
+    }
+
+    /// Applies a command in a session of its own.
+    pub(super) fn preset(&mut self, command: &Command<Bytes>) {
+        let mut apply = |item| self.propose(Instant(0), Vec::from([item]), &mut Vec::new());
+        let outcomes = apply(Item::Open { member: MemberId(0), nonce: 0 });
+        let [ItemOutcome::Opened(session)] = outcomes[..] else { panic!("{outcomes:?}") };
+        let command = postcard::to_allocvec(command).unwrap().into();
+        apply(Item::Command { session, seq: Seq(1), first: Seq(1), command });
     }
 
     fn on_message(&mut self, now: Instant, from: MemberId, message: Message, send: &mut Sends) {
@@ -75,8 +88,14 @@ impl Group {
                 let item = |(seq, command)| Item::Command { session, seq, first, command };
                 let outcomes =
                     self.propose(now, commands.iter().cloned().map(item).collect(), send);
+                let is_blocked = outcomes[0] == ItemOutcome::Gap { next: commands[0].0 };
                 let outcomes = commands.iter().map(|&(seq, _)| seq).zip(outcomes).collect();
-                send.push((from, Message::Proposed { group, session, outcomes }));
+                let answer = (from, Message::Proposed { group, session, outcomes });
+                if !is_blocked {
+                    send.push(answer);
+                } else if !self.blocked.contains(&answer) {
+                    self.blocked.push(answer);
+                }
             }
             Message::Ask { call, group, query, linearizable: _ } => {
                 // A counter would tell states apart by questions that are long answered.
@@ -98,6 +117,9 @@ impl Group {
         let old = self.questions.iter().filter(|(_, question)| question.until <= now);
         for read in old.map(|(&read, _)| read).collect::<Vec<_>>() {
             self.run(StoreTask::CloseWatch { read, group: self.id }, send);
+            if self.questions.remove(&read).is_some() {
+                self.run(StoreTask::CloseLocked { read, group: self.id, answers: false }, send);
+            }
         }
     }
 
@@ -105,6 +127,7 @@ impl Group {
     fn become_leader(&mut self, now: Instant, send: &mut Sends) {
         self.worker = load(self.worker.store().clone());
         self.questions.clear();
+        self.blocked.clear();
         self.member = Client::new(leader_of(self.id), Chores::default());
         self.append(EntryBody::Noop, send);
         self.behind = now.0 - self.stamp;
@@ -124,7 +147,7 @@ impl Group {
         send: &mut Sends,
     ) -> Vec<ItemOutcome> {
         let payload = Payload { version: PAYLOAD_VERSION, stamp: now.0 - self.behind, items };
-        self.append(EntryBody::Data(postcard::to_allocvec(&payload).unwrap().into()), send)
+        self.append(EntryBody::Data(payload.encode(self.id.0.into())), send)
     }
 
     fn append(&mut self, body: EntryBody, send: &mut Sends) -> Vec<ItemOutcome> {
@@ -140,6 +163,9 @@ impl Group {
         for done in done {
             match done {
                 StoreDone::Applied { outcomes, stamp, news, .. } => {
+                    if news.transactions.freed {
+                        send.append(&mut self.blocked);
+                    }
                     (self.stamp, self.news) = (stamp, news);
                     all.extend(outcomes.into_iter().flatten());
                 }
@@ -148,6 +174,7 @@ impl Group {
                     let answer = Message::Answer { call: question.call, result: Ok(answer) };
                     send.push((question.asker, answer));
                 }
+                StoreDone::Locked { .. } => {}
                 other => panic!("the store says {other:?}"),
             }
         }

@@ -9,6 +9,7 @@
 //! | `hashed` | values that states share, and their hashes |
 //! | `leases` | semaphores and locks: their program, judge and configurations |
 //! | `transactions` | the same for two transactions over two groups |
+//! | `topics` | the same for commits, claims and the names of procs |
 //!
 //! A search of another machine brings a [`Program`] and a [`Judge`], and calls [`search`].
 //!
@@ -25,6 +26,7 @@ mod cluster;
 mod group;
 mod hashed;
 mod leases;
+mod topics;
 mod transactions;
 
 use alloc::collections::BTreeSet;

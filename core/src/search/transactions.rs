@@ -12,7 +12,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::chores::{note_call, outcome_of};
+use super::chores::note_call;
 use super::client::Program;
 use super::cluster::{Budget, Cluster, Crash};
 use super::hashed::Hashed;

@@ -11,6 +11,8 @@ use crate::config::Limits;
 use crate::ids::{GroupId, LogIndex, ReadId, Revision, Token};
 use crate::shard::semaphore::command::{Holder, SemaphoreAnswer};
 use crate::shard::state::Meta;
+use crate::shard::topic;
+use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::store::{MemoryStore, View};
 
 /// A copy between two runs, with the default limits. It has no open scans or snapshots.
@@ -41,6 +43,7 @@ impl Clone for Worker<MemoryStore> {
 /// command reads them, and with them no two orders of events would lead to one state.
 impl Hash for Worker<MemoryStore> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.locked.hash(hasher);
         for state in self.groups.values().filter_map(|group| group.state.as_ref()) {
             Meta { index: LogIndex(0), digest: 0, ..state.meta.clone() }.encode().hash(hasher);
             state.transactions.reminders.hash(hasher);
@@ -72,6 +75,19 @@ impl Worker<MemoryStore> {
         let split =
             |stored: Bytes| (stored.slice(key::REVISION..), key::split_value(&stored).unwrap().0);
         Some(self.store.get(&full).unwrap().map(split))
+    }
+
+    /// What the store says about a topic now, and whether the question would wait for a lock.
+    pub(crate) fn peek_topic(
+        &self,
+        group: GroupId,
+        topic: &'static str,
+        query: TopicQuery,
+    ) -> (TopicAnswer, bool) {
+        let (state, topic) = (self.state(group).expect("the group was created"), topic.into());
+        let answer = topic::answer(state, &self.store, (&topic, &query), (u32::MAX, usize::MAX));
+        let query = Query::Topic { topic, query: query.into() };
+        (answer.unwrap(), LockedReads::default().keep(ReadId(0), &query, state))
     }
 
     /// The holders of a name.
