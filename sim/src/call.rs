@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use ring_core::ids::RequestId;
 use ring_core::io::{Action, Failure, Refused, Reply};
 
 use crate::lock;
@@ -61,7 +62,6 @@ impl Ended {
 #[derive(Debug)]
 pub(crate) struct Promise {
     slot: Arc<Mutex<Slot>>,
-    taken: bool,
 }
 
 /// The client's end of a call.
@@ -72,6 +72,8 @@ pub struct Pending {
 
 #[derive(Debug, Default)]
 struct Slot {
+    /// Set when the node takes the call.
+    request: Option<RequestId>,
     ended: Option<Ended>,
     waker: Option<Waker>,
 }
@@ -79,14 +81,14 @@ struct Slot {
 /// Both ends of a new call.
 pub(crate) fn call() -> (Promise, Pending) {
     let slot = Arc::new(Mutex::new(Slot::default()));
-    let promise = Promise { slot: Arc::clone(&slot), taken: false };
+    let promise = Promise { slot: Arc::clone(&slot) };
     (promise, Pending { slot })
 }
 
 impl Promise {
     /// The node has taken the call.
-    pub(crate) fn taken(&mut self) {
-        self.taken = true;
+    pub(crate) fn taken(&self, request: RequestId) {
+        lock(&self.slot).request = Some(request);
     }
 
     pub(crate) fn end(self, ended: Ended) {
@@ -97,10 +99,18 @@ impl Promise {
 impl Drop for Promise {
     fn drop(&mut self) {
         let slot = &mut *lock(&self.slot);
-        slot.ended.get_or_insert(Ended::Lost { taken: self.taken });
+        slot.ended.get_or_insert(Ended::Lost { taken: slot.request.is_some() });
         if let Some(waker) = slot.waker.take() {
             waker.wake();
         }
+    }
+}
+
+impl Pending {
+    /// The node's name for the call, while it is under way there.
+    pub(crate) fn request(&self) -> Option<RequestId> {
+        let slot = lock(&self.slot);
+        slot.request.filter(|_| slot.ended.is_none())
     }
 }
 
@@ -137,8 +147,8 @@ mod tests {
 
     #[test]
     fn a_dropped_call_is_lost_and_knows_whether_it_was_taken() {
-        let (mut promise, mut pending) = call();
-        promise.taken();
+        let (promise, mut pending) = call();
+        promise.taken(RequestId(1));
         drop(promise);
         assert_eq!(poll(&mut pending), Poll::Ready(Ended::Lost { taken: true }));
         let (promise, mut pending) = call();

@@ -272,6 +272,7 @@ pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
         sim.oracle(|oracle| {
             oracle.watch_leases(now, &health);
             oracle.watch_transactions(now, &health);
+            oracle.watch_topics(now);
         });
     }
 }

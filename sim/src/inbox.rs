@@ -69,6 +69,7 @@ pub struct Inbox {
 #[derive(Default)]
 struct State {
     up: bool,
+    starts: u64,
     paused: bool,
     /// It was stopped, and has not had a turn since.
     stopped: bool,
@@ -94,6 +95,7 @@ impl Inbox {
     pub(crate) fn open(&self) {
         let mut state = lock(&self.state);
         state.up = true;
+        state.starts += 1;
         state.stopped = false;
         state.clear();
     }
@@ -106,6 +108,11 @@ impl Inbox {
         let dropped = state.clear();
         drop(state);
         drop(dropped);
+    }
+
+    /// How many processes have begun.
+    pub(crate) fn starts(&self) -> u64 {
+        lock(&self.state).starts
     }
 
     /// Whether a process runs (or is paused).

@@ -7,6 +7,7 @@
 //! | [`client`], `peek`, `requests`, `watch` | what clients and nodes ask during a run |
 //! | `holders`, `keepers` | clients that hold locks, and those whose keys end |
 //! | `transactors` | clients that run transactions: lists, a bank, bookings |
+//! | `topic_users` | clients that commit logs, claim them, and run a pipeline |
 //! | [`call`], [`history`] | what they asked, and what they saw |
 //! | [`oracle`], [`trace`], [`rare`] | what sees all machines at once |
 //! | `reads`, `ring`, `panics` | judges of answers and owners, and what a panic said |
@@ -50,6 +51,7 @@ mod ring;
 pub mod shrink;
 pub mod store;
 pub mod swarm;
+mod topic_users;
 pub mod trace;
 mod transactors;
 pub mod unjudged;

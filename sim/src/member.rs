@@ -590,7 +590,7 @@ impl Process {
 
     fn submit(&mut self, now: ring_core::time::Now) {
         let mut calls = std::mem::take(&mut self.scratch.calls);
-        for Submission { ask, mut promise } in calls.drain(..) {
+        for Submission { ask, promise } in calls.drain(..) {
             self.requests += 1;
             let request = RequestId(self.requests);
             let call = Call {
@@ -610,7 +610,7 @@ impl Process {
                         let sim = &self.world.sim;
                         sim.oracle(|oracle| oracle.on_lease_call(me, request, &call, at));
                     }
-                    promise.taken();
+                    promise.taken(request);
                     self.world.promises.insert(request, promise);
                 }
                 Err(refused) => {

@@ -19,6 +19,7 @@
 //! | WATCH | a watch tells exactly what was committed in its range, in order and once, or that it cannot: see `oracle/watches.rs` |
 //! | LEASE | what nodes take themselves to hold fits, and ends in time: see `oracle/leases.rs` |
 //! | ATOM, TXN, DOUBT, BANK, SKEW | transactions are whole and end: see `oracle/transactions.rs` |
+//! | TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT | logs and claims: see `oracle/topics.rs` |
 //! | LEAVE | nobody is let go, unless by force, when those who would be left could decide nothing: see `oracle/leave.rs` |
 //! | TRUTH | every command does and every read finds what a state machine of the simulator's own says: see `oracle/truth.rs` |
 //! | RING | when all is well every member's ring is that of those who live (asked by the process) |
@@ -41,6 +42,7 @@
 //! | `config.rs`, `directory.rs` | who takes part in which group |
 //! | `member.rs` | what members think of each other |
 //! | `requests.rs`, `streams.rs` | what nodes ask of each other |
+//! | `topics.rs` | what callers hear about logs and procs |
 //! | `transactions.rs` | the steps of transactions in all shards, and what their callers hear |
 //! | `watches.rs` | what watches tell |
 
@@ -64,6 +66,7 @@ mod mirror;
 mod requests;
 mod state;
 mod streams;
+mod topics;
 mod transactions;
 mod truth;
 mod watches;
@@ -83,6 +86,7 @@ use requests::Requests;
 pub use requests::{Asked, Asking, RequestCounts};
 pub use streams::Pipe;
 use streams::Streams;
+use topics::TopicCalls;
 use transactions::Transactions;
 pub use watches::WatchId;
 use watches::Watches;
@@ -109,6 +113,7 @@ pub struct Oracle {
     views: Views,
     requests: Requests,
     streams: Streams,
+    topics: TopicCalls,
     transactions: Transactions,
     watches: Watches,
     answers: Answers,

@@ -24,6 +24,7 @@ mod outages;
 mod show;
 mod sought;
 mod steady;
+mod topics;
 mod torn;
 mod transactions;
 
@@ -108,6 +109,9 @@ pub struct Workload {
     /// Logical clients that run transactions.
     #[serde(default)]
     pub transactors: usize,
+    /// Logical clients that use topics and procs.
+    #[serde(default)]
+    pub topic_users: usize,
 }
 
 /// A fault and its moment.
@@ -253,6 +257,12 @@ impl Plan {
     #[must_use]
     pub fn transactions(seed: u64) -> Self {
         transactions::plan(seed)
+    }
+
+    /// A plan about topics and procs.
+    #[must_use]
+    pub fn topics(seed: u64) -> Self {
+        topics::plan(seed)
     }
 
     /// The same without any fault.

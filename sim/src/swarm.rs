@@ -41,8 +41,10 @@ use crate::transactors::Notes;
 use crate::watch::Watcher;
 use crate::world::Sim;
 
+mod topics;
 mod transactions;
 
+use topics::TopicUsers;
 use transactions::Transactors;
 
 /// How to run a seed.
@@ -74,6 +76,8 @@ pub enum Suite {
     Leases,
     /// [`Plan::transactions`].
     Transactions,
+    /// [`Plan::topics`].
+    Topics,
 }
 
 /// What came of a seed.
@@ -170,13 +174,14 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
 
 impl Suite {
     /// What `swarm` takes for each.
-    const FLAGS: [(Self, &str); 6] = [
+    const FLAGS: [(Self, &str); 7] = [
         (Self::Mixed, ""),
         (Self::Churn, " --churn"),
         (Self::Steady, " --steady"),
         (Self::Torn, " --torn"),
         (Self::Leases, " --leases"),
         (Self::Transactions, " --transactions"),
+        (Self::Topics, " --topics"),
     ];
 
     fn plan_of(self, seed: u64) -> Plan {
@@ -187,6 +192,7 @@ impl Suite {
             Self::Torn => Plan::torn(seed),
             Self::Leases => Plan::leases(seed),
             Self::Transactions => Plan::transactions(seed),
+            Self::Topics => Plan::topics(seed),
         }
     }
 }
@@ -288,6 +294,7 @@ fn run_world(plan: &Plan, options: &Options) -> (Report, Weak<Sim>) {
         reached: sim.map_or_else(Reached::default, |sim| {
             let mut reached = sim.lookout(|lookout| lookout.reached.clone());
             sim.oracle(|oracle| oracle.count_transactions(&mut reached));
+            sim.oracle(|oracle| oracle.count_topics(&mut reached));
             reached
         }),
         messages: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.messages())),
@@ -355,22 +362,11 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
             crowd.spawn(work)
         })
         .collect();
-    for watcher in watchers(&cluster, &plan) {
-        crowd.spawn(watcher.work());
-    }
-    let rng = Rng::new(plan.seed).fork(56);
-    for n in 0..plan.workload.peekers {
-        let sim = Arc::clone(&cluster.sim);
-        crowd.spawn(Peeker::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
-    }
-    if plan.workload.holders + plan.workload.keepers + plan.workload.transactors > 0 {
-        let sim = Arc::clone(&cluster.sim);
-        sim.oracle(|oracle| oracle.expect_news());
-        crowd.spawn(holders::watch(sim, nanos(plan.timers.election_max)));
-    }
+    observe(&cluster, &plan, &crowd, end);
     let held = hold(&cluster, &plan, &crowd, end);
     let notes = Arc::clone(&lock(&remains).notes);
     let transactors = Transactors::start(&cluster, &crowd, notes, end);
+    let topic_users = TopicUsers::start(&cluster, &crowd, end);
     let mut chaos = Chaos::new(&plan);
     let passed = chaos.run(&mut cluster, end).await;
     lock(&remains).faults = (chaos.done, chaos.skipped);
@@ -391,6 +387,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
     }
     transactors.ended(&cluster).await?;
+    topic_users.ended(&cluster).await?;
     let living = cluster.living();
     cluster.sim.oracle(|oracle| {
         oracle.be_quiet(cluster.sim.now());
@@ -405,6 +402,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     watched(&cluster).await?;
     let quiet_until = cluster.sim.now() + nanos(QUIET);
     transactors.finish(&cluster).await?;
+    topic_users.finish(&cluster).await?;
     cluster.pass(quiet_until).await.map_err(broken)?;
     let now = cluster.sim.now();
     cluster.sim.oracle(|oracle| {
@@ -417,6 +415,24 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     }
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
+}
+
+/// Begins the clients that only watch or look, and the checks of what time decides.
+fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
+    for watcher in watchers(cluster, plan) {
+        crowd.spawn(watcher.work());
+    }
+    let rng = Rng::new(plan.seed).fork(56);
+    for n in 0..plan.workload.peekers {
+        let sim = Arc::clone(&cluster.sim);
+        crowd.spawn(Peeker::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
+    }
+    let Workload { holders, keepers, transactors, topic_users, .. } = plan.workload;
+    if holders + keepers + transactors + topic_users > 0 {
+        let sim = Arc::clone(&cluster.sim);
+        sim.oracle(|oracle| oracle.expect_news());
+        crowd.spawn(holders::watch(sim, nanos(plan.timers.election_max)));
+    }
 }
 
 fn clients<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Client> + 'a {
@@ -584,7 +600,7 @@ fn judge(
 fn broken(violation: Violation) -> Failure {
     let class = match violation.check {
         "HASH" => Class::Divergence,
-        "DOUBT" => Class::Liveness,
+        "DOUBT" | "WAKE" => Class::Liveness,
         _ => Class::Safety,
     };
     Failure { class, problem: violation.to_string() }

@@ -434,11 +434,7 @@ impl Transactor {
 
     /// Goes to any node that runs.
     fn roam(&mut self) {
-        let serves = |m: &usize| {
-            let machine = &self.sim.machines[*m];
-            machine.inbox.runs() && !machine.state().left && !machine.state().lost
-        };
-        let homes: Vec<usize> = (0..self.sim.machines.len()).filter(serves).collect();
+        let homes = self.sim.serving();
         if !homes.is_empty() {
             self.home = homes[len_usize(self.rng.below(len_u64(homes.len())))];
             self.client.move_to(self.home);

@@ -264,6 +264,15 @@ impl Sim {
         self.machines.iter().map(|machine| machine.inbox.runs()).collect()
     }
 
+    /// The machines whose nodes run and take calls.
+    pub(crate) fn serving(&self) -> Vec<usize> {
+        let serves = |m: &usize| {
+            let machine = &self.machines[*m];
+            machine.inbox.runs() && !machine.state().left && !machine.state().lost
+        };
+        (0..self.machines.len()).filter(serves).collect()
+    }
+
     /// Keeps a line about a machine.
     pub fn say(&self, machine: usize, words: String) {
         let now = self.now();

@@ -56,6 +56,8 @@ enum Suite {
     Leases,
     /// Seeds about transactions.
     Transactions,
+    /// Seeds about topics and procs.
+    Topics,
     /// Drawn lives of small clusters of failure detectors.
     Gossip,
     /// The tests of core: for what a simulated cluster does not do yet.
@@ -110,9 +112,12 @@ fn main() -> Result<ExitCode, Error> {
     for patch in &patches {
         bed.plant(patch)?;
         let program = match patch.suite {
-            Suite::Swarm | Suite::Churn | Suite::Torn | Suite::Leases | Suite::Transactions => {
-                Some(bed.build("swarm")?)
-            }
+            Suite::Swarm
+            | Suite::Churn
+            | Suite::Torn
+            | Suite::Leases
+            | Suite::Transactions
+            | Suite::Topics => Some(bed.build("swarm")?),
             Suite::Gossip => Some(bed.build("gossip")?),
             Suite::Core => None,
         };
@@ -142,6 +147,7 @@ fn row(patch: &Patch, finding: &Finding, cpu: u64) -> String {
         | Suite::Torn
         | Suite::Leases
         | Suite::Transactions
+        | Suite::Topics
         | Suite::Gossip => {
             format!("{seeds} seeds")
         }
@@ -203,6 +209,7 @@ fn seeds(suite: Suite, first: u64, count: u64) -> Vec<String> {
         Suite::Transactions => {
             format!("--jobs 1 --failures 1 --transactions --first {first} --seeds {count}")
         }
+        Suite::Topics => format!("--jobs 1 --failures 1 --topics --first {first} --seeds {count}"),
         Suite::Swarm | Suite::Core => {
             format!("--jobs 1 --failures 1 --steady --first {first} --seeds {count}")
         }
@@ -271,6 +278,7 @@ impl Bed {
                 Some("torn") => Suite::Torn,
                 Some("leases") => Suite::Leases,
                 Some("transactions") => Suite::Transactions,
+                Some("topics") => Suite::Topics,
                 Some(_) | None => Suite::Swarm,
             };
             let (id, name) = (id.to_owned(), name.replace('-', " "));

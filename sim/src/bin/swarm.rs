@@ -69,6 +69,9 @@ struct Args {
     /// Plans about transactions.
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases"])]
     transactions: bool,
+    /// Plans about topics and procs.
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
+    topics: bool,
     /// Seconds of faults, instead of what the plan says.
     #[arg(long)]
     chaos: Option<u64>,
@@ -84,6 +87,7 @@ fn main() -> io::Result<ExitCode> {
         calm: args.calm,
         suite: match (args.churn, args.steady, args.torn, args.leases) {
             _ if args.transactions => Suite::Transactions,
+            _ if args.topics => Suite::Topics,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,

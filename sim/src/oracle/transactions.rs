@@ -13,6 +13,7 @@
 //! | SKEW | no committed read finds two bookings of a room |
 //!
 //! Each part expects a key `#n` to be absent, which nobody writes: `n` is the number of its call.
+//! The transactions by which a node changes a proc have no such mark. Each try counts as a call.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use ring_core::ids::{GroupId, Revision, len_usize};
 use ring_core::io::Reply;
 use ring_core::shard::command::Expect;
+use ring_core::shard::topic::command::{TopicOp, TopicOutcome};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 
 use super::truth::parts::{Step, written};
@@ -95,7 +97,7 @@ impl Oracle {
         unanswered.remove(&number);
         let call = &mut calls[number];
         let is_true = match ended {
-            Ended::Answered(Ok(Reply::Committed)) => {
+            Ended::Answered(Ok(Reply::Committed | Reply::Appended(_))) => {
                 for key in call.ops.iter().filter_map(|(_, op)| key_of(op)) {
                     acknowledged.entry(key).or_default().push((now, number));
                 }
@@ -109,6 +111,10 @@ impl Oracle {
                     let is_named = *partition == conflict.partition && *key == conflict.key;
                     is_named && call.conflicts.contains(op)
                 })
+            }
+            Ended::Answered(Ok(Reply::Topic(TopicOutcome::Refused(_)))) => {
+                call.is_denied = true;
+                call.ops.iter().any(|(_, op)| is_of_proc(op))
             }
             Ended::Answered(Ok(_)) => false,
             Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => {
@@ -201,6 +207,17 @@ impl Oracle {
         self.transactions.open.first_key_value().map(|(txn, open)| format!("{txn}: {open:?}"))
     }
 
+    /// The operations of committed tries that their shards have yet to carry out.
+    pub(super) fn unwritten(&self) -> Vec<(TxnId, GroupId, Op<Bytes>)> {
+        let mut all = Vec::new();
+        for (txn, open) in self.transactions.open.iter().filter(|(_, open)| open.is_committed) {
+            let ops = self.transactions.calls[open.call].ops.iter();
+            let left = ops.filter(|(home, _)| open.parts.contains_key(home));
+            all.extend(left.map(|(home, op)| (*txn, *home, op.clone())));
+        }
+        all
+    }
+
     /// A key that a prepared part writes.
     pub(crate) fn key_in_doubt(&self) -> Option<Key> {
         self.transactions.open.values().find_map(|open| {
@@ -243,13 +260,13 @@ impl Transactions {
         let commits = step.outcome == TransactionOutcome::Committed;
         match &step.command {
             TransactionCommand::Transact { ops } => {
-                let call = self.on_part(group, ops, step.outcome)?;
+                let call = self.on_part((None, group), ops, step.outcome)?;
                 if commits {
                     self.commit(call, (group, step.revision), BTreeSet::new())?;
                 }
             }
             TransactionCommand::Prepare { txn, ops, .. } => {
-                let call = self.on_part(group, ops, step.outcome)?;
+                let call = self.on_part((Some(*txn), group), ops, step.outcome)?;
                 if step.outcome == TransactionOutcome::Prepared {
                     let open = self.open.entry(*txn).or_insert(Try { call, ..Try::default() });
                     if open.call != call || open.parts.insert(group, 0).is_some() {
@@ -258,7 +275,7 @@ impl Transactions {
                 }
             }
             TransactionCommand::Decide { txn, ops, .. } => {
-                let call = self.on_part(group, ops, step.outcome)?;
+                let call = self.on_part((Some(*txn), group), ops, step.outcome)?;
                 if commits {
                     let open = self.open.get_mut(txn).filter(|open| open.call == call);
                     let open = open.ok_or("it commits without a prepared part")?;
@@ -289,16 +306,26 @@ impl Transactions {
     /// Notes what a shard has said to a part. Returns the number of its call.
     fn on_part(
         &mut self,
-        group: GroupId,
+        (txn, group): (Option<TxnId>, GroupId),
         ops: &[Op<Bytes>],
         said: TransactionOutcome,
     ) -> Found<usize> {
+        if ops.iter().all(|op| matches!(op, Op::Topic { .. })) {
+            let known = txn.and_then(|txn| self.open.get(&txn)).map(|open| open.call);
+            let number = known.unwrap_or_else(|| {
+                self.calls.push(Call::default());
+                self.calls.len() - 1
+            });
+            self.calls[number].ops.extend(ops.iter().map(|op| (group, op.clone())));
+            return Ok(number);
+        }
         let mark = |op: &Op<Bytes>| -> Option<usize> {
             str::from_utf8(op.subject().1).ok()?.strip_prefix('#')?.parse().ok()
         };
         let number = ops.iter().find_map(mark).ok_or("a part without its mark")?;
         let call = self.calls.get_mut(number).ok_or("a part of no call")?;
-        if !call.ops.iter().filter(|(home, _)| *home == group).map(|(_, op)| op).eq(ops) {
+        let due = call.ops.iter().filter(|(home, _)| *home == group).map(|(_, op)| op.clone());
+        if !due.eq(ops.iter().cloned().map(undated)) {
             return Err(format!("no part of {call:?}"));
         }
         if let TransactionOutcome::Conflict { op } = said {
@@ -368,9 +395,24 @@ fn key_of(op: &Op<Bytes>) -> Option<Key> {
     written(op).map(|(partition, key)| Key::new(&text(partition), &text(key)))
 }
 
-/// The partition of an operation. The locks that transactions release are named `{partition}…`.
+fn is_of_proc(op: &Op<Bytes>) -> bool {
+    matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })
+}
+
+/// An operation as its caller gave it: the coordinator adds the time of logs.
+fn undated(mut op: Op<Bytes>) -> Op<Bytes> {
+    if let Op::Topic { op: TopicOp::Append { ms, .. }, .. } = &mut op {
+        *ms = None;
+    }
+    op
+}
+
 fn partition_of(op: &Op<Bytes>) -> Bytes {
-    let (name, _) = op.subject();
+    home_name(op.subject().0)
+}
+
+/// The name that decides the shard. Locks and topics are named `{partition}…`.
+pub(super) fn home_name(name: &Bytes) -> Bytes {
     name.iter().position(|byte| *byte == b'}').map_or(name.clone(), |end| name.slice(1..end))
 }
 

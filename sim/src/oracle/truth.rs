@@ -18,12 +18,15 @@ use ring_core::shard::command::{
 };
 use ring_core::shard::ending::Life;
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
+use ring_core::shard::topic::query::TopicAnswer;
 
 pub(super) mod parts;
 pub(super) mod queues;
+pub(super) mod topics;
 
 use parts::{Parts, Passage, Step};
 use queues::Queues;
+use topics::Topics;
 
 /// So many keys end in one entry; the rest of those that are over goes with the next.
 const ENDED_MAX: usize = 1000;
@@ -57,6 +60,7 @@ struct Content {
     partitions: BTreeMap<Bytes, Keys>,
     queues: Queues,
     parts: Parts,
+    topics: Topics,
     /// Keys that end, with their partitions.
     endings: Vec<(End, Bytes, Bytes)>,
 }
@@ -113,6 +117,10 @@ impl Shard {
         &self.content.parts
     }
 
+    pub(super) fn topics(&self) -> &Topics {
+        &self.content.topics
+    }
+
     /// The steps of transactions since the last call.
     pub(super) fn take_steps(&mut self) -> Vec<Step> {
         std::mem::take(&mut self.content.parts.steps)
@@ -139,6 +147,7 @@ impl Shard {
 
     /// The next entry is committed.
     pub(super) fn apply(&mut self, group: GroupId, entry: &Entry) -> Found {
+        self.content.topics.begin();
         let due = match &entry.body {
             EntryBody::Noop | EntryBody::Membership(_) => Vec::new(),
             EntryBody::Data(data) => self.apply_payload(group, data)?,
@@ -156,7 +165,7 @@ impl Shard {
 
     fn apply_payload(&mut self, group: GroupId, data: &Bytes) -> Found<Vec<Due>> {
         // A member that cannot read an entry halts; see HALT.
-        let Some((payload, _)) = Payload::decode(data) else {
+        let Some((payload, wall_ms)) = Payload::decode(data) else {
             return Ok(Vec::new());
         };
         let (stamp, version) = (self.stamp(), self.version);
@@ -172,9 +181,11 @@ impl Shard {
             session.is_over |= session.active + SESSION_MEMORY < payload.stamp;
         }
         let (revision, version) = (self.revision(), self.version);
-        let mut turn = Turn { data, group, revision, version, stamp: payload.stamp };
+        let mut turn = Turn { data, group, revision, version, stamp: payload.stamp, wall_ms };
         self.content.queues.begin(len_u64(self.outcomes.len()) + 1, payload.stamp);
         turn.end_keys(&mut self.content)?;
+        let Content { topics, parts, .. } = &mut self.content;
+        topics.pass_time(payload.stamp, wall_ms, |proc| parts.pins(proc));
         let mut due = Vec::new();
         for item in &payload.items {
             due.push(match item {
@@ -230,7 +241,7 @@ impl Shard {
                 let Ok(Command::Transaction(step)) = postcard::from_bytes(command) else {
                     unreachable!("it was just read as one");
                 };
-                Outcome::Transaction(turn.step(&mut self.content, id, step)?)
+                turn.step(&mut self.content, id, step)?
             }
             Ok(command) => match self.content.parts.pass(&command, turn.stamp) {
                 Passage::Free => turn.carry_out(&mut self.content, &command)?,
@@ -297,6 +308,11 @@ impl Shard {
                 let due = applied.0.checked_sub(1).and_then(|at| self.open.get(len_usize(at)));
                 let found = (u64::from(open.prepared), u64::from(open.decided));
                 open.shard == group && found == due.copied().unwrap_or_default()
+            }
+            (Query::Topic { topic, query }, Answer::Topic(answer)) => {
+                // A replica that is dropped sends its waiters away.
+                let is_dropped = applied.0 == 0 && **answer == TopicAnswer::Again;
+                is_dropped || self.content.topics.fits(applied.0, (topic, query), answer)
             }
             // Their cursors and what they forget are their own; see `answers.rs` and `watches.rs`.
             (Query::Semaphore(query), Answer::Semaphore(answer)) => {
@@ -381,12 +397,13 @@ struct Turn<'a> {
     revision: u64,
     version: u8,
     stamp: u64,
+    wall_ms: u64,
 }
 
 impl Turn<'_> {
     /// Removes keys that are over, each at a revision of its own.
     fn end_keys(&mut self, content: &mut Content) -> Found {
-        let Content { partitions, queues, parts, endings } = content;
+        let Content { partitions, queues, parts, endings, .. } = content;
         let is_over = |end: End| match end {
             End::With(token) => !queues.is_held(token),
             End::At(at) => at <= self.stamp,
@@ -409,7 +426,11 @@ impl Turn<'_> {
     fn carry_out(&mut self, content: &mut Content, command: &Command<&[u8]>) -> Found<Outcome> {
         let data = self.data;
         let partition = match command {
-            Command::Skip | Command::Topic { .. } => return Ok(Outcome::Skipped),
+            Command::Skip => return Ok(Outcome::Skipped),
+            Command::Topic { topic, command } => {
+                let topic = data.slice_ref(topic);
+                return Ok(Outcome::Topic(content.topics.carry_out(&topic, command)));
+            }
             Command::Transaction(_) => unreachable!("a step needs its session"),
             Command::Semaphore(command) if content.is_being_released(command) => {
                 return Ok(Outcome::Semaphore(SemaphoreOutcome::Taken));

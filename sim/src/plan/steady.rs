@@ -296,5 +296,6 @@ fn workload(rng: &mut Rng) -> Workload {
         holders: *pick(&mut rng.fork(61), &[0, 0, 0, 4, 8]),
         keepers: *pick(&mut rng.fork(62), &[0, 0, 0, 2, 4]),
         transactors: 0,
+        topic_users: 0,
     }
 }

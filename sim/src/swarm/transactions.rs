@@ -42,18 +42,7 @@ impl Transactors {
 
     /// Waits until they have stopped, and no part or decision is left.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let end = cluster.sim.now() + nanos(ENDED_MAX);
-        loop {
-            let works = self.tasks.iter().any(|task| !task.is_finished());
-            let open = cluster.sim.oracle(|oracle| oracle.open_transaction());
-            let Some(left) = open.or_else(|| works.then(|| String::from("a call"))) else {
-                return Ok(());
-            };
-            if cluster.sim.now() > end {
-                return Err(stuck(Stuck(format!("transactions do not end: {left}"))));
-            }
-            cluster.pass(cluster.sim.now() + 100_000_000).await.map_err(broken)?;
-        }
+        all_ended(cluster, &self.tasks, "transactions", ENDED_MAX).await
     }
 
     /// When all is well they work once more, and then everything is read.
@@ -74,6 +63,27 @@ impl Transactors {
             let transactor = Transactor::new(&cluster.sim, &self.notes, cluster.plan(), number);
             self.tasks.push(self.crowd.spawn(transactor.work(end)));
         }
+    }
+}
+
+/// Waits until the tasks have ended, and no part or decision is left.
+pub(super) async fn all_ended(
+    cluster: &Cluster,
+    tasks: &[JoinHandle<()>],
+    what: &str,
+    within: Duration,
+) -> Result<(), Failure> {
+    let end = cluster.sim.now() + nanos(within);
+    loop {
+        let works = tasks.iter().any(|task| !task.is_finished());
+        let open = cluster.sim.oracle(|oracle| oracle.open_transaction());
+        let Some(left) = open.or_else(|| works.then(|| String::from("a call"))) else {
+            return Ok(());
+        };
+        if cluster.sim.now() > end {
+            return Err(stuck(Stuck(format!("{what} do not end: {left}"))));
+        }
+        cluster.pass(cluster.sim.now() + 100_000_000).await.map_err(broken)?;
     }
 }
 

@@ -5,17 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ring_core::ids::{SessionId, Token, len_u64};
-use ring_core::shard::command::{Command, Expect};
+use ring_core::shard::command::{Command, Expect, Outcome};
 use ring_core::shard::semaphore::command::{Acquire, SemaphoreCommand};
+use ring_core::shard::topic::command::TopicOp;
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 
+use super::topics::ProcKey;
 use super::{Content, End, Found, Keys, Turn, now};
 
 /// What is open in one shard.
 #[derive(Debug, Default)]
 pub(in crate::oracle) struct Parts {
-    /// Each with the shard time of its prepare.
+    /// The shard time of each prepare, and its operations as [`as_keys`] gives them.
     prepared: BTreeMap<TxnId, (u64, Vec<Op<Bytes>>)>,
+    /// What each prepared part does if it commits.
+    changes: BTreeMap<TxnId, Vec<Op<Bytes>>>,
+    /// The entry that carried out each part.
+    written_at: BTreeMap<TxnId, u64>,
     decided: BTreeSet<TxnId>,
     /// Tries that an inquiry has found without a decision.
     barred: Vec<TxnId>,
@@ -60,6 +66,16 @@ impl Parts {
         locking.map(|(since, _)| *since).min()
     }
 
+    /// Whether a prepared part changes a proc.
+    pub(super) fn pins(&self, (topic, name): &ProcKey) -> bool {
+        self.locked_since(&procs_of(topic), name).is_some()
+    }
+
+    /// Whether the entries up to an index have carried out a part.
+    pub(in crate::oracle) fn is_written(&self, txn: TxnId, index: u64) -> bool {
+        self.written_at.get(&txn).is_some_and(|at| *at <= index)
+    }
+
     pub(super) fn pass(&mut self, command: &Command<&[u8]>, stamp: u64) -> Passage {
         let (partition, keys) = match command {
             Command::Put { partition, key, .. }
@@ -69,10 +85,8 @@ impl Parts {
             Command::Batch { partition, changes } => {
                 (*partition, changes.iter().map(|change| change.key).collect())
             }
-            Command::Skip
-            | Command::Semaphore(_)
-            | Command::Transaction(_)
-            | Command::Topic { .. } => {
+            Command::Topic { topic, .. } => (ENDS, vec![*topic]),
+            Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => {
                 return Passage::Free;
             }
         };
@@ -136,19 +150,28 @@ impl Turn<'_> {
         content: &mut Content,
         session: SessionId,
         command: TransactionCommand<Bytes>,
-    ) -> Found<TransactionOutcome> {
+    ) -> Found<Outcome> {
+        let mut ids = Vec::new();
+        if let TransactionCommand::Transact { ops }
+        | TransactionCommand::Prepare { ops, .. }
+        | TransactionCommand::Decide { ops, .. } = &command
+        {
+            ids = content.topics.ids_of(ops);
+        }
         let parts = &mut content.parts;
         let outcome = match &command {
             TransactionCommand::Transact { ops } => self.transact(content, ops)?,
             TransactionCommand::Probe => TransactionOutcome::Here { session },
             TransactionCommand::Prepare { txn, ops, .. } => {
-                parts.note_wanted(ops, self.stamp);
-                let is_reserved = ops.iter().any(|op| parts.is_reserved(op, self.stamp));
+                let keys = as_keys(ops);
+                parts.note_wanted(&keys, self.stamp);
+                let is_reserved = keys.iter().any(|op| parts.is_reserved(op, self.stamp));
                 let reserved = is_reserved.then_some(TransactionOutcome::Locked);
                 let ended =
                     content.reads_ended_key(ops, self.stamp).then_some(TransactionOutcome::Locked);
                 reserved.or_else(|| content.refusal(ops)).or(ended).unwrap_or_else(|| {
-                    content.parts.prepared.insert(*txn, (self.stamp, ops.clone()));
+                    content.parts.prepared.insert(*txn, (self.stamp, keys));
+                    content.parts.changes.insert(*txn, content.topics.dated(ops.clone()));
                     TransactionOutcome::Prepared
                 })
             }
@@ -164,7 +187,9 @@ impl Turn<'_> {
                 outcome
             }
             TransactionCommand::Resolve { txn, commits } => {
-                if let Some((_, ops)) = parts.prepared.remove(txn).filter(|_| *commits) {
+                parts.prepared.remove(txn);
+                if let Some(ops) = parts.changes.remove(txn).filter(|_| *commits) {
+                    parts.written_at.insert(*txn, content.topics.index());
                     self.change(content, &ops)?;
                 }
                 TransactionOutcome::Done
@@ -186,11 +211,16 @@ impl Turn<'_> {
             }
         };
         content.parts.steps.push(Step { command, outcome, revision: self.revision });
-        Ok(outcome)
+        let succeeds =
+            matches!(outcome, TransactionOutcome::Prepared | TransactionOutcome::Committed);
+        Ok(match succeeds && !ids.is_empty() {
+            true => Outcome::Placed { wall_ms: self.wall_ms, ids },
+            false => Outcome::Transaction(outcome),
+        })
     }
 
     fn transact(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found<TransactionOutcome> {
-        content.parts.note_wanted(ops, self.stamp);
+        content.parts.note_wanted(&as_keys(ops), self.stamp);
         if let Some(refusal) = content.refusal(ops) {
             return Ok(refusal);
         }
@@ -203,6 +233,9 @@ impl Turn<'_> {
             if let Op::Release { name, holder, token } = op {
                 let (name, holder, token) = (&name[..], &holder[..], Some(*token));
                 content.queues.carry_out(&SemaphoreCommand::Release { name, holder, token });
+            }
+            if let Op::Topic { topic, op } = op {
+                content.topics.change(topic, op);
             }
             let Some((partition, key)) = written(op) else { continue };
             let value = if let Op::Put { value, .. } = op { Some(value.clone()) } else { None };
@@ -238,11 +271,13 @@ impl Content {
 
     /// Why a part cannot be taken.
     fn refusal(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
-        if ops.iter().any(|op| self.parts.is_locked(op)) {
+        if as_keys(ops).iter().any(|op| self.parts.is_locked(op)) {
             return Some(TransactionOutcome::Locked);
         }
-        let (op, _) = (0..).zip(ops).find(|(_, op)| !self.holds(op))?;
-        Some(TransactionOutcome::Conflict { op })
+        if let Some((op, _)) = (0..).zip(ops).find(|(_, op)| !self.holds(op)) {
+            return Some(TransactionOutcome::Conflict { op });
+        }
+        ops.iter().find_map(|op| self.topics.refusal(op)).map(TransactionOutcome::Refused)
     }
 
     fn holds(&self, op: &Op<Bytes>) -> bool {
@@ -270,6 +305,28 @@ impl Content {
     }
 }
 
+/// The ends of topics, procs and names are locked like keys, of partitions that no client uses.
+fn as_keys(ops: &[Op<Bytes>]) -> Vec<Op<Bytes>> {
+    let as_key = |op: &Op<Bytes>| {
+        let Op::Topic { topic, op } = op.clone() else { return op.clone() };
+        match op {
+            TopicOp::ReadEnd => {
+                Op::Expect { partition: ENDS.into(), key: topic, expect: Expect::Value(None) }
+            }
+            TopicOp::Append { .. } => Op::Delete { partition: ENDS.into(), key: topic },
+            TopicOp::Proc { name, .. } => Op::Delete { partition: procs_of(&topic), key: name },
+            TopicOp::Register(key) | TopicOp::Unregister(key) => {
+                Op::Delete { partition: NAMES.into(), key }
+            }
+        }
+    };
+    ops.iter().map(as_key).collect()
+}
+
+fn procs_of(topic: &[u8]) -> Bytes {
+    [b"procs of ", topic].concat().into()
+}
+
 /// Partition and key of a change.
 pub(in crate::oracle) fn written(op: &Op<Bytes>) -> Option<(&Bytes, &Bytes)> {
     matches!(op, Op::Put { .. } | Op::Delete { .. }).then(|| op.subject())
@@ -292,6 +349,8 @@ fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
     }
 }
 
+const ENDS: &[u8] = b"ends of topics";
+const NAMES: &[u8] = b"names of procs";
 /// Nanoseconds after which a part lets plain writes fail.
 const STUCK: u64 = 4_000_000_000;
 /// Nanoseconds for which the key of a waiting write refuses prepares.

@@ -1,0 +1,32 @@
+//! Topics and procs under faults. `swarm --topics` runs more seeds.
+
+use sim::rare::{Rare, Table};
+use sim::swarm::{Options, Suite, run_many};
+
+/// No log is lost or repeated and each effect happens once, in plans that reach what they are for.
+#[test]
+fn every_seed_passes() {
+    let mut table = Table::default();
+    run_many(0..30, 2, &Options { suite: Suite::Topics, ..Options::default() }, |report| {
+        assert!(report.passed() && report.unjudged.is_empty(), "{report}");
+        table.add(&report.reached);
+        true
+    });
+    let wanted = [
+        Rare::ClaimAcked,
+        Rare::ClaimTimedOut,
+        Rare::ClaimPinned,
+        Rare::ClaimUnwanted,
+        Rare::AckRepeated,
+        Rare::AckFenced,
+        Rare::LogBuried,
+        Rare::LogsExpired,
+        Rare::LogsNeeded,
+        Rare::TopicAhead,
+        Rare::TxnMoreShards,
+        Rare::TxnUnknown,
+        Rare::WriteLocked,
+        Rare::SnapshotInstalled,
+    ];
+    assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
+}
