@@ -161,7 +161,11 @@ impl Play {
         match self.opener.open(self.now, &mut bytes) {
             Ok(opened) => {
                 assert_eq!(opened.from, id(one.host), "its sender");
-                assert_eq!((opened.counter, opened.plain), (one.counter, &*one.plain), "what was sealed");
+                assert_eq!(
+                    (opened.counter, opened.plain),
+                    (one.counter, &*one.plain),
+                    "what was sealed"
+                );
                 assert!(expected, "neither too early nor of another start");
                 assert!(!one.opened, "at most once");
                 self.sealed[place].opened = true;

@@ -3,17 +3,22 @@
 //! - An entry is applied, or the store says that it cannot go on (an entry of a later version does that); nothing
 //!   panics.
 //! - Two stores that apply the same entries, cut into tasks differently, agree on the outcomes and the digest.
-//! - A store opened again stands where it stood.
+//! - A store opened again stands where it stood, and says the same about topics.
 
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use ring_core::ids::{GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId, Term};
+use ring_core::ids::{
+    GroupId, LogIndex, MemberId, ReadId, ReplicaId, Revision, Seq, SessionId, Term,
+};
 use ring_core::raft::message::{Entry, EntryBody, Membership, Replica};
-use ring_core::shard::command::{Change, Command, Expect, Item, ItemOutcome, Payload};
+use ring_core::shard::command::{
+    Answer, Change, Command, Expect, Item, ItemOutcome, Payload, Query,
+};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TxnId};
 use ring_core::shard::{PAYLOAD_VERSION, Worker};
 use ring_core::store::{MemoryStore, StoreDone, StoreTask};
 
+use crate::topics;
 use crate::world::limits;
 
 /// The group that all entries are of.
@@ -26,6 +31,7 @@ pub fn run(data: &[u8]) {
 }
 
 fn try_run(u: &mut Unstructured<'_>) -> Result<()> {
+    let queries = [topics::query(u)?, topics::query(u)?];
     let mut entries = Vec::new();
     let mut term = 1;
     let mut cuts = Vec::new();
@@ -35,7 +41,7 @@ fn try_run(u: &mut Unstructured<'_>) -> Result<()> {
         let index = LogIndex(u64::try_from(entries.len()).expect("few") + 1);
         entries.push(Entry { index, term: Term(term), body: body(u)? });
     }
-    let one_by_one = apply(entries.iter().map(|entry| vec![entry.clone()]).collect());
+    let one_by_one = apply(entries.iter().map(|entry| vec![entry.clone()]).collect(), &queries);
     let mut tasks: Vec<Vec<Entry>> = Vec::new();
     for (entry, cut) in entries.into_iter().zip(cuts) {
         match tasks.last_mut() {
@@ -43,7 +49,7 @@ fn try_run(u: &mut Unstructured<'_>) -> Result<()> {
             _ => tasks.push(vec![entry]),
         }
     }
-    let cut_otherwise = apply(tasks);
+    let cut_otherwise = apply(tasks, &queries);
     if !one_by_one.failed && !cut_otherwise.failed {
         assert_eq!(one_by_one, cut_otherwise, "how entries are cut into tasks makes no difference");
     }
@@ -58,7 +64,7 @@ struct Applied {
     failed: bool,
 }
 
-fn apply(tasks: Vec<Vec<Entry>>) -> Applied {
+fn apply(tasks: Vec<Vec<Entry>>, queries: &[Query]) -> Applied {
     let mut worker = worker();
     let (mut outcomes, mut digest, mut failed) = (Vec::new(), 0, false);
     for entries in tasks {
@@ -79,8 +85,22 @@ fn apply(tasks: Vec<Vec<Entry>>) -> Applied {
         let states = worker.states();
         let again = Worker::new(worker.store().clone(), &limits()).expect("a sound store");
         assert_eq!(again.1, states, "a store opened again stands where it stood");
+        assert_eq!(ask(worker, queries), ask(again.0, queries), "and it answers alike");
     }
     Applied { outcomes, digest, failed }
+}
+
+/// The answers to those questions that do not wait.
+fn ask(mut worker: Worker<MemoryStore>, queries: &[Query]) -> Vec<Answer> {
+    let task = |(n, query)| StoreTask::Read { read: ReadId(n), group: GROUP, query };
+    let mut done = Vec::new();
+    worker.run((1..).zip(queries.iter().cloned()).map(task), &mut done);
+    let answer = |done| match done {
+        StoreDone::Read { answer, .. } => Some(answer),
+        StoreDone::Locked { .. } => None,
+        other => panic!("no answer to a question: {other:?}"),
+    };
+    done.into_iter().filter_map(answer).collect()
 }
 
 /// A store that has the group.
@@ -103,7 +123,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<EntryBody> {
             let len = usize::from(u.arbitrary::<u8>()?).min(u.len());
             EntryBody::Data(Bytes::copy_from_slice(u.bytes(len)?))
         }
-        _ => EntryBody::Data(Bytes::from(payload(u)?)),
+        _ => EntryBody::Data(payload(u)?),
     })
 }
 
@@ -120,7 +140,7 @@ pub fn membership(u: &mut Unstructured<'_>) -> Result<Membership> {
     Ok(Membership { voters: replicas()?, outgoing: replicas()?, learners: replicas()?, order: 1 })
 }
 
-fn payload(u: &mut Unstructured<'_>) -> Result<Vec<u8>> {
+fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {
     let mut items = Vec::new();
     for _ in 0..u.int_in_range(0..=4)? {
         items.push(if u.ratio(1, 4)? {
@@ -139,7 +159,7 @@ fn payload(u: &mut Unstructured<'_>) -> Result<Vec<u8>> {
     let version = if u.ratio(1, 32)? { u.arbitrary()? } else { PAYLOAD_VERSION };
     let stamp = number(u, 1 << 40)?;
     let payload: Payload<Bytes> = Payload { version, stamp, items };
-    Ok(postcard::to_allocvec(&payload).expect("memory does not fail"))
+    Ok(payload.encode(number(u, 8)?))
 }
 
 /// Mostly small, sometimes anything.
@@ -154,7 +174,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
         Ok(Bytes::copy_from_slice(u.bytes(len)?))
     };
     let (partition, key, value) = (short()?, short()?, short()?);
-    let command = match u.int_in_range(0..=13)? {
+    let command = match u.int_in_range(0..=19)? {
         0 => Command::Skip,
         1 => Command::Put { partition, key, value },
         2 => Command::Delete { partition, key },
@@ -171,6 +191,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
             Command::Batch { partition, changes: vec![change(Some(value)), change(None)] }
         }
         6 => return Ok(value),
+        7..=10 => topics::command(u)?,
         _ => Command::Transaction(step(u, partition, key, value)?),
     };
     Ok(Bytes::from(postcard::to_allocvec(&command).expect("memory does not fail")))
@@ -189,10 +210,11 @@ fn step(
     for _ in 0..u.int_in_range(0..=3)? {
         let (partition, key, value) = (partition.clone(), key.clone(), value.clone());
         let revision = Revision(number(u, 8)?);
-        ops.push(match u.int_in_range(0..=3)? {
+        ops.push(match u.int_in_range(0..=9)? {
             0 => Op::Put { partition, key, value },
             1 => Op::Delete { partition, key },
             2 => Op::Expect { partition, key, expect: Expect::Revision(revision) },
+            3..=8 => topics::op(u)?,
             _ => {
                 let (to, keys) = (u.arbitrary::<bool>()?.then_some(value), u.int_in_range(0..=2)?);
                 Op::ExpectRange { partition, from: key, to, keys, revision }

@@ -11,6 +11,7 @@
 //! | [`node`] | a whole member among hostile peers, with an honest disk and store |
 //! | [`membership`] | the failure detector |
 //! | [`world`] | the honest disk and store, and the peers, of such a member |
+//! | [`topics`] | what several targets draw about topics and procs |
 //! | [`datagrams`] | the opener of sealed datagrams |
 
 pub mod datagrams;
@@ -21,4 +22,5 @@ pub mod log_recovery;
 pub mod membership;
 pub mod node;
 pub mod snapshot_chunks;
+pub mod topics;
 pub mod world;

@@ -24,6 +24,7 @@ use ring_core::wire::message::{BeatOf, Leave, Message};
 mod requests;
 
 use crate::entries::{body, command};
+use crate::topics;
 use crate::world::Lone;
 
 /// See the [module](self).
@@ -336,7 +337,7 @@ fn table(u: &mut Unstructured<'_>) -> Result<Table> {
 fn query(u: &mut Unstructured<'_>) -> Result<Query> {
     let partition = Bytes::from_static(b"p");
     let cursor = CursorId(u.int_in_range(0..=5)?);
-    Ok(match u.int_in_range(0..=5)? {
+    Ok(match u.int_in_range(0..=8)? {
         0 => Query::Get { partition, key: Bytes::from_static(b"k") },
         1 => {
             let (from, to) = (Bytes::new(), None);
@@ -349,6 +350,7 @@ fn query(u: &mut Unstructured<'_>) -> Result<Query> {
         }
         3 => Query::ScanClose { cursor },
         4 => Query::Info { partition },
+        6..=8 => topics::query(u)?,
         _ => {
             let (after, limit, wait) =
                 (u.arbitrary::<Option<u8>>()?, u.arbitrary()?, u.arbitrary()?);
@@ -362,7 +364,7 @@ fn query(u: &mut Unstructured<'_>) -> Result<Query> {
 fn submit(lone: &mut Lone, u: &mut Unstructured<'_>) -> Result<()> {
     let key = Bytes::from_static(b"k");
     let consistency = if u.arbitrary()? { Consistency::Linearizable } else { Consistency::Local };
-    let action = match u.int_in_range(0..=6)? {
+    let action = match u.int_in_range(0..=9)? {
         0 => {
             let len = usize::from(u.arbitrary::<u8>()?);
             Action::Put { key, value: Bytes::from(vec![7; len * 8]) }
@@ -375,6 +377,7 @@ fn submit(lone: &mut Lone, u: &mut Unstructured<'_>) -> Result<()> {
         }
         4 => Action::ScanNext { cursor: CursorId(u.int_in_range(0..=3)?), limit: 2 },
         5 => Action::Status { member: MemberId(u.int_in_range(0..=4)?) },
+        7..=9 => Action::Topic(topics::action(u)?),
         _ => Action::Info,
     };
     let deadline = lone.now.instant + Duration::from_millis(u64::from(u.arbitrary::<u16>()?));
