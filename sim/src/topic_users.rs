@@ -138,6 +138,15 @@ impl TopicUser {
         }
     }
 
+    /// Commits through the last machine until `until`, so that any fault of it meets a commit.
+    pub(crate) async fn produce(mut self, until: Nanos) {
+        self.home = self.sim.machines.len() - 1;
+        while self.sim.now() < until {
+            self.commit_plainly(&self.scene.topics[3].clone()).await;
+            self.sim.time.sleep(Duration::from_millis(300)).await;
+        }
+    }
+
     /// Sends up to three commits without waiting between them.
     async fn commit_plainly(&mut self, topic: &Bytes) {
         let mut calls = Vec::new();
@@ -164,7 +173,13 @@ impl TopicUser {
         for _ in 0..=self.rng.below(3) {
             topics.push(pick(&mut self.rng, &self.scene.topics));
         }
-        let ops = topics.iter().map(|topic| append(topic, self.bodies())).collect();
+        let mut ops: Vec<_> = topics.iter().map(|topic| append(topic, self.bodies())).collect();
+        // A key that rivals lock aborts a try whose logs are still being placed.
+        if self.rng.chance(1, 2) {
+            let (partition, value) =
+                (self.scene.partitions[2].clone().into(), self.number().to_string().into());
+            ops.push(Op::Put { partition, key: "last".into(), value });
+        }
         self.transact(ops).await;
         let topic = pick(&mut self.rng, &topics);
         self.roam();

@@ -57,6 +57,8 @@ struct Call {
     conflicts: Vec<Op<Bytes>>,
     /// Its caller has heard that it did not happen.
     is_denied: bool,
+    /// A node has made it, to change a proc. Its machine and its answer are not known.
+    is_own: bool,
 }
 
 #[derive(Debug, Default)]
@@ -313,7 +315,7 @@ impl Transactions {
         if ops.iter().all(|op| matches!(op, Op::Topic { .. })) {
             let known = txn.and_then(|txn| self.open.get(&txn)).map(|open| open.call);
             let number = known.unwrap_or_else(|| {
-                self.calls.push(Call::default());
+                self.calls.push(Call { is_own: true, ..Call::default() });
                 self.calls.len() - 1
             });
             self.calls[number].ops.extend(ops.iter().map(|op| (group, op.clone())));
@@ -357,7 +359,7 @@ impl Transactions {
         });
         let releases = call.ops.iter().any(|(_, op)| matches!(op, Op::Release { .. }));
         self.reached.add_if(Rare::TxnReleased, releases);
-        self.reached.add_if(Rare::TxnLate, !self.unanswered.contains_key(&number));
+        self.reached.add_if(Rare::TxnLate, !call.is_own && !self.unanswered.contains_key(&number));
         Ok(())
     }
 

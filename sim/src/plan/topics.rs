@@ -1,10 +1,12 @@
 //! Plans about topics: those about transactions, with more deaths and with wild wall clocks.
 
+use std::time::Duration;
+
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 use super::faults::a_group;
-use super::{Fault, MS, Plan, SECOND, Scheduled, Who, pick};
+use super::{Fault, MS, Plan, SECOND, Scheduled, Who, pick, sought};
 use crate::net::nanos;
 
 /// The plan of a seed.
@@ -14,6 +16,13 @@ pub(super) fn plan(seed: u64) -> Plan {
     (plan.workload.transactors, plan.workload.topic_users) = (0, 7);
     if rng.chance(1, 4) {
         (plan.limits.scan_keys, plan.limits.scan_bytes) = *pick(rng, &[(6, 1 << 20), (100, 128)]);
+    }
+    // A client node hears no answers until the shards have forgotten its sessions.
+    if seed % 50 == 7 && !plan.churns() {
+        (plan.clients, plan.chaos) = (1, Duration::from_secs(85));
+        plan.clocks.resize(plan.members + 1, (0, 0));
+        let faults = sought::outlast(&mut plan, rng);
+        plan.faults.extend(faults);
     }
     let (members, end) = (len_u64(plan.members), nanos(plan.chaos));
     // Otherwise they are so far apart that `ms` mostly stands still.

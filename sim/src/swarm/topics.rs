@@ -26,6 +26,11 @@ impl TopicUsers {
         let scene = Arc::new(Scene::new(cluster.plan()));
         let mut all = Self { crowd: crowd.clone(), scene, tasks: Vec::new() };
         all.work(cluster, end);
+        let workload = &cluster.plan().workload;
+        if workload.topic_users > 0 && workload.timeout > SESSION_MEMORY {
+            let producer = all.user(cluster, workload.topic_users);
+            all.tasks.push(crowd.spawn(producer.produce(end.min(nanos(PRODUCED)))));
+        }
         all
     }
 
@@ -73,6 +78,10 @@ impl TopicUsers {
 const ENDED_MAX: Duration = Duration::from_secs(60);
 /// How long they work when all is well.
 const QUIET_WORK: Duration = Duration::from_secs(2);
+/// Where calls may outlast this, one more user commits all the time...
+const SESSION_MEMORY: Duration = Duration::from_secs(60);
+/// ... until the long fault has begun.
+const PRODUCED: Duration = Duration::from_secs(16);
 /// One seed in this number waits for the leases of subscriptions.
 const LEASES_EVERY: u64 = 25;
 /// Two leases and a little more: a new leader may count one anew.

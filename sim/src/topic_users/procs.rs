@@ -44,8 +44,8 @@ impl TopicUser {
             let wish = ClaimWish { procs, count: 1_000, wait, skips_disabled: false };
             let query = TopicQuery::Proc { name: source.name, waits: false };
             self.roam();
-            while !matches!(self.ask(&source.topic, query.clone()).await, Some(TopicAnswer::Proc(info)) if info.lag == 0)
-            {
+            let is_done = |answer| matches!(answer, TopicAnswer::Proc(info) if info.lag == 0);
+            while !self.ask(&source.topic, query.clone()).await.is_some_and(is_done) {
                 let ended = self.call(&Bytes::new(), TopicAction::Claim(wish.clone())).await;
                 match claim_in(ended) {
                     Some(claimed) => drop(self.ack(&claimed).await),

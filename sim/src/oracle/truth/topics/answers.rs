@@ -14,7 +14,7 @@ use ring_core::shard::topic::query::{
 use super::{Proc, State, Topics};
 
 impl Topics {
-    /// Whether an answer is right after an entry. A page may end early, but not before its first log.
+    /// Whether an answer is right after an entry. A page may end after any log.
     pub(in crate::oracle) fn fits(
         &self,
         index: u64,
