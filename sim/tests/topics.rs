@@ -1,5 +1,9 @@
 //! Topics and procs under faults. `swarm --topics` runs more seeds.
 
+mod common {
+    pub(crate) mod plans;
+}
+
 use sim::rare::{Rare, Table};
 use sim::swarm::{Options, Suite, run_many};
 
@@ -29,4 +33,10 @@ fn every_seed_passes() {
         Rare::SnapshotInstalled,
     ];
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
+}
+
+/// In 824 a commit that waited for a lock took a busy leader's room from the steps behind it.
+#[test]
+fn plans_that_failed_once_pass() {
+    common::plans::every_plan_passes("topics");
 }

@@ -270,10 +270,14 @@ impl Router {
 
     /// The leader has no room now.
     pub(crate) fn on_busy(&mut self, now: Instant, from: MemberId, group: GroupId) {
-        for (_, route) in self.routes.range_mut(Lane::both(group)) {
+        // Steps come again first. A write that waits for a lock would else take the leader's last
+        // room each time, from the step that frees the lock.
+        let mut pause = PAUSE;
+        for (_, route) in self.routes.range_mut(Lane::both(group)).rev() {
             if route.target == Some(from) && route.awaits() {
                 route.resend();
-                route.pause_until = now + PAUSE;
+                route.pause_until = now + pause;
+                pause += PAUSE / 10;
             }
         }
     }
