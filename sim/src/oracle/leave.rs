@@ -30,6 +30,11 @@ impl Oracle {
         };
     }
 
+    /// Whether the process on a machine has a link to the member on another.
+    pub(crate) fn has_link(&self, machine: usize, other: usize) -> bool {
+        self.leaves.links.get(&machine).is_some_and(|links| links.contains(&self.id_of(other)))
+    }
+
     /// The process on a machine has ended.
     pub fn on_links_lost(&mut self, machine: usize) {
         self.leaves.links.remove(&machine);

@@ -6,10 +6,10 @@ use std::time::Duration;
 use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
 
-use super::Failure;
 use super::transactions::all_ended;
+use super::{Failure, broken, stuck};
 use crate::clock::Nanos;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Stuck};
 use crate::net::nanos;
 use crate::topic_users::{Scene, TopicUser};
 
@@ -44,6 +44,7 @@ impl TopicUsers {
         if self.tasks.is_empty() {
             return Ok(());
         }
+        clients_linked(cluster).await?;
         self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
         self.ended(cluster).await?;
         if cluster.plan().seed % LEASES_EVERY == 1 {
@@ -72,6 +73,23 @@ impl TopicUsers {
     fn user(&self, cluster: &Cluster, number: usize) -> TopicUser {
         TopicUser::new(&cluster.sim, &self.scene, cluster.plan(), number)
     }
+}
+
+/// The members may have settled while a client node still waits for a handshake that was lost.
+async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
+    let sim = &cluster.sim;
+    let end = sim.now() + nanos(ENDED_MAX);
+    let (members, clients): (Vec<usize>, Vec<usize>) =
+        sim.serving().into_iter().partition(|machine| *machine < sim.members);
+    for client in clients {
+        while !sim.oracle(|oracle| members.iter().all(|member| oracle.has_link(client, *member))) {
+            if sim.now() > end {
+                return Err(stuck(Stuck(format!("a client lacks a link: n{}", client + 1))));
+            }
+            cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
+        }
+    }
+    Ok(())
 }
 
 /// How long their work may last in a cluster that has settled.
