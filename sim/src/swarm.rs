@@ -386,6 +386,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
         cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
     }
+    departed(&mut cluster).await?;
     transactors.ended(&cluster).await?;
     topic_users.ended(&cluster).await?;
     let living = cluster.living();
@@ -479,6 +480,22 @@ fn hold(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) -> Vec<J
         crowd.spawn(Keeper::new(Arc::clone(sim), rng.fork(n), n, &plan.workload).work(end))
     }));
     all
+}
+
+/// A cluster also looks settled while the directory has yet to hear that a member wants to leave.
+async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
+    let sim = Arc::clone(&cluster.sim);
+    let one_leaves = || sim.serving().iter().any(|m| sim.machines[*m].state().leaving);
+    if !one_leaves() {
+        return Ok(());
+    }
+    // It may rightly have to stay.
+    let end = sim.now() + nanos(CALLS_MAX);
+    while one_leaves() && sim.now() < end {
+        cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
+    }
+    cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
+    cluster.agreed(AGREE_MAX).await.map(drop).map_err(stuck)
 }
 
 /// Waits until every watcher has been told of everything.

@@ -34,8 +34,11 @@ impl TopicUsers {
         all
     }
 
-    /// Waits until they have stopped, and no part or decision is left.
+    /// Waits until all nodes are linked, the users have stopped, and no part or decision is left.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if !self.tasks.is_empty() {
+            clients_linked(cluster).await?;
+        }
         all_ended(cluster, &self.tasks, "calls about topics", ENDED_MAX).await
     }
 
@@ -44,7 +47,6 @@ impl TopicUsers {
         if self.tasks.is_empty() {
             return Ok(());
         }
-        clients_linked(cluster).await?;
         self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
         self.ended(cluster).await?;
         if cluster.plan().seed % LEASES_EVERY == 1 {
