@@ -543,7 +543,8 @@ impl Action {
         )
     }
 
-    /// Whether it ends what the node would otherwise keep for ever. Such calls have room of their own.
+    /// Whether it ends what the node would otherwise keep for ever. Such calls have room
+    /// of their own.
     #[must_use]
     pub fn frees(&self) -> bool {
         matches!(

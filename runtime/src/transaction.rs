@@ -243,7 +243,8 @@ impl Transaction {
     }
 
     /// Acks a claim with the commit. If the claim has ended the commit fails with [`Error::Topic`],
-    /// unless another of its conditions fails first. So all changes happen once for the claim's logs.
+    /// unless another of its conditions fails first. So all changes happen once for the
+    /// claim's logs.
     pub fn ack(&self, token: &ClaimToken) {
         let op = TopicOp::Proc { name: token.name.clone(), op: ProcOp::Ack(token.id) };
         self.gathered.lock().stated.push(Op::Topic { topic: token.topic.clone(), op });

@@ -16,6 +16,7 @@
 //! | `ring.rs` | who owns a key |
 //! | `requests.rs` | requests to owners and leaders |
 //! | `transactions.rs` | the steps of transactions |
+//! | `topics.rs` | calls on topics and procs |
 //! | `transfer.rs` | how fast snapshots are sent |
 //! | `turn.rs` | the end of a turn: timers, the log's batch, what is sent |
 //! | `version.rs` | which version of entries all members understand |

@@ -23,7 +23,7 @@
 //! | `history` | the last changes, for those who watch |
 //! | `transfer` | a group's state on its way to another replica, and its installation |
 //! | `key` | the layout of keys in the store |
-//! | `pending`, `records`, `kept` | the batch in the making; tables in memory; things kept for a while |
+//! | `pending`, `records`, `kept` | the batch in the making; tables in memory; caches |
 //!
 //! # Exactly once
 //!

@@ -191,7 +191,8 @@ impl Node {
         format!("~{:016x}", RandomState::new().hash_one(self.new_holder()))
     }
 
-    /// How long it is until a moment of this node's clock, such as the end of a claim. For a binding.
+    /// How long it is until a moment of this node's clock, such as the end of a claim.
+    /// For a binding.
     #[must_use]
     pub fn time_until(&self, moment: Instant) -> Duration {
         moment.since(self.inner.shared.clock.instant())

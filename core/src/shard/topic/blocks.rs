@@ -1,7 +1,8 @@
 //! How logs stand in the store. The logs of one commit share a key, in blocks of up to 32 KiB.
 //!
 //! A block stands under the `seq` of its last log, so a scan from any `seq` begins with the block
-//! that holds it. `seq`, `ms`, shard time and the sum of bytes all rise along a topic, so one binary
+//! that holds it. `seq`, `ms`, shard time and the sum of bytes all rise along a topic,
+//! so one binary
 //! search finds a log by any of them.
 
 use alloc::format;
