@@ -129,7 +129,7 @@ impl Founding {
 
     /// What another founder says.
     pub(crate) fn on_said(&mut self, from: MemberId, said: &Said) -> Step {
-        let Some(theirs) = said.holds else { return Step::Wait };
+        let Some(theirs) = said.holds.filter(|_| !self.founded) else { return Step::Wait };
         let Some(genesis) = &self.genesis else { return Step::Wait };
         if theirs != genesis.cluster {
             return Step::Split(theirs);
@@ -137,7 +137,7 @@ impl Founding {
         if from != self.me {
             self.holders.insert(from);
         }
-        if said.founded && self.held && !self.founded {
+        if said.founded && self.held {
             self.founded = true;
             return Step::Founded;
         }
@@ -181,6 +181,8 @@ mod tests {
         let other = ClusterId(5);
         let b = Said { births: Vec::new(), holds: Some(other), founded: false };
         assert_eq!(a.on_said(MemberId(2), &b), Step::Split(other));
+        a.founded = true;
+        assert_eq!(a.on_said(MemberId(2), &b), Step::Wait, "no peer halts a cluster that exists");
     }
 
     use alloc::vec::Vec;

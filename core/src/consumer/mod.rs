@@ -6,7 +6,7 @@
 //! 1. A call claims only logs that it has in hand, and has one claim on its way at most.
 //! 2. A claim that no caller gets is given back.
 //! 3. "Nothing" is answered only if each proc had nothing to offer at some moment of the call.
-//! 4. The node has one question waiting for each proc, however many calls come and go.
+//! 4. The node has one question waiting for each idle proc, however many calls come and go.
 //! 5. No step but a return outlives its call by more than `STEP_TIME`.
 
 mod subscriptions;
@@ -42,7 +42,7 @@ pub(crate) struct Consumer {
     due: BTreeSet<(Instant, RequestId)>,
     /// The procs for which a question waits, with the calls that want its answer.
     watches: BTreeMap<ProcKey, BTreeSet<Place>>,
-    /// How many looks at each proc are under way.
+    /// How many looks at each proc, and returns to it, are under way.
     looks: BTreeMap<ProcKey, usize>,
     /// Calls that wait until all is given back, with their deadlines.
     closing: BTreeSet<(Instant, RequestId)>,
@@ -83,7 +83,7 @@ pub(crate) enum Asked {
         is_fresh: bool,
     },
     /// It is repeated until its outcome is clear: the claim may have no time-out.
-    Return(Vec<Op<Bytes>>),
+    Return(ProcKey, ProcOp<Bytes>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -170,10 +170,14 @@ impl Consumer {
     pub(crate) fn on_answer(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
         match what {
             Asked::Look(place, proc) => {
-                if let Some(more @ 2..) = self.looks.remove(&proc) {
-                    self.looks.insert(proc, more - 1);
-                }
+                self.on_heard(&proc);
+                // The question that waits should have said so. It may have been lost.
+                let is_overtaken = matches!(&result,
+                    Ok(Reply::TopicAnswer(answer)) if matches!(**answer, TopicAnswer::Offer(_)));
                 self.on_looked(now, place, result);
+                if is_overtaken {
+                    self.on_answer(now, Asked::Watch(proc), Err(Failure::Deadline));
+                }
             }
             Asked::Watch(proc) => {
                 let offer = result.ok().and_then(offer_in);
@@ -198,13 +202,14 @@ impl Consumer {
                 let is_granted = result == Ok(Reply::Committed);
                 let is_wanted = self.all.contains_key(&place.0);
                 if result == Err(Failure::OutcomeUnknown) || (is_granted && !is_wanted) {
-                    self.give_back(now, ops_of(proc, ProcOp::Return { id, holder: Some(holder) }));
+                    self.give_back(now, proc, ProcOp::Return { id, holder: Some(holder) });
                 }
                 self.on_claimed(now, place, result, is_fresh);
             }
-            Asked::Return(ops) => {
+            Asked::Return(proc, op) => {
+                self.on_heard(&proc);
                 if let Err(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked) = result {
-                    self.give_back(now, ops);
+                    self.give_back(now, proc, op);
                 }
             }
         }
@@ -240,9 +245,21 @@ impl Consumer {
         }
     }
 
-    fn give_back(&mut self, now: Instant, ops: Vec<Op<Bytes>>) {
-        let (deadline, what) = (now + STEP_TIME, Asked::Return(ops.clone()));
-        self.steps.push(Step::Commit { ops, deadline, what });
+    /// A claim is being given back. Its answer is to come with what this returns.
+    pub(crate) fn on_returning(&mut self, proc: ProcKey, op: ProcOp<Bytes>) -> Asked {
+        *self.looks.entry(proc.clone()).or_default() += 1;
+        Asked::Return(proc, op)
+    }
+
+    fn give_back(&mut self, now: Instant, proc: ProcKey, op: ProcOp<Bytes>) {
+        let (ops, what) = (ops_of(proc.clone(), op.clone()), self.on_returning(proc, op));
+        self.steps.push(Step::Commit { ops, deadline: now + STEP_TIME, what });
+    }
+
+    fn on_heard(&mut self, proc: &ProcKey) {
+        if let Some(more @ 2..) = self.looks.remove(proc) {
+            self.looks.insert(proc.clone(), more - 1);
+        }
     }
 
     /// Ends a call or takes its next look, and notes when it is due again.

@@ -43,7 +43,8 @@ impl Node {
                 let proc = (topic, name);
                 let ops = ops_of(proc.clone(), op.clone());
                 if matches!(op, ProcOp::Return { .. }) {
-                    self.own.asked.insert(request, Purpose::Claim(Asked::Return(ops.clone())));
+                    let what = self.consumer.on_returning(proc, op);
+                    self.own.asked.insert(request, Purpose::Claim(what));
                 } else if op == ProcOp::Destroy {
                     self.own.asked.insert(request, Purpose::Subscription);
                     self.subscriptions.forget(&proc);
@@ -75,7 +76,7 @@ impl Node {
         let holds = |purpose: &Purpose| {
             matches!(
                 purpose,
-                Purpose::Subscription | Purpose::Claim(Asked::Claim { .. } | Asked::Return(_))
+                Purpose::Subscription | Purpose::Claim(Asked::Claim { .. } | Asked::Return(..))
             )
         };
         self.consumer.end_closing(now, || self.own.asked.values().any(holds));

@@ -281,7 +281,10 @@ fn a_list_passes_a_shard_that_offers_logs_and_commits_no_claim() {
     cluster.net.loses = Some(replicates::<1>);
     cluster.run(SECOND * 3);
     let request = cluster.claim(CALLER, &[1, 2], ZERO);
-    assert_eq!(cluster.claimed(SECOND * 2, CALLER, request).logs[0].body, "2");
+    let claimed = cluster.claimed(SECOND * 2, CALLER, request);
+    cluster.transact(0, vec![ack(&claimed), append(2, "3")]);
+    let request = cluster.claim(CALLER, &[1, 2], ZERO);
+    assert_eq!(cluster.claimed(MOMENT, CALLER, request).logs[0].body, "3", "only the first waits");
 
     cluster.run(SECOND * 25);
     cluster.net.loses = None;

@@ -200,3 +200,15 @@ fn commands_beyond_the_limits_are_malformed() {
     assert_eq!(bench.commit(&[&largest]).seq, 0);
     assert!(bench.bodies() == [largest]);
 }
+
+#[test]
+fn a_full_shard_refuses_a_new_topic_and_serves_those_that_it_has() {
+    let mut shard = Bench { has_twin: false, ..Bench::new() };
+    let to =
+        |n: u32| Command::Topic { topic: alloc::format!("{n}").into(), command: commit(&["x"]) };
+    for first in (0..65_536).step_by(256) {
+        shard.all(&(first..first + 256).map(to).collect::<Vec<_>>());
+    }
+    assert_eq!(shard.one(to(65_536)), Outcome::Topic(TopicOutcome::Refused(TopicError::Full)));
+    assert!(matches!(shard.one(to(65_535)), Outcome::Topic(TopicOutcome::Appended(_))));
+}
