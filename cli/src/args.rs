@@ -10,7 +10,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 
 use crate::file::{self, Origins};
 use crate::stop::{Code, Stop};
-use crate::{elect, lock, out, sem, topic, txn};
+use crate::{backup, elect, lock, out, sem, topic, txn};
 
 /// A library that makes a program a member of a cluster, and its command line.
 #[derive(Debug, Parser)]
@@ -92,7 +92,13 @@ pub(crate) enum Command {
     Request(Request),
     /// Measure a cluster
     Bench(Bench),
-    /// Check a data directory without changing it
+    /// Copy a running cluster to a file
+    Backup(backup::Backup),
+    /// Found a new cluster from a backup, or bring one partition back
+    Restore(backup::restore::Restore),
+    /// Found a new cluster from the directories that are left after a majority was lost
+    Recover(backup::restore::Recover),
+    /// Check a data directory or a backup without changing it
     Fsck(Fsck),
     /// Make the keys of a cluster, its members and its clients
     Keys(Keys),
@@ -481,7 +487,8 @@ pub(crate) struct Mix {
 /// `ring fsck`.
 #[derive(Debug, Args)]
 pub(crate) struct Fsck {
-    /// A member's data directory
+    /// A member's data directory, or a backup (`-` reads one from stdin)
+    #[arg(value_name = "PATH")]
     pub(crate) dir: PathBuf,
 }
 

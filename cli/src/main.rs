@@ -17,6 +17,7 @@
 //! end as the command that they run.
 
 mod args;
+mod backup;
 mod bench;
 mod connect;
 mod dev;
@@ -80,6 +81,12 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Owner(args) => on_tokio(owner::run(&common, &args)),
         Command::Request(args) => on_tokio(request::run(&common, &args)),
         Command::Bench(args) => on_tokio(bench::run(&common, &args)),
+        Command::Backup(args) => on_tokio(backup::run(&common, &args)),
+        Command::Restore(args) => on_tokio(backup::restore::restore(&common, &args)),
+        Command::Recover(args) => on_tokio(backup::restore::recover(&common, &args)),
+        Command::Fsck(args) if backup::is_file(&args.dir) => {
+            on_tokio(backup::check(&common, &args.dir))
+        }
         Command::Fsck(args) => fsck::run(&common, &args),
         Command::Keys(args) => keys::run(&common, &args),
         Command::Completions(args) => args::completions(args.shell),

@@ -13,6 +13,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::ids::{CursorId, GroupId, MemberId, Revision, Token};
+use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
 use crate::shard::topic::command::{ProcOp, TopicOutcome};
@@ -125,6 +126,15 @@ pub enum Action {
     Transaction(TransactionAction),
     /// Something about a topic or a proc.
     Topic(TopicAction),
+    /// A call that a [`Taker`](crate::backup::Taker) asks for (the call's partition is ignored).
+    Backup {
+        /// The shard.
+        shard: GroupId,
+        /// Names one try of one backup.
+        id: u64,
+        /// What it is to do.
+        action: BackupAction,
+    },
     /// What a member says of itself (the call's partition is ignored). Answered with
     /// `Reply::Status`.
     Status {
@@ -216,6 +226,18 @@ pub enum TransactionAction {
     Open {
         /// The shard.
         shard: GroupId,
+    },
+}
+
+/// What a backup asks of one shard.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum BackupAction {
+    /// Answered with `Reply::Step`.
+    Step(BackupStep),
+    /// More of the snapshot. Answered with `Reply::Pairs`.
+    Read {
+        /// The last suffix that the caller has.
+        after: Bytes,
     },
 }
 
@@ -346,7 +368,7 @@ pub enum Reply {
     Conflict(Box<Conflict>),
     /// The transactions that are open in a shard.
     Transactions(Box<OpenTransactions>),
-    /// What became of one step of a transaction. Only the node's own calls get it.
+    /// What became of one step of a transaction or of a backup.
     Step(TransactionOutcome),
     /// A step that adds logs has succeeded. Only the node's own calls get it.
     Placed {
@@ -363,6 +385,13 @@ pub enum Reply {
     TopicAnswer(Box<TopicAnswer>),
     /// The caller holds these logs; none: there were none to claim in time.
     Claimed(Option<Box<Claimed>>),
+    /// Part of a backup's snapshot.
+    Pairs {
+        /// Suffixes with their values.
+        pairs: Bytes,
+        /// Whether others follow.
+        more: bool,
+    },
 }
 
 impl Reply {
@@ -481,6 +510,7 @@ impl Action {
             }
             Self::Transaction(_) => 3,
             Self::Topic(_) => 4,
+            Self::Backup { .. } => 5,
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -505,6 +535,7 @@ impl Action {
             | Self::CompareAndSet { .. }
             | Self::Batch { .. }
             | Self::PutLiving { .. } => true,
+            Self::Backup { action, .. } => matches!(action, BackupAction::Step(_)),
             Self::Transaction(action) => matches!(action, TransactionAction::Commit { .. }),
             Self::Topic(action) => {
                 matches!(action, TopicAction::Write(_) | TopicAction::Proc { .. })
@@ -587,6 +618,7 @@ impl Action {
             Self::ScanNext { .. }
             | Self::ScanClose { .. }
             | Self::Info
+            | Self::Backup { .. }
             | Self::Semaphore(_)
             | Self::Transaction(TransactionAction::Open { .. })
             | Self::Status { .. }

@@ -22,6 +22,7 @@
 //! | [`ring`] | the hash ring: which slot a name has, which members slots and shards fall to |
 //! | [`shard`] | what a group replicates: sessions and partitions, applied on the store thread |
 //! | [`store`] | what core asks of the ordered store that the world brings |
+//! | [`backup`] | backups, and new clusters from what an old one has left |
 //! | [`wire`] | messages and frames |
 //! | [`ids`], [`time`], [`rng`], [`config`], `budget` | what they share |
 #![no_std]
@@ -36,6 +37,7 @@
 
 extern crate alloc;
 
+pub mod backup;
 mod budget;
 pub mod call;
 pub mod config;

@@ -8,6 +8,11 @@
 //! | `CLOSED` | there between a clean end and the next start; see [`crate::closed`] |
 //! | `FORGOTTEN` | shards of which only this member has everything, if there are any; see [`crate::forgotten`] |
 //! | `store/` | the store; made aside as `store.new` and renamed, so that it is whole or absent |
+//! | `UNFINISHED` | there in place of `LIBRING` until a restore is complete |
+
+mod unfinished;
+
+pub(crate) use unfinished::Unfinished;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
@@ -33,6 +38,9 @@ impl Directory {
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
         let marked = path.join(MARKER).try_exists();
         let marked = marked.map_err(OpenError::directory(&path.join(MARKER), "look for"))?;
+        if !marked && path.join(unfinished::UNFINISHED).exists() {
+            return Err(OpenError::Unfinished { dir: path });
+        }
         if !marked && let Some(found) = foreign_entry(&path)? {
             return Err(OpenError::Foreign { dir: path, found });
         }
@@ -213,10 +221,31 @@ fn take_lock(dir: &Path) -> Result<File, OpenError> {
         .write(true)
         .open(&path)
         .map_err(OpenError::directory(&path, "write"))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
+    locked(dir, file.try_lock()).map(|()| file)
+}
+
+/// Keeps members out of a data directory while the answer lives, and changes nothing in it. None:
+/// it is no data directory.
+pub(crate) fn lock_to_read(dir: &Path) -> Result<Option<impl Sized + use<>>, OpenError> {
+    if matches!(dir.join(MARKER).try_exists(), Ok(false)) || dir.is_file() {
+        return Ok(None);
+    }
+    check_marker(&dir.join(MARKER))?;
+    let lock = match File::open(dir.join(LOCK)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Some(None)),
+        opened => opened.map_err(OpenError::directory(&dir.join(LOCK), "read"))?,
+    };
+    locked(dir, lock.try_lock_shared())?;
+    Ok(Some(Some(Directory { path: dir.into(), lock })))
+}
+
+fn locked(dir: &Path, tried: Result<(), TryLockError>) -> Result<(), OpenError> {
+    match tried {
+        Ok(()) => Ok(()),
         Err(TryLockError::WouldBlock) => Err(OpenError::InUse { dir: dir.to_path_buf() }),
-        Err(TryLockError::Error(source)) => Err(OpenError::directory(&path, "lock")(source)),
+        Err(TryLockError::Error(source)) => {
+            Err(OpenError::directory(&dir.join(LOCK), "lock")(source))
+        }
     }
 }
 

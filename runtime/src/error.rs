@@ -283,6 +283,11 @@ pub enum OpenError {
     Halted(Halt),
     /// The node was closed before it was up.
     Closed,
+    /// A restore into the directory is under way, or has not succeeded.
+    Unfinished {
+        /// The directory.
+        dir: PathBuf,
+    },
 }
 
 impl OpenError {
@@ -362,6 +367,11 @@ impl fmt::Display for OpenError {
                     }
                 }
             }
+            Self::Unfinished { dir } => write!(
+                f,
+                "a restore into {} has not finished: wait for it, or run it again",
+                dir.display()
+            ),
             Self::Halted(halt) => write!(f, "halted: {halt}"),
             Self::Closed => write!(f, "closed before it was up"),
         }
@@ -440,6 +450,7 @@ impl std::error::Error for OpenError {
             | Self::Foreign { .. }
             | Self::Format { .. }
             | Self::Torn { .. }
+            | Self::Unfinished { .. }
             | Self::Store { .. }
             | Self::Unreachable { .. }
             | Self::Closed => None,

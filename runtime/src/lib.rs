@@ -87,11 +87,13 @@
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | changes that happen together |
 //! | `topic` | topics, procs and processors |
+//! | [`backup`] | backups, restores and recovery |
 //! | `ring` | who owns a key, and word of when that changes |
 //! | `bench` | parts for the library's own benchmarks |
 
 mod address;
 mod advice;
+pub mod backup;
 #[cfg(feature = "__bench")]
 #[doc(hidden)]
 pub mod bench;

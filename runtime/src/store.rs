@@ -16,6 +16,8 @@
 //! | `version` | the tables as they are read |
 //! | `list` | which tables count, and what is wrong with a store's directory |
 //! | `inspect` | what `ring fsck` says of a data directory |
+//! | `untouched` | a store that is read and not changed |
+//! | `loader` | a new store from the pieces of a backup |
 //! | `archive` | the crate's files, looked at before it trusts them |
 //! | `long` | keys that are too long for a table |
 //!
@@ -32,8 +34,10 @@ mod flusher;
 mod inspect;
 mod levels;
 mod list;
+mod loader;
 mod long;
 mod tables;
+mod untouched;
 mod version;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -42,8 +46,9 @@ use std::time::{Duration, Instant};
 
 use ring_core::io::Input;
 use ring_core::shard::Worker;
-use ring_core::store::{Store, StoreDone, StoreTask};
+use ring_core::store::{Store, StoreDone, StoreError, StoreTask};
 
+use crate::error::OpenError;
 use crate::inbox::Item;
 use crate::mailbox::{Closed, Mailbox, Taken};
 use crate::panics::panic_text;
@@ -51,6 +56,8 @@ use crate::shared::Shared;
 
 pub(crate) use disk::DiskStore;
 pub use inspect::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
+pub(crate) use loader::Loader;
+pub(crate) use untouched::Untouched;
 
 /// Works until the mailbox is closed and empty, or the store has failed. Nothing is done once the
 /// node is sealed.
@@ -101,6 +108,15 @@ fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
         let _: Result<(), Closed> = shared.inbox.put_here(Item::Store(done), 0);
     }
     well
+}
+
+/// For `map_err` on something done to the store at `path` before a member runs.
+pub(crate) fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError + use<> {
+    let path = path.to_path_buf();
+    move |StoreError(problem)| OpenError::Store {
+        path,
+        problem: format!("{problem}; check its disk"),
+    }
 }
 
 /// A store without tasks drops some of its garbage this often.

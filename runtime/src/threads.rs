@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread::JoinHandle;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use ring_core::node::{Node, Restored};
 use ring_core::shard::Worker;
-use ring_core::store::{MemoryStore, Store, StoreError, StoreTask};
+use ring_core::store::{MemoryStore, Store, StoreTask};
 use tokio::net::UdpSocket;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
@@ -38,7 +38,7 @@ use crate::request::{Requests, Talks};
 use crate::scarce::Patience;
 use crate::security::{DAY, Keys};
 use crate::shared::Shared;
-use crate::store::{self, DiskStore};
+use crate::store::{self, DiskStore, store_error};
 
 /// Everything that must be stopped when a node ends. Dropped, it stops it at once.
 pub(crate) struct Threads {
@@ -402,14 +402,6 @@ fn runtime(name: &str, threads: usize, logger: &Logger) -> Result<Runtime, OpenE
         .enable_time()
         .build()
         .map_err(OpenError::System)
-}
-
-fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError + use<> {
-    let path = path.to_path_buf();
-    move |StoreError(problem)| OpenError::Store {
-        path,
-        problem: format!("{problem}; check its disk"),
-    }
 }
 
 /// Looks after calls and requests that the core thread does not answer, as long as the node lives.

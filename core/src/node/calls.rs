@@ -8,8 +8,8 @@ use super::{Node, leases, topics, transactions};
 use crate::config::Limits;
 use crate::ids::{GroupId, RequestId};
 use crate::io::{
-    Action, Call, Consistency, Failure, Output, Refused, SemaphoreAction, TopicAction,
-    TransactionAction,
+    Action, BackupAction, Call, Consistency, Failure, Output, Refused, SemaphoreAction,
+    TopicAction, TransactionAction,
 };
 use crate::leases::LivingKey;
 use crate::ring::shard_of;
@@ -46,6 +46,7 @@ impl Node {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
         }
         if let Action::Transaction(TransactionAction::Open { shard })
+        | Action::Backup { shard, .. }
         | Action::Topic(TopicAction::Ask { shard: Some(shard), .. }) = call.action
             && !(1..=self.shards()).contains(&shard.0)
         {
@@ -108,6 +109,13 @@ impl Node {
                 self.route_semaphore(now, (request, deadline, group), partition, action);
             }
             Action::Transaction(action) => self.route_transaction(now, request, deadline, action),
+            Action::Backup { shard, id, action: BackupAction::Step(step) } => {
+                self.router.write(now, request, deadline, shard, &Command::Backup { id, step });
+            }
+            Action::Backup { shard, id, action: BackupAction::Read { after } } => {
+                let query = Query::Backup { id, after };
+                self.router.query(now, request, deadline, shard, query, false);
+            }
             Action::Topic(action) => {
                 self.route_topic(now, (request, deadline, group), partition, action);
             }
@@ -172,6 +180,7 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
             | Action::ScanClose { .. }
             | Action::Transaction(_)
             | Action::Topic(_)
+            | Action::Backup { .. }
             | Action::Semaphore(SemaphoreAction::Busiest { .. } | SemaphoreAction::ReleaseAll)
     );
     if name == 0 && needs_name {
@@ -215,6 +224,7 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
         }
         Action::ScanNext { .. }
         | Action::ScanClose { .. }
+        | Action::Backup { .. }
         | Action::Info
         | Action::Transaction(TransactionAction::Open { .. })
         | Action::Leave { .. }

@@ -18,7 +18,7 @@ use crate::shard::semaphore::command::{
     HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, SemaphoreCommand, SemaphoreQuery,
     Want,
 };
-use crate::time::Instant;
+use crate::time::{Instant, nanos};
 
 impl Node {
     /// Something about a semaphore, a lock or an election.
@@ -193,8 +193,4 @@ fn check_lease(lease: Duration) -> Result<(), Refused> {
             what: "a lease may last from 100 ms to 24 hours; it can be renewed for ever",
         }),
     }
-}
-
-fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -591,7 +591,7 @@ impl Node {
                     }
                     let call = read.call;
                     let answer = if read.is_local {
-                        let age = read.known.map(|known| duration_nanos(now.since(known)));
+                        let age = read.known.map(|known| crate::time::nanos(now.since(known)));
                         Message::LocalAnswer { call, answer, age }
                     } else {
                         Message::Answer { call, result: Ok(answer) }
@@ -648,10 +648,6 @@ impl Node {
             groups: groups.collect(),
         }
     }
-}
-
-fn duration_nanos(time: core::time::Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 fn links(config: &Config) -> Links {

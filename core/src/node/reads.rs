@@ -50,6 +50,7 @@ impl Node {
             | Query::Watch(_)
             | Query::Semaphore(_)
             | Query::Topic { .. }
+            | Query::Backup { .. }
             | Query::Transactions => None,
         };
         if let Some(cursor) = cursor {

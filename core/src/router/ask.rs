@@ -14,6 +14,9 @@ use crate::shard::topic::query::TopicAnswer;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Leave, MemberStatus, Message};
 
+/// So many replicas are asked for a backup's snapshot without a pause.
+const QUICK_TURNS: usize = 6;
+
 /// A question under way.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Ask {
@@ -156,6 +159,8 @@ impl Router {
                 if let Some(target) = ask.target {
                     if query.may_wait() {
                         wait += WATCH_WAIT;
+                    } else if matches!(query, Query::Backup { .. }) {
+                        wait *= 6; // On a slow link a second long answer would only add to the jam.
                     }
                     let (query, linearizable, group) = (query.clone(), *linearizable, *group);
                     let ask = Message::Ask { call: id, group, query, linearizable };
@@ -204,11 +209,14 @@ impl Router {
         describe: impl Fn(GroupId) -> (Vec<MemberId>, Option<MemberId>),
     ) {
         let Some(ask) = self.asks.get_mut(&id) else { return };
+        let is_backup = matches!(ask.what, What::Query { query: Query::Backup { .. }, .. });
+        let lacks_snapshot = is_backup && matches!(result, Ok(Answer::NoCursor));
+        let result = if lacks_snapshot { Err(AskError::NotReplica) } else { result };
         let Ok(answer) = result else {
             // Another replica, a little later; an answer of one that is not asked any more changes nothing.
             if ask.target == Some(from) && matches!(ask.what, What::Query { .. }) {
                 self.ask_due.remove(&(ask.due, id));
-                ask.due = now + PAUSE;
+                ask.due = if is_backup && ask.turn <= QUICK_TURNS { now } else { now + PAUSE };
                 if let Err(AskError::Locked { leader }) = result {
                     (ask.hint, ask.due) = (Some(leader), now);
                 }
@@ -236,6 +244,7 @@ impl Router {
             Answer::Changes { changes, upto } => Ok(Reply::Changes { changes, upto }),
             Answer::Compacted { first } => Ok(Reply::Compacted { first }),
             Answer::NoCursor => Err(Failure::Interrupted),
+            Answer::Pairs { pairs, more } => Ok(Reply::Pairs { pairs, more }),
             Answer::Semaphore(answer) => Ok(Reply::SemaphoreAnswer(answer)),
             Answer::Transactions(open) => Ok(Reply::Transactions(open)),
             Answer::Topic(answer) => Ok(if let TopicAnswer::Refused(error) = *answer {
@@ -280,6 +289,7 @@ impl Router {
             | Answer::Semaphore(_)
             | Answer::Transactions(_)
             | Answer::Topic(_)
+            | Answer::Pairs { .. }
             | Answer::NoCursor => Err(Failure::Malformed),
         };
         self.end_call(ask.request, result, out);

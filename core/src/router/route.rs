@@ -28,7 +28,10 @@ pub(super) struct Lane {
 
 impl Lane {
     pub(super) fn of(group: GroupId, command: &Command<Bytes>) -> Self {
-        let never_waits = matches!(command, Command::Semaphore(_) | Command::Transaction(_));
+        let never_waits = matches!(
+            command,
+            Command::Semaphore(_) | Command::Transaction(_) | Command::Backup { .. }
+        );
         Self { group, never_waits }
     }
 

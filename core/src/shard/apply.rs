@@ -39,36 +39,29 @@ impl From<StoreError> for Stop {
 }
 
 /// Applies entries to a group: its new state is in `state`, its writes are added to `pending`,
-/// through which `view` is read. Answers the outcomes of each entry if they are wanted.
+/// through which `view` is read. Adds the outcomes of each entry if they are wanted. Stops behind
+/// an entry that pins a backup, and answers the rest.
 ///
 /// Panics when the entries do not follow what was applied: that is a bug, and applying them would
 /// be a worse one.
-pub(super) fn apply(
+pub(super) fn apply<'e>(
     state: &mut State,
     view: &impl View,
     pending: &mut Pending,
-    entries: &[Entry],
-    answers: bool,
-) -> Result<Vec<Vec<ItemOutcome>>, Stop> {
-    let mut applier = Applier {
-        state,
-        view,
-        pending,
-        wall_ms: 0,
-        outcomes: Vec::new(),
-        gone: Vec::new(),
-        trail: Vec::new(),
-    };
-    let mut outcomes = Vec::with_capacity(if answers { entries.len() } else { 0 });
-    for entry in entries {
+    mut entries: &'e [Entry],
+    mut outcomes: Option<&mut Vec<Vec<ItemOutcome>>>,
+) -> Result<&'e [Entry], Stop> {
+    let mut applier = Applier::new(state, view, pending);
+    while applier.state.backups.pinning.is_empty()
+        && let Some(entry) = entries.split_off_first()
+    {
         applier.apply_entry(entry)?;
-        if answers {
-            outcomes.push(core::mem::take(&mut applier.outcomes));
-        } else {
-            applier.outcomes.clear();
+        match &mut outcomes {
+            Some(outcomes) => outcomes.push(core::mem::take(&mut applier.outcomes)),
+            None => applier.outcomes.clear(),
         }
     }
-    Ok(outcomes)
+    Ok(entries)
 }
 
 pub(super) struct Applier<'a, V> {
@@ -85,7 +78,12 @@ pub(super) struct Applier<'a, V> {
     pub(super) trail: Vec<u8>,
 }
 
-impl<V: View> Applier<'_, V> {
+impl<'a, V: View> Applier<'a, V> {
+    pub(super) fn new(state: &'a mut State, view: &'a V, pending: &'a mut Pending) -> Self {
+        let (outcomes, gone, trail) = Default::default();
+        Self { state, view, pending, wall_ms: 0, outcomes, gone, trail }
+    }
+
     fn apply_entry(&mut self, entry: &Entry) -> Result<(), Stop> {
         let meta = &mut self.state.meta;
         assert_eq!(
@@ -144,6 +142,7 @@ impl<V: View> Applier<'_, V> {
         self.trail.extend_from_slice(&meta.stamp.to_be_bytes());
         self.state.sessions.expire(meta.stamp, &meta.rules, &mut self.gone);
         self.state.transactions.expire(meta.stamp);
+        self.state.backups.expire(meta.stamp);
         self.expire_semaphores();
         self.expire_keys();
         self.expire_procs();
@@ -221,6 +220,10 @@ impl<V: View> Applier<'_, V> {
             Command::Transaction(command) => self.apply_transaction(command, session, encoded),
             Command::Topic { topic, command } => {
                 self.apply_topic(topic, &command).map(Outcome::Topic)
+            }
+            Command::Backup { id, step } => {
+                let (now, has_parts) = (self.state.meta.stamp, self.state.transactions.has_parts());
+                Ok(Outcome::Transaction(self.state.backups.apply((id, step), now, has_parts)))
             }
         };
         outcome.map(Some)

@@ -10,6 +10,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::backup::command::BackupStep;
 use super::ending::Life;
 use super::semaphore::command::{
     SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, SemaphoreQuery,
@@ -148,6 +149,13 @@ pub enum Command<B> {
         /// What happens to it.
         command: TopicCommand<B>,
     },
+    /// A step of a backup. Since version 5.
+    Backup {
+        /// Names one try of one backup.
+        id: u64,
+        /// The step.
+        step: BackupStep,
+    },
 }
 
 impl<B> Command<B> {
@@ -168,6 +176,7 @@ impl<B> Command<B> {
             ) if ops.iter().any(|op| matches!(op, Op::Topic { .. })) => 4,
             Self::Transaction(_) => 3,
             Self::Topic { .. } => 4,
+            Self::Backup { .. } => 5,
         }
     }
 }
@@ -306,6 +315,13 @@ pub enum Query {
         /// The question.
         query: Box<TopicQuery>,
     },
+    /// More of a backup's snapshot. Answered with [`Answer::Pairs`] or [`Answer::NoCursor`].
+    Backup {
+        /// The backup.
+        id: u64,
+        /// The last suffix that the asker has.
+        after: Bytes,
+    },
 }
 
 impl Query {
@@ -324,6 +340,7 @@ impl Query {
             | Self::ScanClose { .. }
             | Self::Info { .. }
             | Self::Transactions
+            | Self::Backup { .. }
             | Self::Semaphore(_) => false,
         }
     }
@@ -396,6 +413,13 @@ pub enum Answer {
     Transactions(Box<OpenTransactions>),
     /// What was found about a topic or a proc.
     Topic(Box<TopicAnswer>),
+    /// Part of a backup's snapshot.
+    Pairs {
+        /// Suffixes with their values.
+        pairs: Bytes,
+        /// Whether others follow.
+        more: bool,
+    },
 }
 
 /// A change of a key.

@@ -13,6 +13,7 @@
 //! | `02 group:4 epoch:4 05 token:8` | a [`Row`](super::semaphore::Row): a holder or a waiter |
 //! | `02 group:4 epoch:4 06 kind:1 key` | a [`TopicRecord`](super::topic::TopicRecord) |
 //! | `02 group:4 epoch:4 07 len:1 topic:len seq:8` | a block of logs, of which this is the last |
+//! | `02 group:4 epoch:4 08 00 id` | a [`Backup`](super::backup::Backup) under way |
 //! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | nothing: the key ends at this shard time |
 //! | `02 group:4 epoch:4 0a token:8 len:1 name:len key` | nothing: the key ends with this lease |
 //!
@@ -41,6 +42,7 @@ pub(super) const SEMAPHORE: u8 = 4;
 pub(super) const HOLDER: u8 = 5;
 pub(super) const TOPIC: u8 = 6;
 pub(super) const BLOCK: u8 = 7;
+pub(super) const BACKUP: u8 = 8;
 pub(super) const END: u8 = 9;
 pub(super) const BOUND: u8 = 10;
 

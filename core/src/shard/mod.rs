@@ -15,6 +15,7 @@
 //! | [`semaphore`] | semaphores, locks and elections |
 //! | [`transaction`] | prepared parts, their locks, and decisions |
 //! | [`topic`] | topics and their procs |
+//! | [`backup`] | snapshots for backups, and shards for a new cluster |
 //! | `session` | exactly once: what a group remembers of each client |
 //! | `state` | what a group has in memory, and how it stands in the store |
 //! | `read` | questions, and the snapshots of scans |
@@ -50,6 +51,7 @@
 //! - A session's record is rewritten whole with each batch that touches it: a client should declare
 //!   its answered commands (`first`) as it goes.
 
+pub mod backup;
 pub mod command;
 pub mod ending;
 pub mod semaphore;

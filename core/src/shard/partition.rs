@@ -133,7 +133,7 @@ pub(super) fn is_within_limits(command: &Command<&[u8]>) -> bool {
             && value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX)
     };
     match command {
-        Command::Skip => true,
+        Command::Skip | Command::Backup { .. } => true,
         Command::Put { partition, key, value } => fits(partition, key, Some(value)),
         Command::Delete { partition, key } => fits(partition, key, None),
         Command::CompareAndSet { partition, key, expect: _, value } => fits(partition, key, *value),

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::backup::Pinned;
 use super::command::{Answer, Page, PartitionInfo, Query, Scan, Watch};
 use super::history::Memory;
 use super::kept::Kept;
@@ -21,6 +22,7 @@ use crate::store::{Store, StoreError, View};
 /// Answers questions; keeps the snapshots of scans that go on.
 pub(super) struct Reader<S: Store> {
     cursors: Kept<CursorId, Cursor<S::Snapshot>>,
+    pub(super) pinned: Pinned<S::Snapshot>,
     page_keys: u32,
     page_bytes: usize,
     /// How much the groups remember for those who watch.
@@ -50,6 +52,7 @@ impl<S: Store> Reader<S> {
     pub(super) fn new(limits: &Limits) -> Self {
         Self {
             cursors: Kept::new(limits.cursors),
+            pinned: Pinned::new(limits.chunk_bytes),
             page_keys: u32::try_from(limits.scan_keys).unwrap_or(u32::MAX),
             page_bytes: limits.scan_bytes,
             memory: Memory::new(limits),
@@ -81,6 +84,7 @@ impl<S: Store> Reader<S> {
                 let page = (self.page_keys, self.page_bytes);
                 Ok(Answer::Topic(topic::answer(state, store, (topic, query), page)?.into()))
             }
+            Query::Backup { id, after } => self.pinned.read(state.meta.group, *id, after),
             Query::Transactions => {
                 let open = state.transactions.show(state.meta.group, state.meta.stamp);
                 Ok(Answer::Transactions(Box::new(open)))

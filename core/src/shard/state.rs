@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::apply::PAYLOAD_VERSION;
+use super::backup::{Backup, Backups};
 use super::ending::Endings;
 use super::history::History;
 use super::pending::Pending;
@@ -85,11 +86,12 @@ pub(super) struct State {
     pub(super) endings: Endings,
     pub(super) transactions: Transactions,
     pub(super) topics: Topics,
+    pub(super) backups: Backups,
     /// The last changes.
     pub(super) history: History,
     /// What its keys begin with.
     pub(super) prefix: [u8; key::PREFIX],
-    epoch: Epoch,
+    pub(super) epoch: Epoch,
     /// Whether the store does not have it as it is here.
     touched: bool,
 }
@@ -134,6 +136,9 @@ impl State {
         })?;
         state.load_all(view, key::TOPIC, "a topic", |state, suffix, value| {
             TopicRecord::decode(suffix, value).map(|record| state.topics.restore(record))
+        })?;
+        state.load_all(view, key::BACKUP, "a backup", |state, suffix, value| {
+            Backup::decode(suffix, value).map(|(id, backup)| state.backups.all.restore(id, backup))
         })?;
         Ok(state)
     }
@@ -213,6 +218,7 @@ impl State {
         [self.semaphores.due(), self.endings.due(), self.transactions.due(), self.topics.due()]
             .into_iter()
             .flatten()
+            .chain(self.backups.due())
             .min()
     }
 
@@ -237,6 +243,7 @@ impl State {
             pending.push(key::join(&prefix, &suffix), record.map(Bytes::from));
         };
         self.transactions.write(&mut put);
+        self.backups.all.write(&mut put);
         self.topics.write(put);
         let meta = Bytes::from(self.meta.encode());
         pending.push(key::join(&prefix, &[key::META]), Some(meta));
@@ -249,6 +256,7 @@ impl State {
             endings: Endings::default(),
             transactions: Transactions::default(),
             topics: Topics::default(),
+            backups: Backups::default(),
             history: History::after(meta.revision),
             prefix: key::epoch(meta.group, epoch),
             meta,

@@ -5,6 +5,7 @@
 //! head repeats the state's index and digest and carries the hash of all chunks before, so that
 //! chunks of two snapshots can never be mixed.
 
+use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
 
+use super::backup::Backup;
 use super::kept::Kept;
 use super::key;
 use super::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -137,26 +139,37 @@ impl<V: View> Sending<V> {
             chain: self.chain,
         };
         let mut data = postcard::to_allocvec(&head).expect("memory does not fail");
-        let begin = data.len();
-        let mut stopped_at = None;
-        let end = key::after(&key::epoch(self.state.group, self.state.epoch));
-        self.snapshot.scan(&self.from, &end, false, &mut |full, value| {
-            let suffix = &full[key::PREFIX..];
-            // Ten bytes are more than the two lengths take. A pair beyond all bounds goes
-            // alone.
-            let size = suffix.len() + value.len() + 10;
-            if data.len() > begin && data.len() + size > chunk_bytes {
-                stopped_at = Some(full.to_vec());
-                return false;
-            }
-            let pair = (Raw(suffix), Raw(value));
-            let pair = postcard::to_extend(&pair, core::mem::take(&mut data));
-            data = pair.expect("memory does not fail");
-            true
-        })?;
+        let stopped_at = fill(&mut data, chunk_bytes, &self.snapshot, &self.from)?;
         self.next = stopped_at.map(|key| (key, XxHash64::oneshot(self.chain, &data)));
         Ok(Bytes::from(data))
     }
+}
+
+/// Adds a group's pairs from the key `from` on, at least one. Answers the first key without room.
+pub(super) fn fill(
+    data: &mut Vec<u8>,
+    chunk_bytes: usize,
+    view: &impl View,
+    from: &[u8],
+) -> Result<Option<Vec<u8>>, StoreError> {
+    let begin = data.len();
+    let mut stopped_at = None;
+    let end = key::after(&from[..key::PREFIX]);
+    view.scan(from, &end, false, &mut |full, value| {
+        let suffix = &full[key::PREFIX..];
+        // Ten bytes are more than the two lengths take. A pair beyond all bounds goes
+        // alone.
+        let size = suffix.len() + value.len() + 10;
+        if data.len() > begin && data.len() + size > chunk_bytes {
+            stopped_at = Some(full.to_vec());
+            return false;
+        }
+        let pair = (Raw(suffix), Raw(value));
+        let pair = postcard::to_extend(&pair, core::mem::take(data));
+        *data = pair.expect("memory does not fail");
+        true
+    })?;
+    Ok(stopped_at)
 }
 
 /// An installation under way: what was written aside under its own epoch.
@@ -166,12 +179,18 @@ pub(super) struct Receiving {
     pub(super) epoch: Epoch,
     /// The chunk wanted next.
     pub(super) next: u64,
-    /// The state that arrives.
-    pub(super) meta: Meta,
     /// Hash of all chunks before.
     chain: u64,
+    checker: Checker,
+}
+
+/// Checks the pairs of a group's state, which come from a peer or a file.
+#[derive(Clone, Debug)]
+pub(super) struct Checker {
+    /// The state that arrives.
+    pub(super) meta: Meta,
     /// The last suffix so far; they must rise.
-    last: Vec<u8>,
+    pub(super) last: Vec<u8>,
     /// Sessions so far.
     sessions: u32,
     /// The last token given: it comes before those that are held.
@@ -188,57 +207,29 @@ impl Receiving {
         data: &[u8],
         pending: &mut Pending,
     ) -> Result<Self, String> {
-        let (head, pairs) = decode_head(data)?;
-        let ((suffix, value), _) = decode_pair(pairs)?;
-        if suffix != [key::META] {
-            return Err(String::from("the state does not come first"));
-        }
-        let meta = Meta::decode(value).map_err(String::from)?;
-        if meta.group != group || meta.index != head.index || meta.digest != head.digest {
-            return Err(String::from("the state is not the one it says it is"));
-        }
-        let mut receiving = Self {
-            id,
-            epoch,
-            next: 0,
-            meta,
-            chain: 0,
-            last: Vec::new(),
-            sessions: 0,
-            last_token: Token(0),
-        };
+        let checker = Checker::begin(group, decode_head(data)?.1)?;
+        let mut receiving = Self { id, epoch, next: 0, chain: 0, checker };
         receiving.accept(data, pending)?;
         Ok(receiving)
     }
 
     /// Takes the next chunk, whose pairs are added to `pending`. After an error it cannot go on.
     pub(super) fn accept(&mut self, data: &[u8], pending: &mut Pending) -> Result<(), String> {
-        let (head, mut pairs) = decode_head(data)?;
+        let (head, pairs) = decode_head(data)?;
         let expected = Head {
             version: VERSION,
-            group: self.meta.group,
-            index: self.meta.index,
-            digest: self.meta.digest,
+            group: self.checker.meta.group,
+            index: self.checker.meta.index,
+            digest: self.checker.meta.digest,
             chain: self.chain,
         };
         if head != expected {
             return Err(format!("chunk {} belongs to another snapshot", self.next));
         }
-        if pairs.is_empty() {
-            return Err(format!("chunk {} is empty", self.next));
-        }
-        let prefix = key::epoch(self.meta.group, self.epoch);
-        while !pairs.is_empty() {
-            let ((suffix, value), rest) = decode_pair(pairs)?;
-            pairs = rest;
-            if suffix <= &self.last[..] {
-                return Err(format!("key {suffix:02x?} is out of order"));
-            }
-            self.check(suffix, value).map_err(|what| format!("{what} at key {suffix:02x?}"))?;
-            self.last.clear();
-            self.last.extend_from_slice(suffix);
+        let prefix = key::epoch(head.group, self.epoch);
+        self.checker.accept(pairs, |suffix, value| {
             pending.push(key::join(&prefix, suffix), Some(Bytes::copy_from_slice(value)));
-        }
+        })?;
         self.chain = XxHash64::oneshot(self.chain, data);
         self.next += 1;
         Ok(())
@@ -247,9 +238,9 @@ impl Receiving {
     /// A snapshot must never take back what was applied, however late it comes.
     pub(super) fn check_newer(&self, applied: Option<LogIndex>) -> Result<(), String> {
         match applied {
-            Some(applied) if self.meta.index <= applied => Err(format!(
+            Some(applied) if self.checker.meta.index <= applied => Err(format!(
                 "the snapshot at {} is not newer than {applied}, which is applied here",
-                self.meta.index
+                self.checker.meta.index
             )),
             Some(_) | None => Ok(()),
         }
@@ -263,6 +254,43 @@ impl Receiving {
     /// Hash of all chunks so far.
     pub(super) fn hash(&self) -> u64 {
         self.chain
+    }
+}
+
+impl Checker {
+    /// Looks at the first pairs, which are then to be accepted.
+    pub(super) fn begin(group: GroupId, pairs: &[u8]) -> Result<Self, String> {
+        let ((suffix, value), _) = decode_pair(pairs)?;
+        if suffix != [key::META] {
+            return Err(String::from("the state does not come first"));
+        }
+        let meta = Meta::decode(value).map_err(String::from)?;
+        if meta.group != group {
+            return Err(String::from("the state is not the one it says it is"));
+        }
+        Ok(Self { meta, last: Vec::new(), sessions: 0, last_token: Token(0) })
+    }
+
+    /// Shows `take` the next pairs. After an error it cannot go on.
+    pub(super) fn accept(
+        &mut self,
+        mut pairs: &[u8],
+        mut take: impl FnMut(&[u8], &[u8]),
+    ) -> Result<(), String> {
+        if pairs.is_empty() {
+            return Err(String::from("a chunk is empty"));
+        }
+        while !pairs.is_empty() {
+            let ((suffix, value), rest) = decode_pair(pairs)?;
+            pairs = rest;
+            if suffix <= &self.last[..] {
+                return Err(format!("key {suffix:02x?} is out of order"));
+            }
+            self.check(suffix, value).map_err(|what| format!("{what} at key {suffix:02x?}"))?;
+            suffix.clone_into(&mut self.last);
+            take(suffix, value);
+        }
+        Ok(())
     }
 
     fn check(&mut self, suffix: &[u8], value: &[u8]) -> Result<(), &'static str> {
@@ -311,6 +339,9 @@ impl Receiving {
             Some(&key::BLOCK) if self.meta.version >= 4 => {
                 topic::is_block(suffix, value).then_some(()).ok_or("damaged logs")
             }
+            Some(&key::BACKUP) if self.meta.version >= 5 => {
+                Backup::decode(suffix, value).map(|_| ()).ok_or("a damaged backup")
+            }
             Some(&key::HOLDER) => {
                 let token = key::holder_token(suffix).ok_or("no token")?;
                 Row::decode(value).ok_or("a damaged holder")?;
@@ -347,7 +378,7 @@ impl Serialize for Raw<'_> {
     }
 }
 
-fn decode_pair(data: &[u8]) -> Result<(Pair<'_>, &[u8]), String> {
+pub(super) fn decode_pair(data: &[u8]) -> Result<(Pair<'_>, &[u8]), String> {
     postcard::take_from_bytes(data).map_err(|_| String::from("a chunk is damaged"))
 }
 

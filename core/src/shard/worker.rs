@@ -15,6 +15,7 @@
 //!    answered for when a sync has covered both. The sync goes on beside the other groups' work: a member that moves in
 //!    serves the first groups while others still arrive. One sync covers all that are complete when it begins.
 
+mod backups;
 #[cfg(test)]
 mod search;
 mod topics;
@@ -242,13 +243,8 @@ impl<S: Store> Worker<S> {
                 return self.settle(done);
             }
             StoreTask::Load { group, id, chunk } => {
-                // A snapshot begins with all that the group has; the other groups' sessions need not be written for it.
                 if !self.sender.has(id, group, chunk) {
-                    if let Some(place) = self.touched.iter().position(|&touched| touched == group) {
-                        self.touched.swap_remove(place);
-                        state_of(&mut self.groups, group).write(&mut self.pending);
-                    }
-                    self.flush(done)?;
+                    self.flush_group(group, done)?;
                 }
                 let state = state_of(&mut self.groups, group);
                 self.sender.load(state, &self.store, id, chunk)?
@@ -287,9 +283,8 @@ impl<S: Store> Worker<S> {
     ) -> Result<(), Stop> {
         let closes = self.closing.iter().any(|closing| closing.group == group);
         assert!(!closes, "nothing is applied to a state that is being replaced");
+        let outcomes = self.apply_and_pin(group, entries, answers, done)?;
         let state = state_of(&mut self.groups, group);
-        let (store, pending) = (&self.store, &mut self.pending);
-        let outcomes = apply::apply(state, store, pending, entries, answers)?;
         let transactions = state.transactions.take_news(state.meta.stamp);
         let topic_ahead = state.topics.ahead.take().map(Box::new);
         let answer = StoreDone::Applied {
@@ -301,9 +296,6 @@ impl<S: Store> Worker<S> {
             news: News { version: state.meta.version, due: state.due(), transactions, topic_ahead },
         };
         state.history.forget(&self.reader.memory, state.meta.stamp);
-        if state.touch() {
-            self.touched.push(group);
-        }
         self.answers.push(answer);
         self.follow_topics(group, false, done)?;
         self.tell_waits(group, false);
@@ -332,6 +324,7 @@ impl<S: Store> Worker<S> {
     /// The pointer stays and says that no epoch counts: an epoch that was in use is never used again.
     fn drop_group(&mut self, group: GroupId) -> Result<StoreDone, Stop> {
         self.locked.remove_group(group);
+        self.reader.pinned.follow(group, None);
         for read in self.waits.get(&group).map(Waits::reads).unwrap_or_default() {
             self.close_wait(read, group);
         }
@@ -462,6 +455,15 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
+    /// The same for one group, as a snapshot needs it. The other groups' sessions can wait.
+    fn flush_group(&mut self, group: GroupId, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        if let Some(place) = self.touched.iter().position(|&touched| touched == group) {
+            self.touched.swap_remove(place);
+            state_of(&mut self.groups, group).write(&mut self.pending);
+        }
+        self.flush(done)
+    }
+
     fn write_pending(&mut self) -> Result<(), StoreError> {
         if self.pending.writes().is_empty() {
             return Ok(());
@@ -504,6 +506,7 @@ impl<S: Store> Worker<S> {
         let (group, id) = (*group, receiving.id);
         let state = State::load(&self.store, group, receiving.epoch)?;
         done.push(StoreDone::Installed { state: Box::new(state.store_state()), id });
+        self.reader.pinned.follow(group, Some(&state));
         let slot = self.groups.get_mut(&group).expect("a dropped group closes nothing");
         slot.state = Some(state);
         slot.installed = Some((id, receiving.hash()));

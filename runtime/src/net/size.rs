@@ -49,6 +49,7 @@ pub(super) fn size(message: &Message) -> usize {
                     watch.partition.len() + watch.from.len() + to
                 }
                 Query::Topic { topic, query } => topic.len() + query.proc().len(),
+                Query::Backup { after, .. } => after.len(),
                 Query::Info { partition } => partition.len(),
                 Query::Semaphore(
                     SemaphoreQuery::Read { name } | SemaphoreQuery::Leader { name, .. },
@@ -173,6 +174,7 @@ fn answer(answer: &Answer) -> usize {
             }
         }
         Answer::Topic(answer) => size_of_val(&**answer) + topic(answer),
+        Answer::Pairs { pairs, .. } => pairs.len(),
         Answer::NoCursor | Answer::Info(_) | Answer::Compacted { .. } => 0,
     }
 }

@@ -50,7 +50,10 @@ impl DiskStore {
         patience: Patience,
         logger: &Logger,
     ) -> Result<Self, OpenError> {
-        let tables = Tables::open(path, Arc::new(patience))?;
+        Self::of(Tables::open(path, Arc::new(patience))?, wake, logger)
+    }
+
+    pub(super) fn of(tables: Tables, wake: Wake, logger: &Logger) -> Result<Self, OpenError> {
         let flusher = Arc::new(Flusher::new(tables, wake));
         let mut store = Self {
             recent: Recent::new(),

@@ -1,24 +1,17 @@
 //! Checks all that a start reads of a data directory beside the log, and changes nothing.
 
-use std::fs::{self, DirBuilder};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use bytes::Bytes;
 use ring_core::config::Limits;
 use ring_core::shard::Worker;
-use ring_core::store::{Store, StoreError, StoreState, View, WriteBatch};
 
-use super::list::{self, CURRENT, List, MARKER, Problem, TABLES, WAY_OUT, What};
-use super::tables::Tables;
-use super::version::Version;
+use super::list::{self, List, Problem, TABLES, WAY_OUT, What};
+use super::store_error;
+use super::untouched::Aside;
 use crate::advice::advice;
 use crate::checks::{fits, has_store};
 use crate::directory::{Segments, check_marker};
 use crate::error::{COMPLETE, OpenError};
-use crate::scarce::Patience;
 
 /// The state of a member's data directory, without its log.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -67,8 +60,8 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
     report.refuse(dir, check_marker(&dir.join("LIBRING")));
     let list = if store.is_dir() { report.look(&store) } else { None };
     if report.problems.is_empty() {
-        match Aside::of(&store, list.as_ref()) {
-            Ok(aside) => report.refuse(dir, check_halves(dir, &store, aside.as_ref())),
+        match list.map(|list| Aside::of(&store, &list)).transpose() {
+            Ok(aside) => report.refuse(dir, check_halves(dir, &store, aside)),
             Err(error) => report.unchecked = Some(error.to_string()),
         }
     }
@@ -123,100 +116,13 @@ impl DirectoryReport {
 }
 
 /// Checks that store and log belong together. Ignores damage of the log, which has its own report.
-fn check_halves(dir: &Path, store: &Path, aside: Option<&Aside>) -> Result<(), OpenError> {
+fn check_halves(dir: &Path, store: &Path, aside: Option<Aside>) -> Result<(), OpenError> {
     let Ok(log) = Segments::of(&dir.join("log"))?.recover() else { return Ok(()) };
     let states = match aside {
-        Some(aside) => aside.states()?,
+        Some(aside) => {
+            Worker::new(aside.open()?, &Limits::default()).map_err(store_error(store))?.1
+        }
         None => return has_store(&log, dir, store),
     };
     fits(&log, &states).map_err(|problem| OpenError::Torn { dir: dir.into(), problem })
-}
-
-/// A temporary copy of a store, with links to its tables. Opening the store itself would change it.
-struct Aside(PathBuf);
-
-impl Aside {
-    /// None when there is no store.
-    fn of(store: &Path, list: Option<&List>) -> Result<Option<Self>, OpenError> {
-        let Some(list) = list else { return Ok(None) };
-        let place = std::env::temp_dir();
-        let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
-        let dir = place.join(format!("ring-fsck-{seed:016x}"));
-        let copy = || -> io::Result<Self> {
-            DirBuilder::new().mode(0o700).create(&dir)?;
-            let aside = Self(dir.clone());
-            let store = store.canonicalize()?;
-            for file in [Path::new(MARKER), Path::new(CURRENT), &list.file] {
-                let name = file.file_name().unwrap_or_default();
-                fs::copy(store.join(name), dir.join(name))?;
-            }
-            fs::create_dir(dir.join(TABLES))?;
-            for id in list.tables.keys() {
-                let table = Path::new(TABLES).join(id.to_string());
-                symlink(store.join(&table), dir.join(&table))?;
-            }
-            Ok(aside)
-        };
-        copy().map(Some).map_err(OpenError::directory(&place, "write to"))
-    }
-
-    /// Where each group stands.
-    fn states(&self) -> Result<Vec<StoreState>, OpenError> {
-        let tables = Tables::open(&self.0, Arc::new(Patience::until(|| true)))?;
-        let opened = Worker::new(ReadOnly(tables.present()), &Limits::default());
-        let opened = opened
-            .map_err(|StoreError(problem)| OpenError::Store { path: self.0.clone(), problem });
-        Ok(opened?.1)
-    }
-}
-
-impl Drop for Aside {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(dir = %self.0.display(), %error, "cannot remove a temporary directory");
-        }
-    }
-}
-
-/// Tables as a store that refuses writes.
-struct ReadOnly(Arc<Version>);
-
-impl View for ReadOnly {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.0.get(key)
-    }
-
-    fn scan(
-        &self,
-        from: &[u8],
-        to: &[u8],
-        reverse: bool,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<(), StoreError> {
-        if from < to {
-            for pair in self.0.scan(from, to, reverse) {
-                let (key, value) = pair?;
-                if !visit(&key, &value) {
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Store for ReadOnly {
-    type Snapshot = Self;
-
-    fn write(&mut self, _: WriteBatch) -> Result<(), StoreError> {
-        Err(StoreError(String::from("it is only looked at")))
-    }
-
-    fn sync(&mut self) -> Result<(), StoreError> {
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
 }

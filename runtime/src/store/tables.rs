@@ -53,7 +53,7 @@ impl Tables {
     /// Makes an empty set of tables, durably.
     pub(super) fn make(dir: &Path) -> Result<(), OpenError> {
         fs::create_dir_all(dir).map_err(OpenError::directory(dir, "create"))?;
-        let made = config(dir, &Merging::default()).0.open().map(drop);
+        let made = config(dir, &Merging::default(), false).0.open().map(drop);
         made.map_err(|e| not_opened(dir, "create", e))?;
         let marker = dir.join(MARKER);
         let write = || {
@@ -66,6 +66,15 @@ impl Tables {
 
     /// Opens the tables.
     pub(super) fn open(dir: &Path, patience: Arc<Patience>) -> Result<Self, OpenError> {
+        Self::open_pinning(dir, patience, true)
+    }
+
+    /// The same without filters and indexes in memory, for one pass over all keys.
+    pub(super) fn open_lean(dir: &Path, patience: Arc<Patience>) -> Result<Self, OpenError> {
+        Self::open_pinning(dir, patience, false)
+    }
+
+    fn open_pinning(dir: &Path, patience: Arc<Patience>, pins: bool) -> Result<Self, OpenError> {
         let refused = |problem: Problem| problem.into_error(dir);
         list::check_marker(dir).map_err(refused)?;
         // A killed process may have renamed a file without syncing the directory. The new name must
@@ -83,7 +92,7 @@ impl Tables {
         list::check_frames(dir, &list).map_err(refused)?;
 
         let merging = Merging::default();
-        let (config, next, visible) = config(dir, &merging);
+        let (config, next, visible) = config(dir, &merging, pins);
         let tree = match catch_unwind(AssertUnwindSafe(|| config.open())) {
             Ok(Ok(tree)) => tree,
             Ok(Err(e)) if !is_damage(&e) => return Err(not_opened(dir, "open", e)),
@@ -139,6 +148,25 @@ impl Tables {
         let point = self.next.next();
         let run = Run { before: self.present(), pairs: run.iter().peekable(), point };
         Ok(self.tree.flush_to_tables(run)?.map(|(tables, _)| tables).unwrap_or_default())
+    }
+
+    /// Writes rising keys, none of them long, to tables that count for nothing yet.
+    pub(super) fn write_sorted(
+        &self,
+        pairs: impl Iterator<Item = (Bytes, Bytes)>,
+    ) -> Result<Vec<Table>, OpenError> {
+        let written =
+            self.tree.flush_to_tables(pairs.map(|(key, value)| Ok(entry(key, Some(value), 0))));
+        let written = written.map_err(|e| not_opened(&self.dir, "write to", e))?;
+        Ok(written.map(|(tables, _)| tables).unwrap_or_default())
+    }
+
+    /// Adds such tables as one run, durably. They do not overlap, and no other table has their keys.
+    pub(super) fn add_written(&self, mut tables: Vec<Table>) -> Result<(), StoreError> {
+        tables.sort_by(|a, b| a.metadata.key_range.min().cmp(b.metadata.key_range.min()));
+        self.list(&tables).map_err(|e| StoreError(format!("cannot list tables: {}", text(&e))))?;
+        // The only run moves to the last level as it is. Beside a later one it would be rewritten.
+        self.merge().map(drop)
     }
 
     /// Makes tables count.
@@ -297,7 +325,11 @@ impl CompactionFilter for Merging {
     }
 }
 
-fn config(dir: &Path, merging: &Merging) -> (Config, SequenceNumberCounter, SequenceNumberCounter) {
+fn config(
+    dir: &Path,
+    merging: &Merging,
+    pins: bool,
+) -> (Config, SequenceNumberCounter, SequenceNumberCounter) {
     let (next, visible) = (SequenceNumberCounter::default(), SequenceNumberCounter::default());
     let bloom = FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(10.0));
     let config = Config::new(dir, next.clone(), visible.clone())
@@ -308,8 +340,8 @@ fn config(dir: &Path, merging: &Merging) -> (Config, SequenceNumberCounter, Sequ
         .filter_policy(FilterPolicy::all(bloom))
         // The cache is split by the number of processors, and keeps nothing larger than one part.
         // Unpinned filters and indexes would be read from disk each time.
-        .filter_block_pinning_policy(PinningPolicy::all(true))
-        .index_block_pinning_policy(PinningPolicy::all(true))
+        .filter_block_pinning_policy(PinningPolicy::all(pins))
+        .index_block_pinning_policy(PinningPolicy::all(pins))
         .with_compaction_filter_factory(Some(Arc::new(merging.clone())));
     (config, next, visible)
 }
@@ -347,7 +379,7 @@ impl Scarce for lsm_tree::Error {
 
 impl Problem {
     /// The error of a start that meets this problem.
-    fn into_error(self, dir: &Path) -> OpenError {
+    pub(super) fn into_error(self, dir: &Path) -> OpenError {
         match self.what {
             What::Io(source) => OpenError::Directory { path: self.path, attempt: "read", source },
             What::Damaged(_) | What::Gone | What::Foreign | What::NoStore | What::Format(_) => {

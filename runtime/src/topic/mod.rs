@@ -28,6 +28,7 @@ use ring_core::shard::topic::command::{Excess, Retention, TopicCommand, TopicOp,
 use ring_core::shard::topic::id::LogId;
 use ring_core::shard::topic::query::{TopicAnswer, TopicInfo, TopicQuery};
 use ring_core::shard::transaction::command::Op;
+use ring_core::time::nanos;
 
 use crate::calls::wrong;
 use crate::error::Error;
@@ -242,8 +243,4 @@ fn answer_in(reply: Reply) -> Result<TopicAnswer, Error> {
 
 fn wrong_answer<T>(answer: TopicAnswer) -> Result<T, Error> {
     wrong(&Reply::TopicAnswer(answer.into()))
-}
-
-fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -173,6 +173,11 @@ impl Semaphores {
         (self.last, self.last_written) = (last, last);
     }
 
+    /// Lets the next token skip some numbers.
+    pub(super) fn raise_tokens(&mut self, raise: impl Fn(&mut u64)) {
+        raise(&mut self.last.0);
+    }
+
     pub(super) fn last(&self) -> Token {
         self.last
     }

@@ -14,12 +14,14 @@
 //! | `apply` | commits and the removal of logs |
 //! | `ops` | operations of transactions, and time-outs |
 //! | `read` | questions |
+//! | `backup` | what a backup lists, and what a restore ends |
 
 pub mod command;
 pub mod id;
 pub mod query;
 
 mod apply;
+mod backup;
 mod blocks;
 mod ops;
 mod proc;

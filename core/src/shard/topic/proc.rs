@@ -156,6 +156,13 @@ impl Proc {
         self
     }
 
+    /// No claim so far counts, and none has failed. None: it was a subscription.
+    pub(super) fn end_claims(mut self, raise: impl Fn(&mut u64)) -> Option<Self> {
+        raise(&mut self.claims);
+        (self.claim, self.acked, self.unacked) = (None, 0, self.claims);
+        self.lease.is_none().then_some(self)
+    }
+
     /// An early proc leaves out those of the new logs `first..end` that are not after its offset.
     pub(super) fn pass_over(&mut self, first: LogId, end: u64) {
         self.next =

@@ -107,6 +107,11 @@ impl<V: View> Applier<'_, V> {
         match command {
             TransactionCommand::Transact { ops } => return self.transact(&ops),
             TransactionCommand::Probe => return Ok(TransactionOutcome::Here { session }),
+            TransactionCommand::Prepare { .. } | TransactionCommand::Decide { .. }
+                if self.state.backups.hold() =>
+            {
+                return Ok(TransactionOutcome::Locked);
+            }
             TransactionCommand::Prepare { txn, patience, ops } => {
                 return self.prepare(txn, patience, &ops, encoded);
             }
@@ -223,7 +228,7 @@ impl<V: View> Applier<'_, V> {
         TransactionOutcome::Aborted
     }
 
-    fn resolve(&mut self, txn: TxnId, commits: bool) -> Result<(), Stop> {
+    pub(in crate::shard) fn resolve(&mut self, txn: TxnId, commits: bool) -> Result<(), Stop> {
         let Some(part) = self.state.transactions.parts.remove(&txn) else { return Ok(()) };
         let (_, ops) = part.open();
         self.state.transactions.unlock(txn, &part, ops.iter().map(Claim::of));
@@ -400,7 +405,10 @@ fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
             changes.iter().map(|change| key::name(partition, change.key)).collect()
         }
         Command::Topic { topic, .. } => Vec::from([topic::end_lock(topic)]),
-        Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => Vec::new(),
+        Command::Skip
+        | Command::Semaphore(_)
+        | Command::Transaction(_)
+        | Command::Backup { .. } => Vec::new(),
     }
 }
 

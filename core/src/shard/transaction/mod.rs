@@ -150,6 +150,14 @@ impl Transactions {
         !self.parts.is_empty()
     }
 
+    pub(super) fn prepared(&self) -> impl Iterator<Item = TxnId> {
+        self.parts.keys().copied()
+    }
+
+    pub(super) fn decided(&self) -> impl Iterator<Item = TxnId> {
+        self.decisions.keys().copied()
+    }
+
     /// Whether a prepared part gives this lease back.
     pub(super) fn releases(&self, token: Token) -> bool {
         self.has_parts() && self.locks.writer(&locks::lease(token)).is_some()

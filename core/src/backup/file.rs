@@ -1,0 +1,235 @@
+//! The format of a backup. It is written and read from front to back, so it fits through a pipe.
+//!
+//! After [`MAGIC`] come frames: `shard:4 length:4 checksum:8 body`, little-endian. The first has
+//! shard 0, and the version of entries and the [`Header`] as its body. The last has shard 0 and no
+//! body. All others hold a [`Piece`]; those of several shards may take turns.
+//!
+//! Each checksum (XXH64) is seeded with the one before it, so the last one covers the whole file.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+use bytes::{Buf, Bytes};
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash64;
+
+use crate::ids::{ClusterId, GroupId, len_u64, len_usize};
+use crate::shard::backup::{Contents, Intake, Piece};
+use crate::shard::{PAYLOAD_VERSION, VALUE_BYTES_MAX};
+use crate::wire::bounded::GROUPS_MAX;
+
+/// What a backup says of itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Header {
+    /// The name of its cluster.
+    pub cluster: String,
+    /// The id of that cluster.
+    pub cluster_id: ClusterId,
+    /// Its number of shards.
+    pub shards: u32,
+    /// Its replicas of each shard.
+    pub replication: u32,
+    /// When the backup began, in milliseconds since 1970 by the caller's clock.
+    pub begun_ms: u64,
+}
+
+/// A backup, as far as it was written or read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Summary {
+    /// What it says of itself.
+    pub header: Header,
+    /// How much it holds.
+    pub contents: Contents,
+    /// Its length.
+    pub bytes: u64,
+    /// A checksum over all of it. It shows accidents, not forgery.
+    pub checksum: u64,
+}
+
+/// Why a file cannot be used as a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FileError {
+    /// It is something else.
+    NoBackup,
+    /// A later release wrote it.
+    Later {
+        /// Its format.
+        version: u8,
+    },
+    /// It ends too early.
+    CutOff {
+        /// Its length.
+        at: u64,
+    },
+    /// Its bytes are not those that were written.
+    Damaged {
+        /// Where the bad part begins.
+        at: u64,
+        /// What is wrong there.
+        what: String,
+    },
+}
+
+impl fmt::Display for FileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let way_out = "fetch it again, or use another backup";
+        match self {
+            Self::NoBackup => f.write_str(
+                "this is not a backup of libring: name a file that `ring backup` wrote, and unpack \
+                 it first if it was compressed",
+            ),
+            Self::Later { version } => write!(
+                f,
+                "the backup has format {version}, and this release reads up to {PAYLOAD_VERSION}: \
+                 use the release that wrote it, or a later one"
+            ),
+            Self::CutOff { at } => write!(f, "the backup is cut off at byte {at}: {way_out}"),
+            Self::Damaged { at, what } => {
+                write!(f, "the backup is damaged from byte {at} on ({what}): {way_out}")
+            }
+        }
+    }
+}
+
+impl core::error::Error for FileError {}
+
+/// Makes the bytes of a backup.
+#[derive(Debug)]
+pub(super) struct Writer {
+    pub(super) summary: Summary,
+    pub(super) out: Vec<Bytes>,
+}
+
+impl Writer {
+    pub(super) fn new(header: Header) -> Self {
+        let body =
+            postcard::to_allocvec(&(PAYLOAD_VERSION, &header)).expect("memory does not fail");
+        let (contents, bytes) = (Contents::default(), len_u64(MAGIC.len()));
+        let summary = Summary { header, contents, bytes, checksum: 0 };
+        let mut writer = Self { summary, out: Vec::from([Bytes::from_static(MAGIC)]) };
+        writer.frame(NO_SHARD, body.into());
+        writer
+    }
+
+    pub(super) fn frame(&mut self, shard: GroupId, body: Bytes) {
+        let length = u32::try_from(body.len()).expect("it has fitted into a message");
+        let sum = checksum(self.summary.checksum, shard, &body);
+        let head = [&shard.0.to_le_bytes()[..], &length.to_le_bytes(), &sum.to_le_bytes()].concat();
+        self.summary.checksum = sum;
+        self.summary.bytes += len_u64(HEAD + body.len());
+        self.out.extend([head.into(), body]);
+    }
+
+    pub(super) fn end(&mut self) {
+        self.frame(NO_SHARD, Bytes::new());
+    }
+}
+
+/// Reads a backup and checks all of it. `R` gives the next so many bytes, fewer only at the end.
+#[derive(Debug)]
+pub struct Reader<R> {
+    frames: Frames<R>,
+    header: Header,
+    contents: Contents,
+    shards: BTreeMap<GroupId, Intake>,
+}
+
+#[derive(Debug)]
+struct Frames<R> {
+    read: R,
+    at: u64,
+    checksum: u64,
+}
+
+impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Reader<R> {
+    /// Reads the header.
+    ///
+    /// # Errors
+    /// Those of `read`, and a [`FileError`].
+    pub fn open(mut read: R) -> Result<Self, E> {
+        let magic = read(MAGIC.len())?;
+        if !MAGIC.starts_with(&magic) {
+            return Err(FileError::NoBackup.into());
+        }
+        let at = len_u64(magic.len());
+        let mut frames = Frames { read, at, checksum: 0 };
+        let (_, body) = frames.next()?;
+        if let Some(&version) = body.first().filter(|&&version| version > PAYLOAD_VERSION) {
+            return Err(FileError::Later { version }.into());
+        }
+        let header = postcard::from_bytes::<(u8, Header)>(&body).ok().map(|(_, header)| header);
+        let header = header.filter(|h| (1..GROUPS_MAX).contains(&len_usize(h.shards.into())));
+        let header = header.ok_or_else(|| damaged(at, "its header makes no sense"))?;
+        Ok(Self { frames, header, contents: Contents::default(), shards: BTreeMap::new() })
+    }
+
+    /// The next piece; none at the end of a whole backup.
+    ///
+    /// # Errors
+    /// As [`Reader::open`].
+    pub fn next_piece(&mut self) -> Result<Option<Piece>, E> {
+        let at = self.frames.at;
+        let (shard, body) = self.frames.next()?;
+        if (1..=self.header.shards).contains(&shard.0) {
+            let piece =
+                self.shards.entry(shard).or_default().accept(shard, body, &mut self.contents);
+            return Ok(Some(piece.map_err(|what| damaged(at, format!("shard {shard}: {what}")))?));
+        }
+        if !body.is_empty() || len_u64(self.shards.len()) != u64::from(self.header.shards) {
+            return Err(damaged(at, "its shards are not those that its header names").into());
+        }
+        if !(self.frames.read)(1)?.is_empty() {
+            return Err(damaged(self.frames.at, "something follows its end").into());
+        }
+        Ok(None)
+    }
+
+    /// What was read so far.
+    pub fn summary(&self) -> Summary {
+        let Frames { at: bytes, checksum, .. } = self.frames;
+        Summary { header: self.header.clone(), contents: self.contents, bytes, checksum }
+    }
+}
+
+impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Frames<R> {
+    fn next(&mut self) -> Result<(GroupId, Bytes), E> {
+        let at = self.at;
+        let mut head = self.take(HEAD)?;
+        let (shard, length) = (GroupId(head.get_u32_le()), len_usize(head.get_u32_le().into()));
+        if length > BODY_MAX {
+            return Err(damaged(at, "a length is impossible").into());
+        }
+        let body = self.take(length)?;
+        self.checksum = checksum(self.checksum, shard, &body);
+        if self.checksum != head.get_u64_le() {
+            return Err(damaged(at, "a checksum does not match").into());
+        }
+        Ok((shard, body))
+    }
+
+    fn take(&mut self, length: usize) -> Result<Bytes, E> {
+        let bytes = (self.read)(length)?;
+        self.at += len_u64(bytes.len());
+        if bytes.len() < length { Err(FileError::CutOff { at: self.at }.into()) } else { Ok(bytes) }
+    }
+}
+
+fn checksum(before: u64, shard: GroupId, body: &[u8]) -> u64 {
+    XxHash64::oneshot(before ^ u64::from(shard.0), body)
+}
+
+fn damaged(at: u64, what: impl Into<String>) -> FileError {
+    FileError::Damaged { at, what: what.into() }
+}
+
+/// What every backup begins with.
+const MAGIC: &[u8] = b"libring backup\n\0";
+const NO_SHARD: GroupId = GroupId(0);
+/// Bytes before a frame's body.
+const HEAD: usize = 16;
+const BODY_MAX: usize = 2 * VALUE_BYTES_MAX;

@@ -1,0 +1,136 @@
+//! The newest state of a shard in the directories of lost members.
+//!
+//! The newest log is the one that would win an election (Raft, section 5.4.1). All its entries
+//! count, since any of them may have been acknowledged. It has every committed entry if the
+//! directories share a voter with every majority.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use crate::ids::{Epoch, GroupId, LogIndex, ReplicaId, Term};
+use crate::raft::message::{Entry, EntryBody, Membership, Replica};
+use crate::shard::backup::{Contents, Intake, Piece, read_pairs, stored_state};
+use crate::shard::command::Payload;
+use crate::storage::{Recovered, RecoveredGroup};
+use crate::store::{StoreError, View};
+
+/// What one member has left.
+#[derive(Debug)]
+pub struct Remains<V> {
+    /// Its log.
+    pub log: Recovered,
+    /// Its store.
+    pub store: V,
+}
+
+/// The newest replica of one shard.
+#[derive(Debug)]
+pub struct Salvage {
+    /// Its place among the remains.
+    pub source: usize,
+    /// Its last entry.
+    pub index: LogIndex,
+    /// The leader's wall clock in the last entry of its log that has one.
+    pub last_ms: Option<u64>,
+    /// Whether no acknowledged write can be missing, if all remains are their members' last state.
+    pub is_complete: bool,
+    /// The entries that follow its pieces.
+    pub tail: Vec<Entry>,
+    shard: GroupId,
+    term: Term,
+    /// The memberships under which entries may have been committed that it lacks.
+    memberships: Vec<Membership>,
+    /// Where more pieces are, if there are any.
+    epoch: Option<Epoch>,
+    intake: Intake,
+}
+
+impl Salvage {
+    /// Takes a shard out of the remains of different members of one cluster. None if no one has it.
+    ///
+    /// # Errors
+    /// A store is damaged: its place, and what is wrong.
+    pub fn of<V: View>(
+        remains: &mut [Remains<V>],
+        shard: GroupId,
+    ) -> Result<Option<Self>, (usize, StoreError)> {
+        let (mut all, mut here) = (Vec::new(), Vec::<ReplicaId>::new());
+        for (source, remains) in remains.iter_mut().enumerate() {
+            let Some(log) = remains.log.groups.remove(&shard) else { continue };
+            here.push(log.replica);
+            all.push(Self::read(remains, source, shard, log).map_err(|error| (source, error))?);
+        }
+        let newest = all.into_iter().rev().max_by_key(|one| (one.term, one.index));
+        let Some(mut newest) = newest else { return Ok(None) };
+        let is_met = |voters: &[Replica]| {
+            let lost = voters.iter().filter(|voter| !here.contains(&voter.id)).count();
+            !voters.is_empty() && lost * 2 <= voters.len()
+        };
+        newest.is_complete = newest.memberships.iter().all(|membership| is_met(&membership.voters));
+        Ok(Some(newest))
+    }
+
+    fn read<V: View>(
+        remains: &Remains<V>,
+        source: usize,
+        shard: GroupId,
+        log: RecoveredGroup,
+    ) -> Result<Self, StoreError> {
+        let state = stored_state(&remains.store, shard)?;
+        let stored = state.as_ref().map(|state| (state.term, state.index)).unwrap_or_default();
+        if stored.1 < log.cut_index {
+            return Err(StoreError(format!("it holds less of shard {shard} than its log needs")));
+        }
+        let last_ms = log.entries.iter().rev().find_map(|entry| {
+            let EntryBody::Data(data) = &entry.body else { return None };
+            Payload::decode(data).map(|(_, wall_ms)| wall_ms).filter(|&wall_ms| wall_ms > 0)
+        });
+        let mut tail = log.entries;
+        // A snapshot may have been installed over the log.
+        let is_continued = stored == (log.cut_term, log.cut_index)
+            || tail.iter().any(|entry| stored == (entry.term, entry.index));
+        tail.retain(|entry| is_continued && entry.index > stored.1);
+        let (term, index) = tail.last().map_or(stored, |entry| (entry.term, entry.index));
+
+        let epoch = state.as_ref().map(|state| state.epoch);
+        let first = || Some(remains.log.genesis.as_ref()?.membership(shard));
+        let before = state.map(|state| state.membership).or_else(first).unwrap_or_default();
+        let mut memberships = Vec::from([before]);
+        for entry in &tail {
+            let EntryBody::Membership(next) = &entry.body else { continue };
+            // A change is proposed only when the one before it is committed.
+            memberships.drain(..memberships.len() - usize::from(entry.index > log.commit));
+            memberships.push(Membership::clone(next));
+        }
+        let (is_complete, intake) = Default::default();
+        Ok(Self {
+            source,
+            index,
+            last_ms,
+            is_complete,
+            tail,
+            shard,
+            term,
+            memberships,
+            epoch,
+            intake,
+        })
+    }
+
+    /// The next piece, from the store of its source.
+    ///
+    /// # Errors
+    /// That store is damaged.
+    pub fn next_piece(&mut self, store: &impl View) -> Result<Option<Piece>, StoreError> {
+        let Some(epoch) = self.epoch else { return Ok(None) };
+        let (pairs, more) =
+            read_pairs(store, (self.shard, epoch), self.intake.last(), PIECE_BYTES)?;
+        self.epoch = more.then_some(epoch);
+        self.intake
+            .accept(self.shard, pairs, &mut Contents::default())
+            .map(Some)
+            .map_err(StoreError)
+    }
+}
+
+const PIECE_BYTES: usize = 256 << 10;

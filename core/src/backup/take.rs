@@ -1,0 +1,339 @@
+//! The caller's side of a backup: which calls it makes, and the bytes that come of them.
+//!
+//! Nothing here is durable. If the caller dies, holds and snapshots end by themselves.
+//!
+//! 1. No shard is held before all have answered, so one shard's outage holds up no other.
+//! 2. No shard is pinned before all were seen held and without a prepared part.
+//! 3. Each try has an id of its own, and only the answers of the present stage count.
+//! 4. The end of the file is written only after all shards.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+use core::{fmt, mem};
+
+use bytes::Bytes;
+
+use super::file::{Header, Summary, Writer};
+use crate::call::{Action, BackupAction, Call, Failure, Reply, TransactionAction};
+use crate::ids::{GroupId, len_u64};
+use crate::shard::backup::Intake;
+use crate::shard::backup::command::{BackupStep, HOLD_TIME};
+use crate::shard::transaction::command::TransactionOutcome;
+use crate::time::Instant;
+
+/// One backup in the making.
+///
+/// Its owner submits what [`Taker::calls`] gives, writes what [`Taker::bytes`] gives, and waits for
+/// a reply or the [`Taker::deadline`], until there is an [`Taker::outcome`].
+#[derive(Debug)]
+pub struct Taker {
+    id: u64,
+    tries: u32,
+    /// How long a step may take.
+    patience: Duration,
+    stage: Stage,
+    /// The shards that have not finished this stage.
+    left: BTreeSet<GroupId>,
+    /// Held shards that are asked again at `due` whether a part is prepared.
+    open: Vec<GroupId>,
+    copying: BTreeMap<GroupId, Intake>,
+    due: Option<Instant>,
+    /// How many `End`s are under way.
+    ending: usize,
+    error: Option<TakeError>,
+    calls: Vec<(Asked, Call)>,
+    writer: Writer,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Resting,
+    Probing,
+    Holding { until: Instant },
+    Pinning,
+    Copying,
+    Over,
+}
+
+/// What a call is for. It comes back with the reply.
+#[derive(Clone, Copy, Debug)]
+pub struct Asked {
+    id: u64,
+    stage: Stage,
+    shard: GroupId,
+    /// None for a question.
+    step: Option<BackupStep>,
+}
+
+/// Why a backup was not completed. The cluster is as it was.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TakeError {
+    /// This shard did not answer in time.
+    Silent(GroupId),
+    /// A transaction stayed open in this shard.
+    Open(GroupId),
+    /// No replica that can be reached has this shard's snapshot.
+    Lost(GroupId),
+    /// A call has failed for another reason.
+    Failed(Failure),
+}
+
+impl fmt::Display for TakeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent(shard) => write!(f, "shard {} does not answer in time", shard.0),
+            Self::Open(shard) => {
+                write!(f, "a transaction is still open in shard {} after 2 s", shard.0)
+            }
+            Self::Lost(shard) => write!(
+                f,
+                "no member has the snapshot of shard {} any more: all its replicas were stopped or \
+                 moved, or the backup stood still for minutes",
+                shard.0
+            ),
+            Self::Failed(failure) => return failure.fmt(f),
+        }?;
+        f.write_str("; see `ring status`, and try again")
+    }
+}
+
+impl core::error::Error for TakeError {}
+
+impl Taker {
+    /// A backup of the cluster that `header` describes. `id` is drawn at random.
+    #[must_use]
+    pub fn new(now: Instant, header: Header, id: u64, patience: Duration) -> Self {
+        let (left, open, copying, error, calls) = Default::default();
+        let (stage, due, writer) = (Stage::Resting, Some(now), Writer::new(header));
+        Self {
+            id,
+            tries: 0,
+            patience,
+            stage,
+            left,
+            open,
+            copying,
+            due,
+            ending: 0,
+            error,
+            calls,
+            writer,
+        }
+    }
+
+    /// The calls that are to be made now.
+    pub fn calls(&mut self, now: Instant) -> Vec<(Asked, Call)> {
+        if self.due.take_if(|due| *due <= now).is_some() {
+            match self.stage {
+                Stage::Resting => self.begin(now, Stage::Probing),
+                Stage::Holding { until } => {
+                    for shard in mem::take(&mut self.open) {
+                        let action = Action::Transaction(TransactionAction::Open { shard });
+                        self.call(shard, None, until, action);
+                    }
+                }
+                Stage::Copying => {
+                    self.due = Some(now + KEEP_EVERY);
+                    self.step_all(BackupStep::Keep, now + KEEP_EVERY);
+                }
+                Stage::Probing | Stage::Pinning | Stage::Over => {}
+            }
+        }
+        mem::take(&mut self.calls)
+    }
+
+    /// When [`Taker::calls`] has more without a reply.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// The next bytes of the file.
+    pub fn bytes(&mut self) -> Vec<Bytes> {
+        mem::take(&mut self.writer.out)
+    }
+
+    /// The bytes so far, and the share of the shards that are complete, in percent.
+    #[must_use]
+    pub fn progress(&self) -> (u64, u64) {
+        let (shards, left) = (u64::from(self.writer.summary.header.shards), self.left.len());
+        let has_begun = matches!(self.stage, Stage::Copying | Stage::Over);
+        let done = if has_begun { shards - len_u64(left) } else { 0 };
+        (self.writer.summary.bytes, done * 100 / shards)
+    }
+
+    /// How it has ended, once the shards were told.
+    #[must_use]
+    pub fn outcome(&self) -> Option<Result<Summary, TakeError>> {
+        let outcome = || self.error.clone().map_or_else(|| Ok(self.writer.summary.clone()), Err);
+        (self.stage == Stage::Over && self.ending == 0).then(outcome)
+    }
+
+    /// The owner gives up.
+    pub fn cancel(&mut self, now: Instant) {
+        if self.stage != Stage::Over {
+            self.fail(now, TakeError::Failed(Failure::Interrupted));
+        }
+    }
+
+    /// A call has ended.
+    pub fn on_reply(&mut self, now: Instant, asked: Asked, result: Result<Reply, Failure>) {
+        let Asked { id, stage, shard, step } = asked;
+        if step == Some(BackupStep::End) {
+            self.ending -= 1;
+            return;
+        }
+        if (id, stage) != (self.id, self.stage) || (stage == Stage::Copying && step.is_some()) {
+            return;
+        }
+        match (stage, result) {
+            (Stage::Copying, Ok(Reply::Pairs { pairs, more })) => {
+                self.on_pairs(now, shard, pairs, more)
+            }
+            (Stage::Copying, Err(Failure::Deadline)) => self.fail(now, TakeError::Lost(shard)),
+            (_, Ok(Reply::Step(TransactionOutcome::Done))) => self.on_done(now, shard),
+            (Stage::Holding { .. }, Ok(Reply::Transactions(open))) if open.prepared == 0 => {
+                self.on_done(now, shard);
+            }
+            (
+                Stage::Holding { .. },
+                Ok(Reply::Step(TransactionOutcome::Locked) | Reply::Transactions(_)),
+            ) => {
+                self.open.push(shard);
+                self.due.get_or_insert(now + ASK_AGAIN);
+            }
+            (_, Err(Failure::Deadline)) if step.is_none() => self.fail(now, TakeError::Open(shard)),
+            (
+                _,
+                Ok(Reply::Step(TransactionOutcome::Aborted))
+                | Err(Failure::Deadline | Failure::OutcomeUnknown),
+            ) => self.try_again(now, shard),
+            (_, other) => {
+                self.fail(now, TakeError::Failed(other.err().unwrap_or(Failure::Malformed)))
+            }
+        }
+    }
+
+    fn begin(&mut self, now: Instant, stage: Stage) {
+        (self.stage, self.due, self.left) = (stage, None, self.shards());
+        match stage {
+            Stage::Resting => self.due = Some(now + HOLD_TIME),
+            Stage::Probing => self.step_all(BackupStep::Keep, now + self.patience),
+            Stage::Holding { until } => self.step_all(BackupStep::Hold, until),
+            Stage::Pinning => self.step_all(BackupStep::Pin, now + self.patience),
+            Stage::Copying => {
+                self.due = Some(now + KEEP_EVERY);
+                (0..AT_ONCE).for_each(|_| self.copy_next(now));
+            }
+            Stage::Over => self.left.clear(),
+        }
+    }
+
+    fn on_done(&mut self, now: Instant, shard: GroupId) {
+        if !self.left.remove(&shard) || !self.left.is_empty() {
+            return;
+        }
+        match self.stage {
+            Stage::Probing => self.begin(now, Stage::Holding { until: now + HOLD_TIME }),
+            Stage::Holding { .. } => self.begin(now, Stage::Pinning),
+            Stage::Pinning => self.begin(now, Stage::Copying),
+            Stage::Copying => {
+                self.writer.end();
+                self.begin(now, Stage::Over);
+            }
+            Stage::Resting | Stage::Over => {}
+        }
+    }
+
+    fn copy_next(&mut self, now: Instant) {
+        if let Some(&shard) = self.left.iter().find(|shard| !self.copying.contains_key(shard)) {
+            self.read(now, shard);
+        }
+    }
+
+    fn read(&mut self, now: Instant, shard: GroupId) {
+        let after = Bytes::copy_from_slice(self.copying.entry(shard).or_default().last());
+        let action = Action::Backup { shard, id: self.id, action: BackupAction::Read { after } };
+        self.call(shard, None, now + self.patience, action);
+    }
+
+    fn on_pairs(&mut self, now: Instant, shard: GroupId, pairs: Bytes, more: bool) {
+        let intake = self.copying.get_mut(&shard).expect("it was asked");
+        // What one replica called more may be removed logs, which the next one has dropped.
+        if more || !pairs.is_empty() || intake.last().is_empty() {
+            if intake.accept(shard, pairs.clone(), &mut self.writer.summary.contents).is_err() {
+                return self.fail(now, TakeError::Failed(Failure::Malformed));
+            }
+            self.writer.frame(shard, pairs);
+        }
+        if more {
+            return self.read(now, shard);
+        }
+        self.copying.remove(&shard);
+        self.step(shard, BackupStep::End, now + HOLD_TIME);
+        self.on_done(now, shard);
+        self.copy_next(now);
+    }
+
+    /// A shard was slow, as in an election. Transactions get their turn before the next try.
+    fn try_again(&mut self, now: Instant, shard: GroupId) {
+        self.tries += 1;
+        if self.stage == Stage::Probing || self.tries == TRIES {
+            return self.fail(now, TakeError::Silent(shard));
+        }
+        self.let_go(now);
+        self.id = self.id.wrapping_add(1);
+        self.begin(now, Stage::Resting);
+    }
+
+    fn fail(&mut self, now: Instant, error: TakeError) {
+        self.let_go(now);
+        (self.stage, self.due, self.error) = (Stage::Over, None, Some(error));
+    }
+
+    /// Ends the holds and snapshots of this try.
+    fn let_go(&mut self, now: Instant) {
+        self.open.clear();
+        if self.stage != Stage::Copying {
+            self.left = self.shards();
+        }
+        if !matches!(self.stage, Stage::Resting | Stage::Probing) {
+            self.step_all(BackupStep::End, now + HOLD_TIME);
+        }
+    }
+
+    fn shards(&self) -> BTreeSet<GroupId> {
+        (1..=self.writer.summary.header.shards).map(GroupId).collect()
+    }
+
+    fn step_all(&mut self, step: BackupStep, deadline: Instant) {
+        for shard in self.left.clone() {
+            self.step(shard, step, deadline);
+        }
+    }
+
+    fn step(&mut self, shard: GroupId, step: BackupStep, deadline: Instant) {
+        self.ending += usize::from(step == BackupStep::End);
+        let action = Action::Backup { shard, id: self.id, action: BackupAction::Step(step) };
+        self.call(shard, Some(step), deadline, action);
+    }
+
+    fn call(
+        &mut self,
+        shard: GroupId,
+        step: Option<BackupStep>,
+        deadline: Instant,
+        action: Action,
+    ) {
+        let asked = Asked { id: self.id, stage: self.stage, shard, step };
+        self.calls.push((asked, Call { deadline, partition: Default::default(), action }));
+    }
+}
+
+/// Shards that are copied at once, each with one question under way.
+const AT_ONCE: usize = 4;
+const TRIES: u32 = 3;
+const ASK_AGAIN: Duration = Duration::from_millis(5);
+const KEEP_EVERY: Duration = Duration::from_secs(30);

@@ -1,0 +1,106 @@
+//! A shard's side of backups. `docs/design/backups.md` describes the protocol.
+//!
+//! 1. No part is prepared and nothing is decided from a `Hold` to the end of its `Pin`'s entry.
+//! 2. All snapshots of one backup show the same entry, so any replica can go on for another.
+//! 3. A replica keeps a snapshot no longer than the shard keeps its record.
+//!
+//! | file | what it is |
+//! |---|---|
+//! | [`command`] | what is asked |
+//! | `pinned` | the snapshots that a replica keeps |
+//! | `piece` | a shard's keys outside of a cluster: how they are checked, and what they mean |
+//! | `refound` | what makes them the state of a new cluster |
+
+pub mod command;
+
+mod piece;
+mod pinned;
+mod refound;
+
+pub use piece::{Contents, Found, Piece};
+pub use refound::Settled;
+
+pub(crate) use piece::{Intake, read_pairs, stored_state};
+pub(super) use pinned::Pinned;
+pub(crate) use refound::refound;
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use self::command::{BACKUPS_MAX, BackupStep, HOLD_TIME, PIN_TIME};
+use super::key::BACKUP;
+use super::records::{Records, decode};
+use super::transaction::command::TransactionOutcome;
+use crate::time::nanos;
+
+/// The backups that are under way in one group.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Backups {
+    pub(super) all: Records<BACKUP, 0, u64, Backup>,
+    /// For the worker to take: those that the last entry has pinned.
+    pub(super) pinning: Vec<u64>,
+}
+
+/// One of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Backup {
+    /// It is not pinned yet.
+    holds: bool,
+    until: u64,
+}
+
+impl Backup {
+    /// A stored record with its id. None when it is damaged.
+    pub(super) fn decode(suffix: &[u8], value: &[u8]) -> Option<(u64, Self)> {
+        Some((decode(suffix.strip_prefix(&[BACKUP, 0])?)?, decode(value)?))
+    }
+}
+
+impl Backups {
+    pub(super) fn apply(
+        &mut self,
+        (id, step): (u64, BackupStep),
+        now: u64,
+        has_parts: bool,
+    ) -> TransactionOutcome {
+        let lasting =
+            |holds, time: Duration| Backup { holds, until: now.saturating_add(nanos(time)) };
+        match (step, self.all.get(&id).map(|backup| backup.holds)) {
+            (BackupStep::Keep, Some(false)) => self.all.insert(id, lasting(false, PIN_TIME)),
+            (BackupStep::Keep, _) => {}
+            (BackupStep::Hold, None) => {
+                let oldest = self.all.iter().min_by_key(|&(_, backup)| backup).map(|(&id, _)| id);
+                if let Some(oldest) = oldest.filter(|_| self.all.len() >= BACKUPS_MAX) {
+                    self.all.remove(&oldest);
+                }
+                self.all.insert(id, lasting(true, HOLD_TIME));
+                if has_parts {
+                    return TransactionOutcome::Locked;
+                }
+            }
+            (BackupStep::Pin, Some(true)) if !has_parts => {
+                self.all.insert(id, lasting(false, PIN_TIME));
+                self.pinning.push(id);
+            }
+            (BackupStep::Hold | BackupStep::Pin, _) => return TransactionOutcome::Aborted,
+            (BackupStep::End, _) => drop(self.all.remove(&id)),
+        }
+        TransactionOutcome::Done
+    }
+
+    /// Whether transactions over several shards have to wait.
+    pub(super) fn hold(&self) -> bool {
+        !self.pinning.is_empty() || self.all.values().any(|backup| backup.holds)
+    }
+
+    pub(super) fn expire(&mut self, now: u64) {
+        self.all.remove_if(|backup| backup.until <= now);
+    }
+
+    /// The shard time at which the next one ends.
+    pub(super) fn due(&self) -> Option<u64> {
+        self.all.values().map(|backup| backup.until).min()
+    }
+}

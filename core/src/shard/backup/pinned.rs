@@ -1,0 +1,46 @@
+//! The snapshots that the replicas of one store keep for backups. They end with the process.
+
+use alloc::collections::BTreeMap;
+
+use super::read_pairs;
+use crate::ids::{Epoch, GroupId};
+use crate::shard::command::Answer;
+use crate::shard::state::State;
+use crate::store::{StoreError, View};
+
+/// By group and backup.
+pub(in crate::shard) struct Pinned<V> {
+    all: BTreeMap<(GroupId, u64), (V, Epoch)>,
+    chunk_bytes: usize,
+}
+
+impl<V: View> Pinned<V> {
+    pub(in crate::shard) fn new(chunk_bytes: usize) -> Self {
+        Self { all: BTreeMap::new(), chunk_bytes }
+    }
+
+    /// Keeps a snapshot that has all of `state`.
+    pub(in crate::shard) fn pin(&mut self, id: u64, state: &State, snapshot: V) {
+        self.all.insert((state.meta.group, id), (snapshot, state.epoch));
+    }
+
+    /// Drops the snapshots of a group for which it has no record.
+    pub(in crate::shard) fn follow(&mut self, group: GroupId, state: Option<&State>) {
+        let is_over = |(_, id): &(GroupId, u64), _: &mut (V, Epoch)| {
+            state.is_none_or(|state| !state.backups.all.contains_key(id))
+        };
+        self.all.extract_if((group, 0)..=(group, u64::MAX), is_over).for_each(drop);
+    }
+
+    /// Some of the pairs that follow the suffix `after`.
+    pub(in crate::shard) fn read(
+        &self,
+        group: GroupId,
+        id: u64,
+        after: &[u8],
+    ) -> Result<Answer, StoreError> {
+        let Some((view, epoch)) = self.all.get(&(group, id)) else { return Ok(Answer::NoCursor) };
+        let (pairs, more) = read_pairs(view, (group, *epoch), after, self.chunk_bytes)?;
+        Ok(Answer::Pairs { pairs, more })
+    }
+}

@@ -1,0 +1,40 @@
+//! The worker's part in backups: it takes their snapshots between two entries.
+
+use alloc::vec::Vec;
+use core::mem;
+
+use super::{Stop, Worker, apply, state_of};
+use crate::ids::GroupId;
+use crate::raft::message::Entry;
+use crate::shard::command::ItemOutcome;
+use crate::store::{Store, StoreDone};
+
+impl<S: Store> Worker<S> {
+    /// Applies entries, and takes a snapshot behind each one that pins a backup.
+    pub(super) fn apply_and_pin(
+        &mut self,
+        group: GroupId,
+        mut entries: &[Entry],
+        answers: bool,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<Vec<Vec<ItemOutcome>>, Stop> {
+        let mut outcomes = Vec::with_capacity(if answers { entries.len() } else { 0 });
+        loop {
+            let state = state_of(&mut self.groups, group);
+            let wanted = answers.then_some(&mut outcomes);
+            entries = apply::apply(state, &self.store, &mut self.pending, entries, wanted)?;
+            if state.touch() {
+                self.touched.push(group);
+            }
+            if state.backups.pinning.is_empty() {
+                self.reader.pinned.follow(group, Some(state));
+                return Ok(outcomes);
+            }
+            self.flush_group(group, done)?;
+            let state = state_of(&mut self.groups, group);
+            for id in mem::take(&mut state.backups.pinning) {
+                self.reader.pinned.pin(id, state, self.store.snapshot());
+            }
+        }
+    }
+}

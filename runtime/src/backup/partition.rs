@@ -1,0 +1,196 @@
+//! Brings one partition of a backup into a running cluster, by plain writes.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Seek;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::backup::{Found, Piece};
+use ring_core::io::Failure;
+use ring_core::shard::command::Change;
+use tokio::task::JoinSet;
+
+use super::control::Job;
+use super::read::Input;
+use super::{BackupError, Control};
+use crate::error::{Error, OpenError, ScanError};
+use crate::partition::Partition;
+use crate::scan::{Range, Scan};
+
+/// How a partition is restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionRestore {
+    /// Its name in the backup. None: the same.
+    pub from: Option<String>,
+    /// Whether it may hold keys. Those that the backup lacks are removed.
+    pub replace: bool,
+}
+
+impl Partition {
+    /// Writes the keys that a backup has of a partition into this one, with new revisions, and
+    /// says how many they are. Keys with a time to live get what they had left; those that lived
+    /// with a node are left out.
+    ///
+    /// The whole file is checked before anything changes. The keys then arrive in batches, in order,
+    /// so readers may see a mix: stop the partition's writers first.
+    ///
+    /// # Errors
+    /// See [`BackupError`]. After one in the middle, repeat the call with `replace`.
+    pub async fn restore(
+        &self,
+        file: impl Into<PathBuf>,
+        how: PartitionRestore,
+        control: Control,
+    ) -> Result<u64, BackupError> {
+        let (partition, path) = (self.clone(), file.into());
+        control.run(move |job| restore(&partition, &path, &how, job)).await
+    }
+}
+
+fn restore(
+    into: &Partition,
+    path: &Path,
+    how: &PartitionRestore,
+    job: &mut Job<'_>,
+) -> Result<u64, BackupError> {
+    // It is opened once: a newer backup may take its name meanwhile.
+    let mut file = File::open(path).map_err(BackupError::io(path, "read"))?;
+    let mut input = || {
+        let again = file.rewind().and_then(|()| file.try_clone());
+        Input::of_file(path.into(), again.map_err(BackupError::io(path, "read twice"))?)
+    };
+    let name = how.from.as_deref().unwrap_or(into.name());
+    let ends = survey(input()?, name, job)?;
+    let executor = tokio::runtime::Builder::new_current_thread().build();
+    let executor = executor.map_err(OpenError::System)?;
+    if !how.replace && executor.block_on(next_key(&mut into.scan(Range::all().limit(1))))?.is_some()
+    {
+        return Err(BackupError::NotEmpty(into.name().into()));
+    }
+    let (from, batch, bytes, keys) = Default::default();
+    let mut copy = Copy { into, name, replace: how.replace, ends, from, batch, bytes, keys };
+    input()?.read(job, |piece, job| executor.block_on(copy.piece(&piece, job)))?;
+    executor.block_on(copy.remove_others(&BTreeMap::new(), Range::all(), job))?;
+    Ok(copy.keys)
+}
+
+/// Checks the backup, and answers the time that each key of the partition has left, if it ends.
+fn survey(input: Input, name: &str, job: &mut Job<'_>) -> Result<Ends, BackupError> {
+    let (mut ends, mut is_there) = (Ends::new(), false);
+    input.read(job, |piece, _| {
+        for found in piece.found() {
+            is_there |=
+                matches!(found, Found::Key { partition, .. } if partition == name.as_bytes());
+            if let Found::End { partition, key, left } = found
+                && partition == name.as_bytes()
+            {
+                ends.insert(key.into(), left);
+            }
+        }
+        Ok(())
+    })?;
+    if is_there { Ok(ends) } else { Err(BackupError::NoPartition(name.into())) }
+}
+
+type Ends = BTreeMap<Vec<u8>, Duration>;
+
+struct Copy<'a> {
+    into: &'a Partition,
+    name: &'a str,
+    replace: bool,
+    ends: Ends,
+    /// The last key that is restored.
+    from: Option<Bytes>,
+    /// Changes that are not sent yet, and their bytes.
+    batch: Vec<Change<Bytes>>,
+    bytes: usize,
+    keys: u64,
+}
+
+impl Copy<'_> {
+    async fn piece(&mut self, piece: &Piece, job: &Job<'_>) -> Result<(), BackupError> {
+        let shared = |part| piece.bytes().slice_ref(part);
+        let its = piece.found().filter_map(|found| {
+            let Found::Key { partition, key, value, .. } = found else { return None };
+            let is_wanted =
+                partition == self.name.as_bytes() && self.ends.get(key) != Some(&Duration::ZERO);
+            is_wanted.then(|| (shared(key), shared(value)))
+        });
+        let its: BTreeMap<Bytes, Bytes> = its.collect();
+        let Some(last) = its.keys().next_back().cloned() else { return Ok(()) };
+        self.remove_others(&its, Range::all().to(last.clone()), job).await?;
+        self.from = Some(last);
+        let mut living = JoinSet::new();
+        for (key, value) in its {
+            self.keys += 1;
+            let Some(&left) = self.ends.get(&key[..]) else {
+                self.change(key, Some(value)).await?;
+                continue;
+            };
+            let into = self.into.clone();
+            living.spawn(async move { into.put_for(key, value, left).await });
+            if living.len() >= LIVING_AT_ONCE {
+                std::mem::take(&mut living)
+                    .join_all()
+                    .await
+                    .into_iter()
+                    .try_for_each(|put| put.map(drop))?;
+            }
+        }
+        living.join_all().await.into_iter().try_for_each(|put| put.map(drop))?;
+        Ok(self.flush().await?)
+    }
+
+    /// Removes the keys behind the last restored one and within `range`, unless they are `kept`.
+    async fn remove_others(
+        &mut self,
+        kept: &BTreeMap<Bytes, Bytes>,
+        range: Range,
+        job: &Job<'_>,
+    ) -> Result<(), BackupError> {
+        if !self.replace {
+            return Ok(());
+        }
+        let mut scan = self.into.scan(range.from(self.from.clone().unwrap_or_default()));
+        while let Some(key) = next_key(&mut scan).await? {
+            job.go_on()?;
+            if !kept.contains_key(&key) && self.from.as_ref() != Some(&key) {
+                // A copy, so that the batch does not keep the values of its pages.
+                self.change(Bytes::copy_from_slice(&key), None).await?;
+            }
+        }
+        Ok(self.flush().await?)
+    }
+
+    async fn change(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Error> {
+        let limits = &self.into.shared().options.limits;
+        let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
+        if self.batch.len() >= limits.batch_ops || self.bytes + bytes > limits.batch_bytes {
+            self.flush().await?;
+        }
+        self.bytes += bytes;
+        self.batch.push(Change { key, value });
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        if !self.batch.is_empty() {
+            self.bytes = 0;
+            self.into.batch(std::mem::take(&mut self.batch)).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn next_key(scan: &mut Scan) -> Result<Option<Bytes>, Error> {
+    match scan.next().await {
+        Ok(item) => Ok(item.map(|item| item.key)),
+        Err(ScanError::Call(error)) => Err(error),
+        Err(ScanError::Interrupted { .. }) => Err(Failure::Interrupted.into()),
+    }
+}
+
+/// No batch takes keys with a time to live, so this many are put at once.
+const LIVING_AT_ONCE: usize = 256;

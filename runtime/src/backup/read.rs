@@ -1,0 +1,150 @@
+//! Reads a backup: for a check, for a list, and for the restores.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use ring_core::backup::{Found, Piece, Reader, Summary};
+use ring_core::ids::len_u64;
+use ring_core::shard::command::show_name;
+
+use super::control::Job;
+use super::{BackupError, Control};
+
+/// Where a backup is read from. A path converts into it.
+pub enum Source {
+    /// A file.
+    File(PathBuf),
+    /// Anything else. It is read to its end.
+    Stream(Box<dyn Read + Send>),
+}
+
+impl<P: AsRef<Path>> From<P> for Source {
+    fn from(path: P) -> Self {
+        Self::File(path.as_ref().into())
+    }
+}
+
+/// What a backup holds, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Listing {
+    /// Partitions, with their keys.
+    pub partitions: BTreeMap<String, Size>,
+    /// Semaphores, with their permits.
+    pub semaphores: BTreeMap<String, u32>,
+    /// Topics, with their logs.
+    pub topics: BTreeMap<String, Size>,
+    /// Procs, with their topics.
+    pub procs: BTreeMap<String, String>,
+}
+
+/// The size of a partition or of a topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    /// Keys or logs.
+    pub count: u64,
+    /// Bytes of keys and values, or of bodies.
+    pub bytes: u64,
+}
+
+/// Checks every byte of a backup.
+///
+/// # Errors
+/// [`BackupError::File`] says what is wrong with it, and where.
+pub async fn check(from: impl Into<Source>, control: Control) -> Result<Summary, BackupError> {
+    let source = from.into();
+    control.run(|job| Input::open(source)?.read(job, |_, _| Ok(()))).await
+}
+
+/// Checks a backup, and says what is in it. All names are held in memory.
+///
+/// # Errors
+/// As [`check`].
+pub async fn list(
+    from: impl Into<Source>,
+    control: Control,
+) -> Result<(Summary, Listing), BackupError> {
+    let (source, mut listing) = (from.into(), Listing::default());
+    let list = move |job: &mut Job<'_>| {
+        let summary = Input::open(source)?.read(job, |piece, _| {
+            piece.found().for_each(|found| listing.add(found));
+            Ok(())
+        })?;
+        Ok((summary, listing))
+    };
+    control.run(list).await
+}
+
+impl Listing {
+    fn add(&mut self, found: Found<'_>) {
+        match found {
+            Found::Key { partition, key, value, .. } => {
+                let size = self.partitions.entry(show_name(partition)).or_default();
+                size.count += 1;
+                size.bytes += len_u64(key.len() + value.len());
+            }
+            Found::Semaphore { name, permits } => {
+                self.semaphores.insert(show_name(name), permits);
+            }
+            Found::Topic { name, logs, bytes } => {
+                self.topics.insert(show_name(&name), Size { count: logs, bytes });
+            }
+            Found::Proc { name, topic } => {
+                self.procs.insert(show_name(&name), show_name(&topic));
+            }
+            Found::End { .. } => {}
+        }
+    }
+}
+
+/// A backup whose header was read.
+pub(super) struct Input {
+    pub(super) reader: Reader<Box<ReadBytes>>,
+    /// 0: it is not known.
+    length: u64,
+}
+
+type ReadBytes = dyn FnMut(usize) -> Result<Bytes, BackupError>;
+
+impl Input {
+    pub(super) fn open(source: Source) -> Result<Self, BackupError> {
+        match source {
+            Source::Stream(stream) => Self::of("-".into(), stream, 0),
+            Source::File(path) => {
+                let file = File::open(&path).map_err(BackupError::io(&path, "read"))?;
+                Self::of_file(path, file)
+            }
+        }
+    }
+
+    pub(super) fn of_file(path: PathBuf, file: File) -> Result<Self, BackupError> {
+        let length = file.metadata().map_or(0, |found| found.len());
+        Self::of(path, file, length)
+    }
+
+    fn of(path: PathBuf, mut from: impl Read + 'static, length: u64) -> Result<Self, BackupError> {
+        let read: Box<ReadBytes> = Box::new(move |wanted| {
+            let mut bytes = Vec::with_capacity(wanted);
+            let read = from.by_ref().take(len_u64(wanted)).read_to_end(&mut bytes);
+            read.map(|_| bytes.into()).map_err(BackupError::io(&path, "read"))
+        });
+        Ok(Self { reader: Reader::open(read)?, length })
+    }
+
+    /// Shows `take` all pieces. Only success says that the backup is whole.
+    pub(super) fn read(
+        mut self,
+        job: &mut Job<'_>,
+        mut take: impl FnMut(Piece, &Job<'_>) -> Result<(), BackupError>,
+    ) -> Result<Summary, BackupError> {
+        while let Some(piece) = self.reader.next_piece()? {
+            take(piece, job)?;
+            let bytes = self.reader.summary().bytes;
+            job.report(bytes, (bytes * 100).checked_div(self.length))?;
+        }
+        Ok(self.reader.summary())
+    }
+}

@@ -1,0 +1,132 @@
+//! Founds a cluster from the directories that are left after a majority was lost.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use ring_core::backup::{Remains, Salvage};
+use ring_core::genesis::Genesis;
+use ring_core::ids::{GroupId, LogIndex, len_u64};
+use ring_core::shard::transaction::command::TxnId;
+
+use super::control::Job;
+use super::restore::Site;
+use super::{BackupError, Control, NewMember};
+use crate::directory::{Segments, lock_to_read};
+use crate::store::{Untouched, store_error};
+
+/// What a recovery has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// The name of the new cluster.
+    pub cluster: String,
+    /// All shards, in order.
+    pub shards: Vec<RecoveredShard>,
+}
+
+/// What a recovery has found of one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveredShard {
+    /// The shard.
+    pub shard: GroupId,
+    /// The directory with its newest state; none: no directory has it.
+    pub from: Option<PathBuf>,
+    /// The last entry of that state.
+    pub index: LogIndex,
+    /// When that was written, in milliseconds since 1970, if the log still says it.
+    pub last_ms: Option<u64>,
+    /// What may be missing.
+    pub missing: Missing,
+    /// Transactions whose parts were dropped, since the deciding shard has no decision.
+    pub dropped: Vec<TxnId>,
+}
+
+/// What a shard may lack after a recovery. Unless no shard lacks anything, a transaction over
+/// several may be there in part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Missing {
+    /// No acknowledged write, provided that each directory is its member's last state.
+    Nothing,
+    /// Its last writes: the lost members may have acknowledged some alone.
+    LastWrites,
+    /// Everything: it begins empty.
+    All,
+}
+
+/// Founds a cluster of one member from the newest state of each shard in `dirs`, as
+/// [`restore`](super::restore()) does from a backup. Their members must be stopped. Nothing in these
+/// directories changes.
+///
+/// # Errors
+/// See [`BackupError`]. A damaged directory is named: leave it out.
+pub async fn recover(
+    dirs: impl IntoIterator<Item = impl Into<PathBuf>>,
+    member: NewMember,
+    control: Control,
+) -> Result<Recovered, BackupError> {
+    let dirs: Vec<PathBuf> = dirs.into_iter().map(Into::into).collect();
+    control.run(move |job| recover_from(&dirs, member, job)).await
+}
+
+fn recover_from(
+    dirs: &[PathBuf],
+    member: NewMember,
+    job: &mut Job<'_>,
+) -> Result<Recovered, BackupError> {
+    let lock = |dir: &PathBuf| lock_to_read(dir)?.ok_or_else(|| BackupError::NoMember(dir.clone()));
+    let _locks = dirs.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
+    let mut remains = dirs.iter().map(|dir| read(dir)).collect::<Result<Vec<_>, _>>()?;
+    let old = cluster_of(dirs, &remains)?;
+    let mut site = Site::open(member, old.name.clone(), old.shards, old.replication)?;
+    let (mut shards, mut tails, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
+    for shard in old.groups() {
+        let (from, index, last_ms, dropped) = Default::default();
+        let mut found =
+            RecoveredShard { shard, from, index, last_ms, missing: Missing::All, dropped };
+        let newest = Salvage::of(&mut remains, shard);
+        if let Some(mut newest) = newest.map_err(|(at, error)| store_error(&dirs[at])(error))? {
+            let (dir, store) = (&dirs[newest.source], &remains[newest.source].store);
+            while let Some(piece) = newest.next_piece(store).map_err(store_error(dir))? {
+                bytes += len_u64(piece.bytes().len());
+                site.loader.add(piece)?;
+                job.report(bytes, Some(u64::from(shard.0 - 1) * 100 / u64::from(old.shards)))?;
+            }
+            (found.from, found.index, found.last_ms) =
+                (Some(dir.clone()), newest.index, newest.last_ms);
+            found.missing = if newest.is_complete { Missing::Nothing } else { Missing::LastWrites };
+            tails.insert(shard, newest.tail);
+        }
+        shards.push(found);
+    }
+    job.report(bytes, Some(100))?;
+    let cluster = site.new.cluster.clone();
+    for (shard, settled) in shards.iter_mut().zip(site.found(tails)?) {
+        shard.dropped = settled.dropped;
+    }
+    Ok(Recovered { cluster, shards })
+}
+
+fn read(dir: &Path) -> Result<Remains<Untouched>, BackupError> {
+    let log = Segments::of(&dir.join("log"))?.recover()?;
+    if !log.founded {
+        return Err(BackupError::NoMember(dir.into()));
+    }
+    Ok(Remains { log, store: Untouched::open(&dir.join("store"))? })
+}
+
+/// The one cluster of which the directories are different members.
+fn cluster_of(dirs: &[PathBuf], remains: &[Remains<Untouched>]) -> Result<Genesis, BackupError> {
+    let first = remains.first().and_then(|first| first.log.genesis.clone());
+    let first = first.ok_or_else(|| BackupError::NoMember(PathBuf::new()))?;
+    let mut births = BTreeMap::new();
+    for (dir, Remains { log, .. }) in dirs.iter().zip(remains) {
+        if log.genesis.as_ref().is_none_or(|genesis| genesis.cluster != first.cluster) {
+            return Err(BackupError::TwoClusters(dirs[0].clone(), dir.clone()));
+        }
+        if let Some(other) = births.insert(log.birth, dir) {
+            return Err(BackupError::SameMember(other.clone(), dir.clone()));
+        }
+    }
+    Ok(first)
+}

@@ -1,0 +1,91 @@
+//! Takes a backup: makes the calls that core's `Taker` asks for, and writes its bytes.
+
+use std::io;
+use std::sync::mpsc;
+
+use ring_core::backup::{Header, Summary, Taker};
+use ring_core::io::Failure;
+
+use super::control::{Job, REPORT_EVERY};
+use super::target::Output;
+use super::{BackupError, Control, Target};
+use crate::error::{Error, OpenError};
+use crate::node::Node;
+
+impl Node {
+    /// Copies the whole cluster while calls go on. The backup has every write that was acknowledged
+    /// before this call, each shard as of one moment, and never half of a transaction.
+    ///
+    /// Transactions over several shards wait until those under way have ended, 2 s at most. Each
+    /// step may take the node's deadline.
+    ///
+    /// # Errors
+    /// See [`BackupError`]. An earlier backup in the same file is as it was.
+    pub async fn backup(
+        &self,
+        to: impl Into<Target>,
+        control: Control,
+    ) -> Result<Summary, BackupError> {
+        let (node, target) = (self.clone(), to.into());
+        let take = move |job: &mut Job<'_>| {
+            let mut output = Output::open(target)?;
+            let summary = node.take_backup(&mut output, job)?;
+            output.finish().map(|()| summary)
+        };
+        control.run(take).await
+    }
+
+    fn take_backup(&self, output: &mut Output, job: &mut Job<'_>) -> Result<Summary, BackupError> {
+        let (shared, clock) = (&self.inner.shared, self.inner.shared.clock);
+        let genesis = shared.events.genesis().expect("a node that is up knows its cluster");
+        let header = Header {
+            cluster: genesis.name.clone(),
+            cluster_id: genesis.cluster,
+            shards: genesis.shards,
+            replication: self.replication(),
+            begun_ms: clock.now().wall_ms,
+        };
+        let mut taker = Taker::new(clock.instant(), header, draw()?, shared.options.deadline);
+        let (tell, replies) = mpsc::channel();
+        let mut problem = None;
+        loop {
+            for (asked, call) in taker.calls(clock.instant()) {
+                let (time, done) = (call.deadline.since(clock.instant()), tell.clone());
+                let done = move |_, result| drop(done.send((asked, result)));
+                if let Err(refused) = self.submit("", call.action, Some(time), done) {
+                    drop(tell.send((asked, Err(refused))));
+                }
+            }
+            if problem.is_none() {
+                let (bytes, percent) = taker.progress();
+                let written = taker.bytes().iter().try_for_each(|bytes| output.write(bytes));
+                problem = written.and_then(|()| job.report(bytes, Some(percent))).err();
+                if problem.is_some() {
+                    taker.cancel(clock.instant());
+                    continue;
+                }
+            }
+            if let Some(outcome) = taker.outcome() {
+                return problem.map_or_else(|| Ok(outcome?), Err);
+            }
+            let wait = taker.deadline().map_or(REPORT_EVERY, |at| at.since(clock.instant()));
+            let Ok((asked, result)) = replies.recv_timeout(wait.min(REPORT_EVERY)) else {
+                continue;
+            };
+            let result = result.map_err(|error| {
+                let Error::Failed(failure) = error else {
+                    problem.get_or_insert(error.into());
+                    taker.cancel(clock.instant());
+                    return Failure::Interrupted;
+                };
+                failure
+            });
+            taker.on_reply(clock.instant(), asked, result);
+        }
+    }
+}
+
+/// A random number.
+pub(super) fn draw() -> Result<u64, OpenError> {
+    getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))
+}

@@ -1,0 +1,138 @@
+//! Where a backup is written. A file appears under its name only when it is whole and durable.
+
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use ring_core::backup::FileError;
+
+use super::read::Input;
+use super::{BackupError, Source};
+use crate::directory::sync_directory;
+
+/// Where a backup goes. A path converts into it.
+pub enum Target {
+    /// A file that only its owner may read. It replaces an earlier backup once it is whole, and is
+    /// called `NAME.part` until then.
+    File(PathBuf),
+    /// Anything else. After an error it has the beginning of a backup, which no restore takes.
+    Stream(Box<dyn Write + Send>),
+}
+
+impl<P: AsRef<Path>> From<P> for Target {
+    fn from(path: P) -> Self {
+        Self::File(path.as_ref().into())
+    }
+}
+
+/// An open target.
+pub(super) enum Output {
+    File(Part),
+    Stream(PathBuf, Box<dyn Write + Send>),
+}
+
+/// A file in the making. It is removed unless it is finished.
+pub(super) struct Part {
+    file: File,
+    path: PathBuf,
+    /// Where it goes when it is whole; none: it is there.
+    place: Option<PathBuf>,
+    /// Bytes since the system was last asked to write them out.
+    cached: usize,
+}
+
+impl Output {
+    pub(super) fn open(target: Target) -> Result<Self, BackupError> {
+        let path = match target {
+            Target::Stream(stream) => return Ok(Self::Stream("-".into(), stream)),
+            Target::File(path) => path,
+        };
+        if path.exists() && !path.is_file() {
+            let device = OpenOptions::new().write(true).open(&path);
+            let device = device.map_err(BackupError::io(&path, "write"))?;
+            return Ok(Self::Stream(path, Box::new(device)));
+        }
+        // A link stays, and leads to the new backup.
+        let place = path.canonicalize().or_else(|_| std::path::absolute(&path));
+        Part::open(place.map_err(BackupError::io(&path, "find"))?).map(Self::File)
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
+        match self {
+            Self::File(part) => part.write(bytes).map_err(BackupError::io(&part.path, "write")),
+            Self::Stream(path, to) => to.write_all(bytes).map_err(BackupError::io(path, "write")),
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Result<(), BackupError> {
+        match &mut self {
+            Self::File(part) => part.finish().map_err(BackupError::io(&part.path, "write")),
+            Self::Stream(path, to) => to.flush().map_err(BackupError::io(path, "write")),
+        }
+    }
+}
+
+impl Part {
+    fn open(place: PathBuf) -> Result<Self, BackupError> {
+        let path = place.with_added_extension("part");
+        if place.exists() {
+            match Input::open(Source::from(&place)) {
+                Err(BackupError::File(FileError::NoBackup)) => {
+                    return Err(BackupError::Exists(place));
+                }
+                Ok(_) | Err(BackupError::File(_)) => {}
+                Err(unread) => return Err(unread),
+            }
+        }
+        if path.is_symlink() {
+            return Err(BackupError::Exists(path));
+        }
+        let take = || -> Result<File, TryLockError> {
+            let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
+            let file = file.map_err(TryLockError::Error)?;
+            file.try_lock()?;
+            // Its last owner may have renamed it in between.
+            let number = |found: io::Result<fs::Metadata>| found.ok().map(|found| found.ino());
+            if number(file.metadata()) != number(path.metadata()) {
+                return Err(TryLockError::WouldBlock);
+            }
+            file.set_len(0).map(|()| file).map_err(TryLockError::Error)
+        };
+        match take() {
+            Ok(file) => Ok(Self { file, path, place: Some(place), cached: 0 }),
+            Err(TryLockError::WouldBlock) => Err(BackupError::Busy(place)),
+            Err(TryLockError::Error(error)) => Err(BackupError::io(&path, "create")(error)),
+        }
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.cached += bytes.len();
+        if self.cached >= CACHED_MAX {
+            self.cached = 0;
+            // Gigabytes in one last sync would hold up the logs on the same disk. It is only advice.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+        }
+        self.file.write_all(bytes)
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.path, self.place.as_ref().expect("it is finished once"))?;
+        self.place = None;
+        self.path.parent().map_or(Ok(()), sync_directory)
+    }
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        if self.place.is_some()
+            && let Err(error) = fs::remove_file(&self.path)
+        {
+            tracing::warn!(file = %self.path.display(), %error, "cannot remove an unfinished backup");
+        }
+    }
+}
+
+const CACHED_MAX: usize = 8 << 20;

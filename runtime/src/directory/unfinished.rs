@@ -1,0 +1,80 @@
+//! A data directory that a restore fills. It gets its marker last, so no member starts on a part.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::ops::Deref;
+use std::path::Path;
+
+use super::{
+    Directory, MARKER, foreign_entry, sync_above, sync_directory, take_lock, write_marker,
+};
+use crate::error::OpenError;
+
+/// Locked. Unless it is finished, its log and store are removed when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Unfinished(Directory);
+
+impl Unfinished {
+    /// Takes a directory that is new, empty or unfinished. None: it holds something else.
+    pub(crate) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
+        fs::create_dir_all(path).map_err(OpenError::directory(path, "create"))?;
+        let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
+        let is_ours = path.join(MARKER).exists() || path.join(UNFINISHED).exists();
+        if !is_ours && foreign_entry(&path)?.is_some() {
+            return Ok(None);
+        }
+        let directory = Self(Directory { lock: take_lock(&path)?, path: path.clone() });
+        if directory.is_finished() {
+            return Ok(None);
+        }
+        let begin = || -> io::Result<()> {
+            File::create(path.join(UNFINISHED))?;
+            directory.clear()?;
+            sync_directory(&path)
+        };
+        begin().map_err(OpenError::directory(&path, "write to"))?;
+        sync_above(&path).map(|()| Some(directory))
+    }
+
+    /// Log and store are whole and durable.
+    pub(crate) fn finish(self) -> Result<(), OpenError> {
+        write_marker(&self.path)?;
+        let removed = fs::remove_file(self.path.join(UNFINISHED));
+        removed
+            .and_then(|()| sync_directory(&self.path))
+            .map_err(OpenError::directory(&self.path, "write to"))
+    }
+
+    /// In doubt it is.
+    fn is_finished(&self) -> bool {
+        self.path.join(MARKER).try_exists().unwrap_or(true)
+    }
+
+    fn clear(&self) -> io::Result<()> {
+        [self.log(), self.store()].iter().try_for_each(|part| match fs::remove_dir_all(part) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        })
+    }
+}
+
+impl Deref for Unfinished {
+    type Target = Directory;
+
+    fn deref(&self) -> &Directory {
+        &self.0
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if !self.is_finished()
+            && let Err(error) = self.clear()
+        {
+            tracing::warn!(dir = %self.path.display(), %error, "cannot remove an unfinished restore");
+        }
+    }
+}
+
+/// It stays after an error: a member that was started there would else found an empty cluster.
+pub(super) const UNFINISHED: &str = "UNFINISHED";

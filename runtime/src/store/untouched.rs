@@ -1,0 +1,111 @@
+//! A store that is read and not changed.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ring_core::store::{Store, StoreError, View, WriteBatch};
+
+use super::list::{self, CURRENT, List, MARKER, TABLES};
+use super::tables::Tables;
+use super::version::Version;
+use crate::error::OpenError;
+use crate::scarce::Patience;
+
+/// A temporary copy of a store, with links to its tables. Opening the store itself would change it.
+pub(super) struct Aside(PathBuf);
+
+impl Aside {
+    pub(super) fn of(store: &Path, list: &List) -> Result<Self, OpenError> {
+        let place = std::env::temp_dir();
+        let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
+        let dir = place.join(format!("ring-fsck-{seed:016x}"));
+        let copy = || -> io::Result<Self> {
+            DirBuilder::new().mode(0o700).create(&dir)?;
+            let aside = Self(dir.clone());
+            let store = store.canonicalize()?;
+            for file in [Path::new(MARKER), Path::new(CURRENT), &list.file] {
+                let name = file.file_name().unwrap_or_default();
+                fs::copy(store.join(name), dir.join(name))?;
+            }
+            fs::create_dir(dir.join(TABLES))?;
+            for id in list.tables.keys() {
+                let table = Path::new(TABLES).join(id.to_string());
+                symlink(store.join(&table), dir.join(&table))?;
+            }
+            Ok(aside)
+        };
+        copy().map_err(OpenError::directory(&place, "write to"))
+    }
+
+    pub(super) fn open(self) -> Result<Untouched, OpenError> {
+        let tables = Tables::open_lean(&self.0, Arc::new(Patience::until(|| true)))?;
+        Ok(Untouched { tables: tables.present(), _aside: Arc::new(self) })
+    }
+}
+
+impl Drop for Aside {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.0) {
+            tracing::warn!(dir = %self.0.display(), %error, "cannot remove a temporary directory");
+        }
+    }
+}
+
+/// Tables as a store that refuses writes.
+#[derive(Clone)]
+pub(crate) struct Untouched {
+    tables: Arc<Version>,
+    _aside: Arc<Aside>,
+}
+
+impl Untouched {
+    pub(crate) fn open(store: &Path) -> Result<Self, OpenError> {
+        let list = list::check_marker(store).and_then(|()| list::read(store));
+        let list = list.and_then(|list| list::check_frames(store, &list).map(|()| list));
+        Aside::of(store, &list.map_err(|problem| problem.into_error(store))?)?.open()
+    }
+}
+
+impl View for Untouched {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.tables.get(key)
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        if from < to {
+            for pair in self.tables.scan(from, to, reverse) {
+                let (key, value) = pair?;
+                if !visit(&key, &value) {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Store for Untouched {
+    type Snapshot = Self;
+
+    fn write(&mut self, _: WriteBatch) -> Result<(), StoreError> {
+        Err(StoreError(String::from("it is only looked at")))
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Self {
+        self.clone()
+    }
+}
