@@ -27,16 +27,20 @@ pub(crate) fn mark(dir: &Path, log: &Path) -> io::Result<()> {
 /// Takes the mark away, durably, before anything else is written. True when it was there, and the log was read to the very
 /// end that it names.
 pub(crate) fn take(dir: &Path, log: &Tail) -> io::Result<bool> {
-    let path = dir.join(MARK);
-    let text = match fs::read(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
-        Err(error) => return Err(error),
-    };
-    let is_true = log.last.is_some_and(|last| text_of(last, log.last_len).as_bytes() == text);
-    fs::remove_file(&path)?;
+    let Some(is_true) = fits(dir, log)? else { return Ok(false) };
+    fs::remove_file(dir.join(MARK))?;
     sync_directory(dir)?;
     Ok(is_true)
+}
+
+/// Whether the log was read to the end that the mark names; none without a mark.
+pub(crate) fn fits(dir: &Path, log: &Tail) -> io::Result<Option<bool>> {
+    let text = match fs::read(dir.join(MARK)) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    Ok(Some(log.last.is_some_and(|last| text_of(last, log.last_len).as_bytes() == text)))
 }
 
 /// The last segment and its length; none for an empty log.

@@ -8,7 +8,7 @@
 //! | `CLOSED` | there between a clean end and the next start; see [`crate::closed`] |
 //! | `FORGOTTEN` | shards of which only this member has everything, if there are any; see [`crate::forgotten`] |
 //! | `store/` | the store; made aside as `store.new` and renamed, so that it is whole or absent |
-//! | `UNFINISHED` | there in place of `LIBRING` until a restore is complete |
+//! | `LIBRING.unfinished` | there in place of `LIBRING` until a restore is complete |
 
 mod unfinished;
 

@@ -163,7 +163,7 @@ impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Reader<R> {
             return Err(FileError::Later { version }.into());
         }
         let header = postcard::from_bytes::<(u8, Header)>(&body).ok().map(|(_, header)| header);
-        let header = header.filter(|h| (1..GROUPS_MAX).contains(&len_usize(h.shards.into())));
+        let header = header.filter(|h| (1..=GROUPS_MAX).contains(&len_usize(h.shards.into())));
         let header = header.ok_or_else(|| damaged(at, "its header makes no sense"))?;
         Ok(Self { frames, header, contents: Contents::default(), shards: BTreeMap::new() })
     }

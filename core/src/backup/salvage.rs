@@ -67,7 +67,8 @@ impl Salvage {
             !voters.is_empty() && lost * 2 <= voters.len()
         };
         newest.is_complete = newest.memberships.iter().all(|membership| is_met(&membership.voters));
-        Ok(Some(newest))
+        // A new replica that has received nothing yet.
+        Ok(Some(newest).filter(|newest| newest.is_complete || newest.index > LogIndex(0)))
     }
 
     fn read<V: View>(

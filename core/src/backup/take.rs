@@ -37,6 +37,8 @@ pub struct Taker {
     left: BTreeSet<GroupId>,
     /// Held shards that are asked again at `due` whether a part is prepared.
     open: Vec<GroupId>,
+    /// Those that still had one in the second half of the hold.
+    stuck: BTreeSet<GroupId>,
     copying: BTreeMap<GroupId, Intake>,
     due: Option<Instant>,
     /// How many `End`s are under way.
@@ -105,7 +107,7 @@ impl Taker {
     /// A backup of the cluster that `header` describes. `id` is drawn at random.
     #[must_use]
     pub fn new(now: Instant, header: Header, id: u64, patience: Duration) -> Self {
-        let (left, open, copying, error, calls) = Default::default();
+        let (left, open, stuck, copying, error, calls) = Default::default();
         let (stage, due, writer) = (Stage::Resting, Some(now), Writer::new(header));
         Self {
             id,
@@ -114,6 +116,7 @@ impl Taker {
             stage,
             left,
             open,
+            stuck,
             copying,
             due,
             ending: 0,
@@ -198,13 +201,16 @@ impl Taker {
                 self.on_done(now, shard);
             }
             (
-                Stage::Holding { .. },
+                Stage::Holding { until },
                 Ok(Reply::Step(TransactionOutcome::Locked) | Reply::Transactions(_)),
             ) => {
                 self.open.push(shard);
+                self.stuck.extend((until.since(now) < HOLD_TIME / 2).then_some(shard));
                 self.due.get_or_insert(now + ASK_AGAIN);
             }
-            (_, Err(Failure::Deadline)) if step.is_none() => self.fail(now, TakeError::Open(shard)),
+            (Stage::Holding { .. }, Err(Failure::Deadline)) if self.stuck.contains(&shard) => {
+                self.fail(now, TakeError::Open(shard))
+            }
             (
                 _,
                 Ok(Reply::Step(TransactionOutcome::Aborted))
@@ -296,6 +302,7 @@ impl Taker {
     /// Ends the holds and snapshots of this try.
     fn let_go(&mut self, now: Instant) {
         self.open.clear();
+        self.stuck.clear();
         if self.stage != Stage::Copying {
             self.left = self.shards();
         }

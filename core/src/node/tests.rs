@@ -9,6 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 mod alive;
+mod backups;
 mod basics;
 mod copies;
 mod directory;

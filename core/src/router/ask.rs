@@ -14,9 +14,6 @@ use crate::shard::topic::query::TopicAnswer;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Leave, MemberStatus, Message};
 
-/// So many replicas are asked for a backup's snapshot without a pause.
-const QUICK_TURNS: usize = 6;
-
 /// A question under way.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Ask {
@@ -153,14 +150,16 @@ impl Router {
                     Query::Semaphore(SemaphoreQuery::Await { .. }) | Query::Topic { .. }
                 );
                 let first = if is_turn { leader.or(own) } else { own.or(leader) };
+                let is_backup = matches!(query, Query::Backup { .. });
+                let first = self.copied_from.get(group).copied().filter(|_| is_backup).or(first);
                 let first = hint.or(first.filter(|_| ask.turn == 0));
                 ask.target = choose_replica(*group, ask.turn, first, reach);
                 ask.turn += 1;
                 if let Some(target) = ask.target {
                     if query.may_wait() {
                         wait += WATCH_WAIT;
-                    } else if matches!(query, Query::Backup { .. }) {
-                        wait *= 6; // On a slow link a second long answer would only add to the jam.
+                    } else if is_backup {
+                        wait *= 4; // On a slow link a second long answer would only add to the jam.
                     }
                     let (query, linearizable, group) = (query.clone(), *linearizable, *group);
                     let ask = Message::Ask { call: id, group, query, linearizable };
@@ -216,7 +215,7 @@ impl Router {
             // Another replica, a little later; an answer of one that is not asked any more changes nothing.
             if ask.target == Some(from) && matches!(ask.what, What::Query { .. }) {
                 self.ask_due.remove(&(ask.due, id));
-                ask.due = if is_backup && ask.turn <= QUICK_TURNS { now } else { now + PAUSE };
+                ask.due = now + PAUSE;
                 if let Err(AskError::Locked { leader }) = result {
                     (ask.hint, ask.due) = (Some(leader), now);
                 }
@@ -244,7 +243,12 @@ impl Router {
             Answer::Changes { changes, upto } => Ok(Reply::Changes { changes, upto }),
             Answer::Compacted { first } => Ok(Reply::Compacted { first }),
             Answer::NoCursor => Err(Failure::Interrupted),
-            Answer::Pairs { pairs, more } => Ok(Reply::Pairs { pairs, more }),
+            Answer::Pairs { pairs, more } => {
+                if let What::Query { group, .. } = ask.what {
+                    self.copied_from.insert(group, from);
+                }
+                Ok(Reply::Pairs { pairs, more })
+            }
             Answer::Semaphore(answer) => Ok(Reply::SemaphoreAnswer(answer)),
             Answer::Transactions(open) => Ok(Reply::Transactions(open)),
             Answer::Topic(answer) => Ok(if let TopicAnswer::Refused(error) = *answer {

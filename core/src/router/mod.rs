@@ -64,6 +64,8 @@ pub(crate) struct Router {
     ask_due: BTreeSet<(Instant, u64)>,
     next_ask: u64,
     cursors: BTreeMap<CursorId, Cursor>,
+    /// Who last had a group's snapshot for a backup.
+    copied_from: BTreeMap<GroupId, MemberId>,
     /// Answers to calls that the node made of itself.
     own: Vec<(RequestId, Result<Reply, Failure>)>,
 }
@@ -105,6 +107,7 @@ impl Router {
             ask_due: BTreeSet::new(),
             next_ask,
             cursors: BTreeMap::new(),
+            copied_from: BTreeMap::new(),
             own: Vec::new(),
         }
     }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::backup::{Found, Piece};
-use ring_core::io::Failure;
+use ring_core::config::Limits;
+use ring_core::ids::len_u64;
+use ring_core::io::{Failure, Refused};
 use ring_core::shard::command::Change;
 use tokio::task::JoinSet;
 
@@ -62,13 +64,13 @@ fn restore(
         Input::of_file(path.into(), again.map_err(BackupError::io(path, "read twice"))?)
     };
     let name = how.from.as_deref().unwrap_or(into.name());
-    let ends = survey(input()?, name, job)?;
     let executor = tokio::runtime::Builder::new_current_thread().build();
     let executor = executor.map_err(OpenError::System)?;
     if !how.replace && executor.block_on(next_key(&mut into.scan(Range::all().limit(1))))?.is_some()
     {
         return Err(BackupError::NotEmpty(into.name().into()));
     }
+    let ends = survey(input()?, name, &into.shared().options.limits, job)?;
     let (from, batch, bytes, keys) = Default::default();
     let mut copy = Copy { into, name, replace: how.replace, ends, from, batch, bytes, keys };
     input()?.read(job, |piece, job| executor.block_on(copy.piece(&piece, job)))?;
@@ -77,12 +79,23 @@ fn restore(
 }
 
 /// Checks the backup, and answers the time that each key of the partition has left, if it ends.
-fn survey(input: Input, name: &str, job: &mut Job<'_>) -> Result<Ends, BackupError> {
+fn survey(
+    input: Input,
+    name: &str,
+    limits: &Limits,
+    job: &mut Job<'_>,
+) -> Result<Ends, BackupError> {
     let (mut ends, mut is_there) = (Ends::new(), false);
     input.read(job, |piece, _| {
         for found in piece.found() {
-            is_there |=
-                matches!(found, Found::Key { partition, .. } if partition == name.as_bytes());
+            if let Found::Key { partition, key, value, .. } = found
+                && partition == name.as_bytes()
+            {
+                is_there = true;
+                within("key", key.len(), limits.key_bytes)?;
+                within("value", value.len(), limits.value_bytes)?;
+                within("batch", key.len() + value.len(), limits.batch_bytes)?;
+            }
             if let Found::End { partition, key, left } = found
                 && partition == name.as_bytes()
             {
@@ -92,6 +105,11 @@ fn survey(input: Input, name: &str, job: &mut Job<'_>) -> Result<Ends, BackupErr
         Ok(())
     })?;
     if is_there { Ok(ends) } else { Err(BackupError::NoPartition(name.into())) }
+}
+
+fn within(what: &'static str, len: usize, limit: usize) -> Result<(), Error> {
+    let (len, limit) = (len_u64(len), len_u64(limit));
+    if len > limit { Err(Refused::TooLarge { what, len, limit }.into()) } else { Ok(()) }
 }
 
 type Ends = BTreeMap<Vec<u8>, Duration>;
@@ -122,24 +140,20 @@ impl Copy<'_> {
         let Some(last) = its.keys().next_back().cloned() else { return Ok(()) };
         self.remove_others(&its, Range::all().to(last.clone()), job).await?;
         self.from = Some(last);
-        let mut living = JoinSet::new();
+        self.keys += len_u64(its.len());
+        let mut living = Vec::new();
         for (key, value) in its {
-            self.keys += 1;
-            let Some(&left) = self.ends.get(&key[..]) else {
-                self.change(key, Some(value)).await?;
-                continue;
-            };
-            let into = self.into.clone();
-            living.spawn(async move { into.put_for(key, value, left).await });
-            if living.len() >= LIVING_AT_ONCE {
-                std::mem::take(&mut living)
-                    .join_all()
-                    .await
-                    .into_iter()
-                    .try_for_each(|put| put.map(drop))?;
+            match self.ends.get(&key[..]) {
+                Some(&left) => living.push((self.into.clone(), key, value, left)),
+                None => self.change(key, Some(value)).await?,
             }
         }
-        living.join_all().await.into_iter().try_for_each(|put| put.map(drop))?;
+        for some in living.chunks(LIVING_AT_ONCE) {
+            let puts = some.iter().cloned().map(async |(into, key, value, left)| {
+                into.put_for(key, value, left).await.map(drop)
+            });
+            JoinSet::from_iter(puts).join_all().await.into_iter().collect::<Result<(), _>>()?;
+        }
         Ok(self.flush().await?)
     }
 

@@ -1,18 +1,20 @@
 //! Founds a cluster from the directories that are left after a majority was lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use ring_core::backup::{Remains, Salvage};
 use ring_core::genesis::Genesis;
-use ring_core::ids::{GroupId, LogIndex, len_u64};
+use ring_core::ids::{GroupId, LogIndex, MemberId, len_u64};
 use ring_core::shard::transaction::command::TxnId;
 
 use super::control::Job;
 use super::restore::Site;
 use super::{BackupError, Control, NewMember};
 use crate::directory::{Segments, lock_to_read};
+use crate::error::OpenError;
 use crate::store::{Untouched, store_error};
+use crate::{closed, forgotten};
 
 /// What a recovery has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,8 +78,17 @@ fn recover_from(
 ) -> Result<Recovered, BackupError> {
     let lock = |dir: &PathBuf| lock_to_read(dir)?.ok_or_else(|| BackupError::NoMember(dir.clone()));
     let _locks = dirs.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
+    let place = std::path::absolute(&member.data).ok();
+    let place = place.and_then(|place| place.ancestors().find_map(|up| up.canonicalize().ok()));
+    let holds_new = |dir: &&PathBuf| {
+        dir.canonicalize().is_ok_and(|dir| place.as_ref().is_some_and(|new| new.starts_with(dir)))
+    };
+    if let Some(dir) = dirs.iter().find(holds_new) {
+        return Err(BackupError::Exists(dir.clone()));
+    }
     let mut remains = dirs.iter().map(|dir| read(dir)).collect::<Result<Vec<_>, _>>()?;
     let old = cluster_of(dirs, &remains)?;
+    let doubted = doubted(dirs, &remains, &old)?;
     let mut site = Site::open(member, old.name.clone(), old.shards, old.replication)?;
     let (mut shards, mut tails, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
     for shard in old.groups() {
@@ -94,7 +105,8 @@ fn recover_from(
             }
             (found.from, found.index, found.last_ms) =
                 (Some(dir.clone()), newest.index, newest.last_ms);
-            found.missing = if newest.is_complete { Missing::Nothing } else { Missing::LastWrites };
+            let is_whole = newest.is_complete && !doubted.contains(&shard);
+            found.missing = if is_whole { Missing::Nothing } else { Missing::LastWrites };
             tails.insert(shard, newest.tail);
         }
         shards.push(found);
@@ -129,4 +141,26 @@ fn cluster_of(dirs: &[PathBuf], remains: &[Remains<Untouched>]) -> Result<Genesi
         }
     }
     Ok(first)
+}
+
+/// The shards of which the directories themselves show that confirmed entries may be gone.
+fn doubted(
+    dirs: &[PathBuf],
+    remains: &[Remains<Untouched>],
+    old: &Genesis,
+) -> Result<BTreeSet<GroupId>, OpenError> {
+    let mut doubted = BTreeSet::new();
+    for (dir, Remains { log, .. }) in dirs.iter().zip(remains) {
+        let forgotten = forgotten::read(dir).map_err(OpenError::directory(dir, "read"))?;
+        doubted.extend(forgotten.into_iter().map(|(shard, _)| shard));
+        let founder = old.members.iter().find(|founder| founder.birth == log.birth);
+        let id = founder.map_or(MemberId::joiner(log.birth), |founder| founder.id);
+        let mut seen = remains.iter().filter_map(|other| other.log.peers.get(&id));
+        let is_copy = seen.any(|&seen| log.boot.is_rolled_back_from(seen, &log.earlier));
+        let mark = closed::fits(dir, &log.tail).map_err(OpenError::directory(dir, "read"))?;
+        if is_copy || mark == Some(false) {
+            doubted.extend(log.groups.keys());
+        }
+    }
+    Ok(doubted)
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use ring_core::backup::FileError;
@@ -48,7 +48,8 @@ impl Output {
             Target::Stream(stream) => return Ok(Self::Stream("-".into(), stream)),
             Target::File(path) => path,
         };
-        if path.exists() && !path.is_file() {
+        let kind = path.metadata().map(|found| found.file_type());
+        if kind.is_ok_and(|kind| kind.is_fifo() || kind.is_char_device()) {
             let device = OpenOptions::new().write(true).open(&path);
             let device = device.map_err(BackupError::io(&path, "write"))?;
             return Ok(Self::Stream(path, Box::new(device)));
@@ -76,18 +77,8 @@ impl Output {
 impl Part {
     fn open(place: PathBuf) -> Result<Self, BackupError> {
         let path = place.with_added_extension("part");
-        if place.exists() {
-            match Input::open(Source::from(&place)) {
-                Err(BackupError::File(FileError::NoBackup)) => {
-                    return Err(BackupError::Exists(place));
-                }
-                Ok(_) | Err(BackupError::File(_)) => {}
-                Err(unread) => return Err(unread),
-            }
-        }
-        if path.is_symlink() {
-            return Err(BackupError::Exists(path));
-        }
+        check_replaceable(&place)?;
+        check_replaceable(&path)?;
         let take = || -> Result<File, TryLockError> {
             let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
             let file = file.map_err(TryLockError::Error)?;
@@ -132,6 +123,18 @@ impl Drop for Part {
         {
             tracing::warn!(file = %self.path.display(), %error, "cannot remove an unfinished backup");
         }
+    }
+}
+
+/// Only a backup, or the beginning of one, is ever written over.
+fn check_replaceable(path: &Path) -> Result<(), BackupError> {
+    let Ok(found) = path.symlink_metadata() else { return Ok(()) };
+    match found.is_file().then(|| Input::open(Source::from(path))) {
+        None | Some(Err(BackupError::File(FileError::NoBackup))) => {
+            Err(BackupError::Exists(path.into()))
+        }
+        Some(Ok(_) | Err(BackupError::File(_))) => Ok(()),
+        Some(Err(unread)) => Err(unread),
     }
 }
 

@@ -19,7 +19,7 @@ impl Unfinished {
     pub(crate) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
         fs::create_dir_all(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
-        let is_ours = path.join(MARKER).exists() || path.join(UNFINISHED).exists();
+        let is_ours = path.join(MARKER).exists() || path.join(UNFINISHED).is_file();
         if !is_ours && foreign_entry(&path)?.is_some() {
             return Ok(None);
         }
@@ -77,4 +77,4 @@ impl Drop for Unfinished {
 }
 
 /// It stays after an error: a member that was started there would else found an empty cluster.
-pub(super) const UNFINISHED: &str = "UNFINISHED";
+pub(super) const UNFINISHED: &str = "LIBRING.unfinished";

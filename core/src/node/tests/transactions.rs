@@ -20,7 +20,7 @@ pub(super) fn of(shard: u32) -> String {
     names.find(|name| shard_of(name.as_bytes(), 4) == GroupId(shard)).unwrap()
 }
 
-fn set(shard: u32, value: &'static str) -> Op<Bytes> {
+pub(super) fn set(shard: u32, value: &'static str) -> Op<Bytes> {
     Op::Put { partition: of(shard).into(), key: "k".into(), value: value.into() }
 }
 
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// The client has prepared "new" in shard 1, and its `Decide` does not reach shard 4.
-    fn in_doubt() -> (Self, RequestId) {
+    pub(super) fn in_doubt() -> (Self, RequestId) {
         let mut cluster = Self::with_caller();
         cluster.net.loses = Some(decides);
         let request = cluster.commit(CALLER, vec![set(1, "new"), set(4, "new")]);

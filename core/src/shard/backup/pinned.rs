@@ -2,21 +2,25 @@
 
 use alloc::collections::BTreeMap;
 
+use super::command::PIN_TIME;
 use super::read_pairs;
 use crate::ids::{Epoch, GroupId};
 use crate::shard::command::Answer;
 use crate::shard::state::State;
 use crate::store::{StoreError, View};
+use crate::time::nanos;
 
 /// By group and backup.
 pub(in crate::shard) struct Pinned<V> {
     all: BTreeMap<(GroupId, u64), (V, Epoch)>,
+    /// The groups that have applied something since the last sweep, with their time when they did.
+    active: BTreeMap<GroupId, u64>,
     chunk_bytes: usize,
 }
 
 impl<V: View> Pinned<V> {
     pub(in crate::shard) fn new(chunk_bytes: usize) -> Self {
-        Self { all: BTreeMap::new(), chunk_bytes }
+        Self { all: BTreeMap::new(), active: BTreeMap::new(), chunk_bytes }
     }
 
     /// Keeps a snapshot that has all of `state`.
@@ -26,10 +30,20 @@ impl<V: View> Pinned<V> {
 
     /// Drops the snapshots of a group for which it has no record.
     pub(in crate::shard) fn follow(&mut self, group: GroupId, state: Option<&State>) {
+        if self.all.is_empty() {
+            return self.active.clear();
+        }
         let is_over = |(_, id): &(GroupId, u64), _: &mut (V, Epoch)| {
             state.is_none_or(|state| !state.backups.all.contains_key(id))
         };
         self.all.extract_if((group, 0)..=(group, u64::MAX), is_over).for_each(drop);
+        // A group without a majority ends no record, so the time of the others counts for it.
+        if let Some(now) = state.map(|state| state.meta.stamp)
+            && now.saturating_sub(*self.active.entry(group).or_insert(now)) > nanos(PIN_TIME)
+        {
+            self.all.retain(|(group, _), _| self.active.contains_key(group));
+            self.active.clear();
+        }
     }
 
     /// Some of the pairs that follow the suffix `after`.

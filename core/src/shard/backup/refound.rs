@@ -1,6 +1,7 @@
 //! Makes shards of an old cluster the shards of a new one. No member runs on the store meanwhile.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::vec::Vec;
 use core::slice;
 
@@ -8,7 +9,7 @@ use bytes::Bytes;
 
 use super::piece::EPOCH;
 use crate::genesis::Genesis;
-use crate::ids::{GroupId, LogIndex, Term};
+use crate::ids::{GroupId, LogIndex, Revision, Term};
 use crate::raft::message::Entry;
 use crate::shard::apply::{self, Applier, PAYLOAD_VERSION, Stop};
 use crate::shard::key::{self, Pointer};
@@ -43,6 +44,7 @@ pub(crate) fn refound<S: Store>(
     }
     let settled = genesis.groups().map(|group| {
         let mut shard = Shard::load(store, group)?;
+        raise(&mut shard.state.meta.revision.0, wall_ms);
         let dropped = shard.resolve(&decided)?;
         shard.forget_callers()?;
         let mut shard = Shard::load(store, group)?;
@@ -70,6 +72,9 @@ impl<'a, S: Store> Shard<'a, S> {
 
     fn catch_up(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
         for entry in entries.iter().map(slice::from_ref) {
+            if entry[0].term < self.state.meta.term {
+                return Err(StoreError(format!("the log of {} is damaged", self.state.meta.group)));
+            }
             apply::apply(&mut self.state, self.store, &mut self.pending, entry, None)
                 .map_err(|Stop(problem)| StoreError(problem))?;
             self.state.backups.pinning.clear();
@@ -104,11 +109,8 @@ impl<'a, S: Store> Shard<'a, S> {
     }
 
     fn begin_anew(&mut self, wall_ms: u64) -> Result<(), StoreError> {
-        // The old cluster went on counting, and so did any that was founded from this state before.
-        let floor = wall_ms.saturating_mul(1000).min(COUNTER_MAX / 2);
-        let raise = |counter: &mut u64| *counter = (*counter + GAP).max(floor);
+        let raise = |counter: &mut u64| raise(counter, wall_ms);
         let State { meta, semaphores, topics, .. } = &mut self.state;
-        raise(&mut meta.revision.0);
         semaphores.raise_tokens(raise);
         topics.end_claims(raise);
         // An index above 0 makes every new replica ask for a snapshot.
@@ -128,6 +130,18 @@ impl<'a, S: Store> Shard<'a, S> {
     }
 }
 
-/// Revisions, tokens and claims skip at least so many numbers.
+/// Moves a counter past all numbers that callers may know. The old cluster went on counting, and so
+/// did any that was founded from it before, but none faster than the microseconds.
+fn raise(counter: &mut u64, wall_ms: u64) {
+    let micros = wall_ms.saturating_mul(1000).min(COUNTER_MAX / 2);
+    *counter = if micros > *counter { micros.max(GAP) } else { *counter + GAP };
+}
+
+/// Where a new counter of a shard at this revision begins. An old cluster may have had one like it.
+pub(in crate::shard) fn first_number(revision: Revision) -> u64 {
+    if revision.0 >= GAP { revision.0 } else { 0 }
+}
+
+/// No cluster counts so far by itself. A counter skips as much if the clock is behind.
 const GAP: u64 = 1 << 40;
 const BATCH_BYTES: usize = 4 << 20;

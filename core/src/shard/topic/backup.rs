@@ -18,8 +18,7 @@ impl Topics {
             }
         }
         for (topic, mut head) in (*self.heads).clone() {
-            raise(&mut head.procs_made);
-            head.arm(0);
+            head.arm(0); // A subscription may have kept its logs.
             self.set_head(&topic, head);
         }
     }

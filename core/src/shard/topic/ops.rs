@@ -12,6 +12,7 @@ use super::proc::{Clocks, Proc};
 use super::{Head, RECORDS_MAX, Topics};
 use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop, note};
+use crate::shard::backup::first_number;
 use crate::shard::key;
 use crate::shard::transaction::command::Op;
 use crate::store::View;
@@ -142,7 +143,7 @@ impl<V: View> Applier<'_, V> {
         let proc = match (self.state.topics.take_proc(&both), op) {
             (Some(proc), _) if proc.allows(op, head.next).is_ok() => proc.change(op, self.clocks()),
             (None, ProcOp::Create { offset, rules, .. }) => {
-                head.procs_made += 1;
+                head.procs_made = head.procs_made.max(first_number(self.state.meta.revision)) + 1;
                 Some(self.new_proc((topic, name), &head, *offset, rules)?)
             }
             // An earlier operation of the same transaction has ended the claim.

@@ -1,5 +1,6 @@
 //! The format is frozen: another release must read these bytes, and this one must write them.
 
+mod backup;
 mod requests;
 mod semaphore;
 mod topic;
@@ -536,6 +537,7 @@ fn all() -> Vec<Golden> {
         gathering_and_local_reads(),
         semaphore::semaphores(),
         transaction::transactions(),
+        backup::backups(),
         topic::questions(),
         topic::answers(),
     ];

@@ -1,0 +1,335 @@
+//! Backups, restores and recoveries through the Rust API.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod common;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use common::{alone, client, free_addresses, members, open_all, quick};
+use libring::backup::{
+    self, BackupError, Control, FileError, Missing, NewMember, PartitionRestore, Size, TakeError,
+    Target,
+};
+use libring::{
+    Bytes, Data, Error, Event, Limits, Node, Offset, OpenError, Options, ProcOptions, Range,
+    Refusal, TopicError,
+};
+use tokio::sync::oneshot;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Each key is a piece of its own.
+fn in_memory() -> Options {
+    Options {
+        data: Data::Memory,
+        limits: Limits { chunk_bytes: 1024, ..Limits::default() },
+        ..quick()
+    }
+}
+
+async fn all_of(node: &Node, partition: &str) -> BTreeMap<Bytes, Bytes> {
+    let (mut scan, mut all) = (node.partition(partition).scan(Range::all()), BTreeMap::new());
+    while let Some(item) = scan.next().await.unwrap() {
+        all.insert(item.key, item.value);
+    }
+    all
+}
+
+async fn fill(node: &Node, keys: &[&'static str], byte: u8) {
+    for &key in keys {
+        node.partition("p").put(key, vec![byte; 1000]).await.unwrap();
+    }
+}
+
+async fn restored(file: &Path, dir: &Path) -> Node {
+    backup::restore(file, NewMember::at(dir), Control::default()).await.unwrap();
+    Node::open(alone(dir)).await.unwrap()
+}
+
+fn files_of(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let read = |path: PathBuf| match path.is_dir() {
+        true => files_of(&path),
+        false => BTreeMap::from([(path.clone(), fs::read(path).unwrap())]),
+    };
+    paths.flat_map(read).collect()
+}
+
+#[tokio::test]
+async fn data_stays_what_was_held_ends_and_numbers_go_on_rising() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, old) = (dir.path().join("file"), Node::open(in_memory()).await.unwrap());
+    let (p, long) = (old.partition("p"), |end| [&[b'k'; 65_000][..], &[end]].concat());
+    for (key, value) in
+        [(long(1), vec![1]), (long(2), vec![2; 8 << 20]), (long(3), vec![]), (vec![], vec![])]
+    {
+        p.put(key, value).await.unwrap();
+    }
+    let revision = p.put_for("an hour", "x", HOUR).await.unwrap();
+    let kept = all_of(&old, "p").await;
+    p.put_while_up("with the node", "x").await.unwrap();
+    let lease = old.semaphore("jobs", 1).acquire().await.unwrap();
+    let ids = old.topic("t").commit_all(["a", "b"]).await.unwrap();
+    let _subscription = old.topic("t").subscribe(Offset::All, 1).await.unwrap();
+    let proc =
+        old.topic("t").proc("mail", ProcOptions { reclaim_timeout: None, ..Default::default() });
+    proc.claim(1, HOUR).await.unwrap().unwrap().ack().await.unwrap();
+    let open = proc.claim(1, HOUR).await.unwrap().unwrap();
+    let taken = old.backup(&file, Control::default()).await.unwrap();
+
+    open.reclaim().await.unwrap();
+    lease.release().await.unwrap();
+    let mut claims =
+        vec![open.token.clone(), proc.claim(1, HOUR).await.unwrap().unwrap().token.clone()];
+    let mut last = (
+        old.semaphore("jobs", 1).acquire().await.unwrap().token(),
+        p.put("late", "x").await.unwrap(),
+    );
+    let (read, listing) = backup::list(&file, Control::default()).await.unwrap();
+    assert_eq!((&read, read.contents.keys, listing.semaphores["jobs"]), (&taken, 6, 1));
+    assert_eq!((listing.topics["t"], listing.procs.len()), (Size { count: 2, bytes: 2 }, 1));
+
+    // The last two come from a backup of the first.
+    for name in ["first", "second", "third"] {
+        let new = restored(&file, &dir.path().join(name)).await;
+        assert!(all_of(&new, "p").await == kept);
+        if name == "first" {
+            new.backup(&file, Control::default()).await.unwrap();
+        }
+        new.topic("later").commit("x").await.unwrap();
+        let later = new.topic("later").proc("later", ProcOptions::default()).claim(1, HOUR).await;
+        assert_eq!(new.partition("p").get("an hour").await.unwrap().unwrap().revision, revision);
+        let lease = new.semaphore("jobs", None).try_acquire().await.unwrap().expect("it is free");
+        let next = (lease.token(), new.partition("p").put("late", "x").await.unwrap());
+        assert!(next.0 > last.0 && next.1 > last.1, "{next:?} after {last:?}");
+        let proc = new.find_proc("mail").await.unwrap();
+        let claim = proc.claim(9, Duration::ZERO).await.unwrap().expect("no claim is open");
+        assert_eq!((claim.logs[0].id, new.procs().await.unwrap().len()), (ids[1], 2));
+        for old in &claims {
+            assert_eq!(new.ack(old).await, Err(Error::Topic(TopicError::Fenced)));
+        }
+        claim.ack().await.unwrap();
+        claims.extend([claim.token.clone(), later.unwrap().unwrap().token.clone()]);
+        last = next;
+    }
+}
+
+#[tokio::test]
+async fn a_member_of_the_old_cluster_is_refused_by_the_new_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, data) = (dir.path().join("file"), dir.path().join("new"));
+    let old = open_all(&members(1, None)).await.remove(0);
+    old.backup(&file, Control::default()).await.unwrap();
+    let member = NewMember { name: "n1".into(), ..NewMember::at(&data) };
+    backup::restore(&file, member, Control::default()).await.unwrap();
+    let listen = free_addresses(1).pop();
+    let options = Options { name: "n1".into(), listen: listen.clone(), ..alone(&data) };
+    let new = Node::open(options).await.unwrap();
+
+    let mut events = old.events();
+    old.join(listen).await.unwrap();
+    let reason = loop {
+        if let Event::PeerRefused { reason, .. } = events.next().await.unwrap() {
+            break reason;
+        }
+    };
+    assert!(matches!(reason, Refusal::Cluster { .. }), "{reason:?}");
+    assert_eq!((new.members().len(), new.halt(), old.halt()), (1, None, None));
+}
+
+#[tokio::test]
+async fn no_failure_costs_a_file_or_leaves_a_directory_that_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    let (at, node) =
+        (|name| dir.path().join(name), Node::open(alone(&dir.path().join("own"))).await.unwrap());
+    fill(&node, &["a"], 1).await;
+    node.backup(at("file"), Control::default()).await.unwrap();
+    let whole = fs::read(at("file")).unwrap();
+    let cancelled = Control::default();
+    cancelled.cancel();
+    assert!(matches!(node.backup(at("file"), cancelled).await, Err(BackupError::Cancelled)));
+    assert!(fs::read(at("file")).unwrap() == whole && !at("file.part").exists());
+    let other = fs::File::create(at("file.part")).unwrap();
+    other.lock().unwrap();
+    assert!(matches!(node.backup(at("file"), Control::default()).await, Err(BackupError::Busy(_))));
+    fs::write(at("letter"), "Dear Ada").unwrap();
+    assert!(matches!(
+        node.backup(at("letter"), Control::default()).await,
+        Err(BackupError::Exists(_))
+    ));
+
+    let restore =
+        async |file, to| backup::restore(at(file), NewMember::at(at(to)), Control::default()).await;
+    assert!(matches!(restore("letter", "new").await, Err(BackupError::File(FileError::NoBackup))));
+    assert!(matches!(
+        restore("file", "own").await,
+        Err(BackupError::Open(OpenError::InUse { .. }))
+    ));
+    assert!(matches!(restore("file", ".").await, Err(BackupError::Exists(_))));
+    assert!(!at("new").exists() && !at("LOCK").exists());
+    fs::write(at("cut"), &whole[..whole.len() - 1]).unwrap();
+    assert!(matches!(
+        restore("cut", "new").await,
+        Err(BackupError::File(FileError::CutOff { .. }))
+    ));
+    assert!(matches!(Node::open(alone(&at("new"))).await, Err(OpenError::Unfinished { .. })));
+    restore("file", "new").await.unwrap();
+    let before = files_of(&at("new"));
+    assert!(matches!(restore("file", "new").await, Err(BackupError::Exists(_))));
+    assert!(files_of(&at("new")) == before);
+    assert_eq!(libring::inspect_directory(&at("new")).problems, []);
+}
+
+#[tokio::test]
+async fn a_partition_comes_back_beside_itself_or_in_its_own_place() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, node) = (dir.path().join("file"), Node::open(in_memory()).await.unwrap());
+    fill(&node, &["", "b", "d", "f"], 1).await;
+    node.partition("p").put_for("g", "x", HOUR).await.unwrap();
+    let before = all_of(&node, "p").await;
+    node.partition("p").put_while_up("h", "x").await.unwrap();
+    node.backup(&file, Control::default()).await.unwrap();
+    node.partition("p").delete("b").await.unwrap();
+    fill(&node, &["a", "c", "d", "z"], 2).await;
+    let changed = all_of(&node, "p").await;
+
+    let restore = async |from: &str, into, replace| {
+        let how = PartitionRestore { from: Some(from.into()), replace };
+        node.partition(into).restore(&file, how, Control::default()).await
+    };
+    assert!(matches!(restore("p", "p", false).await, Err(BackupError::NotEmpty(_))));
+    assert!(matches!(restore("typo", "p", true).await, Err(BackupError::NoPartition(_))));
+    let whole = fs::read(&file).unwrap();
+    fs::write(&file, &whole[..whole.len() - 1]).unwrap();
+    assert!(matches!(restore("p", "p", true).await, Err(BackupError::File(_))));
+    assert!(all_of(&node, "p").await == changed);
+
+    fs::write(&file, whole).unwrap();
+    for (into, replace) in [("beside", false), ("p", true)] {
+        assert_eq!(restore("p", into, replace).await.unwrap(), 5);
+        assert!(all_of(&node, into).await == before, "{into}");
+    }
+}
+
+/// A file that says when its first value comes, and then waits until it may go on.
+struct Stalling(fs::File, Option<(oneshot::Sender<()>, mpsc::Receiver<()>)>);
+
+impl Write for Stalling {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some((stalls, goes_on)) = self.1.take_if(|_| bytes.len() > 1000) {
+            stalls.send(()).unwrap();
+            goes_on.recv().unwrap();
+        }
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// One of two members hands its shards to a new one, or the only member stops.
+#[tokio::test]
+async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
+    for count in [2, 1] {
+        let (dir, mut options) = (tempfile::tempdir().unwrap(), members(count, None));
+        options.iter_mut().for_each(|options| options.limits = in_memory().limits);
+        let (file, nodes) = (dir.path().join("file"), open_all(&options).await);
+        fill(&nodes[0], &["a", "b", "c", "d"], 1).await;
+        let before = all_of(&nodes[0], "p").await;
+        let caller = Options { deadline: Duration::from_secs(4), ..client(&options) };
+        let (join, caller) = (caller.join.clone(), Node::open(caller).await.unwrap());
+        let ((stalls, stalled), (go_on, goes_on)) = (oneshot::channel(), mpsc::channel());
+        let to = Box::new(Stalling(fs::File::create(&file).unwrap(), Some((stalls, goes_on))));
+        let meanwhile = async {
+            stalled.await.unwrap();
+            fill(&nodes[0], &["d", "e"], 2).await;
+            let new = Options { join, listen: free_addresses(1).pop(), ..in_memory() };
+            let new = if count == 2 { Some(Node::open(new).await.unwrap()) } else { None };
+            let gone = nodes[0].clone();
+            if count == 2 { gone.leave().await } else { gone.close().await }.unwrap();
+            go_on.send(()).unwrap();
+            new
+        };
+        match tokio::join!(caller.backup(Target::Stream(to), Control::default()), meanwhile) {
+            (Ok(_), _) if count == 2 => {
+                assert!(
+                    all_of(&restored(&file, &dir.path().join("new")).await, "p").await == before
+                );
+            }
+            (Err(BackupError::Take(TakeError::Lost(_))), _) if count == 1 => {
+                assert!(backup::check(&file, Control::default()).await.is_err());
+            }
+            (other, _) => panic!("{count} members: {other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_recovery_takes_the_newest_of_each_shard_and_says_what_may_be_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
+    let recover = async |from: &[&str], to| {
+        backup::recover(from.iter().copied().map(at), NewMember::at(at(to)), Control::default())
+            .await
+    };
+    let mut nodes = open_all(&members(3, Some(&at("old")))).await;
+    fill(&nodes[0], &["early"], 1).await;
+    all_of(&nodes[0], "p").await;
+    nodes.remove(0).close().await.unwrap();
+    fill(&nodes[0], &["late"], 1).await;
+    assert!(matches!(
+        recover(&["old/n2"], "x").await,
+        Err(BackupError::Open(OpenError::InUse { .. }))
+    ));
+    drop(nodes);
+    Node::open(alone(&at("other"))).await.unwrap().close().await.unwrap();
+    let before = files_of(&at("old"));
+
+    assert!(matches!(recover(&["old/n1", "other"], "x").await, Err(BackupError::TwoClusters(..))));
+    assert!(matches!(recover(&["old/n1", "old/n1/"], "x").await, Err(BackupError::SameMember(..))));
+    assert!(matches!(recover(&["old"], "x").await, Err(BackupError::NoMember(_))));
+    assert!(matches!(recover(&[], "x").await, Err(BackupError::NoMember(_))));
+    assert!(matches!(recover(&["old/n1"], "old/n1/x").await, Err(BackupError::Exists(_))));
+    assert!(!at("x").exists());
+    for (from, to, missing, keys) in [
+        (&["old/n1"][..], "stale", Missing::LastWrites, &["early"][..]),
+        (&["old/n1", "old/n3"], "whole", Missing::Nothing, &["early", "late"]),
+    ] {
+        let found = recover(from, to).await.unwrap();
+        assert!(found.shards.iter().map(|shard| shard.missing).eq([missing; 4]), "{found:?}");
+        let new = Node::open(alone(&at(to))).await.unwrap();
+        assert_eq!(Vec::from_iter(all_of(&new, "p").await.into_keys()), keys);
+    }
+    assert!(files_of(&at("old")) == before);
+    fs::write(at("old/n1/FORGOTTEN"), "1 4 8 9\n").unwrap();
+    let found = recover(&["old/n1", "old/n3"], "forgotten").await.unwrap().shards;
+    assert_eq!((found[0].missing, found[1].missing), (Missing::LastWrites, Missing::Nothing));
+}
+
+#[tokio::test]
+async fn a_shard_that_no_directory_has_begins_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = members(2, Some(dir.path()));
+    options.iter_mut().for_each(|options| options.replication = 1);
+    let (nodes, mut shards) = (open_all(&options).await, BTreeMap::new());
+    for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        nodes[0].partition(name).put("k", "v").await.unwrap();
+        shards.insert(name, ring_core::ring::shard_of(name.as_bytes(), 4));
+    }
+    drop(nodes);
+    let (old, data) = ([dir.path().join("n2")], dir.path().join("new"));
+    let found = backup::recover(old, NewMember::at(&data), Control::default()).await.unwrap();
+    let new = Node::open(alone(&data)).await.unwrap();
+    assert_eq!(found.shards.iter().filter(|shard| shard.missing == Missing::All).count(), 2);
+    for (name, shard) in shards {
+        let missing = found.shards.iter().find(|found| found.shard == shard).unwrap().missing;
+        let was_there = new.partition(name).delete("k").await.unwrap();
+        assert_eq!(missing, if was_there { Missing::Nothing } else { Missing::All });
+    }
+}

@@ -1,0 +1,158 @@
+//! Backups and recoveries on real processes, under a bank and a pipeline that keep running.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+use tests::disks::Disk;
+use tests::members::Members;
+use tests::program::{Exit, Program, ring, run_ring};
+use tests::skip::skip;
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("a plain name")
+}
+
+fn run(members: &Members, words: &str) -> Exit {
+    members.run(&words.split(' ').collect::<Vec<_>>())
+}
+
+fn parsed(exit: &Exit) -> Value {
+    serde_json::from_str(exit.ok()).expect("one line of JSON")
+}
+
+/// A teller that has found the bank's total right, and a stage whose first log has come through.
+fn load(members: &Members) -> [Program; 2] {
+    let both =
+        [(env!("CARGO_BIN_EXE_teller"), "audit 1:"), (env!("CARGO_BIN_EXE_stage"), "is through")];
+    both.map(|(program, sign)| {
+        let mut command = Command::new(program);
+        command.arg(members.addresses());
+        let program = Program::spawn(command);
+        let _: String = program.wait_line(sign);
+        program
+    })
+}
+
+/// What was acknowledged in each machine.
+struct Acknowledged {
+    key: Value,
+    token: u64,
+    /// What the stage has said.
+    logs: String,
+}
+
+impl Acknowledged {
+    fn of(members: &Members, [_, stage]: &[Program; 2]) -> Self {
+        run(members, "kv put k v").ok();
+        let key = parsed(&run(members, "kv get k --json"));
+        Self { key, token: acquire(members, " --permits 1"), logs: stage.output() }
+    }
+
+    fn is_in(&self, new: &Members) {
+        assert_eq!(parsed(&run(new, "kv get k --json")), self.key);
+        assert!(acquire(new, "") > self.token);
+        let fed = run(new, "topic range one");
+        let kept = BTreeSet::from_iter(fed.ok().lines());
+        for (_, log) in self.logs.lines().filter_map(|line| line.split_once("committed ")) {
+            assert!(kept.contains(&*log.replace(' ', "\t")), "{log} is lost");
+        }
+        drop(load(new));
+        let bodies = |exit: &Exit| -> Vec<String> {
+            exit.ok().lines().filter_map(|line| Some(line.split_once('\t')?.1.into())).collect()
+        };
+        let through = run(new, &format!("topic range three --limit {}", kept.len()));
+        assert!(bodies(&through) == bodies(&fed), "each of {} logs passes once", kept.len());
+    }
+}
+
+fn acquire(members: &Members, more: &str) -> u64 {
+    let held = parsed(&run(members, &format!("sem acquire job --lease 1h --json{more}")));
+    held["token"].as_u64().expect("a token")
+}
+
+fn destroy(members: &mut Members, k: usize) {
+    members.kill(k);
+    fs::remove_dir_all(members.data(k)).expect("the temporary directory can be written");
+}
+
+#[test]
+fn three_members_under_load_are_backed_up_and_destroyed_and_five_are_restored() {
+    let mut old = Members::new(3, 8);
+    old.start_all();
+    let (load, file) = (load(&old), old.dir().join("file"));
+    let acknowledged = Acknowledged::of(&old, &load);
+    let taken = parsed(&old.run(&["backup", text(&file), "--json"]));
+    (0..3).for_each(|k| destroy(&mut old, k));
+    drop(load);
+    assert_eq!(parsed(&run_ring(&["fsck", text(&file), "--json"])), taken);
+    let listed = parsed(&run_ring(&["backup", "list", text(&file), "--json"]));
+    let job = json!({ "kind": "semaphore", "name": "job", "permits": 1 });
+    assert!(listed["items"].as_array().is_some_and(|items| items.contains(&job)), "{listed}");
+
+    let mut new = Members::joining(5, 64);
+    run_ring(&["restore", text(&file), "--name", &new.name(0), "--data", text(&new.data(0))]).ok();
+    new.start_all();
+    run(&new, "replicas 3").ok();
+    destroy(&mut new, 0);
+    acknowledged.is_in(&new);
+}
+
+/// The second is destroyed under load too, and until then every write has needed the third.
+#[test]
+fn two_of_three_members_are_destroyed_and_the_third_is_recovered() {
+    let mut old = Members::new(3, 8);
+    old.start_all();
+    destroy(&mut old, 0);
+    let load = load(&old);
+    let acknowledged = Acknowledged::of(&old, &load);
+    destroy(&mut old, 1);
+    let (mut new, left) = (Members::joining(1, 64), old.data(2));
+    let (name, data) = (new.name(0), new.data(0));
+    let recover = || run_ring(&["recover", text(&left), "--name", &name, "--data", text(&data)]);
+    recover().refused(6, &["in use"]);
+    old.kill(2);
+    drop(load);
+
+    assert!(recover().ok().contains("8 shards: 0 whole, 8 may lack their last writes, 0 empty"));
+    recover().refused(5, &["holds something already"]);
+    run_ring(&["fsck", text(&data)]).ok();
+    new.start_all();
+    acknowledged.is_in(&new);
+}
+
+#[test]
+fn a_backup_goes_through_a_pipe_and_a_full_disk_costs_nothing() {
+    let mut old = Members::new(1, 2);
+    old.start_all();
+    let at = |name| old.dir().join(name);
+    let mut backup = old.calling(&[0], &["backup", "-"]);
+    let mut backup = backup.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it runs");
+    let mut restore = ring();
+    restore.args(["restore", "-", "--cluster", "other", "--data", text(&at("piped"))]);
+    let pipe = backup.stdout.take().expect("it was asked for").into();
+    assert!(Program::spawn_with_input(restore, pipe).wait_exit().ok().contains("--cluster other"));
+    assert!(backup.wait().expect("it runs").success());
+    run(&old, "backup /dev/full").refused(7, &["No space"]);
+
+    let _disk = match Disk::mount(&at("small"), 8 << 20) {
+        Ok(disk) => disk,
+        Err(why) => {
+            return skip("a_backup_goes_through_a_pipe_and_a_full_disk_costs_nothing", &why);
+        }
+    };
+    let first = parsed(&old.run(&["backup", text(&at("small/file")), "--json"]));
+    fs::write(at("value"), vec![7; 8 << 20]).expect("the temporary directory can be written");
+    let value = File::open(at("value")).expect("just written").into();
+    Program::spawn_with_input(old.calling(&[0], &["kv", "put", "k", "-"]), value).wait_exit().ok();
+    old.run(&["backup", text(&at("small/file"))]).refused(7, &["free some space"]);
+    assert_eq!(parsed(&run_ring(&["fsck", text(&at("small/file")), "--json"])), first);
+
+    old.run(&["backup", text(&at("large"))]).ok();
+    let restore = |file| run_ring(&["restore", text(&at(file)), "--data", text(&at("small/new"))]);
+    restore("large").refused(6, &["free some space"]);
+    run_ring(&["serve", "--data", text(&at("small/new"))]).refused(6, &["has not finished"]);
+    restore("small/file").ok();
+}
