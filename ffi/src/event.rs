@@ -84,6 +84,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             | Reply::Compacted { .. }
             | Reply::Transactions(_)
             | Reply::Placed { .. }
+            | Reply::Pairs { .. }
             | Reply::Claimed(Some(_))
             | Reply::Step(_),
         ) => {

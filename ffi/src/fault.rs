@@ -140,6 +140,7 @@ impl From<OpenError> for Fault {
             OpenError::Listen { .. }
             | OpenError::InUse { .. }
             | OpenError::Foreign { .. }
+            | OpenError::Unfinished { .. }
             | OpenError::Format { .. }
             | OpenError::Directory { .. }
             | OpenError::Log { .. }
