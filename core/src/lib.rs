@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`io`] | the contract with the world: inputs, outputs, [`World`], [`carry_out`] |
 //! | [`call`] | what an application asks, and the answers |
+//! | [`rights`] | what a client may do |
 //! | [`event`] | what it is told, and why a member halts |
 //! | [`node`] | one member: where the machines meet |
 //! | `link` | connections and the handshake |
@@ -56,6 +57,7 @@ pub mod node;
 pub mod raft;
 pub mod request;
 mod resolver;
+pub mod rights;
 pub mod ring;
 pub mod rng;
 mod router;

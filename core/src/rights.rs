@@ -1,0 +1,230 @@
+//! What a client may do: the right that each call and each message needs.
+//!
+//! The world knows a client's right from its certificate, and applies both halves of this file:
+//!
+//! 1. A client checks its calls ([`Right::of_action`], [`Right::of_route`]), so that a caller
+//!    learns of a refusal at once.
+//! 2. A member checks what arrives ([`Right::of_message`]). This alone protects the data.
+//!
+//! A call must need at least the right of every message that it causes.
+//!
+//! A reader proposes nothing, not even a transaction without changes. A command names its session,
+//! and a step its transaction. So a reader that could propose could spoil the writes of others.
+
+use core::fmt;
+
+use crate::call::{Action, SemaphoreAction, TopicAction, TransactionAction};
+use crate::ids::GroupId;
+use crate::request::message::Part;
+use crate::shard::command::{Command, Query};
+use crate::wire::message::{Leave, Message};
+
+/// What a client may do. Each right includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Right {
+    /// Read and watch all data, and ask how the cluster is.
+    Read,
+    /// Change data, hold locks, and send requests to handlers.
+    Write,
+    /// Administer the cluster. Members have this right, and so has every node without keys.
+    Admin,
+}
+
+/// A client's certificate does not allow a call. Nothing happened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Denied {
+    /// The right in the certificate.
+    pub has: Right,
+    /// The right that the call needs.
+    pub needs: Right,
+}
+
+impl Right {
+    /// All rights, the least first.
+    pub const ALL: [Self; 3] = [Self::Read, Self::Write, Self::Admin];
+
+    /// As it is written in a certificate and on the command line.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Admin => "admin",
+        }
+    }
+
+    /// The reverse of [`Right::as_str`].
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|right| right.as_str() == text)
+    }
+
+    /// Checks that this right includes another.
+    ///
+    /// # Errors
+    /// It does not.
+    pub fn check(self, needs: Self) -> Result<(), Denied> {
+        if needs <= self { Ok(()) } else { Err(Denied { has: self, needs }) }
+    }
+
+    /// The right that a call needs.
+    #[must_use]
+    pub fn of_action(action: &Action) -> Self {
+        match action {
+            Action::Get { .. }
+            | Action::Scan { .. }
+            | Action::ScanNext { .. }
+            | Action::ScanClose { .. }
+            | Action::Watch { .. }
+            | Action::Info
+            | Action::Status { .. }
+            | Action::Semaphore(
+                SemaphoreAction::Read
+                | SemaphoreAction::Leader { .. }
+                | SemaphoreAction::Busiest { .. },
+            )
+            | Action::Transaction(TransactionAction::Open { .. })
+            | Action::Topic(TopicAction::Ask { .. }) => Self::Read,
+            // These end only what other calls of this node have begun.
+            Action::Semaphore(SemaphoreAction::ReleaseAll)
+            | Action::Topic(TopicAction::Cancel(_) | TopicAction::Close) => Self::Read,
+            Action::Put { .. }
+            | Action::Delete { .. }
+            | Action::CompareAndSet { .. }
+            | Action::Batch { .. }
+            | Action::PutLiving { .. }
+            | Action::Semaphore(
+                SemaphoreAction::Create { .. }
+                | SemaphoreAction::Acquire { .. }
+                | SemaphoreAction::Renew { .. }
+                | SemaphoreAction::Release { .. }
+                | SemaphoreAction::Destroy,
+            )
+            | Action::Transaction(TransactionAction::Commit { .. })
+            | Action::Topic(
+                TopicAction::Write(_) | TopicAction::Proc { .. } | TopicAction::Claim(_),
+            ) => Self::Write,
+            Action::Leave { .. } => Self::Admin,
+        }
+    }
+
+    /// The right that a request needs. An application's handler may change anything.
+    #[must_use]
+    pub fn of_route(route: &str) -> Self {
+        match route {
+            "monitoring/info" | "monitoring/memory" | "monitoring/trace" => Self::Read,
+            _ => Self::Write,
+        }
+    }
+
+    /// The right that a message to a member needs.
+    #[must_use]
+    pub fn of_message(message: &Message) -> Self {
+        match message {
+            Message::Hello(_)
+            | Message::Refuse(_)
+            | Message::Ping
+            | Message::Pong
+            | Message::TableVersion(_)
+            | Message::AskStatus { leave: Leave::No, .. }
+            | Message::RequestsTaken { .. }
+            | Message::RequestsSent { .. }
+            | Message::StreamCredit { .. } => Self::Read,
+            Message::Ask { query, .. } => Self::of_query(query),
+            Message::Request { part, .. } => Self::of_part(part),
+            Message::AskStatus { leave: Leave::Drained | Leave::Forced, .. }
+            | Message::Open { group: GroupId::DIRECTORY, .. }
+            | Message::Propose { group: GroupId::DIRECTORY, .. } => Self::Admin,
+            Message::Open { .. } => Self::Write,
+            Message::Propose { commands, .. } => {
+                let needs = commands.iter().map(|(_, command)| Self::of_command(command));
+                needs.fold(Self::Write, Self::max)
+            }
+            // Members send these. From a client they could pass for a member's answer.
+            Message::Welcome(_)
+            | Message::Founding(_)
+            | Message::Gather(_)
+            | Message::Raft(_)
+            | Message::Beats(_)
+            | Message::BeatAnswers(_)
+            | Message::Opened { .. }
+            | Message::Proposed { .. }
+            | Message::NotLeader { .. }
+            | Message::Busy { .. }
+            | Message::Answer { .. }
+            | Message::LocalAnswer { .. }
+            | Message::Status { .. }
+            | Message::Table(_)
+            | Message::Register { .. }
+            | Message::Leave { .. }
+            | Message::Settled { .. }
+            | Message::ChangeRefused(_)
+            | Message::Sync(_)
+            | Message::Version(_) => Self::Admin,
+        }
+    }
+
+    fn of_query(query: &Query) -> Self {
+        match query {
+            Query::Get { .. }
+            | Query::Scan(_)
+            | Query::ScanNext { .. }
+            | Query::ScanClose { .. }
+            | Query::Info { .. }
+            | Query::Watch(_)
+            | Query::Semaphore(_)
+            | Query::Transactions
+            | Query::Topic { .. } => Self::Read,
+        }
+    }
+
+    fn of_part(part: &Part) -> Self {
+        match part {
+            Part::Ask(ask) => Self::of_route(&ask.route),
+            // These belong to a request that is open on the same connection.
+            Part::Answer { .. }
+            | Part::Cancel { .. }
+            | Part::Data { .. }
+            | Part::Abort { .. }
+            | Part::Stop { .. } => Self::Read,
+        }
+    }
+
+    fn of_command(encoded: &[u8]) -> Self {
+        // A later release may know what this one cannot decode.
+        let Ok(command) = postcard::from_bytes::<Command<&[u8]>>(encoded) else {
+            return Self::Admin;
+        };
+        match command {
+            Command::Skip
+            | Command::Put { .. }
+            | Command::Delete { .. }
+            | Command::CompareAndSet { .. }
+            | Command::Batch { .. }
+            | Command::Semaphore(_)
+            | Command::PutLiving { .. }
+            | Command::Transaction(_)
+            | Command::Topic { .. } => Self::Write,
+        }
+    }
+}
+
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl fmt::Display for Denied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { has, needs } = self;
+        write!(
+            f,
+            "denied: this needs the right \"{needs}\", and the client's certificate gives \
+             \"{has}\": use other keys, or `ring keys renew AUTHORITY --client NAME --right \
+             {needs}`"
+        )
+    }
+}
+
+impl core::error::Error for Denied {}
