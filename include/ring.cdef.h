@@ -361,6 +361,7 @@ typedef struct {
 #define RING_ACKED -31
 #define RING_NO_CLAIM -32
 #define RING_COLLECTED -33
+#define RING_DENIED -34
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);

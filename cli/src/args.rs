@@ -10,7 +10,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 
 use crate::file::{self, Origins};
 use crate::stop::{Code, Stop};
-use crate::{elect, lock, out, sem, topic, txn};
+use crate::{elect, keys, lock, out, sem, topic, txn};
 
 /// A library that makes a program a member of a cluster, and its command line.
 #[derive(Debug, Parser)]
@@ -497,8 +497,12 @@ pub(crate) struct Keys {
 pub(crate) enum KeysVerb {
     /// Make an authority for a cluster, and the keys of its members and clients
     New(KeysNew),
-    /// Make keys of further members and clients, or new ones for those whose time is over
+    /// Make keys of further members and clients
     Add(KeysAdd),
+    /// Replace the certificates of members and clients; running nodes take the new files
+    Renew(KeysAdd),
+    /// Have certificates refused before their time is over, on connections that are up, too
+    Revoke(keys::Revoke),
     /// Take the next step to another key of datagrams: three make a rotation
     RotateDatagram {
         /// The directory that `ring keys new` made
@@ -517,7 +521,7 @@ pub(crate) struct KeysNew {
     pub(crate) names: Names,
 }
 
-/// `ring keys add`.
+/// `ring keys add` and `ring keys renew`.
 #[derive(Debug, Args)]
 pub(crate) struct KeysAdd {
     /// The directory that `ring keys new` made
@@ -539,6 +543,9 @@ pub(crate) struct Names {
     /// How long the certificates are valid
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
+    /// What the clients may do [default: admin; a renewal keeps the right]
+    #[arg(long, requires = "clients", value_parser = keys::right_parser())]
+    pub(crate) right: Option<libring::Right>,
 }
 
 /// `ring completions`.

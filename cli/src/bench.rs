@@ -331,6 +331,7 @@ fn error_kind(error: &Error) -> &'static str {
     match error {
         Error::Refused(_)
         | Error::Leave(_)
+        | Error::Denied(_)
         | Error::Track(_)
         | Error::Semaphore(_)
         | Error::Topic(_) => "refused",

@@ -243,6 +243,7 @@ impl Shape {
                 members: self.member_list().into_iter().map(|(name, _)| name).collect(),
                 clients: vec![CLIENT.into()],
                 days: DEV_DAYS,
+                right: None,
             };
             keys::make(&dir, &self.cluster, &names)?;
         }

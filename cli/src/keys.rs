@@ -5,12 +5,16 @@
 //! DIR/ca.pem                      the authority's certificate
 //! DIR/ca.key                      its private key: whoever has it can be anybody; members need it not
 //! DIR/datagram.keys               the keys of datagrams
+//! DIR/issued.pem                  every certificate that was made, the oldest first
+//! DIR/revoked.pem                 the revocation list, once there is one
 //! DIR/members/NAME/               all that one member needs: its --keys
 //! DIR/clients/NAME/               all that one client needs: its --keys
 //! ```
 //!
-//! Files are readable by their owner only, and none is ever overwritten; but for `datagram.keys`,
-//! which a rotation replaces, whole or not at all.
+//! Files are readable by their owner only. A file that changes is replaced whole or not at all.
+
+mod issued;
+mod revoke;
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -19,26 +23,37 @@ use std::path::{Path, PathBuf};
 use std::process;
 use std::time::{Duration, SystemTime};
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use libring::Options;
 use libring::security::datagram::{self, Step};
-use libring::security::{Role, Subject};
+use libring::security::{Right, Role, Subject};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
 use serde_json::json;
 
+use self::issued::Issued;
+pub(crate) use self::revoke::Revoke;
 use crate::args::{Common, Keys, KeysAdd, KeysNew, KeysVerb, Names};
 use crate::out;
 use crate::stop::{Code, Stop};
 
-/// Makes or renews keys.
+/// Makes, renews or revokes keys.
 pub(crate) fn run(common: &Common, args: &Keys) -> Result<(), Stop> {
     match &args.verb {
         KeysVerb::New(args) => new(common, args),
         KeysVerb::Add(args) => add(common, args),
+        KeysVerb::Renew(args) => renew(common, args),
+        KeysVerb::Revoke(args) => revoke::run(common, args),
         KeysVerb::RotateDatagram { dir } => rotate(common, dir),
     }
+}
+
+/// Reads `--right`.
+pub(crate) fn right_parser() -> impl TypedValueParser<Value = Right> {
+    PossibleValuesParser::new(Right::ALL.map(Right::as_str))
+        .map(|text| Right::parse(&text).expect("it is one of the possible values"))
 }
 
 fn new(common: &Common, args: &KeysNew) -> Result<(), Stop> {
@@ -64,20 +79,30 @@ fn add(common: &Common, args: &KeysAdd) -> Result<(), Stop> {
     if args.names.members.is_empty() && args.names.clients.is_empty() {
         return Err(usage("nobody to add: name somebody with --member or --client"));
     }
-    let authority = Authority::read(&args.dir)?;
-    if let Some(named) = &common.cluster
-        && *named != authority.cluster
-    {
-        let text = format!(
-            "--cluster {named}: the keys in {} are for cluster \"{}\"",
-            args.dir.display(),
-            authority.cluster
-        );
-        return Err(usage(&text));
-    }
+    let mut authority = Authority::named(common, &args.dir)?;
     authority.issue_all(&args.dir, &args.names)?;
     let text = format!("added to cluster \"{}\"", authority.cluster);
     tell(common, &args.dir, &args.names, &text)
+}
+
+fn renew(common: &Common, KeysAdd { dir, names }: &KeysAdd) -> Result<(), Stop> {
+    if names.members.is_empty() && names.clients.is_empty() {
+        return Err(usage("nobody to renew: name somebody with --member or --client"));
+    }
+    names.check()?;
+    let mut authority = Authority::named(common, dir)?;
+    // Before anything is written.
+    let mut all = Vec::new();
+    for (role, name) in with_roles(&names.members, &names.clients) {
+        let (newest, _) = authority.issued.of(role, name)?;
+        all.push((role, name, names.right.unwrap_or(newest.right)));
+    }
+    for (role, name, right) in all {
+        authority.issue(dir, role, name, right, names.days)?;
+    }
+    let text = "renewed: bring each directory below to its machine; a running node takes it\n  \
+                the old certificates stay valid: `ring keys revoke --replaced` ends them";
+    tell(common, dir, names, text)
 }
 
 fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
@@ -94,27 +119,22 @@ fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
     // The own one last: a rotation that was cut short is the same step again.
     copies.push(path.clone());
     for copy in copies {
-        replace(&copy, &next).map_err(|e| Stop::io(copy.display().to_string(), &e))?;
+        replace(&copy, &next)?;
     }
     let (did, id, then) = match step {
         Step::Added { id } => (
             "added",
             id,
-            "it opens and does not seal yet; bring it to all members and restart them one after \
-             the other, then rotate again",
+            "it opens and does not seal yet; bring it to all members, then rotate again",
         ),
         Step::Promoted { id } => (
             "promoted",
             id,
-            "it seals, the old one still opens; bring it to all members and restart them one after \
-             the other, then rotate again",
+            "it seals, the old one still opens; bring it to all members, then rotate again",
         ),
-        Step::Dropped { id } => (
-            "dropped",
-            id,
-            "it opens nothing any more; bring the file to all members and restart them one after \
-             the other",
-        ),
+        Step::Dropped { id } => {
+            ("dropped", id, "it opens nothing any more; bring the file to all members")
+        }
     };
     if common.json {
         return out::json(&json!({ "file": path, "step": did, "id": id }));
@@ -165,11 +185,11 @@ pub(crate) fn make(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop>
     made
 }
 
-fn make_aside(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
-    let key = KeyPair::generate().map_err(|e| failed(&e))?;
+/// What the certificate of the authority with this key says.
+fn authority_params(key: &KeyPair, cluster: &str) -> Result<CertificateParams, Stop> {
     let mut params = CertificateParams::new(Vec::new()).map_err(|e| failed(&e))?;
     let tag = params
-        .key_identifier(&key)
+        .key_identifier(key)
         .iter()
         .take(4)
         .fold(String::new(), |tag, byte| tag + &format!("{byte:02x}"));
@@ -178,8 +198,14 @@ fn make_aside(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, title);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     (params.not_before, params.not_after) = span(AUTHORITY_DAYS);
+    Ok(params)
+}
+
+fn make_aside(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
+    let key = KeyPair::generate().map_err(|e| failed(&e))?;
+    let params = authority_params(&key, cluster)?;
     let issuer = CertifiedIssuer::self_signed(params, key).map_err(|e| failed(&e))?;
     let datagram = datagram::new_file().map_err(|e| failed(&e))?;
     make_dir(dir)?;
@@ -199,54 +225,102 @@ pub(crate) fn place(dir: &Path, role: Role, name: &str) -> PathBuf {
     dir.join(role).join(name)
 }
 
+/// The directories of all members and clients.
+fn places(dir: &Path) -> Result<Vec<PathBuf>, Stop> {
+    let mut all = Vec::new();
+    for parent in [MEMBERS, CLIENTS].map(|role| dir.join(role)).iter().filter(|it| it.exists()) {
+        let stop = |e| Stop::io(parent.display().to_string(), &e);
+        for entry in fs::read_dir(parent).map_err(stop)? {
+            all.push(entry.map_err(stop)?.path());
+        }
+    }
+    all.retain(|place| place.is_dir());
+    Ok(all)
+}
+
+fn with_roles<'a>(members: &'a [String], clients: &'a [String]) -> Vec<(Role, &'a str)> {
+    let members = members.iter().map(|name| (Role::Member, &**name));
+    members.chain(clients.iter().map(|name| (Role::Client, &**name))).collect()
+}
+
 /// Who signs.
 struct Authority {
     cluster: String,
     pem: String,
     issuer: Issuer<'static, KeyPair>,
     datagram: String,
+    issued: Issued,
+    /// The revocation list.
+    revoked: Option<String>,
+    /// Of two commands at once, one would undo the other's revocations.
+    _lock: File,
 }
 
 impl Authority {
+    /// As `read`, and checks `--cluster`.
+    fn named(common: &Common, dir: &Path) -> Result<Self, Stop> {
+        let authority = Self::read(dir)?;
+        if let Some(named) = &common.cluster
+            && *named != authority.cluster
+        {
+            let text = format!(
+                "--cluster {named}: the keys in {} are for cluster \"{}\"",
+                dir.display(),
+                authority.cluster
+            );
+            return Err(usage(&text));
+        }
+        Ok(authority)
+    }
+
     fn read(dir: &Path) -> Result<Self, Stop> {
         let key_path = dir.join(CA_KEY_FILE);
         let key = KeyPair::from_pem(&read(&key_path)?)
             // Its error could quote what it read.
             .map_err(|_| bad(&key_path, "holds no private key in PEM"))?;
+        let lock = File::open(&key_path).and_then(|file| file.lock().map(|()| file));
+        let lock = lock.map_err(|e| bad(&key_path, &format!("cannot lock it: {e}")))?;
         let ca_path = dir.join(CA_FILE);
         let pem = read(&ca_path)?;
         let issuer =
             Issuer::from_ca_cert_pem(&pem, key).map_err(|e| bad(&ca_path, &e.to_string()))?;
         let cluster = read(&dir.join(CLUSTER_FILE))?;
         let datagram = read(&dir.join(DATAGRAM_FILE))?;
-        Ok(Self { cluster, pem, issuer, datagram })
+        let (issued, revoked) = (Issued::read(dir)?, read_if_there(&dir.join(REVOKED_FILE))?);
+        Ok(Self { cluster, pem, issuer, datagram, issued, revoked, _lock: lock })
     }
 
-    fn issue_all(&self, dir: &Path, names: &Names) -> Result<(), Stop> {
+    fn issue_all(&mut self, dir: &Path, names: &Names) -> Result<(), Stop> {
         names.check()?;
-        let members = names.members.iter().map(|name| (Role::Member, name));
-        let clients = names.clients.iter().map(|name| (Role::Client, name));
-        let all: Vec<_> = members.chain(clients).collect();
+        let all = with_roles(&names.members, &names.clients);
         // Before anything is written.
         for (role, name) in &all {
             let place = place(dir, *role, name);
             if place.exists() {
                 return Err(usage(&format!(
-                    "{} exists, and keys are never overwritten: move it away to make new ones",
+                    "{} exists, and is not overwritten: `ring keys renew` makes new keys for it",
                     place.display()
                 )));
             }
         }
-        all.into_iter().try_for_each(|(role, name)| self.issue(dir, role, name, names.days))
+        let right = names.right.unwrap_or(Right::Admin);
+        all.into_iter().try_for_each(|(role, name)| self.issue(dir, role, name, right, names.days))
     }
 
-    fn issue(&self, dir: &Path, role: Role, name: &str, days: u32) -> Result<(), Stop> {
+    fn issue(
+        &mut self,
+        dir: &Path,
+        role: Role,
+        name: &str,
+        right: Right,
+        days: u32,
+    ) -> Result<(), Stop> {
         let subject = Subject { cluster: self.cluster.clone(), role, name: name.to_owned() };
         let key = KeyPair::generate().map_err(|e| failed(&e))?;
         let mut params = CertificateParams::new(Vec::new()).map_err(|e| failed(&e))?;
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
-        let uri = subject.to_uri().try_into().map_err(|e| failed(&e))?;
+        let uri = subject.to_uri_with(right).try_into().map_err(|e| failed(&e))?;
         params.subject_alt_names = vec![SanType::URI(uri)];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match role {
@@ -258,14 +332,19 @@ impl Authority {
         };
         (params.not_before, params.not_after) = span(days);
         let certificate = params.signed_by(&key, &self.issuer).map_err(|e| failed(&e))?;
+        // First of all: a certificate that is not recorded cannot be revoked by its name.
+        self.issued.record(&certificate.pem())?;
 
         let place = place(dir, role, name);
         make_dir(&place)?;
-        write(&place.join(CA_FILE), &self.pem)?;
-        write(&place.join("certificate.pem"), &certificate.pem())?;
-        write(&place.join("key.pem"), &key.serialize_pem())?;
+        replace(&place.join(CA_FILE), &self.pem)?;
+        replace(&place.join(CERTIFICATE_FILE), &certificate.pem())?;
+        replace(&place.join("key.pem"), &key.serialize_pem())?;
+        if let Some(list) = &self.revoked {
+            replace(&place.join(REVOKED_FILE), list)?;
+        }
         match role {
-            Role::Member => write(&place.join(DATAGRAM_FILE), &self.datagram),
+            Role::Member => replace(&place.join(DATAGRAM_FILE), &self.datagram),
             Role::Client => Ok(()),
         }
     }
@@ -325,14 +404,23 @@ fn create(path: &Path, text: &str) -> io::Result<()> {
 }
 
 /// Another content, whole or not at all.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
+fn replace(path: &Path, text: &str) -> Result<(), Stop> {
     let aside = path.with_extension(format!("new-{}", process::id()));
     let replaced = create(&aside, text).and_then(|()| fs::rename(&aside, path));
     if replaced.is_err() {
         let _: io::Result<()> = fs::remove_file(&aside);
     }
-    replaced?;
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    replaced
+        .and_then(|()| path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all()))
+        .map_err(|e| Stop::io(path.display().to_string(), &e))
+}
+
+fn read_if_there(path: &Path) -> Result<Option<String>, Stop> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(Stop::io(path.display().to_string(), &e)),
+    }
 }
 
 fn read(path: &Path) -> Result<String, Stop> {
@@ -358,6 +446,8 @@ const CLUSTER_FILE: &str = "cluster";
 const CA_FILE: &str = "ca.pem";
 const CA_KEY_FILE: &str = "ca.key";
 const DATAGRAM_FILE: &str = "datagram.keys";
+const CERTIFICATE_FILE: &str = "certificate.pem";
+const REVOKED_FILE: &str = "revoked.pem";
 const MEMBERS: &str = "members";
 const CLIENTS: &str = "clients";
 const NAME_BYTES_MAX: usize = 255;

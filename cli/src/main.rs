@@ -10,6 +10,7 @@
 //! | 5 | the cluster refused the call: a limit, or an invalid argument |
 //! | 6 | a member cannot start or has halted: its port, its directory, its disk |
 //! | 7 | reading or writing a file or stream of the command itself failed |
+//! | 8 | the client's certificate does not give the right for the call |
 //! | 125 | a lock was lost, and the command under it was stopped |
 //!
 //! An error is one line on stderr that begins with `ring: `. A reader that closes our stdout early

@@ -38,6 +38,8 @@ pub(crate) enum Code {
     Member,
     /// A file or stream of the command itself failed.
     Io,
+    /// The client's certificate does not allow the call.
+    Denied,
     /// A lock was lost, and the command under it was stopped.
     Lost,
     /// The command that ran under a lock ended with this code.
@@ -69,6 +71,7 @@ impl Stop {
     pub(crate) fn call(what: &str, error: &Error) -> Self {
         let code = match error {
             Error::Request(failure) => Self::code_of_request(failure),
+            Error::Denied(_) => Code::Denied,
             Error::Semaphore(
                 SemaphoreError::Taken
                 | SemaphoreError::NotFound
@@ -137,6 +140,7 @@ impl From<Code> for ExitCode {
             Code::Refused => 5,
             Code::Member => 6,
             Code::Io => 7,
+            Code::Denied => 8,
             Code::Lost => 125,
             Code::Ended(code) => code,
         })

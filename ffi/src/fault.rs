@@ -50,6 +50,7 @@ impl From<Error> for Fault {
             Error::Track(TrackError::Full) => status::RING_AGAIN,
             Error::Semaphore(error) => code_of_semaphore(*error),
             Error::Topic(error) => code_of_topic(*error),
+            Error::Denied(_) => status::RING_DENIED,
             Error::Conflict(_) => status::RING_CONFLICT,
         };
         Self::new(code, error.to_string())

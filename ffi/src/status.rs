@@ -84,6 +84,9 @@ pub const RING_NO_CLAIM: ring_status_t = -32;
 /// Logs were removed before a range or a tail got to them.
 pub const RING_COLLECTED: ring_status_t = -33;
 
+/// The client's certificate does not give the right that this needs. Nothing happened.
+pub const RING_DENIED: ring_status_t = -34;
+
 /// A code's name as it stands in the header, NUL-terminated.
 pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
     match status {
@@ -121,6 +124,7 @@ pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
         RING_ACKED => c"RING_ACKED",
         RING_NO_CLAIM => c"RING_NO_CLAIM",
         RING_COLLECTED => c"RING_COLLECTED",
+        RING_DENIED => c"RING_DENIED",
         _ => c"RING_UNKNOWN_STATUS",
     }
 }

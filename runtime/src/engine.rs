@@ -14,6 +14,7 @@ use ring_core::ids::{ConnId, RequestId, SegmentId};
 use ring_core::io::{Dial, Event, Failure, Halt, Input, Outbox, Reply, World, carry_out};
 use ring_core::raft::Loss;
 use ring_core::request::Effect;
+use ring_core::rights::Right;
 use ring_core::storage::record::Batch;
 use ring_core::store::StoreTask;
 use ring_core::time::Instant;
@@ -165,7 +166,11 @@ impl Engine {
                 }
                 Item::Look(look) => look(self.node.view(), now.instant),
                 Item::Call { request, call } => {
-                    if let Err(refused) = self.node.submit(now, request, call) {
+                    if let Err(denied) =
+                        self.world.shared.check_right(Right::of_action(&call.action))
+                    {
+                        self.world.answers.push((request, Err(denied)));
+                    } else if let Err(refused) = self.node.submit(now, request, call) {
                         self.world.answers.push((request, Err(Error::Refused(refused))));
                     }
                 }

@@ -10,6 +10,7 @@ use ring_core::directory::ChangeRefused;
 use ring_core::io::{Conflict, Failure, Halt, Refused};
 use ring_core::node::StartError;
 use ring_core::request;
+use ring_core::rights::Denied;
 use ring_core::ring::TrackError;
 use ring_core::shard::semaphore::command::Kind;
 use ring_core::shard::topic::command::TopicError;
@@ -37,6 +38,8 @@ pub enum Error {
     Conflict(Box<Conflict>),
     /// A topic or a proc says no; nothing happened.
     Topic(TopicError),
+    /// The client's certificate does not allow it; nothing happened.
+    Denied(Denied),
 }
 
 /// Why a semaphore, a lock or an election was not what was asked for.
@@ -105,6 +108,7 @@ impl Error {
             | Self::Track(_)
             | Self::Semaphore(_)
             | Self::Topic(_)
+            | Self::Denied(_)
             | Self::Conflict(_) => false,
             Self::Request(failure) => failure.is_outcome_unknown(),
             Self::Failed(failure) => match failure {
@@ -137,6 +141,7 @@ impl fmt::Display for Error {
             Self::Semaphore(error) => error.fmt(f),
             Self::Conflict(conflict) => conflict.fmt(f),
             Self::Topic(error) => error.fmt(f),
+            Self::Denied(denied) => denied.fmt(f),
         }
     }
 }

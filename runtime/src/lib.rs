@@ -183,7 +183,7 @@ pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
 pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal, Role};
 pub use scan::{Item, Range, Scan};
-pub use security::{Keys, KeysError};
+pub use security::{Denied, Keys, KeysError, Right};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use topic::{

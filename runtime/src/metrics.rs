@@ -27,7 +27,6 @@ use crate::descriptors::{Room, Shares};
 use crate::error::Error;
 use crate::inbox::Item;
 use crate::net::{Connections, DatagramCounts};
-use crate::security::Keys;
 use crate::shared::Shared;
 
 /// Numbers about a node, all of one moment. Counters count from its start.
@@ -122,7 +121,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         requests_handled: len_u64(requests.1),
         peer_faults,
         batches_stored,
-        certificate_expires: shared.options.keys.as_ref().map(Keys::expires_at),
+        certificate_expires: shared.keys.as_ref().map(|keys| keys.borrow().expires_at()),
         transactions,
     })
 }

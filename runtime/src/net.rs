@@ -14,6 +14,7 @@
 //! With keys a connection is secured first ([`crate::security`]), by the task that will serve it;
 //! core hears of it when that is done. Without, its bytes are the socket's.
 
+mod access;
 mod carry;
 pub(crate) mod counters;
 pub(crate) mod link;
@@ -214,7 +215,7 @@ impl Net {
             tracing::debug!(address, %error, "cannot turn off Nagle's algorithm");
         }
         let mut peer = Peer::new(&socket, address, dialled);
-        let Some(keys) = &self.shared.options.keys else {
+        let Some(keys) = self.shared.keys.as_ref().map(|keys| keys.borrow().clone()) else {
             return Some((Stream::Plain(socket), peer));
         };
         let securing =
@@ -225,7 +226,7 @@ impl Net {
         };
         let failed = match secured {
             Ok(Ok(secured)) => {
-                peer.subject = Some(secured.subject);
+                (peer.proof, peer.own_right) = (Some(secured.proof), keys.right());
                 return Some((Stream::Tls(Box::new(secured.stream)), peer));
             }
             Err(_) => {
@@ -306,6 +307,7 @@ where
         end = read(shared, link, &mut from, peer) => end,
         end = &mut writer => end.unwrap_or(End::Dropped),
         () = link.over() => End::Dropped,
+        end = shared.outdated(peer) => end,
     };
     link.kill();
     writer.abort();
@@ -334,20 +336,6 @@ impl Shared {
                     open as it may; raise the limit (`ulimit -n`)";
         if let Some(before) = self.events.notice(Whom::Member(None), what) {
             tracing::warn!(peer, before, limit = Shares::now().limit, "{what}");
-        }
-    }
-
-    /// Who has proven by its certificate to be whom it calls itself is heard by datagram, too.
-    fn introduce(&self, message: &Message) {
-        let who = if let Message::Hello(hello) = message {
-            &hello.who
-        } else if let Message::Welcome(welcome) = message {
-            &welcome.who
-        } else {
-            return;
-        };
-        if let Some(datagrams) = self.datagrams.get().filter(|_| self.options.keys.is_some()) {
-            datagrams.introduce(self.clock.instant(), who);
         }
     }
 
@@ -432,6 +420,7 @@ async fn read(
                 known = true;
             }
             match decoder.next() {
+                Ok(Some(message)) if !shared.admits(peer, &message) => {}
                 Ok(Some(message)) => {
                     if let Err(fault) = peer.may_say(&message, shared.events.genesis()) {
                         shared.unsecured(&fault, peer);
@@ -446,7 +435,7 @@ async fn read(
                     {
                         shared.turned_away(&peer.address, reason);
                     }
-                    shared.introduce(&message);
+                    shared.introduce(peer, &message);
                     link.note(&message);
                     bytes += size_of::<Message>();
                     messages.push(message);

@@ -1,12 +1,15 @@
 //! What the threads of one node share.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use ring_core::ids::{GroupId, MemberId};
 use ring_core::io::{Failure, Halt, Refused};
+use tokio::sync::watch;
 
 use crate::calls::Calls;
 use crate::clock::Clock;
@@ -17,10 +20,15 @@ use crate::logger::Logger;
 use crate::net::counters::Counters;
 use crate::net::udp::Datagrams;
 use crate::options::Options;
+use crate::security::{Keys, Proof, Right};
 
 /// What the threads of one node share.
 pub(crate) struct Shared {
     pub(crate) options: Options,
+    /// The keys in use. Those in `options` are the ones of the start.
+    pub(crate) keys: Option<watch::Sender<Keys>>,
+    /// The certificate of each member's last handshake.
+    pub(crate) introduced: Mutex<BTreeMap<MemberId, Proof>>,
     pub(crate) logger: Logger,
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
@@ -57,6 +65,8 @@ impl Shared {
         let calls = Calls::new(Arc::clone(&inbox), clock, &options.limits);
         Self {
             logger: Logger::new(options.logger.clone()),
+            keys: options.keys.clone().map(watch::Sender::new),
+            introduced: Mutex::default(),
             options,
             clock,
             counters: Counters::default(),
@@ -73,6 +83,12 @@ impl Shared {
             is_sure: AtomicBool::new(false),
             defect: OnceLock::new(),
         }
+    }
+
+    /// Refuses a call of this node that members would drop.
+    pub(crate) fn check_right(&self, needs: Right) -> Result<(), Error> {
+        let has = self.keys.as_ref().map_or(Right::Admin, |keys| keys.borrow().right());
+        has.check(needs).map_err(Error::Denied)
     }
 
     /// From now on nothing is written to the data directory.

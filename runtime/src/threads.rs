@@ -36,7 +36,7 @@ use crate::own::{is_own, mark_own};
 use crate::panics::panic_text;
 use crate::request::{Requests, Talks};
 use crate::scarce::Patience;
-use crate::security::{DAY, Keys};
+use crate::security::{Keys, follow};
 use crate::shared::Shared;
 use crate::store::{self, DiskStore};
 
@@ -155,7 +155,8 @@ fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, 
     }
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
     if let Some(keys) = &shared.options.keys {
-        threads.spawn(keys.clone().watch_expiry(DAY, |notice| tracing::warn!("{notice}")));
+        let shared = Arc::clone(&shared);
+        threads.spawn(follow(keys.clone(), move |keys| shared.set_keys(keys)));
     }
     let Options { name, data, .. } = &shared.options;
     tracing::info!(name, ?address, ?data, "started");

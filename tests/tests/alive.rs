@@ -38,30 +38,32 @@ fn a_stopped_process_fails_and_returns() {
     }
 }
 
-/// The key that seals datagrams is changed as `docs/security.md` says, while all are up: three steps, after each of which the
-/// members are started again one after the other. Nobody takes another for dead in the mean time, and once two members
-/// have shaken hands each opens all that the other seals, whichever of the keys each of them has.
+/// The key that seals datagrams is changed as `docs/security.md` says, while all are up. After each
+/// step one member is started again, so the others must have taken the file to understand it.
+/// Nobody takes another for dead, and each opens all that the others seal.
 #[test]
 fn datagrams_are_opened_while_their_key_is_changed() {
     let mut members = Members::new(3, 4).with_keys().with_metrics();
     // Little has to be waited for, and on a slow machine a suspect has time to answer.
-    members = members.saying(&["--probe-interval", "200ms", "--suspicion-min", "100"]);
+    members =
+        members.saying(&["--probe-interval", "200ms", "--suspicion-min", "100", "--log", "info"]);
     members.start_all();
     members.wait_led();
     wait_states(&members, ["alive", "alive", "alive"]);
     all_is_opened(&members);
     let keys = members.keys().to_string_lossy().into_owned();
-    for said in ["key 2 added", "key 2 promoted", "key 1 dropped"] {
+    let steps = [("key 2 added", "[1, 2]"), ("key 2 promoted", "[2, 1]"), ("key 1 dropped", "[2]")];
+    for (k, (said, ids)) in steps.into_iter().enumerate() {
         let exit = run_ring(&["keys", "rotate-datagram", &keys]);
         assert!(exit.ok().contains(said), "{exit:?}");
-        for k in 0..3 {
-            nobody_was_dead(&members);
-            members.stop(k);
-            members.start(k);
-            members.wait_up(k);
-            wait_states(&members, ["alive", "alive", "alive"]);
-            all_is_opened(&members);
-        }
+        (0..3)
+            .for_each(|k| drop(members.program(k).wait_line(&format!("took the new keys {ids}"))));
+        nobody_was_dead(&members);
+        members.stop(k);
+        members.start(k);
+        members.wait_up(k);
+        wait_states(&members, ["alive", "alive", "alive"]);
+        all_is_opened(&members);
     }
     nobody_was_dead(&members);
 }

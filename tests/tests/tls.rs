@@ -1,5 +1,8 @@
 //! Keys and TLS from end to end, as a user sees them.
 
+#[path = "tls/changes.rs"]
+mod changes;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -85,7 +88,7 @@ fn keys_are_for_their_owner_and_never_overwritten() {
     let made = user.run("keys new k --cluster shop --member a --member b --client ops");
     assert!(made.ok().contains("k/members/a"), "{made:?}");
     let before = files(&user.path("k"));
-    assert_eq!(before.len(), 4 + 2 * 4 + 3, "{before:?}");
+    assert_eq!(before.len(), 5 + 2 * 4 + 3, "{before:?}");
     for file in &before {
         assert_eq!(mode(file), 0o600, "{}", file.display());
     }

@@ -2,9 +2,10 @@
 'use strict';
 
 const assert = require('node:assert/strict');
+const { execFileSync } = require('node:child_process');
 const { test } = require('node:test');
 const { open, RingError } = require('../index.js');
-const { lonely, openOne, openTwo } = require('./nodes.js');
+const { findBuilt, lonely, makeFolder, openOne, openTwo } = require('./nodes.js');
 
 /** Calls as no type checker would let them pass. @param {unknown} value @returns {any} */
 const any = (value) => value;
@@ -211,4 +212,18 @@ test('more calls than `maxInflight` are refused, the others end', async (t) => {
   const refused = puts.filter((put) => put.status === 'rejected').map((put) => put.reason.code);
   assert.ok(refused.length > 0 && refused.every((code) => code === 'RING_AGAIN'));
   assert.equal((await users.info()).keys, 1000 - refused.length);
+});
+
+test('a call beyond the right of the keys is denied', async (t) => {
+  const keys = makeFolder(t);
+  const names = ['--member', 'a', '--client', 'x', '--right', 'read'];
+  execFileSync(findBuilt('ring', 'ring-cli'), ['keys', 'new', keys, ...names]);
+  const listen = `unix:${keys}/socket`;
+  await openOne(t, { name: 'a', gossip: false, listen, keys: `${keys}/members/a` });
+  const client = await open({ client: true, join: [listen], keys: `${keys}/clients/x` });
+  t.after(() => client.close());
+  const denied = { code: 'RING_DENIED', outcomeUnknown: false, message: /--right write/ };
+  await assert.rejects(client.partition('p').put('k', 'v'), denied);
+  await assert.rejects(client.request('k', 'work'), denied);
+  assert.equal(await client.partition('p').get('k'), undefined);
 });

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
-from helpers import one, until
+from helpers import find_built, find_ports, one, until
 
 import libring
 from libring import InvalidArgument
@@ -100,3 +101,15 @@ async def test_a_log_that_raises_stops_nothing() -> None:
     async with one(log=log) as node:
         await node.partition("users").put("ada", "countess")
     assert errors
+
+
+async def test_a_call_beyond_the_right_of_the_keys_is_denied(tmp_path: Path) -> None:
+    names = ["--member", "a", "--client", "x", "--right", "read"]
+    command = [str(find_built("ring")), "keys", "new", str(tmp_path), *names]
+    await asyncio.to_thread(subprocess.check_output, command)
+    address = f"127.0.0.1:{find_ports(1)}"
+    client = libring.open(client=True, join=address, keys=tmp_path / "clients/x")
+    async with one(name="a", listen=address, keys=tmp_path / "members/a"), client as node:
+        with pytest.raises(libring.Denied, match="--right write"):
+            await node.partition("p").put("k", "v")
+        assert await node.partition("p").get("k") is None

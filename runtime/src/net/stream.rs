@@ -8,7 +8,7 @@ use ring_core::wire::Message;
 use tokio_rustls::TlsStream;
 
 use super::socket::Socket;
-use crate::security::{Fault, Metered, Role, Subject, Whom};
+use crate::security::{Fault, Metered, Proof, Right, Role, Subject, Whom};
 
 /// A connection, secured or not.
 pub(super) enum Stream {
@@ -22,15 +22,25 @@ pub(super) struct Peer {
     pub(super) address: String,
     pub(super) ip: Option<IpAddr>,
     pub(super) dialled: bool,
-    /// Whom its certificate names; none if there is no TLS.
-    pub(super) subject: Option<Subject>,
+    /// Its certificate; none if there is no TLS.
+    pub(super) proof: Option<Proof>,
+    /// The right in the certificate that this node has shown to it.
+    pub(super) own_right: Right,
     /// There is no room for it if it is a client.
     pub(super) must_be_member: bool,
 }
 
 impl Peer {
     pub(super) fn new(socket: &Socket, address: String, dialled: bool) -> Self {
-        Self { address, ip: socket.peer_ip(), dialled, subject: None, must_be_member: false }
+        Self {
+            address,
+            ip: socket.peer_ip(),
+            dialled,
+            proof: None,
+            own_right: Right::Admin,
+
+            must_be_member: false,
+        }
     }
 
     /// What the application is told of a fault of its.
@@ -48,7 +58,7 @@ impl Peer {
 
     /// Whether it may say this: an introduction must be of whom the certificate names.
     pub(super) fn may_say(&self, message: &Message, known: Option<&Genesis>) -> Result<(), Fault> {
-        let Some(subject) = &self.subject else {
+        let Some(Proof { subject, .. }) = &self.proof else {
             return Ok(());
         };
         let (who, told) = if let Message::Hello(hello) = message {
@@ -86,6 +96,6 @@ impl Peer {
         } else {
             matches!(bytes, [22, 3, 1..=4, ..])
         };
-        self.subject.is_none() && is_tls
+        self.proof.is_none() && is_tls
     }
 }

@@ -165,6 +165,27 @@ impl Datagrams {
         }
     }
 
+    /// A member is not heard until its next handshake.
+    pub(super) fn forget(&self, member: MemberId) {
+        match &mut *self.guard.lock() {
+            Guard::Open { .. } => {}
+            Guard::Early { met, .. } => drop(met.remove(&member)),
+            Guard::Sealed { opener, .. } => opener.forget(member),
+        }
+    }
+
+    /// Seals and opens with these keys from now on.
+    pub(crate) fn set_keys(&self, new: &DatagramKeys) {
+        match &mut *self.guard.lock() {
+            Guard::Open { .. } => {}
+            Guard::Early { keys, .. } => keys.clone_from(new),
+            Guard::Sealed { opener, sealer, .. } => {
+                opener.set_keys(new.clone());
+                sealer.set_keys(new);
+            }
+        }
+    }
+
     /// For core's thread: sends a datagram, if there is room.
     pub(crate) fn send(&self, to: SocketAddr, bytes: Vec<u8>) {
         let outgoing = self.outgoing.lock();

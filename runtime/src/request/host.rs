@@ -9,6 +9,7 @@ use ring_core::request::message::Fault;
 use ring_core::request::{
     self as core, Broken, Effect, Failure, Gone, Half, HandleId, Side, StreamId, Target, Way,
 };
+use ring_core::rights::Right;
 use ring_core::time::Now;
 use tokio::task::AbortHandle;
 
@@ -90,11 +91,12 @@ impl Talks {
 
     fn ask(&mut self, node: &mut Node, now: Now, asking: Asking) {
         let Asking { request, what, ends } = asking;
-        if let Err(refused) = node.request(now, request, what) {
+        let allowed = self.requests.shared.check_right(Right::of_route(&what.route));
+        if let Err(error) = allowed.and_then(|()| Ok(node.request(now, request, what)?)) {
             for (_, ends) in ends {
                 ends.break_both(Broken::Request);
             }
-            self.requests.asking.answer(request, Err(Error::Refused(refused)));
+            self.requests.asking.answer(request, Err(error));
             return;
         }
         let streams = count(ends.len());

@@ -18,7 +18,7 @@ pub enum Fault {
     NotYetValid,
     /// Its certificate is of another authority.
     Foreign,
-    /// Its certificate is for another purpose, damaged, or names nobody.
+    /// Its certificate is for another purpose, revoked, damaged, or names nobody.
     BadCertificate {
         /// What is wrong with it.
         problem: String,
@@ -77,6 +77,7 @@ impl Fault {
             Self::Expired => "its certificate has expired",
             Self::NotYetValid => "its certificate is not valid yet",
             Self::Foreign => "its certificate is of another authority",
+            Self::BadCertificate { problem } if problem == REVOKED => "its certificate was revoked",
             Self::BadCertificate { .. } => "its certificate cannot be used",
             Self::OtherCluster { .. } => "its certificate is for another cluster",
             Self::NotAMember { .. } => "its certificate is no member's",
@@ -148,6 +149,7 @@ impl Fault {
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 Self::NotYetValid
             }
+            CertificateError::Revoked => Self::revoked(),
             // A foreign authority of the same name: its signature is what does not fit.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::Foreign,
             CertificateError::Other(other) if let Some(fault) = other.0.downcast_ref::<Self>() => {
@@ -163,12 +165,17 @@ impl Fault {
             AlertDescription::CertificateExpired => Self::RefusedExpired,
             AlertDescription::UnknownCA | AlertDescription::DecryptError => Self::RefusedForeign,
             AlertDescription::CertificateRequired => Self::RefusedMissing,
+            AlertDescription::CertificateRevoked => Self::RefusedOther { alert: REVOKED.into() },
             // What libring refuses by itself: cluster, role, name.
             AlertDescription::CertificateUnknown => Self::RefusedOther {
                 alert: "it is for another cluster, or not for this side of a connection".into(),
             },
             other => Self::RefusedOther { alert: format!("{other:?}") },
         }
+    }
+
+    pub(crate) fn revoked() -> Self {
+        Self::BadCertificate { problem: REVOKED.into() }
     }
 
     pub(crate) fn of_subject(error: SubjectError) -> Self {
@@ -191,8 +198,8 @@ impl fmt::Display for Fault {
             ),
             Self::Expired => write!(
                 f,
-                "its certificate has expired: make it a new one (`ring keys add`), or correct the \
-                 clock that is wrong"
+                "its certificate has expired: make it a new one (`ring keys renew`), or correct \
+                 the clock that is wrong"
             ),
             Self::NotYetValid => {
                 write!(f, "its certificate is not valid yet: correct the clock that is wrong")
@@ -201,6 +208,10 @@ impl fmt::Display for Fault {
                 f,
                 "its certificate is of another authority: make its keys where those of this \
                  cluster were made (`ring keys add`)"
+            ),
+            Self::BadCertificate { problem } if problem == REVOKED => write!(
+                f,
+                "its certificate was revoked: it is let in with a new one only (`ring keys renew`)"
             ),
             Self::BadCertificate { problem } => write!(
                 f,
@@ -245,7 +256,7 @@ impl fmt::Display for Fault {
             Self::RefusedExpired => write!(
                 f,
                 "it refused this node's certificate, which has expired: make a new one (`ring keys \
-                 add`), or correct the clock that is wrong"
+                 renew`), or correct the clock that is wrong"
             ),
             Self::RefusedForeign => write!(
                 f,
@@ -267,3 +278,5 @@ impl fmt::Display for Fault {
 }
 
 impl std::error::Error for Fault {}
+
+const REVOKED: &str = "it was revoked";

@@ -2,21 +2,22 @@
 
 use std::fmt;
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use ring_core::rights::Right;
 use rustls::{CertificateError, Error, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::sleep;
 
 use super::datagram::DatagramKeys;
 use super::fault::Fault;
+use super::files::{CA_FILE, CERTIFICATE_FILE, DATAGRAM_FILE, Files, KEY_FILE, REVOKED_FILE};
+use super::revoked::Revoked;
 use super::subject::{Role, Subject};
-use super::tls::{Failed, Secured, Tls, client_verifier, provider};
+use super::tls::{Failed, Proof, Secured, Tls, client_verifier, provider};
 
 /// What a node proves with who it is. Cheap to clone. `ring keys new` makes the files.
 ///
@@ -26,16 +27,35 @@ use super::tls::{Failed, Secured, Tls, client_verifier, provider};
 /// | `certificate.pem` | the node's certificate, and what leads from it to the authority, if anything does |
 /// | `key.pem` | the private key to it |
 /// | `datagram.keys` | the keys of datagrams; a member has them, a client does not |
+/// | `revoked.pem` | the authority's revocation list, if it has revoked anything |
+///
+/// A value never changes. A node whose keys were read from a directory takes new files from there
+/// within a second.
 #[derive(Clone)]
 pub struct Keys {
     inner: Arc<Inner>,
 }
 
+#[derive(Clone)]
 struct Inner {
     place: PathBuf,
-    subject: Subject,
+    /// The same from the root, as a process may change its directory; none: there are no files.
+    dir: Option<PathBuf>,
+    own: Arc<Own>,
+    revoked: Arc<Revoked>,
+    /// Made of `own` and `revoked`.
     tls: Tls,
-    datagram: Option<DatagramKeys>,
+    /// With the file that they were read from.
+    datagram: Option<(DatagramKeys, Vec<u8>)>,
+}
+
+/// A node's certificate, with its key and its authority.
+struct Own {
+    roots: RootCertStore,
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    subject: Subject,
+    right: Right,
     /// In seconds since 1970.
     expires: u64,
 }
@@ -54,22 +74,18 @@ impl Keys {
     ///
     /// # Errors
     /// A file is missing or damaged, the key is another certificate's, the certificate is not of
-    /// the authority, has expired, or names no member or client.
+    /// the authority, has expired, was revoked, or names no member or client.
     pub fn read(dir: impl AsRef<Path>) -> Result<Self, KeysError> {
         let dir = dir.as_ref();
-        let authority = read(dir, CA_FILE)?;
-        let certificate = read(dir, CERTIFICATE_FILE)?;
-        let key = read(dir, KEY_FILE)?;
-        let datagram = match fs::read_to_string(dir.join(DATAGRAM_FILE)) {
-            Ok(text) => Some(text),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(KeysError::new(dir.join(DATAGRAM_FILE), error.to_string())),
-        };
-        warn_if_open(&dir.join(KEY_FILE));
-        Self::new(dir, &authority, &certificate, &key, datagram.as_deref())
+        let Files { authority, certificate, key, datagram, revoked } = Files::read(dir);
+        let own = Own::parse(dir, authority.needed()?, certificate.needed()?, key.needed()?)?;
+        warn_if_open(&key.path);
+        let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
+        let keys = Self::new(dir, Some(absolute), own, datagram.optional()?)?;
+        keys.with_revoked(keys.parse_list(revoked.optional()?)?)?.unless_revoked()
     }
 
-    /// From the same files' contents (PEM).
+    /// From the same files' contents (PEM). Such keys are never renewed, and know no revocations.
     ///
     /// # Errors
     /// As [`Keys::read`]; the files have their names and no directory.
@@ -79,70 +95,59 @@ impl Keys {
         key: &[u8],
         datagram: Option<&str>,
     ) -> Result<Self, KeysError> {
-        Self::new(Path::new(""), authority, certificate, key, datagram)
+        let place = Path::new("");
+        let own = Own::parse(place, authority, certificate, key)?;
+        Self::new(place, None, own, datagram.map(str::as_bytes))
     }
 
     fn new(
-        dir: &Path,
-        authority: &[u8],
-        certificate: &[u8],
-        key: &[u8],
-        datagram: Option<&str>,
+        place: &Path,
+        dir: Option<PathBuf>,
+        own: Own,
+        datagram: Option<&[u8]>,
     ) -> Result<Self, KeysError> {
-        let wrong = |file: &str, problem: String| KeysError::new(dir.join(file), problem);
-        let mut roots = RootCertStore::empty();
-        for root in certificates(authority).map_err(|problem| wrong(CA_FILE, problem))? {
-            let bad = |error: Error| wrong(CA_FILE, format!("not an authority: {error}"));
-            roots.add(root).map_err(bad)?;
+        let (own, revoked) = (Arc::new(own), Arc::default());
+        let tls = own.tls(place, &revoked)?;
+        let inner = Inner { place: place.to_path_buf(), dir, own, revoked, tls, datagram: None };
+        let keys = Self { inner: Arc::new(inner) };
+        match datagram {
+            Some(file) => keys.with_datagram(file),
+            None => Ok(keys),
         }
-        let chain = certificates(certificate).map_err(|p| wrong(CERTIFICATE_FILE, p))?;
-        // The parser's error could quote what it read.
-        let key = PrivateKeyDer::from_pem_slice(key)
-            .map_err(|_| wrong(KEY_FILE, "holds no private key in PEM".into()))?;
-        let subject = Subject::of_certificate(&chain[0])
-            .map_err(|error| wrong(CERTIFICATE_FILE, error.to_string()))?;
-        let now = UnixTime::now();
-        check_own(&roots, &chain, now).map_err(|problem| wrong(CERTIFICATE_FILE, problem))?;
-        let expires = expiry(&roots, &chain).map_err(|e| wrong(CERTIFICATE_FILE, e.to_string()))?;
-        let tls = Tls::new(&roots, &chain, &key, &subject.cluster).map_err(|error| {
-            wrong(KEY_FILE, format!("it and {CERTIFICATE_FILE} cannot be used together: {error}"))
-        })?;
-        let datagram = match datagram {
-            Some(text) => {
-                Some(DatagramKeys::parse(text).map_err(|e| wrong(DATAGRAM_FILE, e.to_string()))?)
-            }
-            None => None,
-        };
-        let inner = Inner { place: dir.to_path_buf(), subject, tls, datagram, expires };
-        Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Whom the certificate names.
     #[must_use]
     pub fn subject(&self) -> &Subject {
-        &self.inner.subject
+        &self.inner.own.subject
+    }
+
+    /// What the certificate allows.
+    #[must_use]
+    pub fn right(&self) -> Right {
+        self.inner.own.right
     }
 
     /// The keys of datagrams, if there are any.
     #[must_use]
     pub fn datagram(&self) -> Option<&DatagramKeys> {
-        self.inner.datagram.as_ref()
+        self.inner.datagram.as_ref().map(|(keys, _)| keys)
     }
 
     /// When the certificate expires, or one that leads from it to the authority.
     #[must_use]
     pub fn expires(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(self.inner.expires)
+        SystemTime::UNIX_EPOCH + Duration::from_secs(self.inner.own.expires)
     }
 
     /// The same in seconds since 1970.
     pub(crate) fn expires_at(&self) -> u64 {
-        self.inner.expires
+        self.inner.own.expires
     }
 
     /// Whether a node may use these keys: what is wrong if not.
     pub(crate) fn fit(&self, cluster: &str, client: bool, name: &str) -> Result<(), String> {
-        let own = &self.inner.subject;
+        let own = self.subject();
         let place = self.inner.place.display();
         if own.cluster != cluster {
             return Err(format!(
@@ -168,24 +173,23 @@ impl Keys {
         }
     }
 
-    /// What to say if the certificate is not valid for long.
+    /// What to say if the certificate is revoked, or not valid for long.
     pub(crate) fn notice(&self) -> Option<String> {
-        let certificate = self.inner.place.join(CERTIFICATE_FILE);
-        let problem = expiring(self.inner.expires, UnixTime::now().as_secs())?;
+        let problem = if self.is_revoked() {
+            "was revoked".into()
+        } else {
+            expiring(self.inner.own.expires, UnixTime::now().as_secs())?
+        };
+        let then = if self.dir().is_some() { "put it there" } else { "restart this node" };
         Some(format!(
-            "the certificate {} {problem}: make a new one (`ring keys add`) and restart this node",
-            certificate.display()
+            "the certificate {} {problem}: make a new one (`ring keys renew`) and {then}",
+            self.inner.place.join(CERTIFICATE_FILE).display()
         ))
     }
 
-    /// Has that said again and again, for as long as it is polled: a member runs for months.
-    pub(crate) async fn watch_expiry(self, each: Duration, mut say: impl FnMut(&str)) {
-        loop {
-            sleep(each).await;
-            if let Some(notice) = self.notice() {
-                say(&notice);
-            }
-        }
+    /// Whether a peer's certificate is revoked.
+    pub(crate) fn revokes(&self, proof: &Proof) -> bool {
+        self.revoked().contains(&proof.certificate)
     }
 
     pub(crate) async fn accept<S>(&self, socket: S) -> Result<Secured<S>, Failed<S>>
@@ -203,12 +207,127 @@ impl Keys {
     }
 }
 
+/// Keys that follow from these when files change.
+impl Keys {
+    pub(super) fn dir(&self) -> Option<&Path> {
+        self.inner.dir.as_deref()
+    }
+
+    pub(super) fn revoked(&self) -> &Revoked {
+        &self.inner.revoked
+    }
+
+    pub(super) fn datagram_file(&self) -> Option<&[u8]> {
+        self.inner.datagram.as_ref().map(|(_, file)| &**file)
+    }
+
+    /// What a list revokes. Works after this node's certificate has expired, too.
+    pub(super) fn parse_list(&self, pem: Option<&[u8]>) -> Result<Revoked, KeysError> {
+        let Some(pem) = pem else { return Ok(Revoked::default()) };
+        let Own { roots, chain, expires, .. } = &*self.inner.own;
+        let at = UnixTime::since_unix_epoch(Duration::from_secs(*expires));
+        Revoked::parse(pem, roots, chain, at).map_err(|problem| self.wrong(REVOKED_FILE, problem))
+    }
+
+    pub(super) fn with_revoked(&self, revoked: Revoked) -> Result<Self, KeysError> {
+        self.with(Arc::clone(&self.inner.own), Arc::new(revoked))
+    }
+
+    pub(super) fn with_datagram(&self, file: &[u8]) -> Result<Self, KeysError> {
+        let keys = DatagramKeys::parse(&String::from_utf8_lossy(file))
+            .map_err(|error| self.wrong(DATAGRAM_FILE, &error.to_string()))?;
+        let datagram = Some((keys, file.to_vec()));
+        Ok(Self { inner: Arc::new(Inner { datagram, ..Inner::clone(&self.inner) }) })
+    }
+
+    /// With another certificate of the same subject and authority; none: it is the one in use.
+    pub(super) fn renewed(
+        &self,
+        authority: &[u8],
+        certificate: &[u8],
+        key: &[u8],
+    ) -> Result<Option<Self>, KeysError> {
+        let old = &self.inner.own;
+        let new = Own::parse(&self.inner.place, authority, certificate, key)?;
+        if new.roots.roots != old.roots.roots {
+            return Err(self.wrong(CA_FILE, "it holds another authority, which needs a restart"));
+        }
+        if new.subject != old.subject {
+            let problem = format!("it is for {}, and this node is {}", new.subject, old.subject);
+            return Err(self.wrong(CERTIFICATE_FILE, &problem));
+        }
+        if new.chain == old.chain && new.key == old.key {
+            return Ok(None);
+        }
+        self.with(Arc::new(new), Arc::clone(&self.inner.revoked))?.unless_revoked().map(Some)
+    }
+
+    /// As a client has them that does not check its own calls.
+    #[cfg(test)]
+    pub(super) fn unchecked(mut self) -> Self {
+        let inner = Arc::get_mut(&mut self.inner).unwrap();
+        Arc::get_mut(&mut inner.own).unwrap().right = Right::Admin;
+        self
+    }
+
+    fn with(&self, own: Arc<Own>, revoked: Arc<Revoked>) -> Result<Self, KeysError> {
+        let tls = own.tls(&self.inner.place, &revoked)?;
+        Ok(Self { inner: Arc::new(Inner { own, revoked, tls, ..Inner::clone(&self.inner) }) })
+    }
+
+    fn unless_revoked(self) -> Result<Self, KeysError> {
+        let problem = "it was revoked: make a new one (`ring keys renew`)";
+        if self.is_revoked() { Err(self.wrong(CERTIFICATE_FILE, problem)) } else { Ok(self) }
+    }
+
+    fn is_revoked(&self) -> bool {
+        self.revoked().contains(&self.inner.own.chain[0])
+    }
+
+    fn wrong(&self, file: &str, problem: &str) -> KeysError {
+        KeysError::new(self.inner.place.join(file), problem.into())
+    }
+}
+
+impl Own {
+    fn parse(
+        dir: &Path,
+        authority: &[u8],
+        certificate: &[u8],
+        key: &[u8],
+    ) -> Result<Self, KeysError> {
+        let wrong = |file: &str, problem: String| KeysError::new(dir.join(file), problem);
+        let mut roots = RootCertStore::empty();
+        for root in certificates(authority).map_err(|problem| wrong(CA_FILE, problem))? {
+            let bad = |error: Error| wrong(CA_FILE, format!("not an authority: {error}"));
+            roots.add(root).map_err(bad)?;
+        }
+        let chain = certificates(certificate).map_err(|p| wrong(CERTIFICATE_FILE, p))?;
+        // The parser's error could quote what it read.
+        let key = PrivateKeyDer::from_pem_slice(key)
+            .map_err(|_| wrong(KEY_FILE, "holds no private key in PEM".into()))?;
+        let (subject, right) = Subject::with_right(&chain[0])
+            .map_err(|error| wrong(CERTIFICATE_FILE, error.to_string()))?;
+        let now = UnixTime::now();
+        check_own(&roots, &chain, now).map_err(|problem| wrong(CERTIFICATE_FILE, problem))?;
+        let expires = expiry(&roots, &chain).map_err(|e| wrong(CERTIFICATE_FILE, e.to_string()))?;
+        Ok(Self { roots, chain, key, subject, right, expires })
+    }
+
+    fn tls(&self, dir: &Path, revoked: &Arc<Revoked>) -> Result<Tls, KeysError> {
+        Tls::new(&self.roots, &self.chain, &self.key, &self.subject.cluster, revoked).map_err(|e| {
+            let problem = format!("it and {CERTIFICATE_FILE} cannot be used together: {e}");
+            KeysError::new(dir.join(KEY_FILE), problem)
+        })
+    }
+}
+
 /// Shows where the keys are and whom they name, and nothing of them.
 impl fmt::Debug for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keys")
             .field("place", &self.inner.place)
-            .field("subject", &self.inner.subject)
+            .field("subject", self.subject())
             .finish_non_exhaustive()
     }
 }
@@ -226,14 +345,6 @@ impl fmt::Display for KeysError {
 }
 
 impl std::error::Error for KeysError {}
-
-fn read(dir: &Path, file: &str) -> Result<Vec<u8>, KeysError> {
-    let path = dir.join(file);
-    fs::read(&path).map_err(|error| {
-        let problem = format!("{error}; `ring keys new` makes it, a directory for each node");
-        KeysError::new(path, problem)
-    })
-}
 
 /// All certificates of a PEM file; at least one.
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -256,7 +367,7 @@ fn check_own(
     checked.map(drop).map_err(|error| {
         let fault = Fault::of_tls(&error);
         if fault == Fault::Expired {
-            "it has expired: make a new one (`ring keys add`)".into()
+            "it has expired: make a new one (`ring keys renew`)".into()
         } else if fault == Fault::NotYetValid {
             "it is not valid yet: correct this machine's clock".into()
         } else if fault == Fault::Foreign {
@@ -303,54 +414,15 @@ fn warn_if_open(path: &Path) {
 #[cfg(not(unix))]
 fn warn_if_open(_: &Path) {}
 
-const CA_FILE: &str = "ca.pem";
-const CERTIFICATE_FILE: &str = "certificate.pem";
-const KEY_FILE: &str = "key.pem";
-const DATAGRAM_FILE: &str = "datagram.keys";
 /// A certificate that expires within this is told of.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
-/// How often a node looks when its certificate expires.
-pub(crate) const DAY: Duration = Duration::from_secs(86_400);
+pub(super) const DAY: Duration = Duration::from_secs(86_400);
 /// The last second of the year 9999, after which no certificate ends (RFC 5280, section 4.1.2.5).
 const NEVER: Duration = Duration::from_secs(253_402_300_799);
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, KeyPair, SanType};
-
     use super::*;
-
-    fn keys_until(until: SystemTime) -> Keys {
-        let (ca, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let issuer = CertifiedIssuer::self_signed(params, ca).unwrap();
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.not_after = until.into();
-        params.subject_alt_names = vec![SanType::URI("ring://ring/client/a".try_into().unwrap())];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = params.signed_by(&key, &issuer).unwrap().pem();
-        let (certificate, key) = (certificate.as_bytes(), key.serialize_pem());
-        Keys::from_pem(issuer.pem().as_bytes(), certificate, key.as_bytes(), None).unwrap()
-    }
-
-    /// A node is told again while it runs, and not only when it reads its keys.
-    #[tokio::test]
-    async fn a_node_says_again_that_its_certificate_expires() {
-        let seconds = UnixTime::now().as_secs() + 3 * DAY.as_secs() + 60;
-        let keys = keys_until(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
-        assert_eq!(keys.expires_at(), seconds);
-        let (say, mut said) = tokio::sync::mpsc::unbounded_channel();
-        let say = move |notice: &str| say.send(notice.to_owned()).unwrap();
-        tokio::spawn(keys.watch_expiry(Duration::from_millis(1), say));
-        for _ in 0..2 {
-            let notice = said.recv().await.unwrap();
-            assert!(
-                notice.contains("certificate.pem expires in 3 days: make a new one"),
-                "{notice}"
-            );
-        }
-    }
 
     #[test]
     fn the_end_of_a_certificate_is_told_from_two_weeks_before() {

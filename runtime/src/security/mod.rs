@@ -6,7 +6,7 @@
 //! certificate; both check, each at the place named here:
 //!
 //! 1. The certificate is the authority's, it is valid today, and it may be used for this side of a
-//!    connection (`tls`: chain, time, purpose).
+//!    connection (`tls`: chain, time, purpose, revocation).
 //! 2. It is for this cluster, and whoever is dialled is a member (`tls`).
 //! 3. Who speaks on the connection is who the certificate names: the handshake of the protocol
 //!    (`Hello`, `Welcome`) says cluster, name and id, and none of them may be another's (the reader
@@ -20,24 +20,34 @@
 //! Sessions are never resumed: a certificate is checked each time, also one that has expired since.
 //! No part of a key appears in a log, in an error, or in `Debug`.
 //!
+//! A node takes new files from the directory of its keys while it runs (`reload`). A connection
+//! ends when its peer's certificate is revoked, and carries only what the peer's [`Right`] allows
+//! (`net/access.rs`).
+//!
 //! # Limits
 //!
-//! - There is no revocation: certificates end with their time, or when the cluster gets a new
-//!   authority.
+//! - A node knows the revocations that reach its own directory, and no others.
 //! - A connection that is up stays up when its certificates expire; the next one is refused.
-//! - Keys are read at the start of a node.
+//! - Another authority needs a restart.
 
 pub mod datagram;
 mod fault;
+mod files;
 mod keys;
 mod notices;
+mod reload;
+mod revoked;
 mod subject;
 mod tls;
 
 pub use fault::Fault;
 pub use keys::{Keys, KeysError};
+pub use ring_core::rights::{Denied, Right};
 pub use subject::{Role, Subject, SubjectError};
 
-pub(crate) use keys::DAY;
 pub(crate) use notices::{Notices, Whom};
-pub(crate) use tls::Metered;
+pub(crate) use reload::follow;
+pub(crate) use tls::{Metered, Proof};
+
+#[cfg(test)]
+mod tests;

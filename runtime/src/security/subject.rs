@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ring_core::rights::Right;
 use ring_core::wire::message::Identity;
 
 use super::fault::Fault;
@@ -9,6 +10,9 @@ use super::fault::Fault;
 /// Whom a certificate names: a URI among its alternative names, `ring://CLUSTER/member/NAME` or
 /// `ring://CLUSTER/client/NAME`. In both names each byte that is not one of `A-Z a-z 0-9 - . _ ~`
 /// is written as `%XX` (RFC 3986, 2.1).
+///
+/// The URI of a client with a limited [`Right`] ends in `/read` or `/write`. Release 0.1.0 knows no
+/// rights, finds no subject in such a certificate, and refuses it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     /// Name of the cluster.
@@ -56,10 +60,18 @@ impl Subject {
     /// # Errors
     /// See [`SubjectError`].
     pub fn of_certificate(der: &[u8]) -> Result<Self, SubjectError> {
+        Self::with_right(der).map(|(subject, _)| subject)
+    }
+
+    /// As [`Subject::of_certificate`], with what the certificate allows.
+    ///
+    /// # Errors
+    /// See [`SubjectError`].
+    pub fn with_right(der: &[u8]) -> Result<(Self, Right), SubjectError> {
         let der = rustls_pki_types::CertificateDer::from(der);
         let certificate =
             webpki::EndEntityCert::try_from(&der).map_err(|_| SubjectError::Malformed)?;
-        let mut subjects = certificate.valid_uri_names().filter_map(Self::parse);
+        let mut subjects = certificate.valid_uri_names().filter_map(Self::parse_with_right);
         match (subjects.next(), subjects.next()) {
             (Some(subject), None) => Ok(subject),
             (None, _) => Err(SubjectError::None),
@@ -70,17 +82,23 @@ impl Subject {
     /// Reads the URI; none if it is another kind of URI.
     #[must_use]
     pub fn parse(uri: &str) -> Option<Self> {
+        Self::parse_with_right(uri).map(|(subject, _)| subject)
+    }
+
+    fn parse_with_right(uri: &str) -> Option<(Self, Right)> {
         let mut parts = uri.strip_prefix(SCHEME)?.split('/');
         let (cluster, role, name) = (parts.next()?, parts.next()?, parts.next()?);
-        if parts.next().is_some() {
-            return None;
-        }
         let role = [Role::Member, Role::Client].into_iter().find(|r| r.as_str() == role)?;
+        let right = match (role, parts.next(), parts.next()) {
+            (_, None, _) => Right::Admin,
+            (Role::Client, Some(right), None) => Right::parse(right)?,
+            (Role::Client | Role::Member, Some(_), _) => return None,
+        };
         let (cluster, name) = (decode(cluster)?, decode(name)?);
         if cluster.is_empty() || name.is_empty() {
             return None;
         }
-        Some(Self { cluster, role, name })
+        Some((Self { cluster, role, name }, right))
     }
 
     /// The URI.
@@ -88,6 +106,15 @@ impl Subject {
     pub fn to_uri(&self) -> String {
         let (cluster, name) = (encode(&self.cluster), encode(&self.name));
         format!("{SCHEME}{cluster}/{}/{name}", self.role.as_str())
+    }
+
+    /// The URI with a client's right. A member has all rights, whatever `right` says.
+    #[must_use]
+    pub fn to_uri_with(&self, right: Right) -> String {
+        match (self.role, right) {
+            (Role::Client, Right::Read | Right::Write) => format!("{}/{right}", self.to_uri()),
+            (Role::Client, Right::Admin) | (Role::Member, _) => self.to_uri(),
+        }
     }
 
     /// Whether the owner of the certificate may introduce itself like this. Looks at cluster, role

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use ring_core::rights::Right;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature};
@@ -20,9 +21,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::fault::Fault;
+use super::revoked::Revoked;
 use super::subject::{Role, Subject};
 
 /// Both sides of TLS for one node.
+#[derive(Clone)]
 pub(super) struct Tls {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
@@ -31,7 +34,15 @@ pub(super) struct Tls {
 /// A connection whose other side has shown whom its certificate names.
 pub(crate) struct Secured<S> {
     pub(crate) stream: TlsStream<Metered<S>>,
+    pub(crate) proof: Proof,
+}
+
+/// The certificate that the other side has shown, and what it says.
+#[derive(Clone)]
+pub(crate) struct Proof {
     pub(crate) subject: Subject,
+    pub(crate) right: Right,
+    pub(super) certificate: CertificateDer<'static>,
 }
 
 /// A handshake that failed, with the socket: the alert that tells the other side why may not have
@@ -53,6 +64,7 @@ impl Tls {
         chain: &[CertificateDer<'static>],
         key: &PrivateKeyDer<'static>,
         cluster: &str,
+        revoked: &Arc<Revoked>,
     ) -> Result<Self, Error> {
         let provider = provider();
         let algorithms = provider.signature_verification_algorithms;
@@ -61,9 +73,13 @@ impl Tls {
             authority: Arc::clone(&authority),
             algorithms,
             cluster: cluster.to_owned(),
+            revoked: Arc::clone(revoked),
         };
-        let callers =
-            Callers { chain: client_verifier(&authority, &provider)?, cluster: cluster.to_owned() };
+        let callers = Callers {
+            chain: client_verifier(&authority, &provider)?,
+            cluster: cluster.to_owned(),
+            revoked: Arc::clone(revoked),
+        };
 
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(VERSIONS)?
@@ -124,14 +140,16 @@ fn finish<S>(
         Err((error, metered)) => failed(error, metered.heard(), Some(metered.socket)),
         Ok(mut stream) => {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            let subject = match certificates.first() {
+            let proof = match certificates.first() {
                 None => Err(Fault::NoCertificate),
-                Some(first) => Subject::of_certificate(first).map_err(Fault::of_subject),
+                Some(first) => Subject::with_right(first)
+                    .map(|(subject, right)| Proof { subject, right, certificate: first.clone() })
+                    .map_err(Fault::of_subject),
             };
-            match subject {
-                Ok(subject) => {
+            match proof {
+                Ok(proof) => {
                     stream.get_mut().0.left = None;
-                    Ok(Secured { stream, subject })
+                    Ok(Secured { stream, proof })
                 }
                 Err(fault) => failed(io::Error::other(fault), true, None),
             }
@@ -211,6 +229,7 @@ struct MembersOnly {
     authority: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
     cluster: String,
+    revoked: Arc<Revoked>,
 }
 
 impl ServerCertVerifier for MembersOnly {
@@ -237,6 +256,7 @@ impl ServerCertVerifier for MembersOnly {
         if subject.role == Role::Client {
             return Err(Fault::NotAMember { certificate: subject }.into_certificate_error());
         }
+        self.revoked.check(certificate)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -269,6 +289,7 @@ impl ServerCertVerifier for MembersOnly {
 struct Callers {
     chain: Arc<dyn ClientCertVerifier>,
     cluster: String,
+    revoked: Arc<Revoked>,
 }
 
 impl ClientCertVerifier for Callers {
@@ -286,6 +307,7 @@ impl ClientCertVerifier for Callers {
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chain.verify_client_cert(certificate, intermediates, now)?;
         subject(certificate, &self.cluster)?;
+        self.revoked.check(certificate)?;
         Ok(verified)
     }
 

@@ -154,6 +154,7 @@ impl From<Error> for Failed {
             | Error::Failed(Failure::Malformed)
             | Error::Request(RequestFailure::TooLarge { .. }) => "invalid",
             Error::Refused(Refused::Halted) => "halted",
+            Error::Denied(_) => "denied",
             Error::Track(TrackError::NotMine(_) | TrackError::Mine) => "conflict",
             Error::Failed(Failure::Deadline) | Error::Request(RequestFailure::Deadline { .. }) => {
                 "timeout"

@@ -131,6 +131,10 @@ class Collected(RingError):
     """Logs were removed before a range or a tail got to them."""
 
 
+class Denied(RingError):
+    """The client's certificate does not give the right that the call needs."""
+
+
 class OldCluster(RingError):
     """The cluster still has members of an older release, which cannot do this."""
 
@@ -232,6 +236,7 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_ACKED: Acked,
     lib.RING_NO_CLAIM: NoClaim,
     lib.RING_COLLECTED: Collected,
+    lib.RING_DENIED: Denied,
 }
 
 

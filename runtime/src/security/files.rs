@@ -1,0 +1,66 @@
+//! The files in the directory of a node's keys.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use super::keys::KeysError;
+
+/// What one look at the directory has shown.
+#[derive(PartialEq, Eq)]
+pub(super) struct Files {
+    pub(super) authority: File,
+    pub(super) certificate: File,
+    pub(super) key: File,
+    pub(super) datagram: File,
+    pub(super) revoked: File,
+}
+
+/// A file's content, or why it cannot be read.
+#[derive(PartialEq, Eq)]
+pub(super) struct File {
+    pub(super) path: PathBuf,
+    content: Result<Vec<u8>, (ErrorKind, String)>,
+}
+
+impl Files {
+    pub(super) fn read(dir: &Path) -> Self {
+        let read = |name| {
+            let path = dir.join(name);
+            File { content: fs::read(&path).map_err(|e| (e.kind(), e.to_string())), path }
+        };
+        Self {
+            authority: read(CA_FILE),
+            certificate: read(CERTIFICATE_FILE),
+            key: read(KEY_FILE),
+            datagram: read(DATAGRAM_FILE),
+            revoked: read(REVOKED_FILE),
+        }
+    }
+}
+
+impl File {
+    pub(super) fn needed(&self) -> Result<&[u8], KeysError> {
+        self.content.as_deref().map_err(|(_, error)| {
+            self.wrong(&format!("{error}; `ring keys new` makes it, a directory for each node"))
+        })
+    }
+
+    pub(super) fn optional(&self) -> Result<Option<&[u8]>, KeysError> {
+        match &self.content {
+            Ok(content) => Ok(Some(content)),
+            Err((ErrorKind::NotFound, _)) => Ok(None),
+            Err((_, error)) => Err(self.wrong(error)),
+        }
+    }
+
+    pub(super) fn wrong(&self, problem: &str) -> KeysError {
+        KeysError { path: self.path.clone(), problem: problem.into() }
+    }
+}
+
+pub(super) const CA_FILE: &str = "ca.pem";
+pub(super) const CERTIFICATE_FILE: &str = "certificate.pem";
+pub(super) const KEY_FILE: &str = "key.pem";
+pub(super) const DATAGRAM_FILE: &str = "datagram.keys";
+pub(super) const REVOKED_FILE: &str = "revoked.pem";

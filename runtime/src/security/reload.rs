@@ -1,0 +1,124 @@
+//! A running node follows the directory of its keys.
+//!
+//! 1. Files count once two looks in a row have shown the same: a copy may be under way.
+//! 2. The revocation list, the certificate with its key, and the keys of datagrams are taken each
+//!    by itself. A bad certificate does not hold up a revocation.
+//! 3. A file that cannot be used changes nothing. It is tried again at each look, since a
+//!    certificate may become valid.
+//! 4. Revocations only add up, so an older list brings no certificate back.
+
+use std::time::{Duration, Instant};
+
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::files::Files;
+use super::keys::{DAY, Keys, KeysError};
+
+/// Hands new keys to `take`, and logs what is wrong, for as long as it is polled.
+pub(crate) async fn follow(keys: Keys, take: impl Fn(&Keys)) {
+    let mut follower = Follower::new(keys);
+    loop {
+        if let Some(dir) = follower.keys.dir() {
+            let dir = dir.to_path_buf();
+            // A disk that hangs must not hold up the sockets.
+            let Ok(files) = spawn_blocking(move || Files::read(&dir)).await else { return };
+            let news = follower.on_files(files);
+            if !news.is_empty() {
+                take(&follower.keys);
+            }
+            news.iter().for_each(|news| tracing::info!("{news}"));
+        }
+        follower.warnings(Instant::now()).iter().for_each(|text| tracing::warn!("{text}"));
+        sleep(if follower.is_changing { SETTLE } else { LOOK }).await;
+    }
+}
+
+/// The keys in use, and what is known of their directory.
+pub(super) struct Follower {
+    pub(super) keys: Keys,
+    seen: Option<Files>,
+    is_changing: bool,
+    problems: Vec<KeysError>,
+    /// Warnings that were logged and still hold, and when all of them were last logged.
+    said: Vec<String>,
+    said_at: Instant,
+}
+
+impl Follower {
+    pub(super) fn new(keys: Keys) -> Self {
+        // The node's start has logged it.
+        let (said, said_at) = (keys.notice().into_iter().collect(), Instant::now());
+        Self { keys, seen: None, is_changing: false, problems: Vec::new(), said, said_at }
+    }
+
+    /// Takes what is new and good, and says what that was.
+    pub(super) fn on_files(&mut self, files: Files) -> Vec<String> {
+        let was_changing = self.is_changing;
+        self.is_changing = self.seen.as_ref() != Some(&files);
+        let mut news = Vec::new();
+        if !self.is_changing && (was_changing || !self.problems.is_empty()) {
+            self.problems.clear();
+            for take in [Self::take_list, Self::take_certificate, Self::take_datagram] {
+                match take(self, &files) {
+                    Ok(taken) => news.extend(taken),
+                    Err(problem) => self.problems.push(problem),
+                }
+            }
+        }
+        self.seen = Some(files);
+        news
+    }
+
+    /// What is to be logged now: each warning when it arises, and then daily.
+    pub(super) fn warnings(&mut self, now: Instant) -> Vec<String> {
+        if now.duration_since(self.said_at) >= DAY {
+            (self.said, self.said_at) = (Vec::new(), now);
+        }
+        let problems = self.problems.iter().map(|e| format!("{e}; this node keeps what it has"));
+        let all: Vec<String> = problems.chain(self.keys.notice()).collect();
+        let new = all.iter().filter(|text| !self.said.contains(text)).cloned().collect();
+        self.said = all;
+        new
+    }
+
+    fn take_list(&mut self, files: &Files) -> Result<Option<String>, KeysError> {
+        let listed = self.keys.parse_list(files.revoked.optional()?)?;
+        let all = listed.union(self.keys.revoked());
+        if all != listed {
+            let problem = "it is gone, or older than a list before it: copy the authority's again, \
+                           or a restart lets revoked certificates in";
+            self.problems.push(files.revoked.wrong(problem));
+        }
+        if all == *self.keys.revoked() {
+            return Ok(None);
+        }
+        let news = format!("took a new revocation list: {} revoked", all.len());
+        self.keys = self.keys.with_revoked(all)?;
+        Ok(Some(news))
+    }
+
+    fn take_certificate(&mut self, files: &Files) -> Result<Option<String>, KeysError> {
+        let Files { authority, certificate, key, .. } = files;
+        let renewed = self.keys.renewed(authority.needed()?, certificate.needed()?, key.needed()?);
+        let Some(keys) = renewed? else { return Ok(None) };
+        self.keys = keys;
+        Ok(Some(format!("took the new certificate {}", certificate.path.display())))
+    }
+
+    fn take_datagram(&mut self, files: &Files) -> Result<Option<String>, KeysError> {
+        // Whether datagrams are sealed is decided at the start.
+        let Some(known) = self.keys.datagram_file() else { return Ok(None) };
+        let file = files.datagram.needed()?;
+        if file == known {
+            return Ok(None);
+        }
+        self.keys = self.keys.with_datagram(file)?;
+        let path = files.datagram.path.display();
+        Ok(self.keys.datagram().map(|ids| format!("took the new keys {ids:?} of {path}")))
+    }
+}
+
+const LOOK: Duration = Duration::from_millis(500);
+/// The time to the next look after one that has shown a change.
+const SETTLE: Duration = Duration::from_millis(100);

@@ -1,0 +1,281 @@
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant, SystemTime};
+
+use rcgen::{
+    CertificateParams, CertificateRevocationListParams, CertifiedIssuer, KeyIdMethod, KeyPair,
+    RevokedCertParams, SanType,
+};
+use ring_core::ids::{GroupId, Seq, SessionId};
+use ring_core::wire::Message;
+use tempfile::TempDir;
+
+use super::files::{CA_FILE, CERTIFICATE_FILE, DATAGRAM_FILE, Files, KEY_FILE, REVOKED_FILE};
+use super::keys::DAY;
+use super::reload::Follower;
+use super::*;
+use crate::{Data, Error, Event, Node, Offset, Options, Range, Request, Response};
+
+/// An authority, and the directory of one node.
+struct Authority {
+    issuer: CertifiedIssuer<'static, KeyPair>,
+    dir: TempDir,
+}
+
+impl Authority {
+    fn new() -> Self {
+        let mut params = CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let this = Self { issuer, dir: tempfile::tempdir().unwrap() };
+        this.write(CA_FILE, &this.issuer.pem());
+        this.write(DATAGRAM_FILE, &datagram::new_file().unwrap());
+        this
+    }
+
+    /// A certificate and its key. It lasts as many days as its serial number says.
+    fn pair(&self, who: &str, serial: u32) -> (String, String) {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.serial_number = Some(u64::from(serial).into());
+        params.not_after = (SystemTime::now() + DAY * serial + DAY / 2).into();
+        let uri = format!("ring://ring/{who}").try_into().unwrap();
+        params.subject_alt_names = vec![SanType::URI(uri)];
+        (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
+    }
+
+    fn list(&self, serials: &[u64]) -> String {
+        let now = SystemTime::now();
+        let entry = |&serial: &u64| RevokedCertParams {
+            serial_number: serial.into(),
+            revocation_time: now.into(),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let params = CertificateRevocationListParams {
+            this_update: now.into(),
+            next_update: (now + DAY).into(),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: serials.iter().map(entry).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        params.signed_by(&self.issuer).unwrap().pem().unwrap()
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.dir.path().join(file)
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.path(file), text).unwrap();
+    }
+
+    fn put(&self, (certificate, key): &(String, String)) {
+        self.write(CERTIFICATE_FILE, certificate);
+        self.write(KEY_FILE, key);
+    }
+
+    fn follower(&self, serial: u32) -> Follower {
+        self.put(&self.pair("member/a", serial));
+        Follower::new(Keys::read(&self.dir).unwrap())
+    }
+
+    /// Checks all that is logged about files that have changed.
+    #[track_caller]
+    fn logs(&self, follower: &mut Follower, expected: &[&str]) {
+        let mut look = || {
+            [follower.on_files(Files::read(self.dir.path())), follower.warnings(Instant::now())]
+                .concat()
+        };
+        assert_eq!(look(), [""; 0], "a copy may be under way");
+        let said = look();
+        assert_eq!(said.len(), expected.len(), "{said:?}");
+        assert!(said.iter().zip(expected).all(|(said, part)| said.contains(part)), "{said:?}");
+        assert_eq!(look(), [""; 0], "once is enough");
+    }
+
+    fn keys(&self, who: &str) -> Keys {
+        let (ca, (certificate, key)) = (self.issuer.pem(), self.pair(who, 100));
+        let datagram = datagram::new_file().unwrap();
+        Keys::from_pem(ca.as_bytes(), certificate.as_bytes(), key.as_bytes(), Some(&datagram))
+            .unwrap()
+    }
+
+    /// A cluster of one, with a handler and a key.
+    async fn member(&self) -> Node {
+        let (keys, listen) = (Some(self.keys("member/a")), Some("127.0.0.1:0".into()));
+        let (name, data) = ("a".into(), Data::Memory);
+        let options = Options { name, data, shards: 2, keys, listen, ..Options::default() };
+        let member = Node::open(options).await.unwrap();
+        member.handle("work", |_| async { Ok(Response::default()) }).unwrap();
+        member.partition("p").put("k", "v").await.unwrap();
+        member
+    }
+}
+
+async fn client(member: &Node, keys: Keys) -> Node {
+    let (join, keys) = (vec![member.address().unwrap().to_string()], Some(keys));
+    Node::open(Options { client: true, join, keys, ..Options::default() }).await.unwrap()
+}
+
+#[test]
+fn bad_files_never_replace_good_ones() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let follower = &mut authority.follower(100);
+    let expires = follower.keys.expires();
+    let (certificate, key) = authority.pair("member/a", 200);
+    for (pair, problem) in [
+        ((certificate[..200].into(), key.clone()), "holds no certificate"),
+        ((certificate.clone(), String::new()), "holds no private key"),
+        ((certificate.clone(), authority.pair("member/a", 201).1), "cannot be used together"),
+        (authority.pair("member/b", 202), "it is for member \"b\""),
+        (other.pair("member/a", 203), "not of the authority"),
+    ] {
+        authority.put(&pair);
+        authority.logs(follower, &[problem]);
+    }
+    authority.write(CA_FILE, &other.issuer.pem());
+    authority.logs(follower, &["another authority, which needs a restart"]);
+    fs::remove_file(authority.path(CA_FILE)).unwrap();
+    authority.write(DATAGRAM_FILE, "seal 1 ab");
+    authority.write(REVOKED_FILE, &authority.list(&[7]));
+    authority.logs(follower, &["1 revoked", "ca.pem: No such file", "datagram.keys: line 1"]);
+    assert_eq!(follower.keys.expires(), expires);
+
+    authority.write(CA_FILE, &authority.issuer.pem());
+    authority.write(DATAGRAM_FILE, &datagram::new_file().unwrap());
+    authority.put(&(certificate, key));
+    authority.logs(follower, &["took the new certificate", "took the new keys"]);
+    assert!(follower.keys.expires() > expires);
+    assert_eq!(follower.keys.revoked().len(), 1);
+}
+
+#[test]
+fn no_file_brings_a_revoked_certificate_back() {
+    let authority = Authority::new();
+    let follower = &mut authority.follower(100);
+    let list = authority.list(&[7, 200]);
+    authority.write(REVOKED_FILE, &list);
+    authority.logs(follower, &["2 revoked"]);
+    for (text, problem, starts) in [
+        (&*authority.list(&[7]), "older than a list before", true),
+        (&list[..150], "not one whole", false),
+        (&Authority::new().list(&[8]), "not signed by", false),
+    ] {
+        authority.write(REVOKED_FILE, text);
+        authority.logs(follower, &[problem]);
+        assert_eq!(Keys::read(&authority.dir).is_ok(), starts);
+    }
+    fs::remove_file(authority.path(REVOKED_FILE)).unwrap();
+    authority.put(&authority.pair("member/a", 200));
+    authority.logs(follower, &["it is gone", "certificate.pem: it was revoked"]);
+
+    authority.write(REVOKED_FILE, &authority.list(&[100]));
+    authority.logs(follower, &["3 revoked", "certificate.pem was revoked"]);
+}
+
+#[test]
+fn a_node_says_daily_that_its_certificate_expires_until_it_is_renewed() {
+    let authority = Authority::new();
+    let follower = &mut authority.follower(3);
+    for days in 1..3 {
+        let said = follower.warnings(Instant::now() + DAY * days).concat();
+        assert!(said.contains("certificate.pem expires in 3 days: make a new one"), "{said}");
+    }
+    authority.put(&authority.pair("member/a", 100));
+    authority.logs(follower, &["took the new certificate"]);
+    assert_eq!(follower.warnings(Instant::now() + DAY * 3), [""; 0]);
+}
+
+#[test]
+fn an_unknown_right_is_no_right() {
+    for who in ["client/x/", "client/x/root", "client/x/read/p", "member/x/read"] {
+        assert_eq!(Subject::parse(&format!("ring://ring/{who}")), None, "{who}");
+    }
+}
+
+#[test]
+fn a_writer_reaches_neither_the_registry_nor_the_answers_of_members() {
+    let propose = |group, command: u8| Message::Propose {
+        group,
+        session: SessionId(1),
+        first: Seq(1),
+        commands: vec![(Seq(1), vec![0].into()), (Seq(2), vec![command].into())],
+    };
+    assert_eq!(Right::of_message(&propose(GroupId(1), 0)), Right::Write);
+    for message in [
+        propose(GroupId::DIRECTORY, 0),
+        propose(GroupId(1), 127),
+        Message::Open { group: GroupId::DIRECTORY, nonce: 1 },
+        Message::Proposed { group: GroupId(1), session: SessionId(1), outcomes: Vec::new() },
+    ] {
+        assert_eq!(Right::of_message(&message), Right::Admin, "{message:?}");
+    }
+}
+
+#[tokio::test]
+async fn each_right_is_refused_what_it_may_not_do() {
+    let authority = Authority::new();
+    let member = authority.member().await;
+    member.topic("t").commit("log").await.unwrap();
+    member.semaphore("s", 1).create().await.unwrap();
+    for (has, who) in Right::ALL.into_iter().zip(["client/x/read", "client/x/write", "client/x"]) {
+        let node = client(&member, authority.keys(who)).await;
+        let (p, id) = (node.partition("p"), member.whoami());
+        let expected = |needs| (has < needs).then_some(Error::Denied(Denied { has, needs }));
+        let transaction = node.transaction();
+        transaction.get("p", "k").await.unwrap();
+        for error in [
+            transaction.commit().await.err(),
+            p.put("k", "v").await.err(),
+            p.delete("other").await.err(),
+            node.lock("l").run(async |_| ()).await.err(),
+            node.topic("t").commit("log").await.err(),
+            node.request_to(id, Request::new("work")).await.err(),
+        ] {
+            assert_eq!(error, expected(Right::Write));
+        }
+        assert_eq!(node.tell_to_leave(id, false).await.err(), expected(Right::Admin));
+
+        assert_eq!(p.get("k").await.unwrap().unwrap().value, "v");
+        p.scan(Range::default()).next().await.unwrap().unwrap();
+        let mut tail = node.topic("t").tail(Offset::All).await.unwrap();
+        assert_eq!(tail.next().await.unwrap().unwrap().body, "log");
+        node.semaphore("s", 1).read().await.unwrap();
+        node.status(id).await.unwrap();
+        node.request_to(id, Request::new("monitoring/info")).await.unwrap();
+        node.close().await.unwrap();
+    }
+    assert_eq!(member.connections().accepted, 3, "no connection was lost");
+}
+
+#[tokio::test]
+async fn a_member_drops_what_a_client_has_not_checked() {
+    let authority = Authority::new();
+    let member = authority.member().await;
+    let (id, mut events) = (member.whoami(), member.events());
+    let reader = client(&member, authority.keys("client/x/read").unchecked()).await;
+    let writer = client(&member, authority.keys("client/x/write").unchecked()).await;
+    let short = Duration::from_millis(500);
+    let p = reader.partition("p").with_deadline(short);
+    let leave = crate::Action::Leave { member: id, force: true };
+    let (put, request, leave) = tokio::join!(
+        p.put("k", "changed"),
+        reader.request_to(id, Request::new("work").deadline(short)),
+        writer.inner.shared.calls.ask("", leave, short),
+    );
+    for error in [put.unwrap_err(), request.unwrap_err(), leave.unwrap_err()] {
+        assert!(matches!(error, Error::Failed(_) | Error::Request(_)), "{error}");
+    }
+    let what = loop {
+        if let Event::PeerFault { what, .. } = events.next().await.unwrap() {
+            break what;
+        }
+    };
+    assert_eq!(what, "sent what its certificate does not allow");
+
+    assert_eq!(reader.partition("p").get("k").await.unwrap().unwrap().value, "v");
+    reader.request_to(id, Request::new("monitoring/info")).await.unwrap();
+    assert_eq!(writer.status(id).await.unwrap().stays, None, "it has not asked to leave");
+    assert_eq!(member.connections().accepted, 2, "no connection was lost");
+}

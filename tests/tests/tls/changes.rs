@@ -1,0 +1,148 @@
+//! Certificates and rights change while a cluster runs.
+
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use libring::{Event, Events, Keys, MemberState, Node, Options};
+use tests::PATIENCE;
+
+use super::User;
+
+impl User {
+    async fn client(&self, keys: &str) -> Node {
+        let keys = Some(Keys::read(self.path(keys)).expect("made by `ring keys`"));
+        let join = vec![self.ports.address(0)];
+        let options =
+            Options { client: true, join, keys, deadline: PATIENCE, ..Options::default() };
+        Node::open(options).await.expect("it is let in")
+    }
+
+    /// A copy of a client's keys that no later file reaches.
+    fn copy(&self, from: &str, to: &str) {
+        fs::create_dir(self.path(to)).expect("the directory is ours");
+        for file in ["ca.pem", "certificate.pem", "key.pem"] {
+            fs::copy(self.path(from).join(file), self.path(to).join(file)).expect("it was made");
+        }
+    }
+}
+
+async fn until_connections_end(events: &mut Events, count: usize) {
+    let ended = async {
+        for _ in 0..count {
+            while !matches!(events.next().await.expect("it runs"), Event::PeerDisconnected { .. }) {
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, ended).await.expect("the connections end");
+}
+
+/// No write fails while all certificates are replaced, and then a member is shut out.
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_are_renewed_and_revoked_under_load() {
+    let user = User::new();
+    let all = "--member a --member b --member c --client app";
+    user.run(&format!("keys new k {all} --right write")).ok();
+    user.copy("k/clients/app", "copy");
+    let flags = "--shards 4 --log info --probe-interval 200ms";
+    let members = ["a", "b", "c"].map(|n| user.serve(n, &format!("--keys k/members/{n} {flags}")));
+    let all_say = |text| members.iter().for_each(|member| drop(member.wait_line(text)));
+    all_say(" is up: ");
+    let (app, copy) = (user.client("k/clients/app").await, user.client("copy").await);
+    let stop = Arc::new(AtomicBool::new(false));
+    let load = ["p", "q", "r", "s"].map(|name| {
+        let (partition, stop) = (app.partition(name), Arc::clone(&stop));
+        tokio::spawn(async move {
+            let mut count = 0;
+            while !stop.load(Ordering::Relaxed) {
+                partition.put(count.to_string(), "v").await.expect("no write fails");
+                count += 1;
+            }
+            assert_eq!(partition.info().await.expect("a majority is up").keys, count);
+        })
+    });
+
+    user.run(&format!("keys renew k {all}")).ok();
+    all_say("took the new certificate");
+    copy.partition("c").put("k", "v").await.expect("a renewal alone ends no certificate");
+
+    let mut events = copy.events();
+    assert!(user.run(&format!("keys revoke k --replaced {all}")).ok().starts_with("4 revoked"));
+    until_connections_end(&mut events, 3).await;
+    let late = copy.partition("c").with_deadline(Duration::from_millis(300));
+    late.get("k").await.expect_err("no member talks to it");
+    let call = format!("--connect {} --timeout 2s --keys copy kv get k", user.ports.address(0));
+    user.run(&call).refused(3, &["it was revoked"]);
+    app.partition("c").put("k", "v").await.expect("all have new certificates");
+
+    // a dials b, and b dials c. Neither hears its gossip.
+    user.run("keys revoke k --member b").ok();
+    drop(members[1].wait_line("certificate.pem was revoked"));
+    let id = |name| app.members().iter().find(|it| it.name == name).expect("a member").id;
+    let (dead, began) = ((id("b"), MemberState::Dead), Instant::now());
+    for name in ["a", "c"] {
+        while !app.status(id(name)).await.expect("it is up").members.contains(&dead) {
+            assert!(began.elapsed() < PATIENCE, "{name} still hears b");
+        }
+    }
+    stop.store(true, Ordering::Relaxed);
+    for writer in load {
+        writer.await.expect("all its writes are there");
+    }
+
+    user.run("keys renew k --member b").ok();
+    members[2].kill();
+    app.partition("c").put("k", "v").await.expect("b is back, and makes a majority with a");
+}
+
+#[tokio::test]
+async fn a_renewal_keeps_or_changes_the_right_of_a_running_client() {
+    let user = User::new();
+    user.run("keys new k --member a --client x --right read").ok();
+    user.run("keys renew k --client x").ok();
+    let at = user.ports.address(0);
+    let a =
+        user.start(&format!("serve --name a --memory --shards 2 --listen {at} --keys k/members/a"));
+    drop(a.wait_line(" is up: "));
+    let call = |line: &str| user.run(&format!("--connect {at} --keys k/clients/x {line}"));
+    for line in ["kv put k v", "lock l -- true", "request work --member a"] {
+        call(line).refused(8, &["denied", "--right write"]);
+    }
+    call("members").ok();
+
+    let x = user.client("k/clients/x").await;
+    let mut events = x.events();
+    user.run("keys renew k --client x --right write").ok();
+    until_connections_end(&mut events, 1).await;
+    x.partition("p").put("k", "v").await.expect("it has connected with its new right");
+}
+
+#[test]
+fn the_authority_forgets_no_certificate_and_no_revocation() {
+    let user = User::new();
+    let says = |line: &str, text: &str| assert!(user.run(line).ok().starts_with(text), "{line}");
+    user.run("keys new k --member a --client x --client y").ok();
+    // As release 0.1.0 leaves it.
+    fs::remove_file(user.path("k/issued.pem")).expect("it was made");
+    user.run("keys renew k --client x").ok();
+    fs::remove_dir_all(user.path("k/clients/x")).expect("it was made");
+    says("keys revoke k --client x", "2 revoked, 2 in all");
+    says("keys revoke k --client x", "0 revoked, 2 in all");
+    fs::remove_file(user.path("k/revoked.pem")).expect("it was made");
+    says("keys revoke k --certificate k/clients/y/certificate.pem", "1 revoked, 3 in all");
+    let error = Keys::read(user.path("k/clients/y")).expect_err("it is on its own list");
+    assert!(error.problem.contains("it was revoked"), "{error}");
+    user.run("keys add k --member b").ok();
+    assert!(user.path("k/members/b/revoked.pem").exists());
+
+    user.run("keys new other --member a").ok();
+    user.run("keys revoke k --certificate other/members/a/certificate.pem")
+        .refused(2, &["another authority"]);
+    user.run("keys revoke k --certificate k/cluster").refused(7, &["no certificate"]);
+    user.run("keys revoke k --client a").refused(2, &["no certificate of it"]);
+    user.run("keys renew k --member z").refused(2, &["no certificate of it"]);
+    user.run("keys add k --member z --right read").refused(2, &["--client"]);
+    fs::write(user.path("k/revoked.pem"), "cut").expect("the directory is ours");
+    user.run("keys revoke k --member a").refused(7, &["revoked.pem", "a member's copy"]);
+}
