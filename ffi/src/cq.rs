@@ -249,6 +249,7 @@ pub unsafe extern "C" fn ring_cq_drain_packed(
 /// Ends a queue. Events that wait are dropped, also those that a node still adds.
 /// Afterwards `cq` must not be used, and `wake` is not called any more. NULL is ignored.
 /// Any thread but a callback's, where it does nothing; waits for a `wake` under way.
+/// Its jobs (ring_backup_start()) are cancelled, and it waits until they have cleaned up.
 /// Nothing. In a child of fork() it does nothing: the memory stays with the process.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]

@@ -23,6 +23,7 @@ use libring::{
 use tracing::Dispatch;
 use tracing::dispatcher::with_default;
 
+use crate::backup::Jobs;
 use crate::event::{done, event_from, failed};
 use crate::fault::Fault;
 use crate::guard;
@@ -47,6 +48,7 @@ pub(crate) struct Handle {
     turn: Mutex<()>,
     changed: Condvar,
     pub(crate) own: Own,
+    pub(crate) jobs: Jobs,
     /// Told of the node's own events.
     audience: Option<Arc<Audience>>,
     /// Of operations that do not say.
@@ -172,6 +174,7 @@ impl Handle {
             turn: Mutex::new(()),
             changed: Condvar::new(),
             own: Own::default(),
+            jobs: Jobs::default(),
             audience,
             deadline,
             requests_max,
@@ -339,7 +342,7 @@ impl Handle {
         }
     }
 
-    fn begin_one(&self) -> Result<(), Fault> {
+    pub(crate) fn begin_one(&self) -> Result<(), Fault> {
         if let Some(what) = self.node.defect() {
             return Err(Fault::panicked(what));
         }
@@ -564,7 +567,7 @@ fn spawn<T: Send + 'static>(
 }
 
 /// Waits for a future on this thread; none: it took too long, and was dropped.
-fn block_on<F: Future>(future: F, timeout: Option<Duration>) -> Option<F::Output> {
+pub(crate) fn block_on<F: Future>(future: F, timeout: Option<Duration>) -> Option<F::Output> {
     #[derive(Default)]
     struct Signal {
         ready: Mutex<bool>,

@@ -31,6 +31,7 @@
 //! | [`scan`] | the pages of a scan and of a watch |
 //! | [`semaphore`] | semaphores, locks and elections: operations read, answers told |
 //! | [`topic`] | topics and procs |
+//! | [`backup`] | backups, restores and recoveries |
 //! | [`transaction`] | the steps of a transaction, and its conflict |
 //!
 //! `unsafe` stands only in the modules that export and in `raw`, `guard` and `wake`. The others are
@@ -45,6 +46,7 @@
 #![allow(non_camel_case_types, reason = "types carry their names of C")]
 
 mod abi;
+mod backup;
 mod cq;
 mod event;
 mod fault;

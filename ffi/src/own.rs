@@ -299,6 +299,7 @@ impl Handle {
 
     /// The node is to end: what lasts until it is cancelled is cancelled.
     pub(crate) fn cancel_lasting(self: &Arc<Self>) {
+        self.jobs.cancel_all();
         let lasts = |entry: &Entry| match entry.does {
             Does::Handle(_) | Does::Track(_) | Does::Hold(_) | Does::Claim(_) => true,
             Does::Request(..) | Does::Respond | Does::Task { .. } => false,
@@ -315,6 +316,7 @@ impl Handle {
 
     /// The node has ended: so has everything of it.
     pub(crate) fn end_own(&self) {
+        self.jobs.stop();
         let sessions = std::mem::take(&mut *lock(&self.own.sessions));
         drop(sessions); // with no lock held
         let streams = std::mem::take(&mut *lock(&self.own.streams));

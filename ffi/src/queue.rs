@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use crate::backup::Jobs;
 use crate::fault::Fault;
 use crate::guard;
 use crate::status::{self, ring_status_t};
@@ -76,6 +77,7 @@ pub(crate) struct Queue {
     ready: Mutex<VecDeque<Event>>,
     /// Who is to know when it is freed.
     users: Mutex<Vec<Weak<dyn User>>>,
+    pub(crate) jobs: Jobs,
 }
 
 #[derive(Default)]
@@ -122,6 +124,7 @@ impl Queue {
             changed: Condvar::new(),
             ready: Mutex::default(),
             users: Mutex::default(),
+            jobs: Jobs::default(),
         })
     }
 
@@ -293,6 +296,7 @@ impl Queue {
         for user in users.iter().filter_map(Weak::upgrade) {
             user.on_queue_freed(self);
         }
+        self.jobs.stop();
     }
 
     fn lock(&self) -> MutexGuard<'_, Incoming> {

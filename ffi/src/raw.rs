@@ -7,6 +7,7 @@
 use std::ffi::c_char;
 use std::mem::{MaybeUninit, align_of, offset_of, size_of};
 
+use crate::backup::types::ring_backup_t;
 use crate::fault::Fault;
 use crate::topic::types::ring_proc_t;
 use crate::types::{
@@ -47,6 +48,8 @@ unsafe impl Sized32 for ring_op_t {
 unsafe impl Sized32 for ring_core_options_t {}
 // SAFETY: as above.
 unsafe impl Sized32 for ring_input_t {}
+// SAFETY: as above.
+unsafe impl Sized32 for ring_backup_t {}
 
 /// Reads a struct that the host filled. One of a later version is longer: what this version does
 /// not know must be zero. One of a former version is shorter: what it lacks is zero.

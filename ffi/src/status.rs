@@ -41,6 +41,7 @@ pub const RING_NOT_FOUND: ring_status_t = -14;
 /// The member has halted: it met something that it must not go on with. Nothing happened.
 pub const RING_HALTED: ring_status_t = -15;
 /// A scan's snapshot is gone: scan again from the key that the event carries.
+/// Of a backup: a shard's snapshot is gone; begin again.
 pub const RING_INTERRUPTED: ring_status_t = -16;
 
 /// A request's handler answered with an error: the event's `a` is its code.
@@ -55,6 +56,7 @@ pub const RING_RESET: ring_status_t = -20;
 /// This kind of member does not do that, whatever its state: a sans-IO member (ring_core_t) neither asks nor handles, tracks
 /// no keys and has no metrics. Of topics it has no ranges, tails and subscriptions, and nothing
 /// that lists, finds or waits for procs or concerns all topics. Nothing happened.
+/// Of a backup: a later release wrote it.
 pub const RING_UNSUPPORTED: ring_status_t = -21;
 
 /// Others held it for as long as the caller would wait. It holds nothing.
@@ -86,6 +88,11 @@ pub const RING_COLLECTED: ring_status_t = -33;
 
 /// The client's certificate does not give the right that this needs. Nothing happened.
 pub const RING_DENIED: ring_status_t = -34;
+
+/// The file is no backup, or it is cut off or damaged. Nothing happened.
+pub const RING_BAD_BACKUP: ring_status_t = -35;
+/// The file, directory or partition holds something that would be lost. Nothing happened.
+pub const RING_EXISTS: ring_status_t = -36;
 
 /// A code's name as it stands in the header, NUL-terminated.
 pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
@@ -125,6 +132,8 @@ pub(crate) fn name(status: ring_status_t) -> &'static std::ffi::CStr {
         RING_NO_CLAIM => c"RING_NO_CLAIM",
         RING_COLLECTED => c"RING_COLLECTED",
         RING_DENIED => c"RING_DENIED",
+        RING_BAD_BACKUP => c"RING_BAD_BACKUP",
+        RING_EXISTS => c"RING_EXISTS",
         _ => c"RING_UNKNOWN_STATUS",
     }
 }

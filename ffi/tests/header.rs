@@ -36,7 +36,8 @@ fn the_list_of_exports_is_what_the_header_declares() {
 
 fn header() -> String {
     let mut builder = Builder::new().with_config(config());
-    for module in ["status", "types", "topic/types", "abi", "cq", "node", "sans"] {
+    let types = ["status", "types", "topic/types", "backup/types"];
+    for module in types.into_iter().chain(["abi", "cq", "node", "backup/exports", "sans"]) {
         let file = format!("src/{module}.rs");
         builder = builder.with_src(Path::new(env!("CARGO_MANIFEST_DIR")).join(file));
     }

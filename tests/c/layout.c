@@ -132,6 +132,21 @@ AT(ring_op_t, wait_ns, 248);
 AT(ring_op_t, age_ns, 256);
 AT(ring_op_t, max_bytes, 264);
 
+SIZE(ring_backup_t, 136);
+AT(ring_backup_t, size, 0);
+AT(ring_backup_t, kind, 4);
+AT(ring_backup_t, tag, 8);
+AT(ring_backup_t, flags, 16);
+AT(ring_backup_t, replication, 20);
+AT(ring_backup_t, file, 24);
+AT(ring_backup_t, data_dir, 40);
+AT(ring_backup_t, name, 56);
+AT(ring_backup_t, cluster, 72);
+AT(ring_backup_t, partition, 88);
+AT(ring_backup_t, source, 104);
+AT(ring_backup_t, dirs, 120);
+AT(ring_backup_t, n_dirs, 128);
+
 SIZE(ring_proc_t, 80);
 AT(ring_proc_t, flags, 0);
 AT(ring_proc_t, max_reclaims, 4);

@@ -1,0 +1,98 @@
+//! What a job does: one call of the Rust API, and the code of its error.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use libring::backup::{
+    self, BackupError, Control, FileError, NewMember, PartitionRestore, TakeError,
+};
+use libring::{Error, Failure, OpenError};
+
+use super::answers::{listing, recovered, summary};
+use crate::fault::Fault;
+use crate::handle::Handle;
+use crate::status;
+
+/// A `ring_backup_t`, read whole.
+pub(super) struct Work {
+    /// Empty in a recovery.
+    pub(super) file: PathBuf,
+    pub(super) kind: Kind,
+}
+
+pub(super) enum Kind {
+    Take(Arc<Handle>),
+    Check,
+    List,
+    Restore(NewMember),
+    RestorePartition(Arc<Handle>, String, PartitionRestore),
+    Recover(Vec<String>, NewMember),
+}
+
+impl Work {
+    /// The node that it needs.
+    pub(super) fn handle(&self) -> Option<&Arc<Handle>> {
+        match &self.kind {
+            Kind::Take(handle) | Kind::RestorePartition(handle, ..) => Some(handle),
+            Kind::Check | Kind::List | Kind::Restore(_) | Kind::Recover(..) => None,
+        }
+    }
+
+    /// Answers `a` and `data` of the DONE.
+    pub(super) async fn run(&self, control: Control) -> Result<(u64, Bytes), Fault> {
+        if self.file.metadata().is_ok_and(|found| !found.is_file()) {
+            let text = format!("{} is not a plain file: name one", self.file.display());
+            return Err(Fault::invalid(text));
+        }
+        self.call(control).await.map_err(|error| self.fault(error))
+    }
+
+    async fn call(&self, control: Control) -> Result<(u64, Bytes), BackupError> {
+        let file = &self.file;
+        let json = match &self.kind {
+            Kind::Take(handle) => summary(&handle.node.backup(file, control).await?),
+            Kind::Check => summary(&backup::check(file, control).await?),
+            Kind::List => listing(&backup::list(file, control).await?),
+            Kind::Restore(first) => summary(&backup::restore(file, first.clone(), control).await?),
+            Kind::Recover(dirs, first) => {
+                recovered(&backup::recover(dirs, first.clone(), control).await?)
+            }
+            Kind::RestorePartition(handle, name, how) => {
+                let keys = handle.node.partition(name).restore(file, how.clone(), control).await?;
+                return Ok((keys, Bytes::new()));
+            }
+        };
+        Ok((0, json.to_string().into()))
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`BackupError` is not exhaustive")]
+    fn fault(&self, error: BackupError) -> Fault {
+        let mut text = error.to_string();
+        let code = match error {
+            BackupError::Call(Error::Denied(_)) => status::RING_DENIED,
+            // Every other code promises that nothing happened.
+            BackupError::Call(_) | BackupError::Cancelled
+                if matches!(self.kind, Kind::RestorePartition(..)) =>
+            {
+                text = format!("some keys may be restored: repeat it with `replace` ({text})");
+                status::RING_OUTCOME_UNKNOWN
+            }
+            BackupError::Call(Error::Failed(Failure::Closed { .. })) => return Fault::closed(),
+            BackupError::Call(error) => Fault::from(error).code,
+            BackupError::Cancelled => status::RING_CANCELLED,
+            BackupError::File(FileError::Later { .. }) => status::RING_UNSUPPORTED,
+            BackupError::File(_) => status::RING_BAD_BACKUP,
+            BackupError::Take(TakeError::Open(_)) => status::RING_LOCKED,
+            BackupError::Take(TakeError::Lost(_)) => status::RING_INTERRUPTED,
+            BackupError::Take(_) => status::RING_TIMEOUT,
+            BackupError::Busy(_) | BackupError::Open(OpenError::InUse { .. }) => status::RING_AGAIN,
+            BackupError::Open(error) => Fault::from(error).code,
+            BackupError::Exists(_) | BackupError::NotEmpty(_) => status::RING_EXISTS,
+            BackupError::NoPartition(_) | BackupError::NoMember(_) => status::RING_NOT_FOUND,
+            BackupError::TwoClusters(..) | BackupError::SameMember(..) => status::RING_CONFLICT,
+            _ => status::RING_IO,
+        };
+        Fault::new(code, text)
+    }
+}
