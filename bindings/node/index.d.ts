@@ -1,10 +1,12 @@
 /// <reference types="node" />
 import { EventEmitter } from 'node:events';
 import { Duplex, Readable, Writable } from 'node:stream';
+import type { BackupOptions, BackupSummary, PartitionRestoreOptions, Path } from './backups.js';
 import type { Claim, ClaimOptions, LogBody, LogId, NewLog, Proc, ProcInfo } from './topics.js';
 import type { Processor, ProcessorHandler, ProcessorOptions } from './topics.js';
 import type { PruneOptions, Topic, TopicInfo } from './topics.js';
 
+export * from './backups.js';
 export * from './topics.js';
 
 /** A key or a value: bytes, or a text as UTF-8. */
@@ -379,6 +381,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   join(addresses: string | string[], options?: CallOptions): Promise<void>;
   leave(): Promise<void>;
   tellToLeave(member: MemberId, options?: CallOptions & { force?: boolean }): Promise<MemberStatus>;
+  /** Copies the whole cluster to a file while calls go on. */
+  backup(file: Path, options?: BackupOptions): Promise<BackupSummary>;
   slot(key: Bytes): number;
   owner(key: Bytes): MemberId | undefined;
   owners(key: Bytes, count: number): MemberId[];
@@ -477,6 +481,8 @@ export class Partition {
   scan(options?: ScanOptions): Scan;
   watch(options?: WatchOptions): Watch;
   info(options?: CallOptions): Promise<PartitionInfo>;
+  /** Writes a backup's keys into this partition, with new revisions. Says how many they are. */
+  restore(file: Path, options?: PartitionRestoreOptions): Promise<number>;
   request(route: string, body?: Body, options?: RequestOptions): PendingResponse;
   level(options?: { keyEncoding?: string; valueEncoding?: string }): Level;
 }

@@ -1,6 +1,7 @@
 'use strict';
 
 const addon = require('./lib/addon.js');
+const { checkBackup, listBackup, recover, restore } = require('./lib/backup.js');
 const { HandlerError, RingError } = require('./lib/error.js');
 const { RingNode, open } = require('./lib/node.js');
 const { Lease } = require('./lib/lease.js');
@@ -25,6 +26,10 @@ module.exports = {
   Semaphore,
   Topic,
   Transaction,
+  checkBackup,
+  listBackup,
   open,
+  recover,
+  restore,
   version: addon.version,
 };

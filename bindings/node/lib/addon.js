@@ -23,7 +23,7 @@ const { ADDON, build } = require('../build.js');
  * @property {(queue: Handle) => void} abandonNode
  * @property {(queue: Handle, timeout: number) => number} closeNode
  * @property {(queue: Handle) => void} freeNode
- * @property {(queue: Handle, number: number) => Handle | undefined} openQueue
+ * @property {(queue: Handle | undefined, number: number) => Handle | undefined} openQueue
  * @property {(queue: Handle) => void} freeQueue
  * @property {(queue: Handle, bodies: Buffer[]) => number} drain
  * @property {(queue: Handle, ...args: unknown[]) => number | string} submit
@@ -33,6 +33,10 @@ const { ADDON, build } = require('../build.js');
  * @property {(queue: Handle, id: bigint, chunk: Uint8Array, fin: boolean) => number} write
  * @property {(queue: Handle, id: bigint, bytes: number) => number} credit
  * @property {(queue: Handle, id: bigint, ways: number) => number} reset
+ * @property {(queue: Handle, node: Handle | undefined, kind: number, flags: number,
+ *   replication: number, texts: (string | undefined)[]) =>
+ *   number | [status: number, text: string]} startJob
+ * @property {(queue: Handle, id: number) => void} cancelJob
  * @property {(key: string | Uint8Array) => number} slot
  * @property {(status: number) => string} statusName
  * @property {{ readonly [name: string]: number }} constants

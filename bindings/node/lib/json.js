@@ -14,10 +14,16 @@ function toIds(json) {
 }
 
 /** Fields whose names are not just written otherwise here. @type {{ [name: string]: string }} */
-const DATES = { created_ms: 'createdAt', claimed_ms: 'claimedAt', acked_ms: 'ackedAt' };
+const DATES = {
+  created_ms: 'createdAt',
+  claimed_ms: 'claimedAt',
+  acked_ms: 'ackedAt',
+  begun_ms: 'begunAt',
+  last_ms: 'lastAt',
+};
 
 /**
- * Reads the library's JSON about topics: names in camel case and without a unit, and no nulls.
+ * Reads the library's JSON: names in camel case and without a unit, and no nulls.
  * @param {string} json
  */
 function toCamel(json) {

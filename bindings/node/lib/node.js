@@ -2,6 +2,7 @@
 'use strict';
 
 const addon = require('./addon.js');
+const { backup } = require('./backup.js');
 const { Call, Calls } = require('./calls.js');
 const check = require('./check.js');
 const { safely } = require('./dispatch.js');
@@ -267,6 +268,15 @@ class RingNode extends Topics {
   #tellToLeave(target, flags, options) {
     const operation = { op: RING_OP_LEAVE, flags, read: readStatus };
     return this.#calls.run(operation, options, undefined, undefined, undefined, { target });
+  }
+
+  /**
+   * Copies the whole cluster to a file while calls go on.
+   * @param {import('../index.js').Path} file
+   * @param {import('../index.js').BackupOptions} [options]
+   */
+  backup(file, options) {
+    return backup(this.#calls.queue, file, options);
   }
 
   /**

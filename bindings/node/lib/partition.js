@@ -2,6 +2,7 @@
 'use strict';
 
 const addon = require('./addon.js');
+const { restorePartition } = require('./backup.js');
 const check = require('./check.js');
 const { submit } = require('./calls.js');
 const { Scan, Watch, stalenessOf } = require('./pages.js');
@@ -235,6 +236,15 @@ class Partition {
    */
   async info(options) {
     return this.#calls.run(INFO, options, this.name);
+  }
+
+  /**
+   * Writes a backup's keys into this partition, with new revisions. Says how many they are.
+   * @param {import('../index.js').Path} file
+   * @param {import('../index.js').PartitionRestoreOptions} [options]
+   */
+  restore(file, options) {
+    return restorePartition(this.#calls.queue, this.name, file, options);
   }
 
   /**

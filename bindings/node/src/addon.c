@@ -35,7 +35,7 @@ NAPI_MODULE_INIT() {
       {"drain", queue_drain},      {"submit", op_submit},       {"ask", op_ask},
       {"cancel", op_cancel},       {"write", stream_write},     {"credit", stream_credit},
       {"reset", stream_reset},     {"slot", slot},              {"statusName", status_name},
-      {"leaseLeft", op_lease_left},
+      {"leaseLeft", op_lease_left}, {"startJob", job_start},   {"cancelJob", job_cancel},
   };
   /* build.js makes the list of all that ring.h defines. */
   static const struct {

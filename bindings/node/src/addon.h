@@ -45,7 +45,8 @@ typedef struct host host_t;
 
 /* A completion queue. Its number names the JavaScript object that reads it. */
 typedef struct queue {
-  node_t *node;
+  host_t *host;
+  node_t *node; /* NULL: the queue of a job */
   ring_cq_t *cq; /* NULL: freed */
   uint32_t number;
   uint32_t pending; /* operations that have not ended */
@@ -121,6 +122,7 @@ bool read_list(napi_env env, arena_t *arena, napi_value list, ring_bytes_t **out
 int64_t nanoseconds(double milliseconds);
 napi_value make_number(napi_env env, double number);
 napi_value make_text(napi_env env, const char *text, size_t length);
+napi_value make_failure(napi_env env, const ring_error_t *error);
 queue_t *to_queue(napi_env env, napi_value value);
 queue_t *read_queue(napi_env env, napi_callback_info info);
 
@@ -142,6 +144,8 @@ napi_value op_lease_left(napi_env env, napi_callback_info info);
 napi_value stream_write(napi_env env, napi_callback_info info);
 napi_value stream_credit(napi_env env, napi_callback_info info);
 napi_value stream_reset(napi_env env, napi_callback_info info);
+napi_value job_start(napi_env env, napi_callback_info info);
+napi_value job_cancel(napi_env env, napi_callback_info info);
 
 /* queue.c */
 ring_status_t queue_begin(queue_t *queue, ring_error_t *error);

@@ -4,14 +4,6 @@
 
 #include <stdlib.h>
 
-static napi_value failure(napi_env env, const ring_error_t *error) {
-  napi_value both;
-  napi_create_array_with_length(env, 2, &both);
-  napi_set_element(env, both, 0, make_number(env, error->code));
-  napi_set_element(env, both, 1, make_text(env, error->text, NAPI_AUTO_LENGTH));
-  return both;
-}
-
 void node_forget(node_t *node) {
   if (atomic_fetch_sub(&node->references, 1) != 1) return;
   arena_free(&node->texts);
@@ -130,10 +122,10 @@ napi_value node_open(napi_env env, napi_callback_info info) {
   napi_get_instance_data(env, (void **)&host);
   if (!node || !host || napi_get_value_uint32(env, args[0], &node->queue.number) != napi_ok) {
     free(node);
-    return failure(env, &error);
+    return make_failure(env, &error);
   }
   node->references = 2;
-  node->host = host;
+  node->host = node->queue.host = host;
   node->queue.node = node;
   node->error.size = sizeof node->error;
   host_add_node(node);
@@ -149,14 +141,14 @@ napi_value node_open(napi_env env, napi_callback_info info) {
   host_remove_node(node);
   node->references = 1;
   node_forget(node);
-  return failure(env, &error);
+  return make_failure(env, &error);
 }
 
 /* (queue) => [status, text] if the node did not open. */
 napi_value node_opened(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
   if (!queue || queue->node->status == RING_OK) return NULL;
-  return failure(env, &queue->node->error);
+  return make_failure(env, &queue->node->error);
 }
 
 /* (queue): nobody waits any more for a node that opens. It ends as soon as it is open. */

@@ -6,7 +6,7 @@
 
 static void on_wake(void *arg) {
   queue_t *queue = arg;
-  host_post(queue->node->host, MESSAGE_WAKE, queue->number);
+  host_post(queue->host, MESSAGE_WAKE, queue->number);
 }
 
 ring_status_t queue_begin(queue_t *queue, ring_error_t *error) {
@@ -16,7 +16,7 @@ ring_status_t queue_begin(queue_t *queue, ring_error_t *error) {
 
 /* What was under way there ends unheard. */
 void queue_end(queue_t *queue) {
-  host_t *host = queue->node->host;
+  host_t *host = queue->host;
   queue_t **place = &host->queues;
   ring_cq_free(queue->cq);
   queue->cq = NULL;
@@ -42,27 +42,29 @@ static void on_collected(napi_env env, void *arg, void *hint) {
   (void)hint;
   if (queue->cq) queue_end(queue);
   free(queue);
-  node_forget(node);
+  if (node) node_forget(node);
 }
 
-/* (the queue of a node, number) => one more for the same node; undefined: the system refuses it. */
+/* (the queue of a node, number) => one more for the same node; undefined: the system refuses it.
+ * Without the first argument it belongs to no node. */
 napi_value queue_open(napi_env env, napi_callback_info info) {
   size_t argc = 2;
   napi_value args[2], result;
   napi_get_cb_info(env, info, &argc, args, NULL, NULL);
   queue_t *first = to_queue(env, args[0]), *queue = calloc(1, sizeof *queue);
-  if (!first || !queue || napi_get_value_uint32(env, args[1], &queue->number) != napi_ok) {
+  if (!queue || napi_get_value_uint32(env, args[1], &queue->number) != napi_ok) {
     free(queue);
     return NULL;
   }
-  queue->node = first->node;
+  napi_get_instance_data(env, (void **)&queue->host);
+  queue->node = first ? first->node : NULL;
   if (queue_begin(queue, NULL) != RING_OK) {
     free(queue);
     return NULL;
   }
-  atomic_fetch_add(&queue->node->references, 1);
-  queue->next = queue->node->host->queues;
-  queue->node->host->queues = queue;
+  if (first) atomic_fetch_add(&queue->node->references, 1);
+  queue->next = queue->host->queues;
+  queue->host->queues = queue;
   napi_create_external(env, queue, on_collected, NULL, &result);
   return result;
 }
@@ -108,7 +110,7 @@ napi_value queue_drain(napi_env env, napi_callback_info info) {
   napi_get_cb_info(env, info, &argc, args, NULL, NULL);
   queue_t *queue = to_queue(env, args[0]);
   if (!queue || !queue->cq) return make_number(env, 0);
-  host_t *host = queue->node->host;
+  host_t *host = queue->host;
   unsigned char *to = host->records;
   uint32_t n_bodies = 0, ended = 0;
   int32_t count = ring_cq_drain(queue->cq, host->events, EVENTS);

@@ -120,6 +120,15 @@ napi_value make_text(napi_env env, const char *text, size_t length) {
   return value;
 }
 
+/* [status, text] */
+napi_value make_failure(napi_env env, const ring_error_t *error) {
+  napi_value both;
+  napi_create_array_with_length(env, 2, &both);
+  napi_set_element(env, both, 0, make_number(env, error->code));
+  napi_set_element(env, both, 1, make_text(env, error->text, NAPI_AUTO_LENGTH));
+  return both;
+}
+
 /* NULL: it is none. */
 queue_t *to_queue(napi_env env, napi_value value) {
   void *queue = NULL;

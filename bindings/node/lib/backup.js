@@ -1,0 +1,164 @@
+// @ts-check
+'use strict';
+// Backups, restores and recoveries. Each is a job of the library, with a queue of its own.
+
+const { fileURLToPath } = require('node:url');
+const abort = require('./abort.js');
+const addon = require('./addon.js');
+const check = require('./check.js');
+const { addReader, drain, removeReader } = require('./dispatch.js');
+const { RingError } = require('./error.js');
+const { toCamel } = require('./json.js');
+
+const { RING_OK, RING_IO, RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_EV_DONE } = addon.constants;
+const { RING_BACKUP_TAKE, RING_BACKUP_CHECK, RING_BACKUP_LIST, RING_REPLACE } = addon.constants;
+const { RING_BACKUP_RESTORE, RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_RECOVER } = addon.constants;
+
+/** @typedef {import('./addon.js').Handle} Handle */
+/** @typedef {import('../index.js').Path} Path */
+/** @typedef {import('../index.js').BackupOptions} BackupOptions */
+/** @typedef {import('../index.js').RestoreOptions} RestoreOptions */
+/**
+ * As `ring_backup_t` has it.
+ * @typedef {{ kind: number, node?: Handle, flags?: number, replication?: number, dirs?: string[] }
+ *   & { [text in 'file' | 'data' | 'name' | 'cluster' | 'partition' | 'source']?: string }} Job
+ */
+
+const COMMON = ['signal', 'onProgress'];
+
+/** @param {Handle} node @param {Path} file @param {BackupOptions} [options] */
+async function backup(node, file, options) {
+  const job = { kind: RING_BACKUP_TAKE, node, file: path('file', file) };
+  return run(job, check.options(options, COMMON));
+}
+
+/** @param {Path} file @param {BackupOptions} [options] */
+async function checkBackup(file, options) {
+  return run({ kind: RING_BACKUP_CHECK, file: path('file', file) }, check.options(options, COMMON));
+}
+
+/** @param {Path} file @param {BackupOptions} [options] */
+async function listBackup(file, options) {
+  return run({ kind: RING_BACKUP_LIST, file: path('file', file) }, check.options(options, COMMON));
+}
+
+/** @param {Path} file @param {RestoreOptions} options */
+async function restore(file, options) {
+  return found({ kind: RING_BACKUP_RESTORE, file: path('file', file) }, options);
+}
+
+/** @param {Path[]} dirs @param {RestoreOptions} options */
+async function recover(dirs, options) {
+  if (!Array.isArray(dirs)) throw check.wrong('dirs', 'an array of paths', dirs);
+  const paths = Array.from(dirs, (dir, place) => path(`dirs[${place}]`, dir));
+  return found({ kind: RING_BACKUP_RECOVER, dirs: paths }, options);
+}
+
+/**
+ * @param {Handle} node
+ * @param {string} partition
+ * @param {Path} file
+ * @param {import('../index.js').PartitionRestoreOptions} [options]
+ */
+async function restorePartition(node, partition, file, options) {
+  const known = [...COMMON, 'source', 'replace'];
+  const { source = partition, replace = false, ...rest } = check.options(options, known);
+  const flags = check.flag('replace', replace) ? RING_REPLACE : 0;
+  const names = { file: path('file', file), partition, source: check.name('source', source) };
+  return run({ kind: RING_BACKUP_RESTORE_PARTITION, node, flags, ...names }, rest);
+}
+
+/** @param {Job} job @param {RestoreOptions} options */
+function found(job, options) {
+  const known = [...COMMON, 'data', 'name', 'cluster', 'replication'];
+  const { data, name, cluster, replication, ...rest } = check.options(options, known);
+  if (name !== undefined) check.filled('name', name);
+  if (cluster !== undefined) check.filled('cluster', cluster);
+  if (replication !== undefined) check.positive('replication', replication);
+  return run({ ...job, data: path('data', data), name, cluster, replication }, rest);
+}
+
+/** @param {string} field @param {unknown} value */
+function path(field, value) {
+  if (value instanceof URL && value.protocol === 'file:') return fileURLToPath(value);
+  if (typeof value === 'string' && value !== '') return value;
+  throw check.wrong(field, 'a path', value);
+}
+
+/**
+ * Settles when the job has ended and cleaned up, so freeing its queue waits for nothing.
+ * @param {Job} job
+ * @param {BackupOptions} options
+ * @returns {Promise<any>}
+ */
+async function run(job, { signal, onProgress }) {
+  if (onProgress !== undefined) check.callable('onProgress', onProgress);
+  if (signal !== undefined && check.signal('signal', signal).aborted) {
+    throw new RingError(RING_CANCELLED).causedBy(signal);
+  }
+  const reader = { onWake() {} };
+  const number = addReader(reader);
+  const queue = addon.openQueue(undefined, number);
+  let cancel = () => {};
+  try {
+    if (!queue) throw new RingError(RING_IO);
+    const id = start(queue, job);
+    cancel = () => addon.cancelJob(queue, id);
+    if (signal) abort.listen(signal, cancel);
+    return await new Promise((resolve, reject) => {
+      const onEvent = listener({ signal, onProgress }, cancel, resolve, reject);
+      reader.onWake = () => void drain(queue, onEvent);
+    });
+  } finally {
+    if (signal) abort.forget(signal, cancel);
+    if (queue) addon.freeQueue(queue);
+    removeReader(number);
+  }
+}
+
+/** @param {Handle} queue @param {Job} job @returns {number} its id */
+function start(queue, { kind, node, flags = 0, replication = 0, dirs = [], ...job }) {
+  const texts = [job.file, job.data, job.name, job.cluster, job.partition, job.source, ...dirs];
+  const id = addon.startJob(queue, node, kind, flags, replication, texts);
+  if (Array.isArray(id)) throw new RingError(...id);
+  return id;
+}
+
+/**
+ * Takes the events of a job. An error of `onProgress` cancels the job, and is its result.
+ * @param {BackupOptions} options
+ * @param {() => void} cancel
+ * @param {(result: unknown) => void} resolve
+ * @param {(error: unknown) => void} reject
+ * @returns {(record: import('./record.js').Record) => void}
+ */
+function listener({ signal, onProgress }, cancel, resolve, reject) {
+  /** @type {{ error: unknown } | undefined} */
+  let thrown;
+  return (record) => {
+    const status = record.status;
+    if (record.kind !== RING_EV_DONE) {
+      try {
+        if (!thrown) onProgress?.({ bytes: record.a, percent: record.b });
+      } catch (error) {
+        thrown = { error };
+        cancel();
+      }
+    } else if (thrown) {
+      reject(thrown.error);
+    } else if (status === RING_OK) {
+      resolve(record.length === 0 ? record.a : toCamel(record.text()));
+    } else {
+      const error = new RingError(status, record.text());
+      const isAborted = status === RING_CANCELLED || status === RING_OUTCOME_UNKNOWN;
+      reject(isAborted && signal?.aborted ? error.causedBy(signal) : error);
+    }
+  };
+}
+
+exports.backup = backup;
+exports.checkBackup = checkBackup;
+exports.listBackup = listBackup;
+exports.recover = recover;
+exports.restore = restore;
+exports.restorePartition = restorePartition;
