@@ -16,14 +16,28 @@ if _lib.ring_abi() != _lib.RING_ABI:
         " install them together"
     )
 
+from libring._backups import (
+    BackupListing,
+    BackupSummary,
+    NewMember,
+    Recovered,
+    RecoveredShard,
+    Size,
+    check_backup,
+    list_backup,
+    recover,
+    restore,
+)
 from libring._errors import (
     Acked,
+    BadBackup,
     Cancelled,
     Collected,
     Compacted,
     Conflict,
     Denied,
     Disabled,
+    Exists,
     Fenced,
     HandlerError,
     Interrupted,
@@ -54,6 +68,7 @@ from libring._errors import (
     Unsupported,
 )
 from libring._events import Event, Events
+from libring._jobs import Progress
 from libring._leases import Lease
 from libring._logs import Batch, Log, LogBody, LogId
 from libring._messages import Request, Response
@@ -95,6 +110,9 @@ __version__: str = _ffi.string(_lib.ring_version()).decode()
 
 __all__ = [
     "Acked",
+    "BackupListing",
+    "BackupSummary",
+    "BadBackup",
     "Batch",
     "Body",
     "Cancelled",
@@ -111,6 +129,7 @@ __all__ = [
     "Election",
     "Event",
     "Events",
+    "Exists",
     "Fenced",
     "HandlerError",
     "Holder",
@@ -132,6 +151,7 @@ __all__ = [
     "Member",
     "Misuse",
     "NameTaken",
+    "NewMember",
     "NoClaim",
     "NoHandler",
     "NoProc",
@@ -151,6 +171,9 @@ __all__ = [
     "ProcInfo",
     "ProcOptions",
     "Processor",
+    "Progress",
+    "Recovered",
+    "RecoveredShard",
     "Request",
     "Response",
     "Retention",
@@ -164,6 +187,7 @@ __all__ = [
     "Scan",
     "Semaphore",
     "SemaphoreInfo",
+    "Size",
     "Stream",
     "StreamBroken",
     "Subscription",
@@ -176,6 +200,10 @@ __all__ = [
     "Unsupported",
     "Value",
     "Watch",
+    "check_backup",
+    "list_backup",
     "open",
+    "recover",
+    "restore",
     "slot",
 ]

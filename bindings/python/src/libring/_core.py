@@ -73,27 +73,21 @@ class Consumer(Protocol):
     def abandon(self) -> None: ...
 
 
-class Feed:
-    """An operation with a queue of its own, which ends with this object.
+class Inbox:
+    """A queue for one operation or job, which ends with this object."""
 
-    The library fetches the next page of a scan or a watch when the page before was drained. So the
-    queue is drained only as fast as its events are used, and memory stays bounded.
-    """
+    queue = ffi.NULL  # for `__del__`, if none could be opened
 
-    def __init__(self, node: Any, op: Op) -> None:
-        self._node = node
-        self._queue = open_queue()
-        self.fd = lib.ring_cq_fd(self._queue)
+    def __init__(self) -> None:
+        self.queue = open_queue()
+        self.fd = lib.ring_cq_fd(self.queue)
         self.is_drained = True
         self._events = Events(BATCH)
-        self._id = lib.py_submit(node, self._queue, op.c)
-        if self._id >= REFUSED:
-            raise refusal(node, self._id, op)
 
     def drain(self) -> list[Told]:
         """The events that wait, a batch at most; `is_drained` says whether those were all."""
         events = self._events
-        count = max(0, lib.ring_cq_drain(self._queue, events.array, events.most))
+        count = max(0, lib.ring_cq_drain(self.queue, events.array, events.most))
         self.is_drained = count < events.most
         headers = events.bytes[: count * EVENT.size]
         try:
@@ -114,16 +108,31 @@ class Feed:
         finally:
             loop.remove_reader(self.fd)
 
-    def cancel(self) -> None:
-        """Ends the operation early; an event tells that to who waits."""
-        lib.py_cancel(self._node, self._id)
-
     def close(self) -> None:
         """Frees the queue, which ends the operation."""
-        queue, self._queue = self._queue, ffi.NULL
+        queue, self.queue = self.queue, ffi.NULL
         lib.ring_cq_free(queue)
 
     __del__ = close
+
+
+class Feed(Inbox):
+    """An operation with a queue of its own, which ends with this object.
+
+    The library fetches the next page of a scan or a watch when the page before was drained. So the
+    queue is drained only as fast as its events are used, and memory stays bounded.
+    """
+
+    def __init__(self, node: Any, op: Op) -> None:
+        super().__init__()
+        self._node = node
+        self._id = lib.py_submit(node, self.queue, op.c)
+        if self._id >= REFUSED:
+            raise refusal(node, self._id, op)
+
+    def cancel(self) -> None:
+        """Ends the operation early; an event tells that to who waits."""
+        lib.py_cancel(self._node, self._id)
 
 
 def settle(future: Future[None]) -> None:

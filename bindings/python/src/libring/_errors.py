@@ -135,6 +135,14 @@ class Denied(RingError):
     """The client's certificate does not give the right that the call needs."""
 
 
+class BadBackup(RingError):
+    """The file is no backup, or it is cut off or damaged."""
+
+
+class Exists(RingError):
+    """The file, directory or partition holds something that would be lost. Nothing happened."""
+
+
 class OldCluster(RingError):
     """The cluster still has members of an older release, which cannot do this."""
 
@@ -237,6 +245,9 @@ CLASSES: Final[dict[int, type[RingError]]] = {
     lib.RING_NO_CLAIM: NoClaim,
     lib.RING_COLLECTED: Collected,
     lib.RING_DENIED: Denied,
+    lib.RING_BAD_BACKUP: BadBackup,
+    lib.RING_EXISTS: Exists,
+    lib.RING_INTERRUPTED: Interrupted,
 }
 
 

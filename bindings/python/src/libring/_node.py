@@ -11,10 +11,12 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, Unpack, overload
 
+from libring._backups import BackupSummary, backup_job
 from libring._core import Answer, Core, Told, in_thread, new_error
 from libring._errors import InvalidArgument, error_of
 from libring._events import Events, News
 from libring._handlers import Handler, Handlers, Pattern
+from libring._jobs import OnProgress, Path
 from libring._messages import Response, to_ways
 from libring._options import NodeOptions, Options
 from libring._partition import Partition
@@ -25,7 +27,7 @@ from libring._semaphores import Election, Lock, Semaphore, SemaphoreInfo, to_inf
 from libring._streams import wake
 from libring._topics import Topics
 from libring._transactions import Transaction, check_work, transact
-from libring._values import Body, Data, Json, Op, to_count, to_nanos, to_text, to_view
+from libring._values import Body, Data, Json, Op, to_count, to_known, to_nanos, to_text, to_view
 
 H = TypeVar("H", bound=Handler)
 T = TypeVar("T")
@@ -195,6 +197,10 @@ class Node(Topics):
         op = Op(lib.RING_OP_LEAVE, lib.RING_FORCE if force else 0)
         op.c.target = to_count(member, "member", least=1)
         return to_object(await self._perform(op))
+
+    async def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
+        """Copies the whole cluster to a file while calls go on."""
+        return await backup_job(self.core, file).run(progress)
 
     # What it knows
 
@@ -525,11 +531,6 @@ class TrackState:
 def to_object(answer: Answer) -> dict[str, Any]:
     found: dict[str, Any] = json.loads(answer[3])
     return found
-
-
-def to_known(kind: type[Any], found: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that a class has: a newer library may tell more."""
-    return {name: value for name, value in found.items() if name in kind.__slots__}
 
 
 def check_handler(handler: object) -> None:

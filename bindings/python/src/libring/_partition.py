@@ -7,8 +7,10 @@ from collections import deque
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
+from libring._backups import partition_job
 from libring._core import REFUSED, Answer, Calls, Feed, Told
 from libring._errors import Compacted, Interrupted, error_of
+from libring._jobs import OnProgress, Path
 from libring._requests import ask
 from libring._ring import lib
 from libring._values import Body, Data, Op, to_count, to_nanos, to_text, to_view
@@ -289,6 +291,22 @@ class Partition:
             raise error_of(status, data)
         found = json.loads(data)
         return Info(*(found[name] for name in Info._fields))
+
+    async def restore(
+        self,
+        file: Path,
+        *,
+        source: str | None = None,
+        replace: bool = False,
+        progress: OnProgress = None,
+    ) -> int:
+        """Writes a backup's keys into this partition, with new revisions; returns how many.
+
+        `source` is its name in the backup. It must be empty unless `replace` is given, which
+        removes the keys that the backup lacks. After `OutcomeUnknown` or a cancellation some keys
+        may have changed: repeat it with `replace`.
+        """
+        return await partition_job(self._node.core, self.name, file, source, replace).run(progress)
 
     async def request(
         self,

@@ -86,6 +86,11 @@ def to_body(value: Data | Json, name: str = "body") -> Any:
         raise type(error)(f"{name}: {error}") from error
 
 
+def to_known(kind: type[Any], found: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields that a class has: a newer library may tell more."""
+    return {name: value for name, value in found.items() if name in kind.__slots__}
+
+
 class Step(NamedTuple):
     """A condition or a change of a transaction, as `ring_step_t` has it."""
 

@@ -64,6 +64,14 @@ static ring_status_t py_call(py_node_t *n, const ring_op_t *op, ring_event_t *ou
   return status;
 }
 
+/* `n` may be NULL. */
+static ring_status_t py_backup_start(py_node_t *n, ring_cq_t *cq, const ring_backup_t *job,
+                                     ring_error_t *err) {
+  if (!n) return ring_backup_start(NULL, cq, job, NULL, err);
+  CALL(n, ring_backup_start(n->node, cq, job, NULL, err));
+  return status;
+}
+
 static ring_status_t py_cancel(py_node_t *n, ring_id_t id) {
   CALL(n, ring_cancel(n->node, id));
   return status;

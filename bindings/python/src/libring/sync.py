@@ -13,8 +13,10 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterat
 from typing import Any, TypeAlias, TypeVar, Unpack, overload
 
 import libring
+from libring._backups import BackupSummary, backup_job, partition_job
 from libring._blocking import Blocking, Relayed, background, now, step
 from libring._handlers import Pattern
+from libring._jobs import OnProgress, Path
 from libring._messages import Message
 from libring._node import check_handler, slot
 from libring._options import Options
@@ -22,6 +24,7 @@ from libring._partition import Change, Changes, Compared, Info, Item, Local, Val
 from libring._requests import ask
 from libring._ring import lib
 from libring._semaphores import SemaphoreInfo
+from libring._sync_backups import check_backup, list_backup, recover, restore
 from libring._sync_semaphores import Election, Lease, Lock, Observer, Semaphore
 from libring._sync_topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
 from libring._sync_transactions import Transaction, transact
@@ -61,7 +64,11 @@ __all__ = [
     "Track",
     "Transaction",
     "Watch",
+    "check_backup",
+    "list_backup",
     "open",
+    "recover",
+    "restore",
     "slot",
 ]
 
@@ -116,6 +123,10 @@ class Node(Topics):
     def tell_to_leave(self, member: int, *, force: bool = False) -> dict[str, Any]:
         """Tells a member to leave; returns its status, as soon as it knows."""
         return self._run(self._node.tell_to_leave(member, force=force))
+
+    def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
+        """Copies the whole cluster to a file while calls go on."""
+        return backup_job(self._node.core, file).wait(progress)
 
     def whoami(self) -> int:
         """This node's own id."""
@@ -396,6 +407,17 @@ class Partition:
     def info(self, *, timeout: float | None = None) -> Info:
         """Numbers about the partition. Its keys are counted."""
         return now(self._partition.info(timeout=timeout))
+
+    def restore(
+        self,
+        file: Path,
+        *,
+        source: str | None = None,
+        replace: bool = False,
+        progress: OnProgress = None,
+    ) -> int:
+        """Writes a backup's keys into this partition, with new revisions; returns how many."""
+        return partition_job(self._node._node.core, self.name, file, source, replace).wait(progress)
 
     def request(
         self,

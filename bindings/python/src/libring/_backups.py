@@ -1,0 +1,194 @@
+"""Backups, and new clusters from what an old one has left."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any, Literal, Required, TypedDict, Unpack
+
+from libring._core import Core, Told
+from libring._jobs import Job, OnProgress, Path, to_path
+from libring._ring import lib
+from libring._values import to_count, to_known, to_text
+
+
+class NewMember(TypedDict, total=False):
+    """The first member of a new cluster. Open it with the same `data`, `name` and `cluster`."""
+
+    data: Required[Path]
+    """A new or empty directory."""
+    name: str | None
+    """By default "one"."""
+    cluster: str | None
+    """By default the name of the old cluster."""
+    replication: int | None
+    """Replicas of each shard; by default as in the old cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupSummary:
+    """Where a backup comes from, and how much it holds."""
+
+    cluster: str
+    shards: int
+    replication: int
+    begun_ms: int
+    """Milliseconds since 1970."""
+    bytes: int
+    """The length of the file."""
+    checksum: str
+    partitions: int
+    keys: int
+    semaphores: int
+    topics: int
+    logs: int
+    procs: int
+
+
+@dataclass(frozen=True, slots=True)
+class Size:
+    """The size of a partition or of a topic."""
+
+    count: int
+    """Keys or logs."""
+    bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class BackupListing:
+    """What a backup holds, by name."""
+
+    summary: BackupSummary
+    partitions: dict[str, Size]
+    semaphores: dict[str, int]
+    """With their permits."""
+    topics: dict[str, Size]
+    procs: dict[str, str]
+    """With their topics."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveredShard:
+    """What a recovery has found of one shard."""
+
+    shard: int
+    source: str | None
+    """The directory with its newest state, if any has it."""
+    index: int
+    """The last entry of that state."""
+    last_ms: int | None
+    """When that was written, in milliseconds since 1970, if the log still says it."""
+    missing: Literal["nothing", "last_writes", "all"]
+    """What the shard may lack."""
+    dropped: list[str]
+    """Undecided transactions whose parts were dropped."""
+
+
+@dataclass(frozen=True, slots=True)
+class Recovered:
+    """What a recovery has found."""
+
+    cluster: str
+    """The name of the new cluster."""
+    shards: list[RecoveredShard]
+
+
+async def check_backup(file: Path, *, progress: OnProgress = None) -> BackupSummary:
+    """Checks every byte of a backup. `BadBackup` says what is wrong with it."""
+    return await check_job(file).run(progress)
+
+
+async def list_backup(file: Path, *, progress: OnProgress = None) -> BackupListing:
+    """Checks a backup, and says what is in it."""
+    return await list_job(file).run(progress)
+
+
+async def restore(
+    file: Path, *, progress: OnProgress = None, **member: Unpack[NewMember]
+) -> BackupSummary:
+    """Founds a cluster of one member from a backup. The keywords are those of `NewMember`."""
+    return await restore_job(file, member).run(progress)
+
+
+async def recover(
+    dirs: Iterable[Path], *, progress: OnProgress = None, **member: Unpack[NewMember]
+) -> Recovered:
+    """As `restore`, from the directories of stopped members. Nothing in them changes."""
+    return await recover_job(dirs, member).run(progress)
+
+
+def backup_job(core: Core, file: Path) -> Job[BackupSummary]:
+    return Job(read_summary, core, kind=lib.RING_BACKUP_TAKE, file=to_path(file, "file"))
+
+
+def check_job(file: Path) -> Job[BackupSummary]:
+    return Job(read_summary, kind=lib.RING_BACKUP_CHECK, file=to_path(file, "file"))
+
+
+def list_job(file: Path) -> Job[BackupListing]:
+    return Job(read_listing, kind=lib.RING_BACKUP_LIST, file=to_path(file, "file"))
+
+
+def restore_job(file: Path, member: NewMember) -> Job[BackupSummary]:
+    fields = new_member(**member)
+    return Job(read_summary, kind=lib.RING_BACKUP_RESTORE, file=to_path(file, "file"), **fields)
+
+
+def recover_job(dirs: Iterable[Path], member: NewMember) -> Job[Recovered]:
+    if isinstance(dirs, (str, os.PathLike)):
+        raise TypeError("dirs: a list of paths is wanted, not one path")
+    paths = [to_path(one, "dirs") for one in dirs]
+    return Job(read_recovered, kind=lib.RING_BACKUP_RECOVER, dirs=paths, **new_member(**member))
+
+
+def partition_job(core: Core, name: str, file: Path, source: str | None, replace: bool) -> Job[int]:
+    if not isinstance(replace, bool):
+        raise TypeError(f"replace: bool is wanted, not {type(replace).__name__}")
+    return Job(
+        lambda end: end.a,
+        core,
+        kind=lib.RING_BACKUP_RESTORE_PARTITION,
+        flags=lib.RING_REPLACE if replace else 0,
+        file=to_path(file, "file"),
+        partition=name.encode(),
+        source=b"" if source is None else to_text(source, "source"),
+    )
+
+
+def new_member(
+    *,
+    data: Path,
+    name: str | None = None,
+    cluster: str | None = None,
+    replication: int | None = None,
+) -> dict[str, Any]:
+    replicas = 0 if replication is None else to_count(replication, "replication", 1, 2**32 - 1)
+    return {
+        "data_dir": to_path(data, "data"),
+        "name": b"" if name is None else to_text(name, "name"),
+        "cluster": b"" if cluster is None else to_text(cluster, "cluster"),
+        "replication": replicas,
+    }
+
+
+def read_summary(end: Told) -> BackupSummary:
+    return BackupSummary(**to_known(BackupSummary, json.loads(end.data)))
+
+
+def read_listing(end: Told) -> BackupListing:
+    found = json.loads(end.data)
+    return BackupListing(
+        BackupSummary(**to_known(BackupSummary, found["summary"])),
+        {one["name"]: Size(one["keys"], one["bytes"]) for one in found["partitions"]},
+        {one["name"]: one["permits"] for one in found["semaphores"]},
+        {one["name"]: Size(one["logs"], one["bytes"]) for one in found["topics"]},
+        {one["name"]: one["topic"] for one in found["procs"]},
+    )
+
+
+def read_recovered(end: Told) -> Recovered:
+    found = json.loads(end.data)
+    shards = [RecoveredShard(**to_known(RecoveredShard, one)) for one in found["shards"]]
+    return Recovered(found["cluster"], shards)

@@ -1,0 +1,111 @@
+"""A job of the library with a queue of its own: a backup, a restore or a recovery."""
+
+from __future__ import annotations
+
+import os
+import select
+from asyncio import CancelledError, get_running_loop
+from collections.abc import Callable, Sequence
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+
+from libring._core import DONE, Core, Inbox, Told, in_thread, new_error
+from libring._errors import error_of
+from libring._ring import ffi, lib
+from libring._values import to_text
+
+T = TypeVar("T")
+
+
+class Progress(NamedTuple):
+    """How far a call has come."""
+
+    bytes: int
+    """Bytes that were copied or read."""
+    percent: int
+
+
+OnProgress: TypeAlias = Callable[[Progress], object] | None
+"""Called ten times a second at most. If it raises, the call ends with that exception."""
+
+Path: TypeAlias = str | os.PathLike[str]
+
+
+def to_path(value: Path, name: str) -> bytes:
+    return to_text(os.fspath(value) if isinstance(value, os.PathLike) else value, name, most=4096)
+
+
+class Job(Generic[T]):
+    """`fields` are those of `ring_backup_t`. Freeing the queue cancels the job and waits for it."""
+
+    def __init__(
+        self,
+        read: Callable[[Told], T],
+        core: Core | None = None,
+        dirs: Sequence[bytes] = (),
+        **fields: bytes | int,
+    ) -> None:
+        self._read = read
+        self._core = core
+        self._kept: list[Any] = []
+        self._c = ffi.new("ring_backup_t *", {"size": ffi.sizeof("ring_backup_t")})
+        self._dirs = ffi.new("ring_bytes_t[]", [self._view(one) for one in dirs])
+        self._c.dirs, self._c.n_dirs = self._dirs, len(dirs)
+        for name, value in fields.items():
+            setattr(self._c, name, self._view(value) if isinstance(value, bytes) else value)
+
+    async def run(self, progress: OnProgress) -> T:
+        """Does it while the event loop goes on."""
+        inbox = Inbox()
+        try:
+            self._start(inbox, progress)
+            while (end := drain(inbox, progress)) is None:
+                await inbox.wait()
+        except (Exception, CancelledError):
+            await in_thread(get_running_loop(), inbox.close, lambda _: None)
+            raise
+        except BaseException:  # no loop may be left to wait on
+            inbox.close()
+            raise
+        inbox.close()
+        return self._result(end)
+
+    def wait(self, progress: OnProgress) -> T:
+        """Does it while this thread waits."""
+        inbox, poll = Inbox(), select.poll()
+        try:
+            poll.register(inbox.fd, select.POLLIN)
+            self._start(inbox, progress)
+            while (end := drain(inbox, progress)) is None:
+                poll.poll()
+        finally:
+            inbox.close()
+        return self._result(end)
+
+    def _view(self, text: bytes) -> tuple[Any, int]:
+        self._kept.append(ffi.from_buffer("uint8_t[]", text))
+        return self._kept[-1], len(text)
+
+    def _start(self, inbox: Inbox, progress: OnProgress) -> None:
+        if progress is not None and not callable(progress):
+            raise TypeError(f"progress: a function is wanted, not {type(progress).__name__}")
+        core, error = self._core, new_error()
+        if core is not None and core.loop is None:
+            raise core.misplaced()
+        status = lib.py_backup_start(core.node if core else ffi.NULL, inbox.queue, self._c, error)
+        if status:
+            raise error_of(status, ffi.string(error.text))
+
+    def _result(self, end: Told) -> T:
+        if end.status:
+            raise error_of(end.status, end.data)
+        return self._read(end)
+
+
+def drain(inbox: Inbox, progress: OnProgress) -> Told | None:
+    """Reports the progress; returns the job's end once it has come."""
+    for told in inbox.drain():
+        if told.kind == DONE:
+            return told
+        if progress is not None:
+            progress(Progress(told.a, told.b))
+    return None

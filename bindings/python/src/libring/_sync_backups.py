@@ -1,0 +1,42 @@
+"""Backups for threads: the calls that need no node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Unpack
+
+from libring._backups import (
+    BackupListing,
+    BackupSummary,
+    NewMember,
+    Recovered,
+    check_job,
+    list_job,
+    recover_job,
+    restore_job,
+)
+from libring._jobs import OnProgress, Path
+
+
+def check_backup(file: Path, *, progress: OnProgress = None) -> BackupSummary:
+    """Checks every byte of a backup."""
+    return check_job(file).wait(progress)
+
+
+def list_backup(file: Path, *, progress: OnProgress = None) -> BackupListing:
+    """Checks a backup, and says what is in it."""
+    return list_job(file).wait(progress)
+
+
+def restore(
+    file: Path, *, progress: OnProgress = None, **member: Unpack[NewMember]
+) -> BackupSummary:
+    """Founds a cluster of one member from a backup. See `libring.restore`."""
+    return restore_job(file, member).wait(progress)
+
+
+def recover(
+    dirs: Iterable[Path], *, progress: OnProgress = None, **member: Unpack[NewMember]
+) -> Recovered:
+    """Founds one from the directories of stopped members. See `libring.recover`."""
+    return recover_job(dirs, member).wait(progress)
