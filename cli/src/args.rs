@@ -72,6 +72,8 @@ pub(crate) enum Command {
     Members,
     /// Let a member leave: what it holds moves elsewhere first
     Leave(Leave),
+    /// Show or change how many replicas each shard has
+    Replicas(crate::replicas::Replicas),
     /// Read and write a partition
     Kv(Kv),
     /// Commit reads and changes of any partitions as one transaction
@@ -196,7 +198,7 @@ pub(crate) struct Serve {
     /// Number of shards, fixed when the cluster is made [default: 64]
     #[arg(long, value_name = "S")]
     pub(crate) shards: Option<u32>,
-    /// Replicas of each shard, fixed when the cluster is made [default: 3]
+    /// Replicas of each shard of a new cluster; `ring replicas` changes them later [default: 3]
     #[arg(long, value_name = "R")]
     pub(crate) replication: Option<u32>,
     #[command(flatten)]

@@ -149,6 +149,7 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
         Event::Gathering { missing: Some(missing), .. } => Some(format!(
             "{who} waits for {missing}, which alone knows whether the cluster exists: start it"
         )),
+        Event::ReplicationChanged { replicas } => Some(format!("{who}: replication is {replicas}")),
         Event::Ready => Some(format!("{who} reaches a majority")),
         Event::NotReady => Some(format!(
             "{who} reaches no majority: what needs one waits until more members are connected"

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libring::{
     Assignment, Error, Failure, GroupId, GroupStatus, Member, MemberId, MemberState, MemberStatus,
-    Node, OpenTransactions, Placement, Role, SemaphoreInfo, Standing, Table, Term,
+    Node, OpenTransactions, Placement, Replica, Role, SemaphoreInfo, Standing, Table, Term,
 };
 use tokio::task::JoinSet;
 
@@ -125,7 +125,10 @@ impl Report {
             return Ok(());
         }
         let shards = follow::shards(&leaderless);
-        let line = format!("{shards} without a leader: start the members that are missing");
+        let mut line = format!("{shards} without a leader: start the members that are missing");
+        if self.answering().count() * 2 <= self.members.len() {
+            line = format!("{line}; {RECOVER}");
+        }
         Err(Stop::new(Code::No, line))
     }
 
@@ -213,7 +216,7 @@ impl Report {
     fn broken(&self) -> BTreeSet<GroupId> {
         let leaderless = self.shards.iter().filter(|shard| shard.leader.is_none());
         let here: BTreeSet<MemberId> = self.answering().collect();
-        let stuck = self.directory.iter().flat_map(|table| stuck(table, &here, None));
+        let stuck = self.directory.iter().flat_map(|table| stuck(table, &here));
         let all = leaderless.map(|shard| shard.group).chain(stuck);
         all.filter(|group| *group != GroupId::DIRECTORY).collect()
     }
@@ -293,7 +296,8 @@ impl Report {
         let groups = self.directory.iter().flat_map(|table| &table.groups);
         let shards = groups.filter(|group| group.group != GroupId::DIRECTORY);
         let voters = shards.map(|shard| shard.voters.len()).min().unwrap_or(self.replication);
-        self.replication.saturating_sub(voters)
+        let holders = self.directory.as_deref().map_or(0, holders);
+        self.replication.saturating_sub(voters.max(holders))
     }
 
     fn shard_problems(&self) -> Vec<String> {
@@ -301,7 +305,7 @@ impl Report {
         let groups = self.directory.iter().flat_map(|table| &table.groups);
         let (mut thin, mut few) = (Vec::new(), Vec::new());
         let stuck: Vec<GroupId> =
-            self.directory.iter().flat_map(|table| stuck(table, &here, None)).collect();
+            self.directory.iter().flat_map(|table| stuck(table, &here)).collect();
         for group in groups.filter(|group| !stuck.contains(&group.group)) {
             if group.voters.iter().any(|voter| !here.contains(&voter.member)) {
                 thin.push(group.group);
@@ -313,13 +317,17 @@ impl Report {
             let list = follow::shards(groups);
             (!groups.is_empty()).then(|| format!("{list}: {what}"))
         };
-        let more = format!(
-            "fewer replicas than the {} asked for: start {}",
-            self.replication,
-            out::count(self.missing(), "more member")
+        let way_out = match self.missing() {
+            0 => String::from("more are being made"),
+            missing => format!("start {}", out::count(missing, "more member")),
+        };
+        let more = format!("fewer replicas than the {} asked for: {way_out}", self.replication);
+        let back = format!(
+            "no majority of the replicas can be asked: nothing can be written or read until they \
+             are back; {RECOVER}"
         );
         [
-            tell(&stuck, "no majority of the replicas can be asked: nothing can be written or read until they are back"),
+            tell(&stuck, &back),
             tell(&thin, "not all replicas can be asked: the loss of more members may stop it"),
             tell(&few, &more),
         ]
@@ -329,20 +337,36 @@ impl Report {
     }
 }
 
-/// Groups of which no majority of the voters is here; with `of`, only those in which this member votes. Of a group that is
-/// on the move others may vote still.
-pub(crate) fn stuck(
+/// Groups of which no majority of the voters is here. Of a group that is on the move others may
+/// vote still.
+fn stuck(table: &Table, here: &BTreeSet<MemberId>) -> Vec<GroupId> {
+    let stuck = table.groups.iter().filter(|group| group.settled && cannot_move(group, here));
+    stuck.map(|group| group.group).collect()
+}
+
+/// Groups that a member's leave needs and that lack a majority: its own, and the directory.
+pub(crate) fn holding_up(
     table: &Table,
     here: &BTreeSet<MemberId>,
-    of: Option<MemberId>,
+    member: MemberId,
 ) -> Vec<GroupId> {
-    let votes = |group: &Assignment, member| group.voters.iter().any(|v| v.member == member);
-    let is_stuck = |group: &&Assignment| {
-        let present = group.voters.iter().filter(|voter| here.contains(&voter.member)).count();
-        group.settled && present * 2 <= group.voters.len()
-    };
-    let groups = table.groups.iter().filter(|group| of.is_none_or(|member| votes(group, member)));
-    groups.filter(is_stuck).map(|group| group.group).collect()
+    let needed = table.groups.iter().filter(|group| {
+        group.group == GroupId::DIRECTORY || group.replicas().any(|held| held.member == member)
+    });
+    needed.filter(|group| cannot_move(group, here)).map(|group| group.group).collect()
+}
+
+/// Whether a group lacks a majority of its voters, or of those and the replicas that they replace.
+pub(crate) fn cannot_move(group: &Assignment, here: &BTreeSet<MemberId>) -> bool {
+    let present = |of: &[Replica]| of.iter().filter(|held| here.contains(&held.member)).count();
+    let Assignment { voters, retiring, .. } = group;
+    present(voters) * 2 <= voters.len()
+        || (present(voters) + present(retiring)) * 2 <= voters.len() + retiring.len()
+}
+
+/// How many members can be given replicas.
+pub(crate) fn holders(table: &Table) -> usize {
+    table.active().filter(|&(_, weight)| weight > 0).count()
 }
 
 /// Names with their "and".
@@ -416,6 +440,10 @@ fn is_apart(replica: &GroupStatus) -> bool {
     replica.leader.is_none() && replica.role != Role::Leader
 }
 
+/// The way out when a majority does not come back.
+pub(crate) const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
+                                  founds a new cluster from the data directories that are left";
+
 /// A replica that has not applied within this what was committed before is behind.
 const SECOND_LOOK: Duration = Duration::from_millis(500);
 
@@ -466,7 +494,7 @@ fn shards<'a>(statuses: impl Iterator<Item = &'a MemberStatus>) -> Vec<Shard> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use libring::{LogIndex, Registered, Replica, ReplicaId};
+    use libring::{LogIndex, Registered, ReplicaId};
 
     use super::*;
 
@@ -630,6 +658,26 @@ pub(crate) mod tests {
         let summary = late.summary();
         assert!(summary.starts_with("at risk: 3 members"), "{summary}");
         assert!(summary.contains("m2 does not keep up in 1 shard (1): look at"), "{summary}");
+    }
+
+    #[test]
+    fn no_member_is_asked_for_while_replicas_are_being_made() {
+        let mut grows = report(&[1, 2, 3], Standing::Active);
+        Arc::make_mut(grows.directory.as_mut().unwrap()).groups[1].voters.truncate(1);
+        assert!(grows.summary().ends_with("than the 3 asked for: more are being made"));
+    }
+
+    /// The majority is lost after the leave was taken up.
+    #[test]
+    fn shards_on_the_move_hold_up_a_leave() {
+        let mut table = Arc::unwrap_or_clone(report(&[], Standing::Leaving).directory.unwrap());
+        let shard = &mut table.groups[1];
+        (shard.retiring, shard.settled) = (shard.voters.split_off(1), false);
+        let holds_up = |here: &[u64]| {
+            let here = here.iter().copied().map(MemberId).collect();
+            holding_up(&table, &here, MemberId(3)).contains(&GroupId(1))
+        };
+        assert_eq!([&[1, 3][..], &[2, 3], &[1]].map(holds_up), [false, true, true]);
     }
 
     #[test]

@@ -35,6 +35,7 @@ mod lock;
 mod members;
 mod out;
 mod owner;
+mod replicas;
 mod request;
 mod sem;
 mod serve;
@@ -70,6 +71,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Status(args) => on_tokio(status::run(&common, &args)),
         Command::Members => on_tokio(members::run(&common)),
         Command::Leave(args) => on_tokio(members::leave(&common, &args)),
+        Command::Replicas(args) => on_tokio(replicas::run(&common, &args)),
         Command::Kv(args) => on_tokio(kv::run(&common, &args)),
         Command::Txn(args) => on_tokio(txn::run(&common, &args)),
         Command::Topic(args) => on_tokio(topic::run(&common, &args)),

@@ -1,17 +1,19 @@
 //! `ring members` and `ring leave`: who is registered, and how to let one go.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use libring::{
     ChangeRefused, Error, Event, Failure, GroupId, Member, MemberId, MemberState, MemberStatus,
-    Node, Standing,
+    Node, Standing, Table,
 };
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::args::{Common, Leave};
 use crate::connect::connect;
+use crate::health::RECOVER;
 use crate::stop::{Code, Stop};
 use crate::{follow, health, out};
 
@@ -145,11 +147,9 @@ impl Leaving<'_> {
         if let Some(reason) = status.stays {
             return Err(refused(self.node, &self.member, reason, &here));
         }
-        Ok(self.is_taken_up()
-            && self
-                .node
-                .directory()
-                .is_some_and(|table| health::stuck(&table, &here, Some(self.member.id)).is_empty()))
+        let is_free =
+            |table: Arc<Table>| health::holding_up(&table, &here, self.member.id).is_empty();
+        Ok(self.is_taken_up() && self.node.directory().is_some_and(is_free))
     }
 
     /// The directory lets it go, or has already.
@@ -177,14 +177,16 @@ impl Leaving<'_> {
     /// It was told, and for this long nothing has come of it.
     fn stuck(&self, patience: Duration) -> Stop {
         let (name, patience) = (&self.member.name, out::span(patience));
-        let away = away(self.node, &here(self.node, &MemberStatus::default()));
-        let start = match away.is_empty() {
-            true => String::from("look at `ring status`"),
-            false => format!("{} cannot be reached: start what is away", names(&away)),
+        let here = here(self.node, &MemberStatus::default());
+        let away = away(self.node, &here);
+        let start = match majority_lost(self.node, &self.member, &here) {
+            Some(lost) => lost,
+            None if away.is_empty() => String::from("look at `ring status`"),
+            None => format!("{} cannot be reached: start what is away", names(&away)),
         };
         let line = match self.is_taken_up() {
             true => format!(
-                "\"{name}\" leaves, but nothing has moved for {patience}: {start}; then it goes on"
+                "\"{name}\" leaves when it can, but nothing has moved for {patience}: {start}"
             ),
             false => format!(
                 "\"{name}\" was told to leave, and nobody has decided about it within {patience}: {start}"
@@ -199,18 +201,18 @@ fn standing_of(node: &Node, id: MemberId) -> Option<Standing> {
 }
 
 /// Who is there, as this client and the member that said this see it together.
-fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
+pub(crate) fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
     let connected = node.members().into_iter().filter(|member| member.connected);
     let said = status.connected.iter().copied().chain([status.member]);
     connected.map(|member| member.id).chain(said).collect()
 }
 
 /// The registered members that are not there.
-fn away(node: &Node, here: &BTreeSet<MemberId>) -> Vec<Member> {
+pub(crate) fn away(node: &Node, here: &BTreeSet<MemberId>) -> Vec<Member> {
     node.members().into_iter().filter(|member| !here.contains(&member.id)).collect()
 }
 
-fn names(members: &[Member]) -> String {
+pub(crate) fn names(members: &[Member]) -> String {
     health::all_of(&members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>())
 }
 
@@ -219,11 +221,7 @@ fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Opt
     let away = away(node, here);
     let lost = match node.directory() {
         Some(table) => {
-            let mut groups = health::stuck(&table, here, Some(member.id));
-            let is_directory = |group: &GroupId| *group == GroupId::DIRECTORY;
-            if !groups.iter().any(is_directory) {
-                groups.extend(health::stuck(&table, here, None).into_iter().find(is_directory));
-            }
+            let groups = health::holding_up(&table, here, member.id);
             (!groups.is_empty()).then(|| format!("{} have", follow::shards(&groups)))
         }
         // A cluster that was made a moment ago.
@@ -232,7 +230,7 @@ fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Opt
     let away = names(&away);
     lost.map(|lost| {
         format!(
-            "{lost} no majority without {away}, so that nothing can move, and --force does not help: start {away}"
+            "{lost} no majority without {away}, so that nothing can move, and --force does not help: start {away}; {RECOVER}"
         )
     })
 }
@@ -357,5 +355,5 @@ fn standing(standing: Standing) -> &'static str {
     }
 }
 
-/// How often a member that leaves is asked whether it may.
-const LOOK: Duration = Duration::from_millis(200);
+/// How often a command that waits for replicas to move looks whether they can.
+pub(crate) const LOOK: Duration = Duration::from_millis(200);

@@ -141,6 +141,15 @@ pub enum Action {
         /// refused.
         force: bool,
     },
+    /// How many replicas each shard is to have (the call's partition is ignored). Answered with
+    /// `Reply::Replication`.
+    Replication,
+    /// Sets that number (the call's partition is ignored). Answered with `Reply::Replication` when
+    /// it is durable; replicas move afterwards.
+    SetReplication {
+        /// 1 to 9.
+        replicas: u32,
+    },
 }
 
 /// What is asked of a semaphore, a lock or an election: the call's partition is its name. A name
@@ -363,6 +372,8 @@ pub enum Reply {
     TopicAnswer(Box<TopicAnswer>),
     /// The caller holds these logs; none: there were none to claim in time.
     Claimed(Option<Box<Claimed>>),
+    /// The number of replicas that was read or set.
+    Replication(u32),
 }
 
 impl Reply {
@@ -481,6 +492,7 @@ impl Action {
             }
             Self::Transaction(_) => 3,
             Self::Topic(_) => 4,
+            Self::SetReplication { .. } => 5,
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -491,6 +503,7 @@ impl Action {
             | Self::ScanClose { .. }
             | Self::Watch { .. }
             | Self::Info
+            | Self::Replication
             | Self::Status { .. }
             | Self::Leave { .. } => 1,
         }
@@ -504,6 +517,7 @@ impl Action {
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
             | Self::Batch { .. }
+            | Self::SetReplication { .. }
             | Self::PutLiving { .. } => true,
             Self::Transaction(action) => matches!(action, TransactionAction::Commit { .. }),
             Self::Topic(action) => {
@@ -527,6 +541,7 @@ impl Action {
             | Self::ScanClose { .. }
             | Self::Watch { .. }
             | Self::Info
+            | Self::Replication
             | Self::Status { .. }
             | Self::Leave { .. } => false,
         }
@@ -589,6 +604,8 @@ impl Action {
             | Self::Info
             | Self::Semaphore(_)
             | Self::Transaction(TransactionAction::Open { .. })
+            | Self::Replication
+            | Self::SetReplication { .. }
             | Self::Status { .. }
             | Self::Leave { .. } => 0,
         }

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use validate::{TEXT_MAX, validate};
+pub(crate) use validate::{REPLICAS, TEXT_MAX, validate};
 
 /// The configuration of one member. Times are of the member's own monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,7 +46,7 @@ pub struct Config {
     pub tags: Vec<(String, String)>,
     /// Number of shards, fixed when the cluster is created.
     pub shards: u32,
-    /// Replicas of each shard, at most this many.
+    /// Replicas of each shard of a new cluster, at most this many.
     pub replication: u32,
     /// All timers.
     pub timers: Timers,

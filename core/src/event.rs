@@ -97,6 +97,12 @@ pub enum Event {
         /// What it says now.
         table: Box<Table>,
     },
+    /// Shards are to have another number of replicas than this node knew. At its start a node knows
+    /// the number that the cluster was created with.
+    ReplicationChanged {
+        /// The number now.
+        replicas: u32,
+    },
     /// Other members are alive than before: who owns which keys now.
     RingChanged {
         /// The new placement, which others may keep to look keys up.

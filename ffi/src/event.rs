@@ -84,6 +84,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             | Reply::Compacted { .. }
             | Reply::Transactions(_)
             | Reply::Placed { .. }
+            | Reply::Replication(_)
             | Reply::Claimed(Some(_))
             | Reply::Step(_),
         ) => {
@@ -183,6 +184,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         | NodeEvent::LeaseRenewed { .. }
         | NodeEvent::Up { .. }
         | NodeEvent::DirectoryChanged { .. }
+        | NodeEvent::ReplicationChanged { .. }
         | NodeEvent::RingChanged { .. } => None,
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct Publisher {
     genesis: OnceLock<Genesis>,
     /// The newest directory.
     table: Mutex<Option<Arc<Table>>>,
+    /// The number of replicas, if it has changed since the genesis.
+    replication: Mutex<Option<u32>>,
     /// Who owns which keys.
     placement: Mutex<Arc<Placement>>,
     /// What is thought of the other members.
@@ -62,6 +64,7 @@ impl Publisher {
             phase: watch::Sender::new(Phase::Opening { refused: None }),
             genesis: OnceLock::new(),
             table: Mutex::new(None),
+            replication: Mutex::new(None),
             placement: Mutex::new(Arc::new(Placement::new([]))),
             peers: Mutex::default(),
             connected: Mutex::default(),
@@ -127,6 +130,7 @@ impl Publisher {
                 self.peers.lock().retain(|id, _| table.member(*id).is_some());
                 *self.table.lock() = Some(Arc::new((**table).clone()));
             }
+            Event::ReplicationChanged { replicas } => *self.replication.lock() = Some(*replicas),
             Event::RingChanged { placement } => *self.placement.lock() = Arc::clone(placement),
             Event::Member { peer, .. } => {
                 self.peers.lock().insert(peer.id, (**peer).clone());
@@ -184,6 +188,10 @@ impl Publisher {
 
     pub(crate) fn genesis(&self) -> Option<&Genesis> {
         self.genesis.get()
+    }
+
+    pub(crate) fn replication(&self) -> Option<u32> {
+        self.replication.lock().or_else(|| Some(self.genesis()?.replication))
     }
 
     pub(crate) fn table(&self) -> Option<Arc<Table>> {

@@ -83,6 +83,7 @@
 //! | `request` | requests, their handlers and streams |
 //! | `engine`, `threads` | core at work, and how a node's threads start and stop |
 //! | `node`, `view`, `submit` | the node: its handle, what it sees, what bindings call |
+//! | `replication` | the number of replicas |
 //! | `partition`, `scan`, `watch` | replicated maps |
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | changes that happen together |
@@ -118,6 +119,7 @@ mod options;
 mod own;
 mod panics;
 mod partition;
+mod replication;
 mod request;
 mod ring;
 mod scan;

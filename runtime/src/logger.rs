@@ -126,6 +126,7 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             tracing::info!(member = %peer.id, name = peer.name, ?change, "member");
         }
         Event::ChangeRefused { reason } => tracing::warn!(%reason, "refused by the directory"),
+        Event::ReplicationChanged { replicas } => tracing::info!(replicas, "replication is set"),
         Event::Left => tracing::info!("left: nothing is held here any more"),
         Event::Gathering { found, expect, missing } => {
             log_gathering(found, *expect, missing.as_deref());

@@ -102,13 +102,6 @@ impl Node {
         self.inner.shared.events.table()
     }
 
-    /// How many replicas a shard is to have, if there are so many members; fixed when the cluster was created.
-    #[must_use]
-    pub fn replication(&self) -> u32 {
-        let genesis = self.inner.shared.events.genesis();
-        genesis.map_or(self.inner.shared.options.replication, |genesis| genesis.replication)
-    }
-
     /// Dials these addresses (`host:port`, or `unix:/path`), too, from now on, again and again until somebody answers: more
     /// ways to the members of this node's cluster, or to the one that it is to join. Two clusters do not merge: a member
     /// of one is refused by the other, and goes on.

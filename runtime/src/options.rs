@@ -69,7 +69,8 @@ pub struct Options {
     pub logger: Option<Dispatch>,
     /// Number of shards; fixed when the cluster is created. Default: 64.
     pub shards: u32,
-    /// Replicas of each shard, at most; fixed when the cluster is created. Default: 3.
+    /// Replicas of each shard of a new cluster, at most; [`crate::Node::set_replication`] changes
+    /// the number later. Default: 3.
     pub replication: u32,
     /// All timers of the protocols.
     pub timers: Timers,

@@ -362,6 +362,7 @@ impl Client {
             | Reply::Appended(_)
             | Reply::Topic(_)
             | Reply::TopicAnswer(_)
+            | Reply::Replication(_)
             | Reply::Claimed(_)
             | Reply::Step(_) => odd(&reply),
         }
@@ -469,6 +470,7 @@ fn age_of(reply: &Reply) -> Option<Option<Duration>> {
         | Reply::Appended(_)
         | Reply::Topic(_)
         | Reply::TopicAnswer(_)
+        | Reply::Replication(_)
         | Reply::Claimed(_)
         | Reply::Step(_) => None,
     }

@@ -21,6 +21,7 @@
 //! | ATOM, TXN, DOUBT, BANK, SKEW | transactions are whole and end: see `oracle/transactions.rs` |
 //! | TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT | logs and claims: see `oracle/topics.rs` |
 //! | LEAVE | nobody is let go, unless by force, when those who would be left could decide nothing: see `oracle/leave.rs` |
+//! | REPLICAS | no setting of the number of replicas is undone: see `oracle/replicas.rs` |
 //! | TRUTH | every command does and every read finds what a state machine of the simulator's own says: see `oracle/truth.rs` |
 //! | RING | when all is well every member's ring is that of those who live (asked by the process) |
 //! | ANSWER | what a client is told answers its question and is true, and as fresh as it must be: see `oracle/answers.rs` |
@@ -40,6 +41,7 @@
 //! | `messages.rs` | what members say and promise |
 //! | `state.rs` | what is committed, applied and kept |
 //! | `config.rs`, `directory.rs` | who takes part in which group |
+//! | `replicas.rs` | the number of replicas |
 //! | `member.rs` | what members think of each other |
 //! | `requests.rs`, `streams.rs` | what nodes ask of each other |
 //! | `topics.rs` | what callers hear about logs and procs |
@@ -63,6 +65,7 @@ mod log;
 mod member;
 mod messages;
 mod mirror;
+mod replicas;
 mod requests;
 mod state;
 mod streams;

@@ -21,6 +21,7 @@ mod birth;
 mod churn;
 mod faults;
 mod outages;
+mod replicas;
 mod show;
 mod sought;
 mod steady;

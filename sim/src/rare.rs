@@ -356,6 +356,8 @@ impl Lookout {
             | Message::AskStatus { .. }
             | Message::Status { .. }
             | Message::Table(_)
+            | Message::SetReplication(_)
+            | Message::Replication(_)
             | Message::TableVersion(_)
             | Message::Version(_)
             | Message::Register { .. }
@@ -613,6 +615,7 @@ impl Lookout {
             | Event::PeerFailed { .. }
             | Event::Ready
             | Event::NotReady
+            | Event::ReplicationChanged { .. }
             | Event::Halted { .. }
             | Event::DirectoryChanged { .. }
             | Event::RingChanged { .. }

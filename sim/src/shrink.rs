@@ -349,7 +349,9 @@ impl Fault {
                 (*a, *b) = (*a % machines, *b % machines);
                 (*a != *b).then_some(self)
             }
-            Self::BadLink(machine, _, _) | Self::Jump(machine, _) => {
+            Self::BadLink(machine, _, _)
+            | Self::Jump(machine, _)
+            | Self::Churn(Change::Replicate(machine, _)) => {
                 *machine %= machines;
                 Some(self)
             }

@@ -70,6 +70,8 @@ pub enum Suite {
     Steady,
     /// [`Plan::churning`].
     Churn,
+    /// Members come and go, and the number of replicas changes.
+    Replicas,
     /// [`Plan::torn`].
     Torn,
     /// [`Plan::leases`].
@@ -174,9 +176,10 @@ pub fn run_seed(seed: u64, options: &Options) -> Report {
 
 impl Suite {
     /// What `swarm` takes for each.
-    const FLAGS: [(Self, &str); 7] = [
+    const FLAGS: [(Self, &str); 8] = [
         (Self::Mixed, ""),
         (Self::Churn, " --churn"),
+        (Self::Replicas, " --replicas"),
         (Self::Steady, " --steady"),
         (Self::Torn, " --torn"),
         (Self::Leases, " --leases"),
@@ -189,6 +192,7 @@ impl Suite {
             Self::Mixed => Plan::of(seed),
             Self::Steady => Plan::steady(seed),
             Self::Churn => Plan::churning(seed),
+            Self::Replicas => Plan::replicas(seed),
             Self::Torn => Plan::torn(seed),
             Self::Leases => Plan::leases(seed),
             Self::Transactions => Plan::transactions(seed),

@@ -188,6 +188,8 @@ impl Brief {
             Message::Ping => plain("ping", none, 0, 0),
             Message::Pong => plain("pong", none, 0, 0),
             Message::Table(table) => plain("table", none, table.version, table.moving()),
+            Message::SetReplication(to) => plain("replicate", none, to.serial, to.replicas.into()),
+            Message::Replication(is) => plain("replicas", none, is.serial, is.replicas.into()),
             Message::TableVersion(version) => plain("table version", none, *version, 0),
             Message::Version(version) => plain("version", none, u64::from(*version), 0),
             Message::Register { weight, .. } => plain("register", none, u64::from(*weight), 0),

@@ -749,6 +749,7 @@ impl World for SimWorld {
             | Event::PeerFailed { .. }
             | Event::Ready
             | Event::NotReady
+            | Event::ReplicationChanged { .. }
             | Event::Halted { .. }
             | Event::DirectoryChanged { .. }
             | Event::Ring(_)

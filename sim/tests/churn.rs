@@ -19,6 +19,13 @@ fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 40), &churn());
 }
 
+/// The same while the number of replicas changes; `SIM_REPLICAS_SEEDS` says how many seeds (6).
+#[test]
+fn every_seed_passes_while_the_number_of_replicas_changes() {
+    let options = Options { suite: Suite::Replicas, ..Options::default() };
+    common::seeds::every_seed_passes(("SIM_REPLICAS_SEEDS", 6), &options);
+}
+
 /// Plans that once failed, or that fail when a bug is planted that nothing else shows. What the numbered ones found: a
 /// director that had read too early never noticed the write of the one before it (26); founders that were forgotten
 /// while they were away were strangers for ever (7, 14), or came back without an address (78); a member that joined

@@ -118,6 +118,41 @@ fn a_member_that_leaves_is_drained_first() {
     drop(run.end(&["member-1", "member-2"]));
 }
 
+/// Three replicas become five and three again under load. In between all members are killed, and
+/// start with the old number or the new one.
+#[test]
+fn the_number_of_replicas_changes_under_load() {
+    let all = ["member-1", "member-2", "member-3", "member-4", "member-5"];
+    let mut members = Members::new(5, SHARDS);
+    members.start_all();
+    members.wait_led();
+    let run = Run::begin(&members, &[0]);
+    run.go_on();
+    members.run(&["replicas", "10"]).refused(2, &["10"]);
+    assert!(members.run(&["replicas", "5"]).ok().ends_with("5 replicas of each shard\n"));
+    run.go_on();
+    run.whole(&all);
+    assert_eq!(run.client.replication(), 5);
+
+    run.fault("kill -9", "all");
+    (0..5).for_each(|k| members.kill(k));
+    for (k, replication) in [3, 5, 3, 5, 3].into_iter().enumerate() {
+        members = members.replicated(replication);
+        members.start(k);
+    }
+    (0..5).for_each(|k| members.wait_up(k));
+    wait_shown(&members, 5);
+    assert_eq!(members.run(&["replicas"]).ok(), "5 replicas of each shard\n");
+    assert!(members.run(&["replicas", "7"]).ok().ends_with("start 2 more\n"));
+
+    let lowered = members.run(&["--json", "replicas", "3"]);
+    let done = json!({ "replicas": 3, "shards": SHARDS, "done": SHARDS, "members_missing": 0 });
+    assert_eq!(serde_json::from_str::<Value>(lowered.ok()).expect("JSON was asked for"), done);
+    wait_shown(&members, 3);
+    run.go_on();
+    drop(run.end(&all));
+}
+
 /// Lets a member leave. When its process has ended its disk is gone, too.
 fn leave(run: &Run, members: &mut Members, k: usize) {
     let name = members.name(k);

@@ -7,6 +7,8 @@ use serde_json::Value;
 use tests::members::Members;
 use tests::program::{Program, ring};
 
+const RECOVER: &str = "`ring recover DIR… --data NEW`";
+
 /// The members as `ring members` tells programs.
 fn listed(members: &Members) -> Vec<Value> {
     let exit = members.run(&["--json", "members"]);
@@ -35,18 +37,20 @@ fn a_leave_without_a_majority_is_refused_in_time() {
     members.wait_led();
     members.kill(1);
     members.kill(2);
-    let no_majority = ["no majority without member-2 and member-3", "start member-2 and member-3"];
+    let no_majority =
+        ["no majority without member-2 and member-3", "start member-2 and member-3", RECOVER];
     for words in [&["leave", "member-1"][..], &["leave", "member-1", "--force"]] {
         let refused = members.run(words);
         refused.refused(5, &no_majority);
         assert_eq!(refused.stdout, "", "nobody was given up");
     }
     let silent = members.run(&["--timeout", "2s", "leave", "member-2", "--force"]);
-    silent.refused(3, &["\"member-2\" does not answer", no_majority[0]]);
+    silent.refused(3, &["\"member-2\" does not answer", no_majority[0], RECOVER]);
     let status = members.run(&["--timeout", "2s", "status"]);
     let summary = status.stdout.lines().next().unwrap_or_default();
     assert!(summary.starts_with("not working: 1 of 3 members answers"), "{status:?}");
     assert!(summary.contains("member-2 and member-3 do not answer: start them"), "{status:?}");
+    assert!(status.stdout.contains(RECOVER) || status.stderr.contains(RECOVER), "{status:?}");
 
     members.start_all();
     members.wait_led();
@@ -69,9 +73,25 @@ fn a_leave_of_one_of_two_is_refused_in_time() {
     members.kill(1);
     let no_majority = "no majority without member-2";
     members.run(&["leave", "member-1"]).refused(5, &[no_majority, "start member-2"]);
-    members.run(&["leave", "member-1", "--force"]).refused(5, &["member-1"]);
+    members.run(&["leave", "member-1", "--force"]).refused(5, &["member-1", RECOVER]);
     let silent = members.run(&["--timeout", "2s", "leave", "member-2", "--force"]);
     silent.refused(3, &["\"member-2\" does not answer", no_majority]);
+}
+
+/// `ring replicas` names the member that its moves wait for, and they go on when it is back.
+#[test]
+fn replicas_that_cannot_move_are_reported_in_time() {
+    let mut members = Members::new(3, 4);
+    members.start_all();
+    members.wait_led();
+    members.run(&["replicas", "3"]).ok();
+    members.kill(2);
+    members.run(&["replicas"]).ok();
+    let stuck = members.run(&["--timeout", "2s", "replicas", "1"]);
+    assert!(stuck.code == Some(4) && stuck.stderr.contains("start member-3"), "{stuck:?}");
+    members.start(2);
+    members.wait_up(2);
+    assert!(members.run(&["replicas", "1"]).ok().ends_with("1 replica of each shard\n"));
 }
 
 /// A member that lost its disk comes back under its name. The entry of its old directory has a name that can be read, typed

@@ -10,6 +10,8 @@ use crate::wire::bounded::MEMBERS_MAX;
 
 /// Most bytes of a name and of an address.
 pub(crate) const TEXT_MAX: usize = 255;
+/// The numbers of replicas that a cluster can have.
+pub(crate) const REPLICAS: core::ops::RangeInclusive<u32> = 1..=9;
 /// Most members that found a cluster together.
 const EXPECT_MAX: usize = 255;
 
@@ -66,7 +68,7 @@ pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
     if config.shards == 0 || config.shards > 65_536 {
         return wrong("shards", format!("{}; 1 to 65536 are allowed", config.shards));
     }
-    if config.replication == 0 || config.replication > 9 {
+    if !REPLICAS.contains(&config.replication) {
         return wrong("replication", format!("{}; 1 to 9 are allowed", config.replication));
     }
     Ok(())

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::plan::{Change, ChangeRefused, Placement, Registration};
+use super::replication::{Cautious, Replication};
 use super::table::{Registered, Standing, Table};
 use crate::ids::{GroupId, MemberId, Revision, Term};
 use crate::time::Instant;
@@ -19,6 +20,10 @@ pub struct Director {
     /// The term in which its node leads. In another one somebody else may have written in between.
     term: Option<Term>,
     stage: Stage,
+    /// The number of replicas that goes with the stage's table, if it was ever set.
+    replication: Option<Replication>,
+    /// The wish for another number that is judged next.
+    wish: Option<Replication>,
     /// What was asked for and is not in the table yet, each once.
     changes: VecDeque<Change>,
     /// Refusals for those who asked.
@@ -89,6 +94,8 @@ impl Director {
             settings,
             term: None,
             stage: Stage::Idle,
+            replication: None,
+            wish: None,
             changes: VecDeque::new(),
             refused: Vec::new(),
             presence: BTreeMap::new(),
@@ -110,6 +117,7 @@ impl Director {
         };
         // Who asked asks again, the next leader.
         self.changes.clear();
+        self.wish = None;
         self.refused.clear();
         self.presence.clear();
         self.under_way.clear();
@@ -137,10 +145,29 @@ impl Director {
         }
     }
 
+    /// Another number of replicas is asked for. Only the wish with the highest serial is kept.
+    pub(crate) fn wish(&mut self, wish: Replication) {
+        if self.leads() && self.wish.is_none_or(|kept| kept.serial < wish.serial) {
+            self.wish = Some(wish);
+        }
+    }
+
+    /// The setting of the table that was read last, or is being written.
+    pub(crate) fn replication(&self) -> Option<Replication> {
+        self.replication
+    }
+
     /// A member can be reached from here, or not.
     pub fn on_presence(&mut self, now: Instant, member: MemberId, is_here: bool) {
         if !self.leads() {
             return;
+        }
+        // A shard may have waited for this member to shed replicas.
+        if is_here
+            && self.presence.get(&member) != Some(&None)
+            && let Stage::Ready { at_rest, .. } = &mut self.stage
+        {
+            *at_rest = false;
         }
         let since = self.presence.entry(member).or_default();
         *since = if is_here { None } else { since.or(Some(now)) };
@@ -159,9 +186,15 @@ impl Director {
 
     /// The directory's answer to [`Ask::Read`]; none when it failed.
     pub fn on_read(&mut self, answer: Option<(Table, Revision)>) {
+        self.on_read_with(answer.map(|(table, revision)| (table, None, revision)));
+    }
+
+    /// The same, with the number of replicas that is stored beside the table.
+    pub(crate) fn on_read_with(&mut self, answer: Option<(Table, Option<Replication>, Revision)>) {
         if let Stage::Reading { asked } = &mut self.stage {
             match answer {
-                Some((table, revision)) => {
+                Some((table, replication, revision)) => {
+                    self.replication = replication;
                     self.stage = Stage::Ready { table, revision, at_rest: false };
                 }
                 None => *asked = false,
@@ -189,6 +222,7 @@ impl Director {
     /// Works out the next table from what was asked, who is away and where the shards belong. Called as often as one
     /// likes; between two calls at most one question comes of it, from [`Director::take_ask`].
     pub fn drive<P: Placement>(&mut self, now: Instant, placement: impl Fn(&Table) -> P) {
+        self.take_wish();
         self.note_who_is_away(now);
         self.note_who_is_stalled(now);
         let Stage::Ready { table, revision, at_rest } = &mut self.stage else { return };
@@ -239,7 +273,8 @@ impl Director {
                 }
             }
         }
-        let placed = placement(&next);
+        let is_here = |member: &MemberId| presence.get(member) == Some(&None);
+        let placed = Cautious { placement: placement(&next), table: &next, is_here };
         if let Some(advanced) = next.advanced(&placed, self.settings.moving_max, &self.stalled) {
             next = advanced;
         }
@@ -248,6 +283,19 @@ impl Director {
             self.stage = Stage::Writing { next, on: *revision, asked: false };
         } else {
             *at_rest = true;
+        }
+    }
+
+    /// Writes the wished number if its serial is the next. The table's version rises with it, so
+    /// that a director which has read too early notices (see [`Director::on_version`]).
+    fn take_wish(&mut self) {
+        if let Stage::Ready { table, revision, .. } = &self.stage
+            && let Some(wish) = self.wish.take()
+            && wish == Replication::after(self.replication, wish.replicas)
+        {
+            let next = Table { version: table.version + 1, ..table.clone() };
+            self.stage = Stage::Writing { next, on: *revision, asked: false };
+            self.replication = Some(wish);
         }
     }
 
@@ -301,7 +349,7 @@ impl Director {
             }
             Stage::Writing { next, on, asked } if !*asked => {
                 *asked = true;
-                Some(Ask::Write { value: next.encode(), on: *on })
+                Some(Ask::Write { value: next.encode_with(self.replication), on: *on })
             }
             Stage::Idle | Stage::Reading { .. } | Stage::Ready { .. } | Stage::Writing { .. } => {
                 None

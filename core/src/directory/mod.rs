@@ -30,12 +30,14 @@
 //! |---|---|
 //! | `table.rs` | the value and its stored form |
 //! | `plan.rs` | the next table |
+//! | `replication.rs` | the number of replicas, which is stored with the table |
 //! | `follow.rs` | what leaders and members do about a table |
 //! | `director.rs` | the leader's part |
 
 mod director;
 mod follow;
 mod plan;
+mod replication;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -44,5 +46,7 @@ pub use director::{Ask, Director, Settings as DirectorSettings};
 pub use follow::{Duty, Step};
 pub(crate) use plan::directory_voters;
 pub use plan::{Change, ChangeRefused, Placement, Registration};
+pub(crate) use replication::Limited;
+pub use replication::Replication;
 pub(crate) use table::is_called;
 pub use table::{Assignment, Registered, Standing, Table};

@@ -114,6 +114,11 @@ impl fmt::Display for ChangeRefused {
 pub trait Placement {
     /// The members that should hold the group.
     fn members_of(&self, group: GroupId) -> Vec<MemberId>;
+
+    /// Most voters of a shard, lost members included.
+    fn replicas_max(&self) -> usize {
+        usize::MAX
+    }
 }
 
 impl<F: Fn(GroupId) -> Vec<MemberId>> Placement for F {
@@ -347,6 +352,8 @@ impl Table {
         let mut voters = placement.members_of(assignment.group);
         voters.retain(|&member| self.is_active(member));
         self.keep_lost(assignment, &mut voters);
+        // Lost members stand last, and go first when the number of replicas was lowered.
+        voters.truncate(placement.replicas_max());
         Wanted { voters, learners: Vec::new() }
     }
 

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::replication::Replication;
 use crate::genesis::Genesis;
 use crate::ids::{GroupId, MemberId, ReplicaId, len_u64};
 use crate::raft::message::{Membership, Replica};
@@ -13,6 +14,8 @@ use crate::wire::bounded::{self, GROUPS_MAX, MEMBERS_MAX};
 
 /// Version of the stored form.
 const FORMAT: u8 = 1;
+/// That of a cluster whose number of replicas was set: a [`Replication`] follows the table.
+const FORMAT_SET: u8 = 2;
 
 /// The registered members and who is to hold a replica of which group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -199,9 +202,17 @@ impl Table {
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = alloc::vec![FORMAT];
-        bytes.extend(postcard::to_allocvec(self).expect("memory is the only limit"));
-        bytes
+        self.encode_with(None)
+    }
+
+    /// The stored form, with the number of replicas if that was ever set.
+    #[must_use]
+    pub fn encode_with(&self, replication: Option<Replication>) -> Vec<u8> {
+        let bytes = match replication {
+            None => postcard::to_allocvec(&(FORMAT, self)),
+            Some(replication) => postcard::to_allocvec(&(FORMAT_SET, self, replication)),
+        };
+        bytes.expect("memory is the only limit")
     }
 
     /// Reads the stored form.
@@ -209,11 +220,27 @@ impl Table {
     /// # Errors
     /// What is wrong with it.
     pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
-        let Some((&FORMAT, body)) = bytes.split_first() else {
-            return Err("the directory is of a version that this library does not know");
+        Self::decode_with(bytes).map(|(table, _)| table)
+    }
+
+    /// Reads the stored form, with the number of replicas if that was ever set.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn decode_with(bytes: &[u8]) -> Result<(Self, Option<Replication>), &'static str> {
+        let read = match bytes {
+            [FORMAT, body @ ..] => {
+                postcard::take_from_bytes::<Self>(body).map(|(table, rest)| (table, None, rest))
+            }
+            [FORMAT_SET, body @ ..] => {
+                postcard::take_from_bytes(body).map(|((table, set), rest)| (table, Some(set), rest))
+            }
+            _ => return Err("the directory is of a version that this library does not know"),
         };
-        match postcard::take_from_bytes::<Self>(body) {
-            Ok((table, [])) if table.is_sound() => Ok(table),
+        match read {
+            Ok((table, set, [])) if table.is_sound() && set.is_none_or(Replication::is_sound) => {
+                Ok((table, set))
+            }
             Ok(_) | Err(_) => Err("the directory is damaged"),
         }
     }

@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 
 use super::{Node, leases, topics, transactions};
-use crate::config::Limits;
+use crate::config::{Limits, REPLICAS};
 use crate::ids::{GroupId, RequestId};
 use crate::io::{
     Action, Call, Consistency, Failure, Output, Refused, SemaphoreAction, TopicAction,
@@ -36,6 +36,7 @@ impl Node {
         let open = self.leases.len()
             + self.coordinator.len()
             + self.consumer.len()
+            + self.replicating.len()
             + self.versions.early.len();
         if needs_room && open >= self.config.limits.calls {
             let limit = crate::ids::len_u64(self.config.limits.calls);
@@ -111,6 +112,10 @@ impl Node {
             Action::Topic(action) => {
                 self.route_topic(now, (request, deadline, group), partition, action);
             }
+            Action::Replication => self.route_replication(now, request, deadline, None),
+            Action::SetReplication { replicas } => {
+                self.route_replication(now, request, deadline, Some(replicas));
+            }
             Action::Status { member } => {
                 self.router.status(now, request, deadline, member, Leave::No);
             }
@@ -168,6 +173,8 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
         call.action,
         Action::Status { .. }
             | Action::Leave { .. }
+            | Action::Replication
+            | Action::SetReplication { .. }
             | Action::ScanNext { .. }
             | Action::ScanClose { .. }
             | Action::Transaction(_)
@@ -191,6 +198,9 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
         Action::Topic(action) => {
             topics::check(call.partition.as_bytes(), action, limits)?;
             call.action.weight()
+        }
+        Action::SetReplication { replicas } if !REPLICAS.contains(replicas) => {
+            return Err(Refused::Invalid { what: "a number of replicas that is not 1 to 9" });
         }
         Action::Delete { key: k } | Action::Get { key: k, .. } => key(k)?,
         Action::CompareAndSet { key: k, expect, value: v } => {
@@ -218,6 +228,8 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
         | Action::Info
         | Action::Transaction(TransactionAction::Open { .. })
         | Action::Leave { .. }
+        | Action::Replication
+        | Action::SetReplication { .. }
         | Action::Status { .. } => 0,
     };
     Ok(name + bytes)

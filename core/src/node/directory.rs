@@ -13,7 +13,8 @@ use super::{Departure, Node, Purpose};
 use crate::config::TEXT_MAX;
 use crate::coordinator::outcome_of;
 use crate::directory::{
-    Ask, Assignment, Change, ChangeRefused, Duty, Registration, Standing, Step, Table,
+    Ask, Assignment, Change, ChangeRefused, Duty, Limited, Placement, Registration, Replication,
+    Standing, Step, Table,
 };
 use crate::genesis::Genesis;
 use crate::ids::{GroupId, LogSeq, MemberId, RequestId, Revision, Term};
@@ -102,13 +103,13 @@ impl Node {
             return;
         }
         let Some(genesis) = &self.genesis else { return };
-        self.director.drive(now, |table| placed(table, genesis));
+        let replicas = self.replicas_under(self.director.replication());
+        self.director.drive(now, |table| placed(table, genesis, replicas));
         for (member, reason) in self.director.take_refused() {
             self.send(member, Message::ChangeRefused(reason));
         }
         let Some(ask) = self.director.take_ask() else { return };
         let deadline = now + self.config.timers.retry * 10;
-        let (partition, key) = (Bytes::from_static(PARTITION), Bytes::from_static(KEY));
         let group = GroupId::DIRECTORY;
         // What it asked before it ceased to lead and leads again may be answered only now, and says nothing about what
         // it has asked since: taken for that, an earlier write would pass off a table that was never written as the
@@ -117,16 +118,22 @@ impl Node {
         match ask {
             Ask::Read => {
                 let request = self.own_call(Purpose::ReadTable);
-                let query = Query::Get { partition, key };
-                self.router.query(now, request, deadline, group, query, true);
+                self.read_directory(now, request, deadline);
             }
             Ask::Write { value, on } => {
                 let request = self.own_call(Purpose::WriteTable);
                 let (expect, value) = (Expect::Revision(on), Some(Bytes::from(value)));
+                let (partition, key) = (PARTITION.into(), KEY.into());
                 let command = Command::CompareAndSet { partition, key, expect, value };
                 self.router.write(now, request, deadline, group, &command);
             }
         }
+    }
+
+    /// Reads the directory's value, linearizably; the answer is for [`Node::take_stored`].
+    pub(super) fn read_directory(&mut self, now: Instant, request: RequestId, deadline: Instant) {
+        let query = Query::Get { partition: PARTITION.into(), key: KEY.into() };
+        self.router.query(now, request, deadline, GroupId::DIRECTORY, query, true);
     }
 
     /// The number of a new call of the node's own, whose answer comes to `on_own_answers`.
@@ -143,6 +150,7 @@ impl Node {
             match self.own.asked.remove(&request) {
                 Some(Purpose::ReadTable) => self.on_table_read(now, result),
                 Some(Purpose::WriteTable) => self.on_table_written(now, &result),
+                Some(Purpose::Replication(call)) => self.on_replication_read(now, call, result),
                 Some(Purpose::Lease(asked)) => self.leases.on_answer(now, asked, result),
                 Some(Purpose::Transaction(asked)) => {
                     self.coordinator.on_reply(now, asked, result);
@@ -156,24 +164,30 @@ impl Node {
         }
     }
 
-    fn on_table_read(&mut self, now: Instant, result: Result<Reply, Failure>) {
-        let read = match result {
-            Ok(Reply::Value(None)) => {
-                self.genesis.as_ref().map(Table::of_genesis).map(|t| (t, Revision(0)))
-            }
-            Ok(Reply::Value(Some((bytes, revision)))) => match Table::decode(&bytes) {
-                Ok(table) => Some((table, revision)),
-                Err(what) => {
-                    self.peer_fault(None, what);
-                    None
-                }
-            },
-            Ok(_) | Err(_) => None,
+    /// What a read of the directory has found. The node goes by it, if it is news.
+    pub(super) fn take_stored(
+        &mut self,
+        now: Instant,
+        result: Result<Reply, Failure>,
+    ) -> Result<(Table, Option<Replication>, Revision), Failure> {
+        let (Reply::Value(found), Some(genesis)) = (result?, &self.genesis) else {
+            return Err(Failure::Malformed);
         };
-        if let Some((table, _)) = read.as_ref().filter(|(_, revision)| *revision > Revision(0)) {
-            self.take_table(now, table.clone());
-        }
-        self.director.on_read(read);
+        let Some((bytes, revision)) = found else {
+            return Ok((Table::of_genesis(genesis), None, Revision(0)));
+        };
+        let (table, replication) = Table::decode_with(&bytes).map_err(|what| {
+            self.peer_fault(None, what);
+            Failure::Malformed
+        })?;
+        self.take_replication(now, replication);
+        self.take_table(now, table.clone());
+        Ok((table, replication, revision))
+    }
+
+    fn on_table_read(&mut self, now: Instant, result: Result<Reply, Failure>) {
+        let read = self.take_stored(now, result).ok();
+        self.director.on_read_with(read);
         self.director.on_version(self.table_version());
         self.directory_due = true;
     }
@@ -184,6 +198,7 @@ impl Node {
             Ok(_) | Err(_) => None,
         };
         if let Some(table) = self.director.on_written(revision) {
+            self.take_replication(now, self.director.replication());
             self.take_table(now, table);
         }
         self.directory_due = true;
@@ -256,7 +271,7 @@ impl Node {
     }
 
     /// True when others believe what this node says of the directory.
-    fn may_tell(&self) -> bool {
+    pub(super) fn may_tell(&self) -> bool {
         let is_listed = self.table.as_ref().is_some_and(|table| table.member(self.me).is_some());
         is_listed || self.has_founded(self.me)
     }
@@ -268,6 +283,8 @@ impl Node {
 
     /// A peer's word of which table it has. Clients, and members that are not registered, only ask.
     pub(super) fn on_table_version(&mut self, from: MemberId, version: u64) {
+        // First, so that the peer judges a table by the number that goes with it.
+        self.send_replication(from);
         match &self.table {
             Some(table) if table.version > version && self.may_tell() => {
                 let table = table.clone();
@@ -546,15 +563,17 @@ impl Node {
 
     /// To every member that may lead the directory: the one that does takes it up.
     fn tell_directory(&mut self, message: Message) {
-        let assigned = self.table.as_ref().and_then(|table| table.group(GroupId::DIRECTORY));
-        let mut voters: Vec<MemberId> =
-            assigned.iter().flat_map(|a| a.replicas()).map(|replica| replica.member).collect();
-        if voters.is_empty() {
-            voters = self.connected_members();
-        }
-        for member in voters {
+        for member in self.directory_members() {
             self.send(member, message.clone());
         }
+    }
+
+    /// The members that may lead the directory.
+    pub(super) fn directory_members(&self) -> Vec<MemberId> {
+        let assigned = self.table.as_ref().and_then(|table| table.group(GroupId::DIRECTORY));
+        let voters: Vec<MemberId> =
+            assigned.iter().flat_map(|a| a.replicas()).map(|replica| replica.member).collect();
+        if voters.is_empty() { self.connected_members() } else { voters }
     }
 
     /// A member that is not in the table as it would be says so; one that goes says that.
@@ -681,7 +700,7 @@ pub(super) fn former(recovered: &Recovered) -> BTreeSet<MemberId> {
 const FORMER_MAX: usize = 1024;
 
 /// Where the shards belong, on the members that are to hold replicas.
-fn placed(table: &Table, genesis: &Genesis) -> impl Fn(GroupId) -> Vec<MemberId> + use<> {
-    let placement = ShardPlacement::new(table.active(), genesis.shards, genesis.replication);
-    move |group| placement.replicas(group).to_vec()
+fn placed(table: &Table, genesis: &Genesis, replicas: u32) -> impl Placement + use<> {
+    let placement = ShardPlacement::new(table.active(), genesis.shards, replicas);
+    Limited { placement: move |group| placement.replicas(group).to_vec(), replicas }
 }

@@ -13,6 +13,7 @@
 //! | `local.rs` | reads of what a replica has, and how stale they are |
 //! | `losses.rs` | other starts of a member, and promises that were lost |
 //! | `reads.rs` | questions that were asked of this member |
+//! | `replication.rs` | the number of replicas: calls that read and set it |
 //! | `ring.rs` | who owns a key |
 //! | `requests.rs` | requests to owners and leaders |
 //! | `transactions.rs` | the steps of transactions |
@@ -33,6 +34,7 @@ mod local;
 mod losses;
 mod peers;
 mod reads;
+mod replication;
 mod requests;
 mod ring;
 #[cfg(test)]
@@ -80,6 +82,7 @@ use crate::wire::message::{BeatOf, Message};
 use alive::Alive;
 use gather::Gathered;
 use losses::Losses;
+use replication::Replicating;
 use transfer::Transfers;
 use version::Versions;
 
@@ -194,6 +197,7 @@ pub struct Node {
     /// The newest directory that this node was told of.
     table: Option<Table>,
     director: Director,
+    replicating: Replicating,
     /// The director has something to do.
     directory_due: bool,
     own: OwnCalls,
@@ -243,6 +247,8 @@ enum Purpose {
     ReadTable,
     /// It writes one.
     WriteTable,
+    /// This call of the application reads the number of replicas.
+    Replication(RequestId),
     /// Something about a lease.
     Lease(Asked),
     /// A step of a transaction of this node.
@@ -376,6 +382,7 @@ impl Node {
             halted: false,
             table: recovered.table.clone().map(|table| *table),
             director: director(&config),
+            replicating: Replicating::default(),
             directory_due: false,
             leases: Leases::default(),
             consumer: Consumer::new(rng.fork(8)),
@@ -517,6 +524,7 @@ impl Node {
         let link = self.links.deadline().map(|at| (at, Timer::Link));
         let calls = [
             self.router.deadline(),
+            self.replicating.deadline(),
             self.early_deadline(),
             self.coordinator.deadline(),
             self.consumer.deadline(),
@@ -557,6 +565,7 @@ impl Node {
         }
         self.halted = true;
         self.router.close(&mut self.outputs.0);
+        self.close_replication();
         self.close_leases();
         self.close_transactions();
         self.close_topics();
@@ -768,7 +777,8 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
         let problem = format!("the cluster was created with {} shards", genesis.shards);
         return wrong("shards", problem);
     }
-    if genesis.replication != config.replication {
+    // Once the cluster exists its number may have been set, also while this member was down.
+    if genesis.replication != config.replication && !recovered.founded {
         let problem = format!("the cluster was created with replication {}", genesis.replication);
         return wrong("replication", problem);
     }

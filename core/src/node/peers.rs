@@ -447,7 +447,7 @@ impl Node {
                     agreement_to_gather(cluster, expect.into(), shards, replication)
                 })
             } else {
-                agreement(cluster, &self.founders(), shards, replication)
+                agreement(cluster, &self.founders(), shards, self.replicas_under(None))
             },
             ring: crate::ring::parameters(),
         }
@@ -562,7 +562,13 @@ impl Node {
         if !from.is_client() {
             return None;
         }
-        if matches!(message, Message::Table(_) | Message::ChangeRefused(_) | Message::Version(_)) {
+        if matches!(
+            message,
+            Message::Table(_)
+                | Message::ChangeRefused(_)
+                | Message::Version(_)
+                | Message::Replication(_)
+        ) {
             return Some("a client told what the directory says");
         }
         // The directory's own commands come from its leader, by the way of its own calls.
@@ -645,6 +651,8 @@ impl Node {
             }
             Message::Sync(message) => self.on_sync(now, from, message),
             Message::Version(version) => self.learn_version(now, version),
+            Message::SetReplication(wish) => self.on_wish(from, wish),
+            Message::Replication(setting) => self.on_replication(now, from, setting),
             Message::Table(_)
             | Message::TableVersion(_)
             | Message::Register { .. }

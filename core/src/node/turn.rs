@@ -57,6 +57,7 @@ impl Node {
         self.touched.clear();
         if !self.halted && self.awake_at.is_none() {
             self.on_timers(now);
+            self.drive_wishes(now);
             self.expire_early(now);
             self.settle(now);
             self.load_next_chunk(now);

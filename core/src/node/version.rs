@@ -65,7 +65,7 @@ impl Node {
     }
 
     /// The newest version that a node is known to understand.
-    fn version_of(&self, member: MemberId) -> u8 {
+    pub(super) fn version_of(&self, member: MemberId) -> u8 {
         if member == self.me {
             return PAYLOAD_VERSION;
         }

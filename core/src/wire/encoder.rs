@@ -230,6 +230,8 @@ impl Message {
             | Self::AskStatus { .. }
             | Self::Status { .. }
             | Self::Table(_)
+            | Self::SetReplication(_)
+            | Self::Replication(_)
             | Self::Register { .. }
             | Self::Leave { .. }
             | Self::Settled { .. }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::directory::{ChangeRefused, Table};
+use crate::directory::{ChangeRefused, Replication, Table};
 use crate::genesis::Genesis;
 use crate::ids::{Boot, ClusterId, GroupId, LogIndex, MemberId, ReplicaId, Seq, SessionId, Term};
 use crate::membership::{State, SyncMessage, TAGS_MAX};
@@ -193,6 +193,10 @@ pub enum Message {
     },
     /// The version of entries that all members of the cluster understand. Only between nodes that speak version 2.
     Version(u8),
+    /// A member or client asks the directory's leader for a number of replicas. Since version 5.
+    SetReplication(Replication),
+    /// The number of replicas that the directory stores, as its sender knows it. Since version 5.
+    Replication(Replication),
 }
 
 const _: () = assert!(size_of::<Message>() <= 128, "what is rarer than these can be boxed");

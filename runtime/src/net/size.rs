@@ -77,6 +77,8 @@ pub(super) fn size(message: &Message) -> usize {
             | Message::Busy { .. }
             | Message::Answer { result: Err(_), .. }
             | Message::AskStatus { .. }
+            | Message::SetReplication(_)
+            | Message::Replication(_)
             | Message::TableVersion(_)
             | Message::Leave { .. }
             | Message::Settled { .. }

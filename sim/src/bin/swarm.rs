@@ -57,6 +57,9 @@ struct Args {
     /// In every plan members come and go (else in one of three).
     #[arg(long, conflicts_with = "steady")]
     churn: bool,
+    /// As --churn, and the number of replicas changes.
+    #[arg(long, conflicts_with_all = ["steady", "torn", "leases", "transactions", "topics"])]
+    replicas: bool,
     /// In no plan members come and go.
     #[arg(long)]
     steady: bool,
@@ -86,6 +89,7 @@ fn main() -> io::Result<ExitCode> {
         aloud: args.aloud,
         calm: args.calm,
         suite: match (args.churn, args.steady, args.torn, args.leases) {
+            _ if args.replicas => Suite::Replicas,
             _ if args.transactions => Suite::Transactions,
             _ if args.topics => Suite::Topics,
             (true, ..) => Suite::Churn,

@@ -1,11 +1,15 @@
 //! Members that come and go, each at its moment.
 
+use std::time::Duration;
+
 use ring_core::directory::Standing;
 use ring_core::ids::{GroupId, MemberId};
+use ring_core::io::Action;
 use ring_core::raft::message::{EntryBody, Membership};
 use ring_core::storage::RecoveredGroup;
 
 use super::{Backup, Chaos, What, find};
+use crate::call::Ask;
 use crate::clock::Nanos;
 use crate::cluster::Cluster;
 use crate::disk::DiskFaults;
@@ -76,6 +80,7 @@ impl Chaos {
                 cluster.sim.lookout(|lookout| lookout.reach(Rare::MemberRevived));
             }
             Change::Abandon(who, long) => return self.abandon(cluster, now + long, *who),
+            Change::Replicate(m, replicas) => return replicate(cluster, *m, *replicas),
             Change::Copy(m) => return self.copy(cluster, *m),
             Change::Restore(m) => return self.restore(cluster, *m),
             Change::Forget(m, long) => return self.forget(cluster, now + long, *m),
@@ -183,6 +188,10 @@ impl Chaos {
 
     /// The machine, if its disk may be lost.
     fn may_lose(&self, cluster: &Cluster, machine: Option<usize>) -> Option<usize> {
+        // Any shard may be about to have three replicas, which bear one loss that is not noticed.
+        if cluster.plan().replicates() && cluster.sim.oracle(|oracle| oracle.is_lost_linked()) {
+            return None;
+        }
         let is_member =
             |m: &usize| *m < cluster.sim.members && !cluster.sim.machines[*m].state().lost;
         let may = |m: &usize| {
@@ -222,6 +231,7 @@ fn may_be_early(cluster: &Cluster, change: &Change) -> bool {
         | Change::Revive(_)
         | Change::Abandon(..)
         | Change::Copy(_)
+        | Change::Replicate(..)
         | Change::Restore(_)
         | Change::Uninform(..) => false,
     }
@@ -244,6 +254,13 @@ fn empty(cluster: &mut Cluster, m: usize) {
 fn may_leave(cluster: &Cluster, m: usize) -> bool {
     let leaves = |other: usize| other == m || cluster.sim.machines[other].state().leaving;
     cluster.sim.oracle(|oracle| oracle.may_lose(None, leaves))
+}
+
+/// Nobody waits for the answer: the run is judged by what the directory has stored.
+fn replicate(cluster: &Cluster, m: usize, replicas: u32) -> bool {
+    let (inbox, action) = (&cluster.sim.machines[m].inbox, Action::SetReplication { replicas });
+    drop(inbox.call(Ask { timeout: Duration::from_secs(3), partition: String::new(), action }));
+    inbox.is_up()
 }
 
 fn leave(cluster: &mut Cluster, m: usize) {

@@ -137,15 +137,18 @@ impl Cluster {
             return Some(format!("{group} is in no table"));
         };
         let active: BTreeSet<MemberId> = table.active().map(|(member, _)| member).collect();
+        let set = self.sim.oracle(|oracle| oracle.replicas_set());
+        let replicas = usize::try_from(set.unwrap_or(self.plan.replication)).expect("small");
         let wanted = match (group, active.len()) {
             (GroupId::DIRECTORY, 0..=2) => 1,
             (GroupId::DIRECTORY, 3 | 4) => 3,
             (GroupId::DIRECTORY, _) => 5,
-            (_, count) => count.min(usize::try_from(self.plan.replication).expect("small")),
+            (_, count) => count.min(replicas),
         };
         let present = assignment.voters.iter().filter(|v| active.contains(&v.member)).count();
         let odd = group == GroupId::DIRECTORY && assignment.voters.len() > present;
-        if present != wanted && !odd {
+        let is_over = group != GroupId::DIRECTORY && assignment.voters.len() > replicas;
+        if (present != wanted && !odd) || is_over {
             return Some(format!("{group}: {wanted} voters are wanted: {assignment:?}"));
         }
         let Some(shape) = self.sim.oracle(|oracle| oracle.membership(group)) else {

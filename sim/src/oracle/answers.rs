@@ -110,13 +110,16 @@ impl Oracle {
         for step in shard.take_steps() {
             self.on_step(group, &step);
         }
+        if group == GroupId::DIRECTORY {
+            self.judge_replicas();
+        }
     }
 
     /// Whether a table of the directory was ever agreed on: it is that of the genesis, or it was committed.
     pub(super) fn is_agreed(&self, table: &Table) -> bool {
         let is_first = || self.genesis.as_ref().is_some_and(|g| Table::of_genesis(g) == *table);
         let directory = self.answers.shards.get(&GroupId::DIRECTORY);
-        directory.is_none_or(|shard| shard.has_held(&table.encode())) || is_first()
+        directory.is_none() || self.stored().any(|(stored, _)| stored == *table) || is_first()
     }
 
     /// A store says what became of the entries that it has applied.

@@ -85,7 +85,8 @@ impl Oracle {
             let is_shard = group.group != GroupId::DIRECTORY;
             is_shard && group.voters.iter().any(|voter| voter.member == id)
         });
-        let hold_all = len_u64(left.len()) <= u64::from(genesis.replication);
+        let replicas = self.replicas_between(before, next, genesis.replication);
+        let hold_all = len_u64(left.len()) <= u64::from(replicas);
         !self.leaves.forced.contains(&id)
             && votes
             && hold_all

@@ -39,6 +39,8 @@ impl Oracle {
             | Message::AskStatus { .. }
             | Message::Status { .. }
             | Message::Table(_)
+            | Message::SetReplication(_)
+            | Message::Replication(_)
             | Message::TableVersion(_)
             | Message::Version(_)
             | Message::Register { .. }

@@ -344,11 +344,10 @@ impl Shard {
             && page.more == (page.items.len() < due.len())
     }
 
-    /// Whether some key was ever set to this value.
-    pub(super) fn has_held(&self, value: &[u8]) -> bool {
+    /// Every value that a key was ever set to; those of one key in order.
+    pub(super) fn values(&self) -> impl DoubleEndedIterator<Item = &Bytes> {
         let cells = self.content.partitions.values().flat_map(BTreeMap::values).flatten();
-        let mut values = cells.filter_map(|cell| cell.value.as_ref());
-        values.any(|held| held == value)
+        cells.filter_map(|cell| cell.value.as_ref())
     }
 
     /// What a key was, in order.

@@ -42,6 +42,8 @@ pub enum Change {
     Restore(usize),
     /// A machine that is to found the cluster loses its disk before there is one, and begins anew after so long.
     Forget(usize, Nanos),
+    /// The node on a machine sets the number of replicas.
+    Replicate(usize, u32),
 }
 
 /// What a machine that joins calls itself.
@@ -371,6 +373,7 @@ impl Change {
             | Self::Revive(_)
             | Self::Uninform(..)
             | Self::Copy(_)
+            | Self::Replicate(..)
             | Self::Restore(_)
             | Self::Forget(..) => None,
         }
@@ -387,6 +390,7 @@ impl Change {
             | Self::Uninform(..)
             | Self::Abandon(..)
             | Self::Copy(_)
+            | Self::Replicate(..)
             | Self::Restore(_)
             | Self::Forget(..) => None,
         }
@@ -412,6 +416,7 @@ impl Change {
             | Self::Bury(_)
             | Self::Revive(_)
             | Self::Copy(_)
+            | Self::Replicate(..)
             | Self::Restore(_) => None,
         }
     }
@@ -435,6 +440,7 @@ impl fmt::Display for Change {
             Self::Abandon(who, long) => {
                 write!(f, "{who} leaves the lost, by force after {}", s(long))
             }
+            Self::Replicate(machine, count) => write!(f, "n{} sets {count} replicas", machine + 1),
             Self::Copy(machine) => write!(f, "directory of n{} copied", machine + 1),
             Self::Restore(machine) => write!(f, "n{} comes back on its copy", machine + 1),
             Self::Forget(machine, long) => {

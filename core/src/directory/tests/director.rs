@@ -383,3 +383,19 @@ fn a_member_that_cannot_be_drained_stays() {
         assert_eq!(answer, refused, "{member}, force: {force}");
     }
 }
+
+/// The number of replicas follows the table's bytes, under a format of its own.
+#[test]
+fn the_number_of_replicas_is_stored_behind_the_table() {
+    let table = Table::of_genesis(&genesis(3, 2));
+    let body = postcard::to_allocvec(&table).unwrap();
+    let stored = |format: u8, tail: &[u8]| [&[format][..], &body, tail].concat();
+    let five = Some(Replication { serial: 1, replicas: 5 });
+    for (set, bytes) in [(None, stored(1, &[])), (five, stored(2, &[1, 5]))] {
+        assert_eq!(table.encode_with(set), bytes);
+        assert_eq!(Table::decode_with(&bytes), Ok((table.clone(), set)));
+    }
+    for tail in [&[][..], &[0, 5], &[1, 0], &[1, 10], &[1, 5, 0]] {
+        assert_eq!(Table::decode(&stored(2, tail)), Err("the directory is damaged"));
+    }
+}

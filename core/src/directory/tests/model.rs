@@ -45,6 +45,12 @@ enum Event {
         member: u64,
         force: bool,
     },
+    /// A wish for a number of replicas that was made under some table, however late.
+    Wish {
+        director: usize,
+        table: usize,
+        replicas: u32,
+    },
     /// A leader of a group, with whatever table, takes the next step.
     Step {
         group: u32,
@@ -106,6 +112,8 @@ impl Group {
 struct Cluster {
     /// Every table that was ever written; the place is its revision.
     tables: Vec<Table>,
+    /// What is stored with each of them.
+    settings: Vec<Option<Replication>>,
     directors: Vec<Director>,
     term: Term,
     groups: Vec<Group>,
@@ -114,15 +122,17 @@ struct Cluster {
     made: BTreeSet<ReplicaId>,
 }
 
-fn placed(table: &Table) -> impl Fn(GroupId) -> Vec<MemberId> + use<> {
+fn placed(table: &Table, setting: Option<Replication>) -> impl Placement + use<> {
+    let replicas = setting.map_or(3, |setting| setting.replicas);
     let active: Vec<MemberId> =
         table.active().filter(|&(_, weight)| weight > 0).map(|(member, _)| member).collect();
-    move |group| {
+    let placement = move |group: GroupId| {
         let mut members = active.clone();
         members.sort_by_key(|member| (member.0 * 7 + u64::from(group.0) * 5) % 11);
-        members.truncate(3);
+        members.truncate(usize::try_from(replicas).unwrap());
         members
-    }
+    };
+    Limited { placement, replicas }
 }
 
 impl Cluster {
@@ -153,6 +163,7 @@ impl Cluster {
         let made = members.values().flat_map(|(_, held)| held.values().copied()).collect();
         Self {
             tables: [table].into(),
+            settings: [None].into(),
             directors: directors.into(),
             term: Term(1),
             groups: (0..GROUPS).map(group).collect(),
@@ -169,20 +180,30 @@ impl Cluster {
         self.tables.last().unwrap()
     }
 
+    fn setting(&self) -> Option<Replication> {
+        *self.settings.last().unwrap()
+    }
+
     fn direct(&mut self, director: usize, is_answered: bool) {
         let director = director % 2;
-        self.directors[director].drive(Instant(1), placed);
+        let setting = self.directors[director].replication();
+        self.directors[director].drive(Instant(1), |table| placed(table, setting));
         self.directors[director].take_refused();
         match self.directors[director].take_ask() {
             None => {}
             Some(Ask::Read) => {
-                let answer = (self.newest().clone(), self.revision());
-                self.directors[director].on_read(is_answered.then_some(answer));
+                let answer = (self.newest().clone(), self.setting(), self.revision());
+                self.directors[director].on_read_with(is_answered.then_some(answer));
             }
             Some(Ask::Write { value, on }) => {
                 let counts = on == self.revision();
                 if counts {
-                    self.tables.push(Table::decode(&value).expect("what is written is sound"));
+                    let (table, set) = Table::decode_with(&value).expect("it is sound");
+                    let serial = |set: Option<Replication>| set.map_or(0, |set| set.serial);
+                    let is_next = serial(set) == serial(self.setting()) + 1;
+                    assert!(set == self.setting() || is_next, "no setting is undone");
+                    self.tables.push(table);
+                    self.settings.push(set);
                 }
                 let revision = self.revision();
                 self.directors[director].on_written((counts && is_answered).then_some(revision));
@@ -265,6 +286,10 @@ impl Cluster {
                 let member = MemberId(member);
                 self.directors[director % 2].ask(Change::Leave { member, force });
             }
+            Event::Wish { director, table, replicas } => {
+                let wish = Replication::after(self.settings[table % self.tables.len()], replicas);
+                self.directors[director % 2].wish(wish);
+            }
             Event::Step { group, table, is_ready } => {
                 self.step(group, table % self.tables.len(), is_ready);
             }
@@ -316,9 +341,10 @@ impl Cluster {
         }
         let table = self.newest();
         assert_eq!(table.moving(), 0, "everything is settled: {table:?}");
-        let members_of = placed(table);
+        let placement = placed(table, self.setting());
         for group in 1..GROUPS {
-            let wanted: BTreeSet<MemberId> = members_of(GroupId(group)).into_iter().collect();
+            let wanted: BTreeSet<MemberId> =
+                placement.members_of(GroupId(group)).into_iter().collect();
             let membership = self.groups[usize::try_from(group).unwrap()].committed();
             let voters: BTreeSet<MemberId> = membership.voters.iter().map(|v| v.member).collect();
             assert!(wanted.is_empty() || wanted == voters, "g{group}: {wanted:?}, {voters:?}");
@@ -345,6 +371,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
             .prop_map(|(director, member, weight)| Event::Register { director, member, weight }),
         1 => (director.clone(), member.clone(), any::<bool>())
             .prop_map(|(director, member, force)| Event::Leave { director, member, force }),
+        1 => (director.clone(), table.clone(), 1..=5_u32)
+            .prop_map(|(director, table, replicas)| Event::Wish { director, table, replicas }),
         6 => (group.clone(), table.clone(), any::<bool>())
             .prop_map(|(group, table, is_ready)| Event::Step { group, table, is_ready }),
         6 => (group.clone(), prop::bool::weighted(0.8))

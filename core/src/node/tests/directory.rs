@@ -1,6 +1,7 @@
 //! Members that come, go, and are replaced.
 
 mod names;
+mod replication;
 mod tables;
 
 use super::*;

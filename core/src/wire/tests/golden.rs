@@ -14,7 +14,7 @@ use core::fmt::Write;
 use bytes::Bytes;
 
 use super::{frames_of, trusting};
-use crate::directory::{Assignment, ChangeRefused, Registered, Standing, Table};
+use crate::directory::{Assignment, ChangeRefused, Registered, Replication, Standing, Table};
 use crate::genesis::{Founder, Genesis};
 use crate::ids::{
     Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId,
@@ -463,6 +463,8 @@ fn directory() -> Vec<Golden> {
             "13ac020d01020374776f03683a32e80701010103c801010a01010b02010c0300",
         ),
         ("table version", Message::TableVersion(300), "14ac02"),
+        ("wish", Message::SetReplication(Replication { serial: 300, replicas: 5 }), "21ac0205"),
+        ("replicas", Message::Replication(Replication { serial: 300, replicas: 5 }), "22ac0205"),
         ("register", Message::Register { address: text("h:2"), weight: 1 }, "1503683a3201"),
         ("leave", Message::Leave { force: true }, "1601"),
         ("settled", Message::Settled { group: GroupId(3), order: 200 }, "1703c801"),
@@ -570,8 +572,8 @@ fn every_variant_has_golden_bytes() {
     }
     tags.sort_unstable();
     tags.dedup();
-    assert_eq!(tags, (0..=32).collect::<Vec<u8>>());
-    assert_eq!(postcard::from_bytes::<Message>(&[33]), unknown);
+    assert_eq!(tags, (0..=34).collect::<Vec<u8>>());
+    assert_eq!(postcard::from_bytes::<Message>(&[35]), unknown);
     assert_eq!(raft_tags, (0..=13).collect::<Vec<u8>>());
     assert_eq!(postcard::from_bytes::<Message>(&[4, 1, 1, 1, 1, 14]), unknown);
 }

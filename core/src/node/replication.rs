@@ -1,0 +1,195 @@
+//! The number of replicas: calls that read and set it, and how nodes hear of it.
+//!
+//! 1. A call reads the directory's value. A call that sets the number then sends the director a
+//!    wish with the next serial, and repeats it until it hears of that serial or a later one.
+//! 2. If the serial went to another number, the wish can never apply. The call wishes anew.
+//! 3. If a later serial is heard first, the call is done. That setting was asked for while this
+//!    call ran, so it counts as the later of the two. To wish anew could apply this call twice.
+//!
+//! # Limits
+//!
+//! Only the directory's group stores the number. After its start a node goes by the genesis until
+//! a peer or a read tells it more. No replica is placed by what a node has only heard.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::mem;
+
+use super::{Node, Purpose};
+use crate::directory::Replication;
+use crate::ids::{MemberId, RequestId};
+use crate::io::{Event, Failure, Output, Reply};
+use crate::time::Instant;
+use crate::wire::message::Message;
+
+/// What this node knows of the number of replicas, and its calls about it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Replicating {
+    /// The newest setting that this node has heard of.
+    known: Option<Replication>,
+    calls: BTreeMap<RequestId, Call>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Call {
+    /// The directory is being read; the router watches the deadline.
+    Reads { deadline: Instant, set: Option<u32> },
+    /// The wish was sent, and is sent `again` at that time.
+    Wishes { deadline: Instant, wish: Replication, again: Instant },
+}
+
+impl Replicating {
+    /// Calls under way.
+    pub(super) fn len(&self) -> usize {
+        self.calls.len()
+    }
+
+    /// When the next wish is repeated or given up.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let due = self.calls.values().filter_map(|call| match *call {
+            Call::Reads { .. } => None,
+            Call::Wishes { deadline, again, .. } => Some(deadline.min(again)),
+        });
+        due.min()
+    }
+}
+
+impl Node {
+    /// Begins a call that reads the number, or sets it.
+    pub(super) fn route_replication(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        deadline: Instant,
+        set: Option<u32>,
+    ) {
+        self.replicating.calls.insert(request, Call::Reads { deadline, set });
+        let read = self.own_call(Purpose::Replication(request));
+        self.read_directory(now, read, deadline);
+    }
+
+    pub(super) fn on_replication_read(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        result: Result<Reply, Failure>,
+    ) {
+        let Some(&Call::Reads { deadline, set }) = self.replicating.calls.get(&request) else {
+            return;
+        };
+        match (self.take_stored(now, result), set) {
+            (Err(failure), _) => self.end_replication(request, Err(failure)),
+            (Ok((_, stored, _)), None) => {
+                self.end_replication(request, Ok(self.replicas_under(stored)));
+            }
+            (Ok(_), Some(replicas)) => {
+                let wish = Replication::after(self.replicating.known, replicas);
+                self.send_wish(now, request, deadline, wish);
+            }
+        }
+    }
+
+    /// The number of a setting, or else of the genesis.
+    pub(super) fn replicas_under(&self, setting: Option<Replication>) -> u32 {
+        let first = self.genesis.as_ref().map_or(self.config.replication, |g| g.replication);
+        setting.map_or(first, |setting| setting.replicas)
+    }
+
+    /// Ends the wishes that are decided or overdue, and repeats those whose time has come.
+    pub(super) fn drive_wishes(&mut self, now: Instant) {
+        for (request, call) in self.replicating.calls.clone() {
+            let Call::Wishes { deadline, wish, again } = call else { continue };
+            let decided = self.replicating.known.filter(|known| known.serial >= wish.serial);
+            if decided.is_some_and(|known| known == wish || known.serial > wish.serial) {
+                self.end_replication(request, Ok(wish.replicas));
+            } else if deadline <= now {
+                self.end_replication(request, Err(Failure::OutcomeUnknown));
+            } else if decided.is_some() {
+                self.send_wish(now, request, deadline, Replication::after(decided, wish.replicas));
+            } else if again <= now {
+                self.send_wish(now, request, deadline, wish);
+            }
+        }
+    }
+
+    /// A node asks for another number.
+    pub(super) fn on_wish(&mut self, from: MemberId, wish: Replication) {
+        if !wish.is_sound() {
+            return self.peer_fault(Some(from), UNSOUND);
+        }
+        // An older member could not read what the director would store.
+        if self.versions.cluster >= SINCE {
+            self.director.wish(wish);
+            self.directory_due = true;
+        }
+        // The asker may have missed the outcome.
+        self.send_replication(from);
+    }
+
+    /// A member says which setting is stored.
+    pub(super) fn on_replication(&mut self, now: Instant, from: MemberId, setting: Replication) {
+        match setting.is_sound() {
+            true => self.take_replication(now, Some(setting)),
+            false => self.peer_fault(Some(from), UNSOUND),
+        }
+    }
+
+    /// Takes a stored setting if it is news. The directory's leader passes it on to all.
+    pub(super) fn take_replication(&mut self, now: Instant, setting: Option<Replication>) {
+        let known = self.replicating.known;
+        let is_news = |new: &Replication| known.is_none_or(|known| known.serial < new.serial);
+        let Some(Replication { replicas, .. }) = setting.filter(is_news) else { return };
+        self.replicating.known = setting;
+        if self.genesis.is_none() || replicas != self.replicas_under(known) {
+            self.event(Event::ReplicationChanged { replicas });
+        }
+        if self.director.leads() {
+            for peer in self.links.connected().collect::<Vec<_>>() {
+                self.send_replication(peer);
+            }
+        }
+        self.drive_wishes(now);
+    }
+
+    pub(super) fn send_replication(&mut self, to: MemberId) {
+        if let Some(known) = self.replicating.known
+            && self.may_tell()
+            && self.version_of(to) >= SINCE
+        {
+            self.send(to, Message::Replication(known));
+        }
+    }
+
+    /// The node has halted: every call ends.
+    pub(super) fn close_replication(&mut self) {
+        for (request, call) in mem::take(&mut self.replicating.calls) {
+            let maybe = matches!(call, Call::Wishes { .. });
+            self.end_replication(request, Err(Failure::Closed { maybe }));
+        }
+    }
+
+    fn send_wish(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        deadline: Instant,
+        wish: Replication,
+    ) {
+        let again = now + self.config.timers.retry;
+        self.replicating.calls.insert(request, Call::Wishes { deadline, wish, again });
+        for member in self.directory_members() {
+            if self.version_of(member) >= SINCE {
+                self.send(member, Message::SetReplication(wish));
+            }
+        }
+    }
+
+    fn end_replication(&mut self, request: RequestId, result: Result<u32, Failure>) {
+        self.replicating.calls.remove(&request);
+        self.outputs.0.push(Output::Reply { request, result: result.map(Reply::Replication) });
+    }
+}
+
+/// The version that brings the setting and its messages.
+const SINCE: u8 = 5;
+const UNSOUND: &str = "a number of replicas that no cluster can have";

@@ -1,0 +1,40 @@
+//! The number of replicas, as the directory's group has committed it.
+//!
+//! REPLICAS: each stored table keeps the setting of the one before it, or has the next serial.
+
+use ring_core::directory::{Replication, Table};
+use ring_core::ids::GroupId;
+
+use super::Oracle;
+
+impl Oracle {
+    /// The number that was set last, if any was.
+    pub(crate) fn replicas_set(&self) -> Option<u32> {
+        Some(self.stored().next()?.1?.replicas)
+    }
+
+    /// The lowest number under which a table after `before` was written, up to `next`.
+    pub(super) fn replicas_between(&self, before: &Table, next: &Table, first: u32) -> u32 {
+        let stored = self.stored().skip_while(|(table, _)| table.version > next.version);
+        let stored = stored.take_while(|(table, _)| table.version > before.version);
+        stored.map(|(_, set)| set.map_or(first, |set| set.replicas)).min().unwrap_or(first)
+    }
+
+    /// An entry of the directory's group was applied for the first time.
+    pub(super) fn judge_replicas(&mut self) {
+        let mut settings = self.stored().map(|(_, set)| set);
+        let (last, before) = (settings.next().flatten(), settings.next().flatten());
+        drop(settings);
+        let serial = |set: Option<Replication>| set.map_or(0, |set| set.serial);
+        if last != before && serial(last) != serial(before) + 1 {
+            self.fail("REPLICAS", format!("{last:?} follows {before:?}"));
+        }
+    }
+
+    /// The committed values of the directory, the newest first.
+    pub(super) fn stored(&self) -> impl Iterator<Item = (Table, Option<Replication>)> + '_ {
+        let shard = self.answers.shard(GroupId::DIRECTORY);
+        let values = shard.into_iter().flat_map(|shard| shard.values().rev());
+        values.filter_map(|value| Table::decode_with(value).ok())
+    }
+}

@@ -1,0 +1,32 @@
+//! Plans in which the number of replicas changes while members come and go.
+
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::rng::Rng;
+
+use super::{Change, Fault, MS, Plan, SECOND, Scheduled, pick};
+
+impl Plan {
+    /// The plan of [`Plan::churning`], in which members and clients also set the number.
+    #[must_use]
+    pub fn replicas(seed: u64) -> Self {
+        let mut plan = Self::churning(seed);
+        let mut rng = Rng::new(seed).fork(140);
+        let machines = len_u64(plan.members + plan.spares + plan.clients);
+        let mut at = 2 * SECOND + rng.below(5 * SECOND);
+        while at < crate::net::nanos(plan.chaos) {
+            let machine = len_usize(rng.below(machines));
+            let change = Change::Replicate(machine, *pick(&mut rng, &[3, 3, 4, 5, 5]));
+            plan.faults.push(Scheduled { at, fault: Fault::Churn(change) });
+            // Calls meet each other, moves that are under way, or a cluster at rest.
+            let gap = *pick(&mut rng, &[10 * MS, SECOND, 15 * SECOND]);
+            at += rng.below(gap);
+        }
+        plan.faults.sort_by_key(|fault| fault.at);
+        plan
+    }
+
+    /// Whether the number of replicas may change.
+    pub(crate) fn replicates(&self) -> bool {
+        self.faults.iter().any(|one| matches!(one.fault, Fault::Churn(Change::Replicate(..))))
+    }
+}
