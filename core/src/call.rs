@@ -151,6 +151,15 @@ pub enum Action {
         /// refused.
         force: bool,
     },
+    /// How many replicas each shard is to have (the call's partition is ignored). Answered with
+    /// `Reply::Replication`.
+    Replication,
+    /// Sets that number (the call's partition is ignored). Answered with `Reply::Replication` when
+    /// it is durable; replicas move afterwards.
+    SetReplication {
+        /// 1 to 9.
+        replicas: u32,
+    },
 }
 
 /// What is asked of a semaphore, a lock or an election: the call's partition is its name. A name
@@ -392,6 +401,8 @@ pub enum Reply {
         /// Whether others follow.
         more: bool,
     },
+    /// The number of replicas that was read or set.
+    Replication(u32),
 }
 
 impl Reply {
@@ -510,7 +521,7 @@ impl Action {
             }
             Self::Transaction(_) => 3,
             Self::Topic(_) => 4,
-            Self::Backup { .. } => 5,
+            Self::Backup { .. } | Self::SetReplication { .. } => 5,
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
@@ -521,6 +532,7 @@ impl Action {
             | Self::ScanClose { .. }
             | Self::Watch { .. }
             | Self::Info
+            | Self::Replication
             | Self::Status { .. }
             | Self::Leave { .. } => 1,
         }
@@ -534,6 +546,7 @@ impl Action {
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
             | Self::Batch { .. }
+            | Self::SetReplication { .. }
             | Self::PutLiving { .. } => true,
             Self::Backup { action, .. } => matches!(action, BackupAction::Step(_)),
             Self::Transaction(action) => matches!(action, TransactionAction::Commit { .. }),
@@ -558,6 +571,7 @@ impl Action {
             | Self::ScanClose { .. }
             | Self::Watch { .. }
             | Self::Info
+            | Self::Replication
             | Self::Status { .. }
             | Self::Leave { .. } => false,
         }
@@ -621,6 +635,8 @@ impl Action {
             | Self::Backup { .. }
             | Self::Semaphore(_)
             | Self::Transaction(TransactionAction::Open { .. })
+            | Self::Replication
+            | Self::SetReplication { .. }
             | Self::Status { .. }
             | Self::Leave { .. } => 0,
         }

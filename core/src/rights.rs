@@ -77,6 +77,7 @@ impl Right {
             | Action::ScanClose { .. }
             | Action::Watch { .. }
             | Action::Info
+            | Action::Replication
             | Action::Status { .. }
             | Action::Semaphore(
                 SemaphoreAction::Read
@@ -104,7 +105,9 @@ impl Right {
             | Action::Topic(
                 TopicAction::Write(_) | TopicAction::Proc { .. } | TopicAction::Claim(_),
             ) => Self::Write,
-            Action::Leave { .. } => Self::Admin,
+            Action::Leave { .. } | Action::Backup { .. } | Action::SetReplication { .. } => {
+                Self::Admin
+            }
         }
     }
 
@@ -133,6 +136,7 @@ impl Right {
             Message::Ask { query, .. } => Self::of_query(query),
             Message::Request { part, .. } => Self::of_part(part),
             Message::AskStatus { leave: Leave::Drained | Leave::Forced, .. }
+            | Message::SetReplication(_)
             | Message::Open { group: GroupId::DIRECTORY, .. }
             | Message::Propose { group: GroupId::DIRECTORY, .. } => Self::Admin,
             Message::Open { .. } => Self::Write,
@@ -160,6 +164,7 @@ impl Right {
             | Message::Settled { .. }
             | Message::ChangeRefused(_)
             | Message::Sync(_)
+            | Message::Replication(_)
             | Message::Version(_) => Self::Admin,
         }
     }
@@ -175,6 +180,7 @@ impl Right {
             | Query::Semaphore(_)
             | Query::Transactions
             | Query::Topic { .. } => Self::Read,
+            Query::Backup { .. } => Self::Admin,
         }
     }
 
@@ -205,6 +211,7 @@ impl Right {
             | Command::PutLiving { .. }
             | Command::Transaction(_)
             | Command::Topic { .. } => Self::Write,
+            Command::Backup { .. } => Self::Admin,
         }
     }
 }
