@@ -10,7 +10,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 
 use crate::file::{self, Origins};
 use crate::stop::{Code, Stop};
-use crate::{backup, elect, lock, out, sem, topic, txn};
+use crate::{backup, elect, keys, lock, out, sem, topic, txn};
 
 /// A library that makes a program a member of a cluster, and its command line.
 #[derive(Debug, Parser)]
@@ -72,6 +72,8 @@ pub(crate) enum Command {
     Members,
     /// Let a member leave: what it holds moves elsewhere first
     Leave(Leave),
+    /// Show or change how many replicas each shard has
+    Replicas(crate::replicas::Replicas),
     /// Read and write a partition
     Kv(Kv),
     /// Commit reads and changes of any partitions as one transaction
@@ -202,7 +204,7 @@ pub(crate) struct Serve {
     /// Number of shards, fixed when the cluster is made [default: 64]
     #[arg(long, value_name = "S")]
     pub(crate) shards: Option<u32>,
-    /// Replicas of each shard, fixed when the cluster is made [default: 3]
+    /// Replicas of each shard of a new cluster; `ring replicas` changes them later [default: 3]
     #[arg(long, value_name = "R")]
     pub(crate) replication: Option<u32>,
     #[command(flatten)]
@@ -504,8 +506,12 @@ pub(crate) struct Keys {
 pub(crate) enum KeysVerb {
     /// Make an authority for a cluster, and the keys of its members and clients
     New(KeysNew),
-    /// Make keys of further members and clients, or new ones for those whose time is over
+    /// Make keys of further members and clients
     Add(KeysAdd),
+    /// Replace the certificates of members and clients; running nodes take the new files
+    Renew(KeysAdd),
+    /// Have certificates refused before their time is over, on connections that are up, too
+    Revoke(keys::Revoke),
     /// Take the next step to another key of datagrams: three make a rotation
     RotateDatagram {
         /// The directory that `ring keys new` made
@@ -524,7 +530,7 @@ pub(crate) struct KeysNew {
     pub(crate) names: Names,
 }
 
-/// `ring keys add`.
+/// `ring keys add` and `ring keys renew`.
 #[derive(Debug, Args)]
 pub(crate) struct KeysAdd {
     /// The directory that `ring keys new` made
@@ -546,6 +552,9 @@ pub(crate) struct Names {
     /// How long the certificates are valid
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
+    /// What the clients may do [default: admin; a renewal keeps the right]
+    #[arg(long, requires = "clients", value_parser = keys::right_parser())]
+    pub(crate) right: Option<libring::Right>,
 }
 
 /// `ring completions`.

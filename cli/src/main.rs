@@ -10,6 +10,7 @@
 //! | 5 | the cluster refused the call: a limit, or an invalid argument |
 //! | 6 | a member cannot start or has halted: its port, its directory, its disk |
 //! | 7 | reading or writing a file or stream of the command itself failed |
+//! | 8 | the client's certificate does not give the right for the call |
 //! | 125 | a lock was lost, and the command under it was stopped |
 //!
 //! An error is one line on stderr that begins with `ring: `. A reader that closes our stdout early
@@ -36,6 +37,7 @@ mod lock;
 mod members;
 mod out;
 mod owner;
+mod replicas;
 mod request;
 mod sem;
 mod serve;
@@ -71,6 +73,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Status(args) => on_tokio(status::run(&common, &args)),
         Command::Members => on_tokio(members::run(&common)),
         Command::Leave(args) => on_tokio(members::leave(&common, &args)),
+        Command::Replicas(args) => on_tokio(replicas::run(&common, &args)),
         Command::Kv(args) => on_tokio(kv::run(&common, &args)),
         Command::Txn(args) => on_tokio(txn::run(&common, &args)),
         Command::Topic(args) => on_tokio(topic::run(&common, &args)),

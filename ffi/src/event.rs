@@ -73,6 +73,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         Ok(Reply::Semaphore(outcome)) => semaphore::done(event, &outcome),
         Ok(Reply::SemaphoreAnswer(answer)) => semaphore::found(event, &answer),
         Ok(Reply::Committed) => event,
+        Ok(Reply::Replication(replicas)) => Event { a: replicas.into(), ..event },
         Ok(Reply::Appended(ids)) => answers::appended(event, &ids),
         Ok(Reply::Topic(outcome)) => answers::done(event, outcome),
         Ok(Reply::TopicAnswer(answer)) => answers::found(event, &answer),
@@ -84,6 +85,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             | Reply::Compacted { .. }
             | Reply::Transactions(_)
             | Reply::Placed { .. }
+            | Reply::Pairs { .. }
             | Reply::Claimed(Some(_))
             | Reply::Step(_),
         ) => {
@@ -183,6 +185,7 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         | NodeEvent::LeaseRenewed { .. }
         | NodeEvent::Up { .. }
         | NodeEvent::DirectoryChanged { .. }
+        | NodeEvent::ReplicationChanged { .. }
         | NodeEvent::RingChanged { .. } => None,
     }
 }

@@ -83,6 +83,7 @@
 //! | `request` | requests, their handlers and streams |
 //! | `engine`, `threads` | core at work, and how a node's threads start and stop |
 //! | `node`, `view`, `submit` | the node: its handle, what it sees, what bindings call |
+//! | `replication` | the number of replicas |
 //! | `partition`, `scan`, `watch` | replicated maps |
 //! | `semaphore` | semaphores, locks and elections |
 //! | `transaction` | changes that happen together |
@@ -120,6 +121,7 @@ mod options;
 mod own;
 mod panics;
 mod partition;
+mod replication;
 mod request;
 mod ring;
 mod scan;
@@ -185,7 +187,7 @@ pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
 pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal, Role};
 pub use scan::{Item, Range, Scan};
-pub use security::{Keys, KeysError};
+pub use security::{Denied, Keys, KeysError, Right};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use topic::{
