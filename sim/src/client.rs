@@ -363,6 +363,7 @@ impl Client {
             | Reply::Topic(_)
             | Reply::TopicAnswer(_)
             | Reply::Claimed(_)
+            | Reply::Pairs { .. }
             | Reply::Step(_) => odd(&reply),
         }
     }
@@ -470,6 +471,7 @@ fn age_of(reply: &Reply) -> Option<Option<Duration>> {
         | Reply::Topic(_)
         | Reply::TopicAnswer(_)
         | Reply::Claimed(_)
+        | Reply::Pairs { .. }
         | Reply::Step(_) => None,
     }
 }

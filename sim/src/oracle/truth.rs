@@ -20,10 +20,12 @@ use ring_core::shard::ending::Life;
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::query::TopicAnswer;
 
+pub(super) mod backups;
 pub(super) mod parts;
 pub(super) mod queues;
 pub(super) mod topics;
 
+use backups::Backups;
 use parts::{Parts, Passage, Step};
 use queues::Queues;
 use topics::Topics;
@@ -61,6 +63,7 @@ struct Content {
     queues: Queues,
     parts: Parts,
     topics: Topics,
+    backups: Backups,
     /// Keys that end, with their partitions.
     endings: Vec<(End, Bytes, Bytes)>,
 }
@@ -182,7 +185,9 @@ impl Shard {
         }
         let (revision, version) = (self.revision(), self.version);
         let mut turn = Turn { data, group, revision, version, stamp: payload.stamp, wall_ms };
-        self.content.queues.begin(len_u64(self.outcomes.len()) + 1, payload.stamp);
+        let index = len_u64(self.outcomes.len()) + 1;
+        self.content.queues.begin(index, payload.stamp);
+        self.content.backups.begin(index, payload.stamp);
         turn.end_keys(&mut self.content)?;
         let Content { topics, parts, .. } = &mut self.content;
         topics.pass_time(payload.stamp, wall_ms, |proc| parts.pins(proc));
@@ -314,6 +319,9 @@ impl Shard {
                 let is_dropped = applied.0 == 0 && **answer == TopicAnswer::Again;
                 is_dropped || self.content.topics.fits(applied.0, (topic, query), answer)
             }
+            (Query::Backup { id, .. }, Answer::Pairs { .. }) => {
+                self.content.backups.is_kept(*id, applied.0)
+            }
             // Their cursors and what they forget are their own; see `answers.rs` and `watches.rs`.
             (Query::Semaphore(query), Answer::Semaphore(answer)) => {
                 let place = applied.0.checked_sub(1).map(len_usize);
@@ -322,6 +330,7 @@ impl Shard {
                 self.content.queues.answer(query, applied.0, stamp) == **answer
             }
             (Query::ScanNext { .. }, Answer::Page(_) | Answer::NoCursor)
+            | (Query::Backup { .. }, Answer::NoCursor)
             | (Query::ScanClose { .. }, Answer::Page(_))
             | (Query::Watch(_), Answer::Changes { .. } | Answer::Compacted { .. }) => true,
             _ => false,
@@ -431,6 +440,10 @@ impl Turn<'_> {
                 let topic = data.slice_ref(topic);
                 return Ok(Outcome::Topic(content.topics.carry_out(&topic, command)));
             }
+            Command::Backup { id, step } => {
+                let has_parts = content.parts.counts().0 > 0;
+                return Ok(Outcome::Transaction(content.backups.step(*id, *step, has_parts)));
+            }
             Command::Transaction(_) => unreachable!("a step needs its session"),
             Command::Semaphore(command) if content.is_being_released(command) => {
                 return Ok(Outcome::Semaphore(SemaphoreOutcome::Taken));
@@ -450,6 +463,7 @@ impl Turn<'_> {
             Command::Skip
             | Command::Semaphore(_)
             | Command::Transaction(_)
+            | Command::Backup { .. }
             | Command::Topic { .. } => {
                 unreachable!("these have no partition")
             }

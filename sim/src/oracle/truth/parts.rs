@@ -86,7 +86,10 @@ impl Parts {
                 (*partition, changes.iter().map(|change| change.key).collect())
             }
             Command::Topic { topic, .. } => (ENDS, vec![*topic]),
-            Command::Skip | Command::Semaphore(_) | Command::Transaction(_) => {
+            Command::Skip
+            | Command::Semaphore(_)
+            | Command::Transaction(_)
+            | Command::Backup { .. } => {
                 return Passage::Free;
             }
         };
@@ -162,6 +165,11 @@ impl Turn<'_> {
         let outcome = match &command {
             TransactionCommand::Transact { ops } => self.transact(content, ops)?,
             TransactionCommand::Probe => TransactionOutcome::Here { session },
+            TransactionCommand::Prepare { .. } | TransactionCommand::Decide { .. }
+                if content.backups.refuses() =>
+            {
+                TransactionOutcome::Locked
+            }
             TransactionCommand::Prepare { txn, ops, .. } => {
                 let keys = as_keys(ops);
                 parts.note_wanted(&keys, self.stamp);
