@@ -22,6 +22,7 @@ pub use refound::Settled;
 
 pub(crate) use piece::{Intake, read_pairs, stored_state};
 pub(super) use pinned::Pinned;
+pub(super) use refound::GAP;
 pub(crate) use refound::refound;
 
 use alloc::vec::Vec;

@@ -129,5 +129,5 @@ impl<'a, S: Store> Shard<'a, S> {
 }
 
 /// Revisions, tokens and claims skip at least so many numbers.
-const GAP: u64 = 1 << 40;
+pub(in crate::shard) const GAP: u64 = 1 << 40;
 const BATCH_BYTES: usize = 4 << 20;

@@ -12,6 +12,7 @@ use super::proc::{Clocks, Proc};
 use super::{Head, RECORDS_MAX, Topics};
 use crate::ids::len_u64;
 use crate::shard::apply::{Applier, Stop, note};
+use crate::shard::backup::GAP;
 use crate::shard::key;
 use crate::shard::transaction::command::Op;
 use crate::store::View;
@@ -142,6 +143,10 @@ impl<V: View> Applier<'_, V> {
         let proc = match (self.state.topics.take_proc(&both), op) {
             (Some(proc), _) if proc.allows(op, head.next).is_ok() => proc.change(op, self.clocks()),
             (None, ProcOp::Create { offset, rules, .. }) => {
+                // Before a restore, the old cluster may have had this topic and given its claims.
+                if head.procs_made == 0 && self.state.meta.revision.0 >= GAP {
+                    head.procs_made = self.state.meta.revision.0;
+                }
                 head.procs_made += 1;
                 Some(self.new_proc((topic, name), &head, *offset, rules)?)
             }
