@@ -364,6 +364,7 @@ impl Client {
             | Reply::TopicAnswer(_)
             | Reply::Replication(_)
             | Reply::Claimed(_)
+            | Reply::Pairs { .. }
             | Reply::Step(_) => odd(&reply),
         }
     }
@@ -472,6 +473,7 @@ fn age_of(reply: &Reply) -> Option<Option<Duration>> {
         | Reply::TopicAnswer(_)
         | Reply::Replication(_)
         | Reply::Claimed(_)
+        | Reply::Pairs { .. }
         | Reply::Step(_) => None,
     }
 }
