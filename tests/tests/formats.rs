@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use libring::{Data, Error, Holder, Node, Options, Range, SemaphoreError};
+use libring::{Data, Error, Holder, Log, Node, Options, ProcOptions, Prune, Range, SemaphoreError};
 use ring_core::shard::PAYLOAD_VERSION;
 use tempfile::TempDir;
 
@@ -43,10 +44,6 @@ async fn format_2_opens_whole() {
 /// A member that was closed while transactions were at all their steps.
 #[tokio::test]
 async fn format_3_opens_whole() {
-    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
-        assert_eq!(PAYLOAD_VERSION, 3, "a later format has a file of its own");
-        write_3().await;
-    }
     let dir = unpacked(3);
     let node = Node::open(options(dir.path())).await.expect("it opens");
     for writer in 0..WRITERS {
@@ -69,23 +66,44 @@ async fn count(node: &Node, writer: u8, count: u8) -> Result<(), Error> {
     transaction.commit().await
 }
 
-async fn write_3() {
+/// A topic without its first log, an open claim, and commits over several shards at all steps.
+#[tokio::test]
+async fn format_4_opens_whole() {
+    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
+        assert_eq!(PAYLOAD_VERSION, 4, "a later format has a file of its own");
+        write_4().await;
+    }
+    let dir = unpacked(4);
+    let node = Node::open(options(dir.path())).await.expect("it opens");
+    let proc = node.find_proc("billing").await.expect("its name leads to it");
+    let info = proc.topic().info().await.expect("the topic is there");
+    assert_eq!((info.length, info.retention.map(|r| r.excess.count)), (2, Some(Some(100))));
+    node.ack(&"1.1.billing@orders".parse().expect("a token")).await.expect("the claim is open");
+    let claim = proc.claim(9, Duration::ZERO).await.expect("it is active").expect("one is left");
+    assert_eq!(claim.logs, [Log { id: info.last, body: "fig".into() }]);
+    let ids = node.commit(PARTITIONS.map(|topic| (topic, "x"))).await.expect("no lock stays");
+    assert!(ids.iter().all(|id| id.seq == ids[0].seq), "all of a commit or nothing: {ids:?}");
+    node.close().await.expect("it closes");
+}
+
+async fn write_4() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let node = Node::open(options(dir.path())).await.expect("it opens");
-    for writer in 0..WRITERS {
-        count(&node, writer, 0).await.expect("it commits");
-        let node = node.clone();
-        tokio::spawn(async move {
-            let mut last: u8 = 0;
-            while count(&node, writer, last).await.is_ok() {
-                last = last.wrapping_add(1);
-            }
-        });
-    }
-    while node.metrics().await.expect("it runs").transactions.prepared < WRITERS.into() {}
+    let (orders, last) = (node.topic("orders"), |n| Prune { count: Some(n), ..Prune::default() });
+    orders.commit_all(["apple", "plum", "fig"]).await.expect("it commits");
+    orders.gc(last(2)).await.expect("it is there");
+    orders.retain(last(100), Duration::from_secs(30)).await.expect("it is there");
+    let endless = ProcOptions { reclaim_timeout: None, ..ProcOptions::default() };
+    drop(orders.proc("billing", endless).claim(1, Duration::ZERO).await.expect("it is made"));
+    let writer = node.clone();
+    tokio::spawn(async move {
+        while writer.commit(PARTITIONS.map(|topic| (String::from(topic), "x"))).await.is_ok() {}
+    });
+    while node.topic(PARTITIONS[0]).length().await.unwrap_or(0) < 10 {}
+    while node.metrics().await.expect("it runs").transactions.prepared == 0 {}
     node.close().await.expect("it closes");
     let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(archive(3)).arg("-C").arg(dir.path()).arg(".");
+    tar.arg("-czf").arg(archive(4)).arg("-C").arg(dir.path()).arg(".");
     assert!(tar.status().expect("there is a tar").success());
 }
 
