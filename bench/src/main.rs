@@ -1,5 +1,6 @@
 //! Benchmarks of libring: `cargo run --release -p bench -- <name>`. Each module says what it measures, and what not.
 
+mod backup;
 mod cluster;
 mod idle;
 mod locks;
@@ -96,6 +97,12 @@ enum What {
         /// Leaders that are killed then.
         #[arg(long)]
         kills: Option<usize>,
+    },
+    /// Backup and restore, beside cp.
+    Backup {
+        /// MiB of values; the disk needs three times as much.
+        #[arg(long)]
+        mib: Option<u64>,
     },
     /// Print what an earlier run wrote with `--json`.
     Report {
@@ -199,6 +206,7 @@ fn main() -> ExitCode {
         | What::Membership
         | What::Idle
         | What::Move { .. }
+        | What::Backup { .. }
         | What::Recovery { .. } => run(&arguments),
     };
     match result {
@@ -231,6 +239,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         "idle",
         "recovery",
         "move",
+        "backup",
     ];
     let parts: Vec<What> = match &arguments.what {
         What::All => all.map(|part| Arguments::parse_from(["bench", part]).what).into(),
@@ -246,6 +255,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         | What::Membership
         | What::Idle
         | What::Move { .. }
+        | What::Backup { .. }
         | What::Recovery { .. }
         | What::Report { .. }
         | What::RunServer { .. }
@@ -298,6 +308,9 @@ impl Common {
             What::Locks(given) => locks::run(&self.locks(given))?,
             What::Transactions(given) => transactions::run(&self.turns(given, 0.8))?,
             What::Topics(given) => topics::run(&self.turns(given, 1.5))?,
+            What::Backup { mib } => {
+                backup::run(&data, mib.unwrap_or(self.pick(10_240, 512)) << 20)?
+            }
             What::Sim => simulator::run(self.pick(40, 10))?,
             What::Ring => ring::run(&ring::Plan {
                 members: vec![3, 10, 100, 1000],

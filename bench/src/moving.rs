@@ -53,7 +53,8 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
     let mut servers = cluster::ring::start(&ring, dir.path())?;
     let (moved, outages) = runtime.block_on(async {
         let client = connect(&mut servers).await?;
-        let held = fill(&client, plan).await?;
+        // The fourth member gets three of four shards.
+        let held = fill(&client, plan.moved_bytes * 4 / 3).await?;
         let moved = join(plan, &ring, dir.path(), &mut servers, &client, &held).await?;
         let outages = kills(plan, &ring, dir.path(), &mut servers, &client).await?;
         client.close().await.map_err(|e| e.to_string())?;
@@ -75,8 +76,8 @@ struct Moved {
 
 /// What the load did in some time.
 #[derive(Debug)]
-struct Rates {
-    per_second: f64,
+pub(crate) struct Rates {
+    pub(crate) per_second: f64,
     /// In the slowest whole second.
     least: f64,
     p50_micros: f64,
@@ -90,7 +91,7 @@ struct Rates {
 
 /// Processor time of the processes, first in all, then as a share of the time that has passed.
 #[derive(Clone, Copy, Debug)]
-struct Cores {
+pub(crate) struct Cores {
     /// The three members.
     three: f64,
     /// The fourth.
@@ -119,7 +120,7 @@ impl Cores {
 /// A moment, and what was used until then.
 type Mark = (Instant, Cores);
 
-fn mark(servers: &Servers) -> Mark {
+pub(crate) fn mark(servers: &Servers) -> Mark {
     (Instant::now(), Cores::used(servers))
 }
 
@@ -127,14 +128,14 @@ fn mark(servers: &Servers) -> Mark {
 type Ended = Vec<(Instant, Duration, bool)>;
 
 /// Callers that write until it is dropped.
-struct Load {
+pub(crate) struct Load {
     callers: JoinSet<()>,
     ended: Arc<Mutex<Ended>>,
     error: Arc<Mutex<Option<String>>>,
 }
 
 impl Load {
-    fn start(client: &Node, callers: usize) -> Self {
+    pub(crate) fn start(client: &Node, callers: usize) -> Self {
         let (ended, error) =
             (Arc::<Mutex<Ended>>::default(), Arc::<Mutex<Option<String>>>::default());
         let mut set = JoinSet::new();
@@ -160,7 +161,11 @@ impl Load {
     }
 
     /// What ended in this time.
-    fn rates(&self, (from, used_before): Mark, (to, used): Mark) -> Result<Rates, String> {
+    pub(crate) fn rates(
+        &self,
+        (from, used_before): Mark,
+        (to, used): Mark,
+    ) -> Result<Rates, String> {
         let ended = self.ended.lock();
         let within = ended.iter().filter(|(at, _, _)| (from..to).contains(at));
         let mut micros = Vec::new();
@@ -194,12 +199,12 @@ impl Load {
         })
     }
 
-    async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.callers.shutdown().await;
     }
 }
 
-async fn connect(servers: &mut Servers) -> Result<Node, String> {
+pub(crate) async fn connect(servers: &mut Servers) -> Result<Node, String> {
     let give_up = Instant::now() + PATIENCE;
     loop {
         for server in &mut servers.servers {
@@ -227,10 +232,9 @@ async fn connect(servers: &mut Servers) -> Result<Node, String> {
 }
 
 /// Fills all partitions evenly; how many bytes each shard got.
-async fn fill(client: &Node, plan: &Plan) -> Result<BTreeMap<GroupId, u64>, String> {
+pub(crate) async fn fill(client: &Node, bytes: u64) -> Result<BTreeMap<GroupId, u64>, String> {
     let mut shards = BTreeMap::new();
-    // Three of four replicas of each value stay where they are... and all of a member's are a quarter of all.
-    let each = plan.moved_bytes * 4 / 3 / PARTITIONS;
+    let each = bytes / PARTITIONS;
     let mut fillers = JoinSet::new();
     for number in 0..PARTITIONS {
         let partition = client.partition(&partition(number));

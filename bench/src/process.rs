@@ -58,6 +58,15 @@ impl Server {
         }
     }
 
+    /// Whether a command has ended well. Fails with what it said if it has ended otherwise.
+    pub(crate) fn has_succeeded(&mut self) -> Result<bool, String> {
+        match self.child.try_wait() {
+            Ok(None) => Ok(false),
+            Ok(Some(status)) if status.success() => Ok(true),
+            Ok(Some(_)) | Err(_) => self.check().map(|()| false),
+        }
+    }
+
     /// Processor time that it used, in user and in kernel mode.
     pub(crate) fn cpu(&self) -> Duration {
         cpu_of(&format!("/proc/{}/stat", self.child.id()))

@@ -12,6 +12,7 @@
 //! | 7 | reading or writing a file or stream of the command itself failed |
 //! | 8 | the client's certificate does not give the right for the call |
 //! | 125 | a lock was lost, and the command under it was stopped |
+//! | 130 | a signal has cancelled a backup, a restore or a recovery |
 //!
 //! An error is one line on stderr that begins with `ring: `. A reader that closes our stdout early
 //! (`ring kv scan | head`) ends a client command quietly, with code 0. `ring lock` and `ring elect`

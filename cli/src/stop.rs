@@ -42,6 +42,8 @@ pub(crate) enum Code {
     Denied,
     /// A lock was lost, and the command under it was stopped.
     Lost,
+    /// A signal has cancelled a long call.
+    Cancelled,
     /// The command that ran under a lock ended with this code.
     Ended(u8),
 }
@@ -142,6 +144,7 @@ impl From<Code> for ExitCode {
             Code::Io => 7,
             Code::Denied => 8,
             Code::Lost => 125,
+            Code::Cancelled => 130,
             Code::Ended(code) => code,
         })
     }

@@ -2,15 +2,19 @@
 //!
 //! `tests/formats/N.tar.gz` is a data directory of the commit that froze format N. That of the
 //! present format is written by `RING_WRITE_FORMAT=1 cargo test -p tests --test formats`, once,
-//! before its issue is resolved.
+//! before its issue is resolved. From format 5 on, `N.ring` is a backup of that commit.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use libring::{Data, Error, Holder, Log, Node, Options, ProcOptions, Prune, Range, SemaphoreError};
+use libring::backup::{self, Control, NewMember};
+use libring::{Data, Error, Holder, Log, Node, Options, ProcOptions, Range, SemaphoreError};
+use ring_core::ids::GroupId;
+use ring_core::io::{Action, BackupAction};
 use ring_core::shard::PAYLOAD_VERSION;
+use ring_core::shard::backup::command::BackupStep;
 use tempfile::TempDir;
 
 /// A semaphore with a holder, a lock, keys that end in years, and what there was before.
@@ -69,10 +73,6 @@ async fn count(node: &Node, writer: u8, count: u8) -> Result<(), Error> {
 /// A topic without its first log, an open claim, and commits over several shards at all steps.
 #[tokio::test]
 async fn format_4_opens_whole() {
-    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
-        assert_eq!(PAYLOAD_VERSION, 4, "a later format has a file of its own");
-        write_4().await;
-    }
     let dir = unpacked(4);
     let node = Node::open(options(dir.path())).await.expect("it opens");
     let proc = node.find_proc("billing").await.expect("its name leads to it");
@@ -86,24 +86,60 @@ async fn format_4_opens_whole() {
     node.close().await.expect("it closes");
 }
 
-async fn write_4() {
+/// Another number of replicas and a backup under way; and the backup of a moment before.
+#[tokio::test]
+async fn format_5_opens_whole_and_its_backup_is_restored() {
+    if std::env::var_os("RING_WRITE_FORMAT").is_some() {
+        assert_eq!(PAYLOAD_VERSION, 5, "a later format has a file of its own");
+        write_5().await;
+    }
+    let dir = unpacked(5);
+    let (file, new) = (archive(5).with_file_name("5.ring"), dir.path().join("new"));
+    let restored = backup::restore(file, NewMember::at(new.join("data")), Control::default());
+    restored.await.expect("it is a backup");
+    for (dir, is_restored) in [(dir.path(), false), (&new, true)] {
+        let node = Node::open(options(dir)).await.expect("it opens");
+        let found =
+            node.partition("fruit").get("apple").await.expect("it runs").expect("it is there");
+        assert_eq!((&found.value[..], found.revision.0), (&b"red"[..], 1));
+        assert_eq!(node.read_replication().await, Ok(5));
+        let jobs = node.semaphore("jobs", None).read().await.expect("it is there");
+        assert_eq!((jobs.permits, jobs.active == 0), (2, is_restored));
+        let proc = node.find_proc("billing").await.expect("its name leads to it");
+        let claim =
+            proc.claim(9, Duration::ZERO).await.expect("it is active").expect("one is left");
+        assert_eq!((claim.logs.len(), claim.logs[0].id.seq), (1, 1));
+        count(&node, 0, 1).await.expect("no hold stays");
+        node.close().await.expect("it closes");
+    }
+}
+
+async fn write_5() {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let node = Node::open(options(dir.path())).await.expect("it opens");
-    let (orders, last) = (node.topic("orders"), |n| Prune { count: Some(n), ..Prune::default() });
-    orders.commit_all(["apple", "plum", "fig"]).await.expect("it commits");
-    orders.gc(last(2)).await.expect("it is there");
-    orders.retain(last(100), Duration::from_secs(30)).await.expect("it is there");
-    let endless = ProcOptions { reclaim_timeout: None, ..ProcOptions::default() };
-    drop(orders.proc("billing", endless).claim(1, Duration::ZERO).await.expect("it is made"));
-    let writer = node.clone();
-    tokio::spawn(async move {
-        while writer.commit(PARTITIONS.map(|topic| (String::from(topic), "x"))).await.is_ok() {}
-    });
-    while node.topic(PARTITIONS[0]).length().await.unwrap_or(0) < 10 {}
-    while node.metrics().await.expect("it runs").transactions.prepared == 0 {}
+    let (day, orders) = (Duration::from_secs(86_400), node.topic("orders"));
+    node.set_replication(5).await.expect("it is a number");
+    node.partition("fruit").put_for("apple", "red", day).await.expect("it is written");
+    node.semaphore("jobs", 2).with_lease(day).acquire_as("ada").await.expect("it is free");
+    orders.commit_all(["plum", "fig"]).await.expect("it commits");
+    let claim = orders.proc("billing", ProcOptions::default()).claim(1, day).await;
+    claim.expect("it is made").expect("there are logs").ack().await.expect("it is open");
+    count(&node, 0, 0).await.expect("it commits");
+    node.backup(archive(5).with_file_name("5.ring"), Control::default())
+        .await
+        .expect("it is taken");
+    let (tell, told) = std::sync::mpsc::channel();
+    for (id, step) in [(1, BackupStep::Hold), (1, BackupStep::Pin), (2, BackupStep::Hold)] {
+        let (action, tell) = (
+            Action::Backup { shard: GroupId(1), id, action: BackupAction::Step(step) },
+            tell.clone(),
+        );
+        node.submit("", action, None, move |_, result| drop(tell.send(result))).expect("it runs");
+        told.recv().expect("it ends").expect("it is answered");
+    }
     node.close().await.expect("it closes");
     let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(archive(4)).arg("-C").arg(dir.path()).arg(".");
+    tar.arg("-czf").arg(archive(5)).arg("-C").arg(dir.path()).arg(".");
     assert!(tar.status().expect("there is a tar").success());
 }
 

@@ -3,7 +3,7 @@
 //! The `sh` blocks of a page are typed in order, in one directory; programs that stay run until
 //! their section ends. Behind ` # ` stands the last line that a command prints. A `toml` block is a
 //! file, which the text before it names. Rust blocks are doctests of this crate, C programs are in
-//! `c.rs`, and what is for several machines is in `tls.rs`.
+//! `c.rs`, and what is for several machines is in `tls.rs`. `# Destroyed: NAME` kills a member.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,6 +28,12 @@ fn every_command_of_the_command_line_page_works() {
 #[test]
 fn the_clusters_of_the_pages_form() {
     type_page("docs/clusters.md");
+}
+
+#[test]
+fn a_backup_is_taken_and_each_disaster_has_its_way_out() {
+    type_page("docs/backups.md");
+    type_page("docs/disasters.md");
 }
 
 #[test]
@@ -172,10 +178,13 @@ impl User {
             match &*block.language {
                 "toml" => self.save(&block),
                 "sh" => {
-                    let lines = block.text.lines();
-                    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-                        self.type_line(&self.own(line), &mut running);
-                        typed += 1;
+                    for line in block.text.lines().filter(|line| !line.is_empty()) {
+                        if let Some(name) = line.strip_prefix("# Destroyed: ") {
+                            running.retain(|(line, _)| !line.contains(&format!(" --name {name} ")));
+                        } else if !line.starts_with('#') {
+                            self.type_line(&self.own(line), &mut running);
+                            typed += 1;
+                        }
                     }
                 }
                 _ => {}

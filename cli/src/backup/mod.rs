@@ -212,7 +212,7 @@ fn stop(what: &str, error: &BackupError) -> Stop {
         | BackupError::TwoClusters(..)
         | BackupError::SameMember(..) => Code::Usage,
         BackupError::Open(_) => Code::Member,
-        BackupError::Cancelled => Code::Ended(130),
+        BackupError::Cancelled => Code::Cancelled,
         BackupError::Io { .. } | _ => Code::Io,
     };
     Stop::new(code, format!("{what}: {error}"))

@@ -89,7 +89,7 @@ fn recover_from(
     let mut remains = dirs.iter().map(|dir| read(dir)).collect::<Result<Vec<_>, _>>()?;
     let old = cluster_of(dirs, &remains)?;
     let doubted = doubted(dirs, &remains, &old)?;
-    let mut site = Site::open(member, old.name.clone(), old.shards, old.replication)?;
+    let mut site = Site::open(member, old.name.clone(), old.shards, replication(&remains, &old))?;
     let (mut shards, mut tails, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
     for shard in old.groups() {
         let (from, index, last_ms, dropped) = Default::default();
@@ -163,4 +163,13 @@ fn doubted(
         }
     }
     Ok(doubted)
+}
+
+/// The old cluster's first number of replicas, or more if its newest table gives a shard more.
+fn replication(remains: &[Remains<Untouched>], old: &Genesis) -> u32 {
+    let tables = remains.iter().filter_map(|one| one.log.table.as_deref());
+    let newest = tables.max_by_key(|table| table.version);
+    let voters =
+        old.groups().filter_map(|shard| newest?.group(shard)?.voters.len().try_into().ok());
+    voters.fold(old.replication, u32::max)
 }

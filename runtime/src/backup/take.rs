@@ -27,22 +27,29 @@ impl Node {
         control: Control,
     ) -> Result<Summary, BackupError> {
         let (node, target) = (self.clone(), to.into());
+        // The data is worth saving also while the registry has no majority.
+        let replication = self.read_replication().await.unwrap_or_else(|_| self.replication());
         let take = move |job: &mut Job<'_>| {
             let mut output = Output::open(target)?;
-            let summary = node.take_backup(&mut output, job)?;
+            let summary = node.take_backup(replication, &mut output, job)?;
             output.finish().map(|()| summary)
         };
         control.run(take).await
     }
 
-    fn take_backup(&self, output: &mut Output, job: &mut Job<'_>) -> Result<Summary, BackupError> {
+    fn take_backup(
+        &self,
+        replication: u32,
+        output: &mut Output,
+        job: &mut Job<'_>,
+    ) -> Result<Summary, BackupError> {
         let (shared, clock) = (&self.inner.shared, self.inner.shared.clock);
         let genesis = shared.events.genesis().expect("a node that is up knows its cluster");
         let header = Header {
             cluster: genesis.name.clone(),
             cluster_id: genesis.cluster,
             shards: genesis.shards,
-            replication: self.replication(),
+            replication,
             begun_ms: clock.now().wall_ms,
         };
         let mut taker = Taker::new(clock.instant(), header, draw()?, shared.options.deadline);
