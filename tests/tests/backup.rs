@@ -69,7 +69,7 @@ impl Acknowledged {
 }
 
 fn acquire(members: &Members, more: &str) -> u64 {
-    let held = parsed(&run(members, &format!("sem acquire job --lease 1h --json{more}")));
+    let held = parsed(&run(members, &format!("sem acquire job --lease 60m --json{more}")));
     held["token"].as_u64().expect("a token")
 }
 
@@ -105,8 +105,8 @@ fn three_members_under_load_are_backed_up_and_destroyed_and_five_are_restored() 
 fn two_of_three_members_are_destroyed_and_the_third_is_recovered() {
     let mut old = Members::new(3, 8);
     old.start_all();
-    destroy(&mut old, 0);
     let load = load(&old);
+    destroy(&mut old, 0);
     let acknowledged = Acknowledged::of(&old, &load);
     destroy(&mut old, 1);
     let (mut new, left) = (Members::joining(1, 64), old.data(2));

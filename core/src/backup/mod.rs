@@ -1,4 +1,5 @@
-//! Backups, and new clusters from what an old one has left. `docs/design/backups.md` describes them.
+//! Backups, and new clusters from what an old one has left. `docs/design/backups.md` describes
+//! them.
 //!
 //! | file | what it is |
 //! |---|---|

@@ -28,7 +28,8 @@ pub struct Progress {
 }
 
 impl Control {
-    /// Tells `listener` the progress at the start and then ten times a second, on the call's thread.
+    /// Tells `listener` the progress at the start and then ten times a second, on the call's
+    /// thread.
     #[must_use]
     pub fn on_progress(listener: impl Fn(Progress) + Send + Sync + 'static) -> Self {
         Self { listener: Some(Arc::new(listener)), ..Self::default() }

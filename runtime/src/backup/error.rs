@@ -46,6 +46,8 @@ pub enum BackupError {
     SameMember(PathBuf, PathBuf),
     /// Its [`Control`](super::Control) has cancelled the call.
     Cancelled,
+    /// This has stopped the restore of a partition, which may have some of its keys by now.
+    Partly(Box<Self>),
 }
 
 impl BackupError {
@@ -110,6 +112,9 @@ impl fmt::Display for BackupError {
                 one.display(),
                 other.display()
             ),
+            Self::Partly(why) => {
+                write!(f, "the partition may be restored in part ({why}): repeat it with --replace")
+            }
             Self::Cancelled => f.write_str("it was cancelled"),
         }
     }

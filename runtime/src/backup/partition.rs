@@ -35,11 +35,11 @@ impl Partition {
     /// says how many they are. Keys with a time to live get what they had left; those that lived
     /// with a node are left out.
     ///
-    /// The whole file is checked before anything changes. The keys then arrive in batches, in order,
-    /// so readers may see a mix: stop the partition's writers first.
+    /// The whole file is checked before anything changes. The keys then arrive in batches, in
+    /// order, so readers may see a mix: stop the partition's writers first.
     ///
     /// # Errors
-    /// See [`BackupError`]. After one in the middle, repeat the call with `replace`.
+    /// After any [`BackupError`] but [`BackupError::Partly`] the partition is as it was.
     pub async fn restore(
         &self,
         file: impl Into<PathBuf>,
@@ -71,11 +71,17 @@ fn restore(
         return Err(BackupError::NotEmpty(into.name().into()));
     }
     let ends = survey(input()?, name, &into.shared().options.limits, job)?;
-    let (from, batch, bytes, keys) = Default::default();
-    let mut copy = Copy { into, name, replace: how.replace, ends, from, batch, bytes, keys };
-    input()?.read(job, |piece, job| executor.block_on(copy.piece(&piece, job)))?;
-    executor.block_on(copy.remove_others(&BTreeMap::new(), Range::all(), job))?;
-    Ok(copy.keys)
+    let (from, batch, bytes, keys, has_written) = Default::default();
+    let mut copy =
+        Copy { into, name, replace: how.replace, ends, from, batch, bytes, keys, has_written };
+    let copied = input()?
+        .read(job, |piece, job| executor.block_on(copy.piece(&piece, job)))
+        .and_then(|_| executor.block_on(copy.remove_others(&BTreeMap::new(), Range::all(), job)));
+    match copied {
+        Ok(()) => Ok(copy.keys),
+        Err(error) if copy.has_written => Err(BackupError::Partly(error.into())),
+        Err(error) => Err(error),
+    }
 }
 
 /// Checks the backup, and answers the time that each key of the partition has left, if it ends.
@@ -125,6 +131,8 @@ struct Copy<'a> {
     batch: Vec<Change<Bytes>>,
     bytes: usize,
     keys: u64,
+    /// Whether any change may have happened.
+    has_written: bool,
 }
 
 impl Copy<'_> {
@@ -152,7 +160,10 @@ impl Copy<'_> {
             let puts = some.iter().cloned().map(async |(into, key, value, left)| {
                 into.put_for(key, value, left).await.map(drop)
             });
-            JoinSet::from_iter(puts).join_all().await.into_iter().collect::<Result<(), _>>()?;
+            let puts = JoinSet::from_iter(puts).join_all().await;
+            puts.iter().for_each(|put| self.note(put));
+            puts.into_iter().collect::<Result<(), _>>()?;
+            job.go_on()?;
         }
         Ok(self.flush().await?)
     }
@@ -190,11 +201,17 @@ impl Copy<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), Error> {
-        if !self.batch.is_empty() {
-            self.bytes = 0;
-            self.into.batch(std::mem::take(&mut self.batch)).await?;
+        if self.batch.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        self.bytes = 0;
+        let written = self.into.batch(std::mem::take(&mut self.batch)).await.map(drop);
+        self.note(&written);
+        written
+    }
+
+    fn note(&mut self, written: &Result<(), Error>) {
+        self.has_written |= !written.as_ref().is_err_and(Error::certainly_not);
     }
 }
 

@@ -57,8 +57,8 @@ pub enum Missing {
 }
 
 /// Founds a cluster of one member from the newest state of each shard in `dirs`, as
-/// [`restore`](super::restore()) does from a backup. Their members must be stopped. Nothing in these
-/// directories changes.
+/// [`restore`](super::restore()) does from a backup. Their members must be stopped. Nothing in
+/// these directories changes.
 ///
 /// # Errors
 /// See [`BackupError`]. A damaged directory is named: leave it out.

@@ -41,7 +41,8 @@ pub struct NewMember {
 /// New revisions and tokens are greater than any that the old cluster has given.
 ///
 /// # Errors
-/// See [`BackupError`]. No member starts on an unfinished directory, and a restore may use it again.
+/// See [`BackupError`]. No member starts on an unfinished directory, and a restore may use it
+/// again.
 pub async fn restore(
     from: impl Into<Source>,
     member: NewMember,

@@ -101,7 +101,8 @@ impl Part {
         self.cached += bytes.len();
         if self.cached >= CACHED_MAX {
             self.cached = 0;
-            // Gigabytes in one last sync would hold up the logs on the same disk. It is only advice.
+            // Gigabytes in one last sync would hold up the logs on the same disk. It is only
+            // advice.
             #[cfg(target_os = "linux")]
             let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
         }

@@ -1,6 +1,7 @@
 //! A shard's keys outside of a cluster: how they are read and checked, and what they mean.
 //!
-//! They are pairs of suffix and value, as in the chunks of a snapshot, with the shard's state first.
+//! They are pairs of suffix and value, as in the chunks of a snapshot, with the shard's state
+//! first.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
