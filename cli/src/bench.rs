@@ -331,10 +331,10 @@ fn error_kind(error: &Error) -> &'static str {
     match error {
         Error::Refused(_)
         | Error::Leave(_)
-        | Error::Denied(_)
         | Error::Track(_)
         | Error::Semaphore(_)
         | Error::Topic(_) => "refused",
+        Error::Denied(_) => "denied by the certificate",
         Error::Request(failure) if failure.is_outcome_unknown() => "outcome unknown",
         Error::Request(_) => "request failed",
         Error::Failed(Failure::Deadline) => "deadline, did not happen",

@@ -109,13 +109,8 @@ fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
     let path = dir.join(DATAGRAM_FILE);
     let text = read(&path)?;
     let (next, step) = datagram::rotate(&text).map_err(|e| bad(&path, &e.to_string()))?;
-    let mut copies = Vec::new();
-    for entry in fs::read_dir(dir.join(MEMBERS)).into_iter().flatten().flatten() {
-        let copy = entry.path().join(DATAGRAM_FILE);
-        if copy.exists() {
-            copies.push(copy);
-        }
-    }
+    let mut copies: Vec<PathBuf> = places(dir)?.iter().map(|it| it.join(DATAGRAM_FILE)).collect();
+    copies.retain(|copy| copy.exists());
     // The own one last: a rotation that was cut short is the same step again.
     copies.push(path.clone());
     for copy in copies {

@@ -122,7 +122,6 @@ impl Right {
     pub fn of_message(message: &Message) -> Self {
         match message {
             Message::Hello(_)
-            | Message::Refuse(_)
             | Message::Ping
             | Message::Pong
             | Message::TableVersion(_)
@@ -142,6 +141,7 @@ impl Right {
             }
             // Members send these. From a client they could pass for a member's answer.
             Message::Welcome(_)
+            | Message::Refuse(_)
             | Message::Founding(_)
             | Message::Gather(_)
             | Message::Raft(_)

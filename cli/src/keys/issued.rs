@@ -45,7 +45,7 @@ impl Issued {
             && !self.text.contains(text.trim())
             && Certificate::parse_all(&path, &text).is_ok_and(|all| !all.is_empty())
         {
-            self.text = format!("{}\n{}", text.trim(), self.text);
+            self.text.extend([text.trim(), "\n"]);
         }
         let mut all = Certificate::parse_all(&self.dir.join(ISSUED_FILE), &self.text)?;
         all.retain(|it| it.subject.role == role && it.subject.name == name);
@@ -53,6 +53,8 @@ impl Issued {
             let (role, dir) = (role.as_str(), self.dir.display());
             usage(&format!("--{role} {name:?}: {dir} has no certificate of it: correct the name"))
         })?;
+        // A copy with other line ends is the same certificate.
+        all.retain(|it| it.pem.contents != newest.pem.contents);
         Ok((newest, all))
     }
 }

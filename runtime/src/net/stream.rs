@@ -38,7 +38,6 @@ impl Peer {
             dialled,
             proof: None,
             own_right: Right::Admin,
-
             must_be_member: false,
         }
     }

@@ -209,13 +209,9 @@ impl fmt::Display for Fault {
                 "its certificate is of another authority: make its keys where those of this \
                  cluster were made (`ring keys add`)"
             ),
-            Self::BadCertificate { problem } if problem == REVOKED => write!(
-                f,
-                "its certificate was revoked: it is let in with a new one only (`ring keys renew`)"
-            ),
             Self::BadCertificate { problem } => write!(
                 f,
-                "its certificate cannot be used: {problem}; make it a new one (`ring keys add`)"
+                "its certificate cannot be used: {problem}; make it a new one (`ring keys renew`)"
             ),
             Self::OtherCluster { certificate } => write!(
                 f,

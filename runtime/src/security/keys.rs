@@ -416,6 +416,7 @@ fn warn_if_open(_: &Path) {}
 
 /// A certificate that expires within this is told of.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
+/// How often a warning about keys is repeated.
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
 /// The last second of the year 9999, after which no certificate ends (RFC 5280, section 4.1.2.5).
 const NEVER: Duration = Duration::from_secs(253_402_300_799);
