@@ -93,6 +93,8 @@
 #define RING_OP_HOLDERS 26
 #define RING_OP_OBSERVE 27
 #define RING_OP_TRANSACT 28
+#define RING_OP_REPLICATION 47
+#define RING_OP_SET_REPLICATION 48
 #define RING_EXCLUSIVE 1
 #define RING_SHARED 2
 #define RING_LEAD 4
@@ -160,6 +162,14 @@
 #define RING_STEP_APPEND 6
 #define RING_STEP_ACK 7
 #define RING_EV_LOG 32
+#define RING_BACKUP_TAKE 1
+#define RING_BACKUP_CHECK 2
+#define RING_BACKUP_LIST 3
+#define RING_BACKUP_RESTORE 4
+#define RING_BACKUP_RESTORE_PARTITION 5
+#define RING_BACKUP_RECOVER 6
+#define RING_REPLACE 1
+#define RING_EV_PROGRESS 33
 #define RING_ABI 0
 typedef struct ring_core_t ring_core_t;
 typedef struct ring_cq_t ring_cq_t;
@@ -300,6 +310,21 @@ typedef struct {
 } ring_op_t;
 typedef struct {
   uint32_t size;
+  uint32_t kind;
+  uint64_t tag;
+  uint32_t flags;
+  uint32_t replication;
+  ring_bytes_t file;
+  ring_bytes_t data_dir;
+  ring_bytes_t name;
+  ring_bytes_t cluster;
+  ring_bytes_t partition;
+  ring_bytes_t source;
+  const ring_bytes_t *dirs;
+  size_t n_dirs;
+} ring_backup_t;
+typedef struct {
+  uint32_t size;
   uint32_t flags;
   ring_bytes_t name;
   ring_bytes_t cluster;
@@ -362,6 +387,8 @@ typedef struct {
 #define RING_NO_CLAIM -32
 #define RING_COLLECTED -33
 #define RING_DENIED -34
+#define RING_BAD_BACKUP -35
+#define RING_EXISTS -36
 uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);
@@ -406,6 +433,12 @@ ring_status_t ring_stream_credit(ring_node_t *n,
 ring_status_t ring_stream_reset(ring_node_t *n,
                                 ring_id_t s,
                                 uint32_t ways);
+ring_status_t ring_backup_start(ring_node_t *n,
+                                ring_cq_t *cq,
+                                const ring_backup_t *job,
+                                ring_id_t *id,
+                                ring_error_t *err);
+ring_status_t ring_backup_cancel(ring_cq_t *cq, ring_id_t id);
 ring_status_t ring_core_open(const ring_core_options_t *o, ring_core_t **out, ring_error_t *err);
 ring_status_t ring_core_input(ring_core_t *c, uint64_t now_ns, const ring_input_t *input);
 ring_status_t ring_core_submit(ring_core_t *c,

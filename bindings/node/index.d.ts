@@ -381,6 +381,10 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   join(addresses: string | string[], options?: CallOptions): Promise<void>;
   leave(): Promise<void>;
   tellToLeave(member: MemberId, options?: CallOptions & { force?: boolean }): Promise<MemberStatus>;
+  /** Asks the cluster how many replicas each shard is to have. */
+  replication(options?: CallOptions): Promise<number>;
+  /** Sets how many replicas each shard is to have, 1 to 9. They move afterwards. */
+  setReplication(replicas: number, options?: CallOptions): Promise<void>;
   /** Copies the whole cluster to a file while calls go on. */
   backup(file: Path, options?: BackupOptions): Promise<BackupSummary>;
   slot(key: Bytes): number;

@@ -165,7 +165,7 @@ pub unsafe extern "C" fn ring_node_open(
 }
 
 /// Begins to close a node: nothing more is accepted. Scans, watches, handlers and tracks are
-/// cancelled, as are backups, restores, ranges, tails and waits for claims and procs; requests that
+/// cancelled, as are jobs, ranges, tails and waits for claims and procs; requests that
 /// were handed out are answered for the host, RING_CODE_DROPPED; what else is under way ends by itself, or at
 /// `timeout_ns` with the node (negative: as long as it takes; every operation has its deadline). Then streams break,
 /// everything is written, and RING_EV_CLOSED comes to `cq` with `tag`: the last event of the node, in any queue. Nobody

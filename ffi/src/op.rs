@@ -30,11 +30,12 @@ use crate::types::{
     RING_LOCAL, RING_NEXT, RING_ONCE, RING_ONE_WAY, RING_OP_ACQUIRE, RING_OP_BATCH, RING_OP_CAS,
     RING_OP_CREATE, RING_OP_DELETE, RING_OP_DESTROY, RING_OP_GET, RING_OP_HANDLE, RING_OP_HOLDERS,
     RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS, RING_OP_METRICS, RING_OP_OBSERVE,
-    RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW, RING_OP_REPLICA, RING_OP_REQUEST,
-    RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE, RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT,
-    RING_OP_WATCH, RING_PREFIX, RING_REMOVE, RING_REST, RING_REVERSE, RING_SHARED, RING_STREAMS,
-    RING_TO_LEADER, RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP, RING_WITH_CLIENTS,
-    ring_bytes_t, ring_change_t, ring_op_t, ring_pair_t, ring_stream_t,
+    RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW, RING_OP_REPLICA,
+    RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE,
+    RING_OP_SET_REPLICATION, RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT, RING_OP_WATCH,
+    RING_PREFIX, RING_REMOVE, RING_REST, RING_REVERSE, RING_SHARED, RING_STREAMS, RING_TO_LEADER,
+    RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP, RING_WITH_CLIENTS, ring_bytes_t,
+    ring_change_t, ring_op_t, ring_pair_t, ring_stream_t,
 };
 
 /// An operation, read whole: nothing in it points to the host's memory but the partition's name.
@@ -289,26 +290,21 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
             known(0)?;
             return Ok(What::Status(member(op.target)));
         }
-        RING_OP_OWNERS => {
-            known(0)?;
-            let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
-            return Ok(What::Ask(Question::Owners { key: copy(op.key, "key")?, count }));
-        }
-        RING_OP_MEMBERS => {
-            known(RING_WITH_CLIENTS)?;
-            let with_clients = op.flags & RING_WITH_CLIENTS != 0;
-            return Ok(What::Ask(Question::Members { with_clients }));
-        }
         RING_OP_LEAVE => {
             known(RING_FORCE)?;
             let force = op.flags & RING_FORCE != 0;
             return Ok(What::Leave { member: member(op.target), force });
         }
         RING_OP_INFO => known(0).map(|()| Action::Info)?,
+        RING_OP_REPLICATION => known(0).map(|()| Action::Replication)?,
+        RING_OP_SET_REPLICATION => {
+            known(0)?;
+            Action::SetReplication { replicas: u32::try_from(op.limit).unwrap_or(u32::MAX) }
+        }
         RING_OP_WATCH | RING_OP_REQUEST | RING_OP_RESPOND | RING_OP_HANDLE | RING_OP_TRACK
         | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_ACQUIRE
         | RING_OP_RENEW | RING_OP_RELEASE | RING_OP_CREATE | RING_OP_DESTROY | RING_OP_HOLDERS
-        | RING_OP_OBSERVE => {
+        | RING_OP_OBSERVE | RING_OP_OWNERS | RING_OP_MEMBERS => {
             // SAFETY: the caller's.
             return unsafe { read_own(op) };
         }
@@ -376,6 +372,16 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
         RING_OP_REPLICA => {
             known(0)?;
             Ok(What::Track(copy(op.key, "key")?, Awaited::Coming))
+        }
+        RING_OP_OWNERS => {
+            known(0)?;
+            let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
+            Ok(What::Ask(Question::Owners { key: copy(op.key, "key")?, count }))
+        }
+        RING_OP_MEMBERS => {
+            known(RING_WITH_CLIENTS)?;
+            let with_clients = op.flags & RING_WITH_CLIENTS != 0;
+            Ok(What::Ask(Question::Members { with_clients }))
         }
         RING_OP_METRICS => {
             known(0)?;

@@ -25,6 +25,7 @@ pub const RING_NOT_LEADER: ring_status_t = -7;
 /// the key already. RING_OP_CREATE, RING_OP_ACQUIRE: the semaphore has another number of permits, `a`; the name stands for
 /// something else; or the holder has the lock shared, and asks for it alone.
 /// RING_OP_TRANSACT: the condition of step `a` does not hold.
+/// RING_BACKUP_RECOVER: two directories belong to two clusters, or to one member.
 pub const RING_CONFLICT: ring_status_t = -8;
 /// The write may have happened, or may still happen. Repeating it may do it twice.
 pub const RING_OUTCOME_UNKNOWN: ring_status_t = -9;
@@ -37,6 +38,7 @@ pub const RING_PANICKED: ring_status_t = -12;
 /// The memory given is too small for what must go there.
 pub const RING_TOO_SMALL: ring_status_t = -13;
 /// No such key, no such semaphore, or no logs to claim.
+/// Of a job: the backup lacks the partition, or a directory is not a member's.
 pub const RING_NOT_FOUND: ring_status_t = -14;
 /// The member has halted: it met something that it must not go on with. Nothing happened.
 pub const RING_HALTED: ring_status_t = -15;

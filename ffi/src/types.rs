@@ -413,6 +413,7 @@ pub struct ring_op_t {
     pub expect: u64,
     /// RING_OP_SCAN: most keys; 0: all. RING_OP_OWNERS: most members; 0: 1. RING_OP_HANDLE: most requests in the
     /// queue; 0: 1,024. RING_OP_CREATE, RING_OP_ACQUIRE: the semaphore's permits.
+    /// RING_OP_SET_REPLICATION: the replicas.
     pub limit: u64,
     /// The name of the partition, semaphore, lock or election, UTF-8. One that is no partition lives in the shard of a
     /// partition when its name begins with "{partition}".
@@ -575,6 +576,10 @@ pub const RING_OP_OBSERVE: u16 = 27;
 /// in the way until the time was up. After RING_OUTCOME_UNKNOWN a lease that a step releases must
 /// not be relied on.
 pub const RING_OP_TRANSACT: u16 = 28;
+/// Asks the cluster how many replicas each shard is to have. DONE: `a` is the number.
+pub const RING_OP_REPLICATION: u16 = 47;
+/// Sets that number to `limit`, 1 to 9. DONE when it is durable; replicas move afterwards.
+pub const RING_OP_SET_REPLICATION: u16 = 48;
 
 /// In `more_flags`. RING_OP_ACQUIRE: a lock, alone.
 pub const RING_EXCLUSIVE: u32 = 1;

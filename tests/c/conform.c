@@ -4,7 +4,7 @@
  * operation serves the requests that come meanwhile, and keeps what belongs to other operations. */
 #include "check.h"
 
-enum { TEXT = 4096, WORDS = 32, NODES = 4, HANDLERS = 16, KEPT = 256, ANSWERED = 1, HANDLER = 1000 };
+enum { TEXT = 4096, WORDS = 32, NODES = 5, HANDLERS = 16, KEPT = 256, ANSWERED = 1, HANDLER = 1000 };
 
 static const char *const CALLS[][2] = {
     {"open", "ring_node_open"},
@@ -690,6 +690,7 @@ static void list_members(const ring_event_t *ev) {
 #include "conform_semaphore.h"
 #include "conform_topic.h"
 #include "conform_transaction.h"
+#include "conform_backup.h"
 
 static void cluster(member_t *on) {
   ring_event_t ev = {0};
@@ -732,8 +733,8 @@ static void make_call(void) {
   member_t *on = members;
   if (is("calls")) {
     for (size_t k = 0; k < sizeof CALLS / sizeof *CALLS; k++) put_bytes(CALLS[k][0], ring_text(CALLS[k][1]));
-    for (const struct topic_call *call = TOPIC_CALLS; call->name; call++)
-      put_bytes(call->name, ring_text(call->spelled));
+    spell(TOPIC_CALLS);
+    spell(BACKUP_CALLS);
     return;
   }
   while (on->node && strcmp(on->name, raw("on")) != 0) on++;
@@ -745,7 +746,7 @@ static void make_call(void) {
     ring_event_t ev = take(last_tag, 0);
     CHECK(ev.kind == RING_EV_CLOSED);
   } else if (!partition(on) && !ring(on) && !handling(on) && !asking(on) && !semaphore(on) &&
-             !transaction(on) && !topic(on)) {
+             !transaction(on) && !make_listed(on, TOPIC_CALLS) && !make_listed(on, BACKUP_CALLS)) {
     cluster(on);
   }
 }

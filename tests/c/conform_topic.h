@@ -143,43 +143,47 @@ static void with_topic(member_t *on, uint16_t code) {
   perform(on, op);
 }
 
-#define TOPIC_CALL(name, code, make) {name, #code, code, make}
-static const struct topic_call {
+#define LISTED(name, code, make) {name, #code, code, make}
+static const struct listed_call {
   const char *name, *spelled;
   uint16_t code;
   void (*make)(member_t *on, uint16_t code);
 } TOPIC_CALLS[] = {
-    TOPIC_CALL("commit", RING_OP_COMMIT, with_topic),
-    TOPIC_CALL("commit_all", RING_OP_COMMIT, with_logs),
-    TOPIC_CALL("commit_many", RING_OP_COMMIT, with_logs),
-    TOPIC_CALL("range", RING_OP_RANGE, with_topic),
-    TOPIC_CALL("revrange", RING_OP_RANGE, with_topic),
-    TOPIC_CALL("tail", RING_OP_TAIL, with_topic),
-    TOPIC_CALL("length", RING_OP_TOPICS, with_topic),
-    TOPIC_CALL("topics", RING_OP_TOPICS, with_topic),
-    TOPIC_CALL("gc", RING_OP_GC, with_topic),
-    TOPIC_CALL("retain", RING_OP_RETAIN, with_topic),
-    TOPIC_CALL("procs", RING_OP_PROCS, with_topic),
-    TOPIC_CALL("proc_create", RING_OP_PROC_CREATE, with_procs),
-    TOPIC_CALL("claim", RING_OP_CLAIM, with_procs),
-    TOPIC_CALL("available", RING_OP_CLAIM, with_procs),
-    TOPIC_CALL("ack", RING_OP_ACK, with_logs),
-    TOPIC_CALL("ack_commit", RING_OP_ACK, with_logs),
-    TOPIC_CALL("reclaim", RING_OP_RECLAIM, with_logs),
-    TOPIC_CALL("give_back", RING_OP_GIVE_BACK, with_logs),
-    TOPIC_CALL("inspect", RING_OP_PROC_INSPECT, with_topic),
-    TOPIC_CALL("disable", RING_OP_PROC_DISABLE, with_topic),
-    TOPIC_CALL("resume", RING_OP_PROC_RESUME, with_topic),
-    TOPIC_CALL("proc_destroy", RING_OP_PROC_DESTROY, with_topic),
-    TOPIC_CALL("find_proc", RING_OP_PROC_INSPECT, with_topic),
-    TOPIC_CALL("wait_for_procs", RING_OP_WAIT_FOR_PROCS, with_procs),
-    TOPIC_CALL("subscribe", RING_OP_SUBSCRIBE, with_procs),
-    TOPIC_CALL("processor", RING_OP_CLAIM, with_procs),
+    LISTED("commit", RING_OP_COMMIT, with_topic),
+    LISTED("commit_all", RING_OP_COMMIT, with_logs),
+    LISTED("commit_many", RING_OP_COMMIT, with_logs),
+    LISTED("range", RING_OP_RANGE, with_topic),
+    LISTED("revrange", RING_OP_RANGE, with_topic),
+    LISTED("tail", RING_OP_TAIL, with_topic),
+    LISTED("length", RING_OP_TOPICS, with_topic),
+    LISTED("topics", RING_OP_TOPICS, with_topic),
+    LISTED("gc", RING_OP_GC, with_topic),
+    LISTED("retain", RING_OP_RETAIN, with_topic),
+    LISTED("procs", RING_OP_PROCS, with_topic),
+    LISTED("proc_create", RING_OP_PROC_CREATE, with_procs),
+    LISTED("claim", RING_OP_CLAIM, with_procs),
+    LISTED("available", RING_OP_CLAIM, with_procs),
+    LISTED("ack", RING_OP_ACK, with_logs),
+    LISTED("ack_commit", RING_OP_ACK, with_logs),
+    LISTED("reclaim", RING_OP_RECLAIM, with_logs),
+    LISTED("give_back", RING_OP_GIVE_BACK, with_logs),
+    LISTED("inspect", RING_OP_PROC_INSPECT, with_topic),
+    LISTED("disable", RING_OP_PROC_DISABLE, with_topic),
+    LISTED("resume", RING_OP_PROC_RESUME, with_topic),
+    LISTED("proc_destroy", RING_OP_PROC_DESTROY, with_topic),
+    LISTED("find_proc", RING_OP_PROC_INSPECT, with_topic),
+    LISTED("wait_for_procs", RING_OP_WAIT_FOR_PROCS, with_procs),
+    LISTED("subscribe", RING_OP_SUBSCRIBE, with_procs),
+    LISTED("processor", RING_OP_CLAIM, with_procs),
     {NULL, NULL, 0, NULL},
 };
 
-static int topic(member_t *on) {
-  const struct topic_call *call = TOPIC_CALLS;
+static void spell(const struct listed_call *call) {
+  for (; call->name; call++) put_bytes(call->name, ring_text(call->spelled));
+}
+
+/* Makes the call if the list has it. */
+static int make_listed(member_t *on, const struct listed_call *call) {
   while (call->name && !is(call->name)) call++;
   if (call->name) call->make(on, call->code);
   return call->name != NULL;

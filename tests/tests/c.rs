@@ -22,8 +22,9 @@ struct Case {
     valgrind: bool,
 }
 
-const CASES: [Case; 21] = [
+const CASES: [Case; 22] = [
     Case { name: "arguments", arguments: &[], valgrind: true },
+    Case { name: "backup", arguments: &["DIR"], valgrind: true },
     Case { name: "callback", arguments: &[], valgrind: true },
     Case { name: "cancel", arguments: &[], valgrind: false },
     Case { name: "close", arguments: &[], valgrind: true },
@@ -174,6 +175,7 @@ fn what_the_documents_show_works() {
     assert_eq!(exit.ok(), "apple is red\npear is green\nplum is blue\n");
 
     place.type_program(include_str!("../../docs/c.md"), "## Quick start");
+    place.type_program(include_str!("../../docs/c.md"), "## Backups");
     place.type_program(include_str!("../../docs/requests.md"), "## In C");
     let (lock, _) = block(include_str!("../../docs/semaphores.md"), "c");
     let lock = place.compile(&place.write("lock.c", lock), "c99", "lock");

@@ -97,8 +97,10 @@ fn all_calls(language: &str, driver: Command) {
     let mut known = BTreeMap::from([
         (String::from("address"), ports.address(0)),
         (String::from("own"), ports.address(3)),
-        (String::from("data"), data.path().join("d").to_string_lossy().into_owned()),
     ]);
+    for name in ["data", "file", "restored", "recovered"] {
+        known.insert(name.into(), data.path().join(name).to_string_lossy().into_owned());
+    }
     let mut driver = Driver::start(driver);
     let mut made = 0;
     for (number, line) in (1..).zip(CALLS.lines()) {

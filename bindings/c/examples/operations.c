@@ -384,6 +384,14 @@ static void remove_logs(void) {
   succeed(op);
 }
 
+/* Each shard is to have five replicas, once there are enough members. */
+static void replication(void) {
+  ring_op_t op = ring_op(RING_OP_SET_REPLICATION);
+  op.limit = 5;
+  succeed(op);
+  must(succeed(ring_op(RING_OP_REPLICATION)) == 5, "five replicas");
+}
+
 int main(void) {
   ring_error_t err = {sizeof err, RING_OK, 0, ""};
   ring_options_t options;
@@ -412,6 +420,7 @@ int main(void) {
   procs();
   subscribe();
   remove_logs();
+  replication();
   tell(RING_OP_STATUS);
   tell(RING_OP_MEMBERS);
   tell(RING_OP_METRICS);

@@ -25,6 +25,8 @@ const {
   RING_OP_STATUS,
   RING_OP_LEAVE,
   RING_OP_JOIN,
+  RING_OP_REPLICATION,
+  RING_OP_SET_REPLICATION,
 } = addon.constants;
 const {
   RING_OP_METRICS,
@@ -69,6 +71,9 @@ const METRICS = { op: RING_OP_METRICS, flags: 0, read: (record) => record.text()
 const JOIN = { op: RING_OP_JOIN, flags: 0, read: nothing };
 /** @type {Operation} */
 const REPLICA = { op: RING_OP_REPLICA, flags: 0, read: nothing };
+/** @type {Operation} */
+const REPLICATION = { op: RING_OP_REPLICATION, flags: 0, read: (record) => record.a };
+const SET_REPLICATION = { op: RING_OP_SET_REPLICATION, flags: 0, read: nothing };
 
 /** @param {Record} record */
 function readMembers(record) {
@@ -268,6 +273,24 @@ class RingNode extends Topics {
   #tellToLeave(target, flags, options) {
     const operation = { op: RING_OP_LEAVE, flags, read: readStatus };
     return this.#calls.run(operation, options, undefined, undefined, undefined, { target });
+  }
+
+  /**
+   * Asks the cluster how many replicas each shard is to have.
+   * @param {CallOptions} [options]
+   */
+  async replication(options) {
+    return this.#calls.run(REPLICATION, options);
+  }
+
+  /**
+   * Sets how many replicas each shard is to have, 1 to 9. They move afterwards.
+   * @param {number} replicas
+   * @param {CallOptions} [options]
+   */
+  async setReplication(replicas, options) {
+    const limit = check.positive('replicas', replicas);
+    return this.#calls.run(SET_REPLICATION, options, undefined, undefined, undefined, { limit });
   }
 
   /**

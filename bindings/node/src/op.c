@@ -152,6 +152,7 @@ static napi_value reason(napi_env env, node_t *node, ring_op_t *op) {
     case RING_OP_CREATE:
     case RING_OP_DESTROY:
     case RING_OP_HOLDERS:
+    case RING_OP_SET_REPLICATION:
     case RING_OP_COMMIT ... RING_OP_WAIT_FOR_PROCS: /* these are read before a queue is missed */
       op->n_streams = 0;
       op->flags &= (uint16_t)~RING_STREAMS;

@@ -6,6 +6,7 @@
 const { once } = require('node:events');
 const readline = require('node:readline');
 const { HandlerError, open } = require('../index.js');
+const { BACKUP_CALLS } = require('./conform-backups.js');
 const { TOPIC_CALLS } = require('./conform-topics.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
@@ -581,6 +582,7 @@ const CALLS = {
   txn_ack: ['transaction.ack', ({ t }, args) => t.ack(args.text('token'))],
   txn_commit: ['transaction.commit', async ({ t }) => void (await t.commit())],
   ...TOPIC_CALLS,
+  ...BACKUP_CALLS,
   leave: ['node.leave', ({ node }) => node.leave()],
   tell_to_leave: [
     'node.tellToLeave',

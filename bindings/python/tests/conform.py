@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final, TypeAlias
 
+from conform_backups import BACKUP_CALLS, backup_call
 from conform_topics import TOPIC_CALLS, topic_call
 
 import libring
@@ -621,11 +622,13 @@ async def answer(line: str) -> Pairs | None:
     args = Args(words)
     if call == "calls":
         spelled = [(name, spelling) for name, (spelling, _) in CALLS.items()]
-        return [("open", "libring.open"), *spelled, *TOPIC_CALLS.items()]
+        return [("open", "libring.open"), *spelled, *TOPIC_CALLS.items(), *BACKUP_CALLS.items()]
     if call == "open":
         return await open_node(args)
     if call in TOPIC_CALLS:
         return await topic_call(call, hosts[args.text("on")].node, args)
+    if call in BACKUP_CALLS:
+        return await backup_call(call, hosts[args.text("on")].node, args)
     run = STEPS[call] if call in STEPS else CALLS[call][1]
     return await run(hosts[args.text("on")], args)
 

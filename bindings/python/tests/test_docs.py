@@ -127,6 +127,12 @@ async def test_the_semaphores_of_the_manual(capsys: pytest.CaptureFixture[str]) 
     assert capsys.readouterr().out == said
 
 
+async def test_the_backup_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    async with one() as node:
+        assert (await run_part(blocks("Backups")[0], node))["ada"] == (b"countess", 1)
+
+
 def test_the_semaphores_of_threads() -> None:
     ended = run_python(blocks("Semaphores, locks and elections")[1])
     assert (ended.stdout, ended.stderr) == ("part 1\npart 2\npart 3\n", "")

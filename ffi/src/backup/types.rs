@@ -61,5 +61,5 @@ pub const RING_BACKUP_RECOVER: u32 = 6;
 pub const RING_REPLACE: u32 = 1;
 
 /// A job has copied or read `a` bytes, which is `b` per cent. It comes ten times a second at most,
-/// and only when the one before was drained.
+/// and only when the one before was drained. The restore of a partition reads its file twice.
 pub const RING_EV_PROGRESS: u32 = 33;

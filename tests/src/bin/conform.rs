@@ -1,5 +1,7 @@
 //! The Rust driver of the suite that all languages share: see `tests/conformance/README.md`.
 
+#[path = "conform/backup.rs"]
+mod backup;
 #[path = "conform/semaphore.rs"]
 mod semaphore;
 #[path = "conform/topic.rs"]
@@ -217,7 +219,7 @@ impl Driver {
                     answer.bytes(name, &[spelled.as_bytes()])
                 };
                 let all = CALLS.iter().chain(semaphore::CALLS).chain(transaction::CALLS);
-                return Ok(all.chain(topic::CALLS).fold(done, add));
+                return Ok(all.chain(topic::CALLS).chain(backup::CALLS).fold(done, add));
             }
             "open" => return self.open(call).await,
             _ => {}
@@ -250,6 +252,9 @@ impl Driver {
             }
             name if topic::CALLS.iter().any(|(call, _)| *call == name) => {
                 Ok(topic::call(&open.node, call).await?)
+            }
+            name if backup::CALLS.iter().any(|(call, _)| *call == name) => {
+                backup::call(&open.node, call).await
             }
             _ => open.cluster(call).await,
         }

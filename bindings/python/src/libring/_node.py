@@ -198,6 +198,16 @@ class Node(Topics):
         op.c.target = to_count(member, "member", least=1)
         return to_object(await self._perform(op))
 
+    async def replication(self, *, timeout: float | None = None) -> int:
+        """Asks the cluster how many replicas each shard is to have."""
+        return (await self._perform(Op(lib.RING_OP_REPLICATION, timeout=to_nanos(timeout))))[1]
+
+    async def set_replication(self, replicas: int, *, timeout: float | None = None) -> None:
+        """Sets how many replicas each shard is to have, 1 to 9. They move afterwards."""
+        op = Op(lib.RING_OP_SET_REPLICATION, timeout=to_nanos(timeout))
+        op.c.limit = to_count(replicas, "replicas", least=1)
+        await self._perform(op)
+
     async def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
         """Copies the whole cluster to a file while calls go on."""
         return await backup_job(self.core, file).run(progress)

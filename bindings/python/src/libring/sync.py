@@ -124,6 +124,14 @@ class Node(Topics):
         """Tells a member to leave; returns its status, as soon as it knows."""
         return self._run(self._node.tell_to_leave(member, force=force))
 
+    def replication(self, *, timeout: float | None = None) -> int:
+        """Asks the cluster how many replicas each shard is to have."""
+        return self._run(self._node.replication(timeout=timeout))
+
+    def set_replication(self, replicas: int, *, timeout: float | None = None) -> None:
+        """Sets how many replicas each shard is to have, 1 to 9. They move afterwards."""
+        self._run(self._node.set_replication(replicas, timeout=timeout))
+
     def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
         """Copies the whole cluster to a file while calls go on."""
         return backup_job(self._node.core, file).wait(progress)

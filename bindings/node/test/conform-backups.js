@@ -1,0 +1,45 @@
+// @ts-check
+'use strict';
+// Backups, and the number of replicas: a part of conform.js.
+
+const { checkBackup, listBackup, recover, restore } = require('../index.js');
+
+/** @typedef {import('../index.js').RingNode} RingNode */
+/** @typedef {import('./conform.js').Args} Args */
+
+/** @param {import('../index.js').BackupSummary} summary */
+const checksum = (summary) => [['checksum', summary.checksum]];
+/** @param {Args} args */
+const first = (args) => ({ data: args.text('data'), name: args.text('name') });
+
+/** @type {{ [call: string]: [string, (host: { node: RingNode }, args: Args) => any] }} */
+const BACKUP_CALLS = {
+  backup: ['node.backup', ({ node }, args) => node.backup(args.text('file')).then(checksum)],
+  check_backup: ['checkBackup', (_, args) => checkBackup(args.text('file')).then(checksum)],
+  list_backup: [
+    'listBackup',
+    async (_, args) => checksum((await listBackup(args.text('file'))).summary),
+  ],
+  restore: ['restore', (_, args) => restore(args.text('file'), first(args)).then(checksum)],
+  restore_partition: [
+    'partition.restore',
+    async ({ node }, args) => {
+      const how = { source: args.text('source'), replace: args.has('replace') };
+      return [['keys', await node.partition(args.text('in')).restore(args.text('file'), how)]];
+    },
+  ],
+  recover: [
+    'recover',
+    async (_, args) => {
+      const { shards } = await recover([args.text('dir')], first(args));
+      return shards.map(({ missing }) => ['missing', missing]);
+    },
+  ],
+  replication: ['node.replication', async ({ node }) => [['replicas', await node.replication()]]],
+  set_replication: [
+    'node.setReplication',
+    ({ node }, args) => node.setReplication(Number(args.text('replicas'))),
+  ],
+};
+
+exports.BACKUP_CALLS = BACKUP_CALLS;

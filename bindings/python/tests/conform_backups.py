@@ -1,0 +1,47 @@
+"""Backups, and the number of replicas: a part of conform.py."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import libring
+
+if TYPE_CHECKING:
+    from conform import Args, Pairs
+
+# Each call, and how Python spells it.
+BACKUP_CALLS: Final = {
+    "backup": "node.backup",
+    "check_backup": "libring.check_backup",
+    "list_backup": "libring.list_backup",
+    "restore": "libring.restore",
+    "restore_partition": "partition.restore",
+    "recover": "libring.recover",
+    "replication": "node.replication",
+    "set_replication": "node.set_replication",
+}
+
+
+async def backup_call(call: str, node: libring.Node, args: Args) -> Pairs:
+    file, data, name = args.text("file"), args.text("data"), args.text("name")
+    match call:
+        case "backup":
+            summary = await node.backup(file)
+        case "check_backup":
+            summary = await libring.check_backup(file)
+        case "list_backup":
+            summary = (await libring.list_backup(file)).summary
+        case "restore":
+            summary = await libring.restore(file, data=data, name=name)
+        case "restore_partition":
+            into, source = node.partition(args.text("in")), args.text("source")
+            return [("keys", await into.restore(file, source=source, replace=args.has("replace")))]
+        case "recover":
+            found = await libring.recover(args.all("dir"), data=data, name=name)
+            return [("missing", shard.missing) for shard in found.shards]
+        case "replication":
+            return [("replicas", await node.replication())]
+        case _:
+            await node.set_replication(int(args.text("replicas")))
+            return []
+    return [("checksum", summary.checksum)]

@@ -1,0 +1,65 @@
+//! Backups, and the number of replicas.
+
+use libring::Node;
+use libring::backup::{self, BackupError, Control, Missing, NewMember, PartitionRestore, Summary};
+
+use crate::{Answer, Call, Failed};
+
+/// Each call, and how Rust spells it.
+pub(crate) const CALLS: &[(&str, &str)] = &[
+    ("backup", "Node::backup"),
+    ("check_backup", "backup::check"),
+    ("list_backup", "backup::list"),
+    ("restore", "backup::restore"),
+    ("restore_partition", "Partition::restore"),
+    ("recover", "backup::recover"),
+    ("replication", "Node::read_replication"),
+    ("set_replication", "Node::set_replication"),
+];
+
+pub(crate) async fn call(node: &Node, call: &Call) -> Result<Answer, Failed> {
+    let (done, file, control) = (Answer::default(), call.text("file"), Control::default());
+    let first = NewMember { name: call.text("name"), ..NewMember::at(call.text("data")) };
+    Ok(match &*call.name {
+        "backup" => checksum(&node.backup(file, control).await?),
+        "check_backup" => checksum(&backup::check(file, control).await?),
+        "list_backup" => checksum(&backup::list(file, control).await?.0),
+        "restore" => checksum(&backup::restore(file, first, control).await?),
+        "restore_partition" => {
+            let (from, replace) = (Some(call.text("source")), call.is("replace"));
+            let (into, how) =
+                (node.partition(&call.text("in")), PartitionRestore { from, replace });
+            done.with("keys", into.restore(file, how, control).await?)
+        }
+        "recover" => {
+            let found = backup::recover([call.text("dir")], first, control).await?;
+            found.shards.iter().fold(done, |done, shard| match shard.missing {
+                Missing::Nothing => done.with("missing", "nothing"),
+                Missing::LastWrites => done.with("missing", "last_writes"),
+                Missing::All => done.with("missing", "all"),
+            })
+        }
+        "replication" => done.with("replicas", node.read_replication().await?),
+        _ => {
+            node.set_replication(call.text("replicas").parse().expect("a number")).await?;
+            done
+        }
+    })
+}
+
+fn checksum(summary: &Summary) -> Answer {
+    Answer::default().with("checksum", format!("{:016x}", summary.checksum))
+}
+
+impl From<BackupError> for Failed {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the suite causes no other error")]
+    fn from(error: BackupError) -> Self {
+        let code = match error {
+            BackupError::Io { .. } => "io",
+            BackupError::Exists(_) | BackupError::NotEmpty(_) => "exists",
+            BackupError::NoPartition(_) => "not_found",
+            other => panic!("{other}"),
+        };
+        Self(code, Answer::default())
+    }
+}
