@@ -639,7 +639,7 @@ static void open_node(member_t *on) {
   options.name = bytes("name");
   options.data_dir = bytes("data");
   options.join = &join;
-  options.n_join = 1;
+  options.n_join = raw("join") != NULL;
   options.listen = bytes("listen");
   snprintf(on->name, sizeof on->name, "%s", raw("on"));
   /* The suite asks for the events of members alone. */
