@@ -78,8 +78,8 @@ impl Keys {
     pub fn read(dir: impl AsRef<Path>) -> Result<Self, KeysError> {
         let dir = dir.as_ref();
         let Files { authority, certificate, key, datagram, revoked } = Files::read(dir);
-        let own = Own::parse(dir, authority.needed()?, certificate.needed()?, key.needed()?)?;
         warn_if_open(&key.path);
+        let own = Own::parse(dir, authority.needed()?, certificate.needed()?, key.needed()?)?;
         let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
         let keys = Self::new(dir, Some(absolute), own, datagram.optional()?)?;
         keys.with_revoked(keys.parse_list(revoked.optional()?)?)?.unless_revoked()
