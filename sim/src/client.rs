@@ -53,13 +53,13 @@ const WRITES_MAX: u64 = 100;
 const SESSION_MEMORY: Nanos = 60_000_000_000;
 
 impl Keys {
-    /// So many partitions with so many keys each.
+    /// The partitions and keys of a workload.
     #[must_use]
-    pub fn new(partitions: u64, keys: u64) -> Self {
+    pub fn new(&Workload { partitions, keys, first_value, .. }: &Workload) -> Self {
         Self {
             partitions,
             slots: vec![Slot::default(); len_usize(partitions * keys)],
-            next_value: 1,
+            next_value: first_value + 1,
         }
     }
 

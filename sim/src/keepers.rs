@@ -47,7 +47,7 @@ impl Keeper {
         let recorder = Recorder::new(Map::new());
         let client = Client::new(Arc::clone(&sim), recorder, rng.fork(1), 0, workload);
         let (partition, name) = (partition_of(number), format!("k{}", number / PARTITIONS));
-        Self { sim, rng, client, partition, name, generation, values: 0 }
+        Self { sim, rng, client, partition, name, generation, values: workload.first_value }
     }
 
     /// Sets its key and looks for it, again and again until `until`.

@@ -8,6 +8,7 @@
 //! | `holders`, `keepers` | clients that hold locks, and those whose keys end |
 //! | `transactors` | clients that run transactions: lists, a bank, bookings |
 //! | `topic_users` | clients that commit logs, claim them, and run a pipeline |
+//! | `backups` | operators who take backups, and recover from copies of disks |
 //! | [`call`], [`history`] | what they asked, and what they saw |
 //! | [`oracle`], [`trace`], [`rare`] | what sees all machines at once |
 //! | `reads`, `ring`, `panics` | judges of answers and owners, and what a panic said |
@@ -24,6 +25,7 @@ compile_error!(
      replaces that setting: unset RUSTFLAGS, or add `--cfg madsim` to it."
 );
 
+mod backups;
 pub mod call;
 mod chaos;
 pub mod check;

@@ -174,6 +174,12 @@ fn sync(
     Ok(())
 }
 
+/// Makes one batch the durable log of an empty disk.
+pub(crate) fn begin_log(disk: &mut Disk, batch: Batch, rng: &mut Rng) -> Result<(), DiskError> {
+    LogWriter { queue: [batch].into(), ..LogWriter::default() }.write(disk)?;
+    settle_disk(disk, rng)
+}
+
 /// What the log on a disk says.
 pub(crate) fn recover_disk(disk: &Disk) -> Result<Recovered, RecoveryError> {
     recover(&mut Source(disk))

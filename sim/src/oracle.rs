@@ -20,6 +20,7 @@
 //! | LEASE | what nodes take themselves to hold fits, and ends in time: see `oracle/leases.rs` |
 //! | ATOM, TXN, DOUBT, BANK, SKEW | transactions are whole and end: see `oracle/transactions.rs` |
 //! | TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT | logs and claims: see `oracle/topics.rs` |
+//! | BACKUP, SALVAGE, RESTORE | what is saved is whole: see `oracle/backups.rs`, `oracle/heir.rs` |
 //! | LEAVE | nobody is let go, unless by force, when those who would be left could decide nothing: see `oracle/leave.rs` |
 //! | REPLICAS | no setting of the number of replicas is undone: see `oracle/replicas.rs` |
 //! | TRUTH | every command does and every read finds what a state machine of the simulator's own says: see `oracle/truth.rs` |
@@ -34,6 +35,7 @@
 //! |---|---|
 //! | `oracle.rs` | what is known, and of whom |
 //! | `answers.rs`, `truth.rs` | what clients are told, and what is so |
+//! | `backups.rs`, `heir.rs` | backups and recoveries, and the cluster that is founded from one |
 //! | `birth.rs` | how the cluster is created |
 //! | `leave.rs` | who asks to go, and who is missed then |
 //! | `leases.rs` | semaphores, locks and living keys, as their holders count |
@@ -56,9 +58,11 @@ use ring_core::ids::{GroupId, LogIndex, LogSeq, MemberId, ReplicaId, Term, len_u
 use ring_core::raft::message::Membership;
 
 mod answers;
+mod backups;
 mod birth;
 mod config;
 mod directory;
+mod heir;
 mod leases;
 mod leave;
 mod log;
@@ -76,6 +80,7 @@ mod watches;
 
 use answers::Answers;
 pub use answers::{Age, Question};
+pub(crate) use backups::Legacy;
 use birth::Births;
 use directory::Directory;
 pub use directory::GoesBy;
@@ -120,6 +125,8 @@ pub struct Oracle {
     transactions: Transactions,
     watches: Watches,
     answers: Answers,
+    /// The shards of the cluster from which this one was founded, at its end.
+    former: BTreeMap<GroupId, truth::Shard>,
     /// Logs of replicas that are no more, as they were last durable: what they said before still counts.
     buried: BTreeMap<(GroupId, ReplicaId), LogMirror>,
     violation: Option<Violation>,
@@ -235,7 +242,7 @@ impl Oracle {
     /// A member says that the cluster exists.
     pub fn on_up(&mut self, member: usize, genesis: &Genesis) {
         if let Some(known) = &self.genesis {
-            if known != genesis {
+            if known != genesis && !self.is_told_by_heir(genesis) {
                 let problem = format!("{} has another genesis: {genesis:?}", name(member));
                 self.fail("ELECT", problem);
             }

@@ -17,6 +17,7 @@ use crate::clock::Nanos;
 use crate::net::Link;
 use crate::world::Pace;
 
+mod backups;
 mod birth;
 mod churn;
 mod faults;
@@ -113,6 +114,12 @@ pub struct Workload {
     /// Logical clients that use topics and procs.
     #[serde(default)]
     pub topic_users: usize,
+    /// Logical clients that take backups.
+    #[serde(default)]
+    pub operators: usize,
+    /// Where the numbers in values begin. A restored cluster holds lower ones.
+    #[serde(default)]
+    pub first_value: u64,
 }
 
 /// A fault and its moment.

@@ -137,6 +137,30 @@ rare! {
     LogsNeeded: "topic: a proc kept logs from removal",
     SubscriptionEnded: "topic: the lease of a subscription ended",
     TopicAhead: "topic: over a year ahead of its leader's clock",
+    BackupTaken: "backup: complete, under faults",
+    BackupByClient: "backup: complete, through a client node",
+    BackupRepeated: "backup: complete at a later try",
+    BackupOverStart: "backup: complete, although a process started meanwhile",
+    BackupSilent: "backup: a shard did not answer",
+    BackupOpen: "backup: a transaction stayed open",
+    BackupLost: "backup: no replica gave the snapshot",
+    BackupEnded: "backup: cancelled, or refused by its node",
+    BackupOrphaned: "backup: its caller died",
+    BackupsAtOnce: "backup: two at once in a shard",
+    BackupDisplaced: "backup: ended to make room for another",
+    HoldMetPart: "backup: a hold met a prepared part",
+    HoldRefused: "backup: a hold refused a step of a transaction",
+    PinRefused: "backup: ... in the entry of its pin",
+    HoldExpired: "backup: a hold ended by itself",
+    PinExpired: "backup: a snapshot ended by itself",
+    SalvageComplete: "salvage: all shards complete",
+    SalvageAhead: "salvage: a shard has entries that no member had applied",
+    SalvageBehind: "salvage: a shard lacks committed entries",
+    HeirOfBackup: "new cluster: from a backup",
+    HeirOfDisks: "new cluster: from disks with all shards complete",
+    HeirOfTooFewDisks: "new cluster: from too few disks",
+    HeirCarriedOut: "new cluster: a prepared part carried out",
+    HeirDropped: "new cluster: a prepared part dropped",
     RingSwapped: "ring: one member came in the moment in which another went",
     RemovedStands: "membership: removed replica stood for election",
     GenesisReleased: "birth: a genesis given up",
@@ -186,6 +210,10 @@ impl Reached {
 
     pub(crate) fn add_if(&mut self, rare: Rare, reached: bool) {
         self.add_times(rare, u64::from(reached));
+    }
+
+    pub(crate) fn add_all(&mut self, more: &Self) {
+        more.0.iter().for_each(|(rare, times)| self.add_times(*rare, *times));
     }
 
     pub(crate) fn add_times(&mut self, rare: Rare, times: u64) {

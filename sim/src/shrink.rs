@@ -149,6 +149,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         self.attempt(|plan| plan.workload.keepers = 0);
         while self.attempt(|plan| plan.workload.transactors /= 2) {}
         while self.attempt(|plan| plan.workload.topic_users /= 2) {}
+        while self.attempt(|plan| plan.workload.operators /= 2) {}
         if !self.attempt(|plan| plan.workload.holders = 0) {
             while self.plan.workload.holders > 1
                 && self.attempt(|plan| plan.workload.holders -= plan.workload.holders.div_ceil(4))

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use ring_core::ids::{len_u64, len_usize};
@@ -27,6 +27,8 @@ pub struct SimStore {
 #[derive(Clone, Debug)]
 pub struct SimSnapshot {
     map: Arc<Map>,
+    /// Lets its store count it.
+    _store: Weak<Mutex<Content>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -143,6 +145,11 @@ impl SimStore {
     #[must_use]
     pub fn syncs(&self) -> u64 {
         lock(&self.content).syncs
+    }
+
+    /// How many of its snapshots are kept.
+    pub(crate) fn snapshots(&self) -> usize {
+        Arc::weak_count(&self.content)
     }
 
     fn readable(&self) -> Result<Arc<Map>, StoreError> {
@@ -307,7 +314,10 @@ impl Store for SimStore {
     }
 
     fn snapshot(&self) -> SimSnapshot {
-        SimSnapshot { map: Arc::clone(&lock(&self.content).map) }
+        SimSnapshot {
+            map: Arc::clone(&lock(&self.content).map),
+            _store: Arc::downgrade(&self.content),
+        }
     }
 }
 

@@ -19,6 +19,7 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 use serde_json::{Map, Value as Json};
 
+use crate::backups::Estate;
 use crate::chaos::Chaos;
 use crate::check::{
     Answers, Checker, Durable, Linearizable, Lists, LocalReads, Outcomes, Sessions, Verdict,
@@ -41,9 +42,14 @@ use crate::transactors::Notes;
 use crate::watch::Watcher;
 use crate::world::Sim;
 
+mod backups;
+mod heir;
+mod suite;
 mod topics;
 mod transactions;
 
+use backups::Operators;
+pub use suite::Suite;
 use topics::TopicUsers;
 use transactions::Transactors;
 
@@ -58,28 +64,6 @@ pub struct Options {
     pub suite: Suite,
     /// How long the faults last, instead of what the plan says.
     pub chaos: Option<Duration>,
-}
-
-/// Which plan a seed stands for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Suite {
-    /// [`Plan::of`].
-    #[default]
-    Mixed,
-    /// [`Plan::steady`].
-    Steady,
-    /// [`Plan::churning`].
-    Churn,
-    /// Members come and go, and the number of replicas changes.
-    Replicas,
-    /// [`Plan::torn`].
-    Torn,
-    /// [`Plan::leases`].
-    Leases,
-    /// [`Plan::transactions`].
-    Transactions,
-    /// [`Plan::topics`].
-    Topics,
 }
 
 /// What came of a seed.
@@ -152,6 +136,8 @@ struct Remains {
     recorder: Recorder,
     notes: Arc<Mutex<Notes>>,
     faults: (u64, u64),
+    /// At first what the cluster is founded from, in the end what it leaves to the next.
+    estate: Option<Estate>,
 }
 
 /// After the faults every call must have ended by then, beyond its own time-out...
@@ -172,33 +158,6 @@ const QUIET: Duration = Duration::from_secs(5);
 #[must_use]
 pub fn run_seed(seed: u64, options: &Options) -> Report {
     run_plan(&options.plan_of(seed), options)
-}
-
-impl Suite {
-    /// What `swarm` takes for each.
-    const FLAGS: [(Self, &str); 8] = [
-        (Self::Mixed, ""),
-        (Self::Churn, " --churn"),
-        (Self::Replicas, " --replicas"),
-        (Self::Steady, " --steady"),
-        (Self::Torn, " --torn"),
-        (Self::Leases, " --leases"),
-        (Self::Transactions, " --transactions"),
-        (Self::Topics, " --topics"),
-    ];
-
-    fn plan_of(self, seed: u64) -> Plan {
-        match self {
-            Self::Mixed => Plan::of(seed),
-            Self::Steady => Plan::steady(seed),
-            Self::Churn => Plan::churning(seed),
-            Self::Replicas => Plan::replicas(seed),
-            Self::Torn => Plan::torn(seed),
-            Self::Leases => Plan::leases(seed),
-            Self::Transactions => Plan::transactions(seed),
-            Self::Topics => Plan::topics(seed),
-        }
-    }
 }
 
 impl Options {
@@ -249,22 +208,29 @@ fn run_bounded(plan: &Plan) -> Report {
     receiver.recv_timeout(HUNG_AFTER).unwrap_or_else(|_| Report::hung(plan.clone()))
 }
 
-/// Runs a plan.
+/// Runs a plan, and then the cluster that is founded from what its operators have saved.
 #[must_use]
 pub fn run_plan(plan: &Plan, options: &Options) -> Report {
-    run_world(plan, options).0
+    let mut estate = None;
+    let (mut report, _) = run_world(plan, options, &mut estate);
+    if let Some(estate) = estate.filter(|_| report.passed()) {
+        heir::run(&mut report, estate, options);
+    }
+    report
 }
 
 /// Runs a plan; also hands out what all its machines shared, which nothing holds any more.
-fn run_world(plan: &Plan, options: &Options) -> (Report, Weak<Sim>) {
+fn run_world(plan: &Plan, options: &Options, estate: &mut Option<Estate>) -> (Report, Weak<Sim>) {
     let remains =
         Arc::new(Mutex::new(Remains { recorder: Recorder::new(meta(plan)), ..Remains::default() }));
+    lock(&remains).estate = estate.take();
     let runtime = Runtime::with_seed_and_config(plan.seed, madsim::Config::default());
     let result = panics::catch(AssertUnwindSafe(|| {
         runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&remains)))
     }));
     let buried = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains)));
     buried.expect("what is killed does nothing any more");
+    *estate = lock(&remains).estate.take();
     let remains = lock(&remains);
     // What a check has noticed before an assertion failed in the same turn says more than that.
     let noticed = || remains.sim.as_ref().and_then(|sim| sim.violation(None));
@@ -299,6 +265,7 @@ fn run_world(plan: &Plan, options: &Options) -> (Report, Weak<Sim>) {
             let mut reached = sim.lookout(|lookout| lookout.reached.clone());
             sim.oracle(|oracle| oracle.count_transactions(&mut reached));
             sim.oracle(|oracle| oracle.count_topics(&mut reached));
+            sim.oracle(|oracle| oracle.count_backups(&mut reached));
             reached
         }),
         messages: sim.map_or(0, |sim| sim.oracle(|oracle| oracle.messages())),
@@ -315,6 +282,9 @@ fn run_world(plan: &Plan, options: &Options) -> (Report, Weak<Sim>) {
         unjudged,
         history,
     };
+    if let Some((sim, estate)) = sim.zip(estate.as_mut()) {
+        sim.oracle(|oracle| oracle.bequeath(&mut estate.legacy));
+    }
     (report, sim.map_or_else(Weak::new, Arc::downgrade))
 }
 
@@ -353,10 +323,11 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     let recorder = lock(&remains).recorder.clone();
     let mut cluster = Cluster::new(plan.clone(), recorder, options.aloud);
     lock(&remains).sim = Some(Arc::clone(&cluster.sim));
-    cluster.boot_all();
+    let estate = lock(&remains).estate.take();
+    heir::boot(&mut cluster, estate).await?;
 
     let end = cluster.sim.now() + nanos(plan.chaos);
-    let keys = Arc::new(Mutex::new(Keys::new(plan.workload.partitions, plan.workload.keys)));
+    let keys = Arc::new(Mutex::new(Keys::new(&plan.workload)));
     let crowd = Handle::current().create_node().name("clients").build();
     lock(&remains).crowd = Some(crowd.id());
     let clients: Vec<_> = clients(&cluster, &plan)
@@ -371,6 +342,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     let notes = Arc::clone(&lock(&remains).notes);
     let transactors = Transactors::start(&cluster, &crowd, notes, end);
     let topic_users = TopicUsers::start(&cluster, &crowd, end);
+    let mut operators = Operators::start(&cluster, &crowd, end);
     let mut chaos = Chaos::new(&plan);
     let passed = chaos.run(&mut cluster, end).await;
     lock(&remains).faults = (chaos.done, chaos.skipped);
@@ -391,6 +363,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         cluster.agreed(AGREE_MAX).await.map_err(stuck)?;
     }
     departed(&mut cluster).await?;
+    operators.ended(&cluster).await?;
     transactors.ended(&cluster).await?;
     topic_users.ended(&cluster).await?;
     let living = cluster.living();
@@ -406,8 +379,12 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     }
     watched(&cluster).await?;
     let quiet_until = cluster.sim.now() + nanos(QUIET);
+    operators.work_quietly(&cluster);
     transactors.finish(&cluster).await?;
     topic_users.finish(&cluster).await?;
+    let estate = operators.finish(&cluster).await?;
+    lock(&remains).estate = estate;
+    heir::audit(&cluster).await?;
     cluster.pass(quiet_until).await.map_err(broken)?;
     let now = cluster.sim.now();
     cluster.sim.oracle(|oracle| {
@@ -432,8 +409,8 @@ fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
         let sim = Arc::clone(&cluster.sim);
         crowd.spawn(Peeker::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
     }
-    let Workload { holders, keepers, transactors, topic_users, .. } = plan.workload;
-    if holders + keepers + transactors + topic_users > 0 {
+    let Workload { holders, keepers, transactors, topic_users, operators, .. } = plan.workload;
+    if holders + keepers + transactors + topic_users + operators > 0 {
         let sim = Arc::clone(&cluster.sim);
         sim.oracle(|oracle| oracle.expect_news());
         crowd.spawn(holders::watch(sim, nanos(plan.timers.election_max)));
@@ -556,7 +533,7 @@ async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Fail
         let op = Op::Put {
             key: last_key(&partition_name(partition)),
             // A text gets no padding, for which some limits leave no room.
-            value: Value::from(&*format!("last of {partition}")),
+            value: Value::from(&*format!("last of {}", plan.workload.first_value + partition)),
         };
         ask_last(&mut last_client(cluster, plan, true), &op).await?;
     }
@@ -808,7 +785,7 @@ mod tests {
 
         let ends = [None, Some(Class::Crash), Some(Class::Liveness)];
         for (plan, end) in [passing, panicking, stuck].iter().zip(ends) {
-            let (report, world) = run_world(plan, &Options::default());
+            let (report, world) = run_world(plan, &Options::default(), &mut None);
             assert_eq!(report.failure.as_ref().map(|failure| failure.class), end, "{report}");
             assert!(world.upgrade().is_none(), "{end:?}");
         }

@@ -96,7 +96,7 @@ impl Scene {
             burst_every: (nanos(plan.chaos) / BURSTS).max(100_000_000),
             round_trip,
             has_large_logs: plan.limits.log_bytes > 1 << 20 && rng.chance(1, 3),
-            last_number: Mutex::default(),
+            last_number: Mutex::new(plan.workload.first_value),
             subscriptions: Mutex::default(),
         }
     }

@@ -46,6 +46,8 @@ pub(crate) struct Transactor {
     home: usize,
     timeout: Duration,
     partitions: Vec<String>,
+    /// Numbers and the names of lists begin here.
+    first_value: u64,
     /// All is well, so no call may fail.
     is_quiet: bool,
 }
@@ -96,6 +98,7 @@ impl Transactor {
             home: 0,
             timeout,
             partitions: (0..PARTITIONS).map(|n| partition_of(n, plan.shards)).collect(),
+            first_value: workload.first_value,
             is_quiet,
         }
     }
@@ -456,7 +459,7 @@ impl Transactor {
     }
 
     fn key_of_list(&self, list: u64) -> Key {
-        self.key(list, &format!("l{list}"))
+        self.key(list, &format!("l{}", self.first_value + list))
     }
 
     fn key(&self, partition: u64, name: &str) -> Key {
@@ -467,7 +470,7 @@ impl Transactor {
     fn number(&self) -> u64 {
         let mut notes = lock(&self.notes);
         notes.last_number += 1;
-        notes.last_number
+        self.first_value + notes.last_number
     }
 }
 

@@ -58,6 +58,8 @@ enum Suite {
     Transactions,
     /// Seeds about topics and procs.
     Topics,
+    /// Seeds about backups.
+    Backups,
     /// Drawn lives of small clusters of failure detectors.
     Gossip,
     /// The tests of core: for what a simulated cluster does not do yet.
@@ -117,7 +119,8 @@ fn main() -> Result<ExitCode, Error> {
             | Suite::Torn
             | Suite::Leases
             | Suite::Transactions
-            | Suite::Topics => Some(bed.build("swarm")?),
+            | Suite::Topics
+            | Suite::Backups => Some(bed.build("swarm")?),
             Suite::Gossip => Some(bed.build("gossip")?),
             Suite::Core => None,
         };
@@ -148,6 +151,7 @@ fn row(patch: &Patch, finding: &Finding, cpu: u64) -> String {
         | Suite::Leases
         | Suite::Transactions
         | Suite::Topics
+        | Suite::Backups
         | Suite::Gossip => {
             format!("{seeds} seeds")
         }
@@ -210,6 +214,9 @@ fn seeds(suite: Suite, first: u64, count: u64) -> Vec<String> {
             format!("--jobs 1 --failures 1 --transactions --first {first} --seeds {count}")
         }
         Suite::Topics => format!("--jobs 1 --failures 1 --topics --first {first} --seeds {count}"),
+        Suite::Backups => {
+            format!("--jobs 1 --failures 1 --backups --first {first} --seeds {count}")
+        }
         Suite::Swarm | Suite::Core => {
             format!("--jobs 1 --failures 1 --steady --first {first} --seeds {count}")
         }
@@ -279,6 +286,7 @@ impl Bed {
                 Some("leases") => Suite::Leases,
                 Some("transactions") => Suite::Transactions,
                 Some("topics") => Suite::Topics,
+                Some("backups") => Suite::Backups,
                 Some(_) | None => Suite::Swarm,
             };
             let (id, name) = (id.to_owned(), name.replace('-', " "));

@@ -75,6 +75,9 @@ struct Args {
     /// Plans about topics and procs.
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
     topics: bool,
+    /// Plans about backups and recoveries, each followed by the cluster that is founded from one.
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions", "topics"])]
+    backups: bool,
     /// Seconds of faults, instead of what the plan says.
     #[arg(long)]
     chaos: Option<u64>,
@@ -92,6 +95,7 @@ fn main() -> io::Result<ExitCode> {
             _ if args.replicas => Suite::Replicas,
             _ if args.transactions => Suite::Transactions,
             _ if args.topics => Suite::Topics,
+            _ if args.backups => Suite::Backups,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,

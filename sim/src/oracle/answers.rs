@@ -33,8 +33,8 @@ use crate::ring::shard_of;
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     /// How many shards the cluster has, or will have.
-    count: u32,
-    shards: BTreeMap<GroupId, Shard>,
+    pub(super) count: u32,
+    pub(super) shards: BTreeMap<GroupId, Shard>,
     known: BTreeMap<GroupId, Known>,
     /// What was certainly not written.
     refused: BTreeSet<(Key, Value)>,

@@ -167,6 +167,12 @@ impl Oracle {
         self.births.expected = Some(founders);
     }
 
+    /// A restore has made the directory of the only founder.
+    pub(super) fn on_born_alone(&mut self, genesis: &Genesis) {
+        self.births.held.insert(genesis.proposer(), genesis.cluster);
+        self.births.founded = Some(genesis.cluster);
+    }
+
     /// A batch goes to a member's log.
     pub(super) fn on_birth_written(&mut self, machine: usize, batch: &Batch) {
         let written = self.births.on_append(machine, self.id_of(machine), batch);

@@ -132,6 +132,8 @@ struct Timing {
 enum Thing {
     Place(Token),
     Key(Bytes, Bytes),
+    /// Its hold or its snapshot.
+    Backup(u64),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -521,7 +523,8 @@ impl Oracle {
         let keys = shard
             .endings()
             .map(|(partition, key, at)| (Thing::Key(partition.clone(), key.clone()), at));
-        Some((shard.stamp(), places.chain(keys).collect()))
+        let backups = shard.backups().ends().map(|(id, at)| (Thing::Backup(id), at));
+        Some((shard.stamp(), places.chain(keys).chain(backups).collect()))
     }
 
     /// When all is well, whose turn it is knows it, and who has gone has left nothing.

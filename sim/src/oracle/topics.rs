@@ -172,9 +172,7 @@ impl Oracle {
     /// Adds what topics have reached.
     pub(crate) fn count_topics(&self, reached: &mut Reached) {
         for more in self.all_topics().map(|topics| &topics.reached).chain([&self.topics.reached]) {
-            for rare in Rare::ALL {
-                reached.add_times(*rare, more.count(*rare));
-            }
+            reached.add_all(more);
         }
     }
 

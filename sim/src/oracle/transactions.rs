@@ -220,6 +220,11 @@ impl Oracle {
         all
     }
 
+    /// Whether any part is prepared.
+    pub(crate) fn has_doubts(&self) -> bool {
+        self.transactions.open.values().any(|open| !open.parts.is_empty())
+    }
+
     /// A key that a prepared part writes.
     pub(crate) fn key_in_doubt(&self) -> Option<Key> {
         self.transactions.open.values().find_map(|open| {
@@ -247,9 +252,7 @@ impl Oracle {
 
     /// Adds what transactions have reached.
     pub(crate) fn count_transactions(&self, reached: &mut Reached) {
-        for rare in Rare::ALL {
-            reached.add_times(*rare, self.transactions.reached.count(*rare));
-        }
+        reached.add_all(&self.transactions.reached);
         for shard in self.groups.keys().filter_map(|group| self.answers.shard(*group)) {
             reached.add_times(Rare::WriteLocked, shard.parts().writes_waited);
             reached.add_times(Rare::WriteStuck, shard.parts().writes_failed);

@@ -23,6 +23,7 @@ use ring_core::shard::topic::query::TopicAnswer;
 pub(super) mod backups;
 pub(super) mod parts;
 pub(super) mod queues;
+mod refound;
 pub(super) mod topics;
 
 use backups::Backups;
@@ -40,6 +41,8 @@ type Found<T = ()> = Result<T, String>;
 /// Everything that a group has been told, and what it knows therefore.
 #[derive(Debug, Default)]
 pub(super) struct Shard {
+    /// All that it has applied.
+    pub(super) entries: Vec<Entry>,
     /// The revision after each entry.
     revisions: Vec<u64>,
     /// What became of the items of each entry.
@@ -124,6 +127,10 @@ impl Shard {
         &self.content.topics
     }
 
+    pub(super) fn backups(&self) -> &Backups {
+        &self.content.backups
+    }
+
     /// The steps of transactions since the last call.
     pub(super) fn take_steps(&mut self) -> Vec<Step> {
         std::mem::take(&mut self.content.parts.steps)
@@ -150,6 +157,7 @@ impl Shard {
 
     /// The next entry is committed.
     pub(super) fn apply(&mut self, group: GroupId, entry: &Entry) -> Found {
+        self.entries.push(entry.clone());
         self.content.topics.begin();
         let due = match &entry.body {
             EntryBody::Noop | EntryBody::Membership(_) => Vec::new(),

@@ -26,7 +26,7 @@ impl fmt::Display for Plan {
         )?;
         writeln!(
             f,
-            "  turns of {}, window {} B, queue {} B; {} clients ({} only read; {} watch, {} look, {} transact, {} use topics, {} hold and {} set keys that end beside them), {} ops/s on {} partitions x {} keys, padding {}, \
+            "  turns of {}, window {} B, queue {} B; {} clients ({} only read; {} watch, {} look, {} transact, {} use topics, {} back up, {} hold and {} set keys that end beside them), {} ops/s on {} partitions x {} keys, padding {}, \
              mix {:?}, stale {} %, time-out {:?}",
             self.pace.turn_inputs,
             self.pace.window_bytes,
@@ -37,6 +37,7 @@ impl fmt::Display for Plan {
             w.peekers,
             w.transactors,
             w.topic_users,
+            w.operators,
             w.holders,
             w.keepers,
             w.rate,

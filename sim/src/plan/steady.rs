@@ -297,5 +297,7 @@ fn workload(rng: &mut Rng) -> Workload {
         keepers: *pick(&mut rng.fork(62), &[0, 0, 0, 2, 4]),
         transactors: 0,
         topic_users: 0,
+        operators: 0,
+        first_value: 0,
     }
 }

@@ -78,7 +78,7 @@ impl TopicUsers {
 }
 
 /// The members may have settled while a client node still waits for a handshake that was lost.
-async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
+pub(super) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
     let sim = &cluster.sim;
     let end = sim.now() + nanos(ENDED_MAX);
     let (members, clients): (Vec<usize>, Vec<usize>) =

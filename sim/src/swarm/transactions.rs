@@ -73,13 +73,24 @@ pub(super) async fn all_ended(
     what: &str,
     within: Duration,
 ) -> Result<(), Failure> {
-    let end = cluster.sim.now() + nanos(within);
-    loop {
+    let left = || {
         let works = tasks.iter().any(|task| !task.is_finished());
         let open = cluster.sim.oracle(|oracle| oracle.open_transaction());
-        let Some(left) = open.or_else(|| works.then(|| String::from("a call"))) else {
-            return Ok(());
-        };
+        open.or_else(|| works.then(|| String::from("a call")))
+    };
+    none_left(cluster, what, within, left).await
+}
+
+/// Waits until `left` names nothing.
+pub(super) async fn none_left(
+    cluster: &Cluster,
+    what: &str,
+    within: Duration,
+    left: impl Fn() -> Option<String>,
+) -> Result<(), Failure> {
+    let end = cluster.sim.now() + nanos(within);
+    loop {
+        let Some(left) = left() else { return Ok(()) };
         if cluster.sim.now() > end {
             return Err(stuck(Stuck(format!("{what} do not end: {left}"))));
         }

@@ -92,7 +92,9 @@ impl Oracle {
         let mut places = Places::new();
         let topics = self.all_topics().flat_map(|topics| &topics.logs);
         for (topic, logs) in topics.filter(|(topic, _)| *topic != dead_letters) {
-            for (log, _) in logs {
+            // Only a restored cluster has logs after its first entry. The old one has judged them.
+            let inherited = self.topics_of(topic).at(1).kept(topic).end;
+            for (log, _) in logs.iter().filter(|(log, _)| log.id.seq >= inherited) {
                 if let Some(first) = places.insert((topic, &log.body), log.id) {
                     return Err(format!("{topic:?} has {first} again at {}", log.id));
                 }

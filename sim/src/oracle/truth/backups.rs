@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use ring_core::shard::backup::command::BackupStep;
 use ring_core::shard::transaction::command::TransactionOutcome;
 
+use crate::rare::{Rare, Reached};
+
 /// All backups that one shard has heard of.
 #[derive(Debug, Default)]
 pub(in crate::oracle) struct Backups {
@@ -17,15 +19,30 @@ pub(in crate::oracle) struct Backups {
     /// Index and shard time of the entry that is being applied.
     index: u64,
     stamp: u64,
+    pub(in crate::oracle) reached: Reached,
 }
 
 impl Backups {
+    /// The id of each hold and each snapshot, and the shard time at which it ends.
+    pub(in crate::oracle) fn ends(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.holds.iter().chain(&self.snapshots).map(|(id, until)| (*id, *until))
+    }
+
+    pub(in crate::oracle) fn is_held(&self) -> bool {
+        !self.holds.is_empty()
+    }
+
+    /// The entry that pinned a backup.
+    pub(in crate::oracle) fn pinned_at(&self, id: u64) -> Option<u64> {
+        self.pins.get(&id).map(|(at, _)| *at)
+    }
+
     /// An entry with data begins.
     pub(super) fn begin(&mut self, index: u64, stamp: u64) {
         (self.index, self.stamp) = (index, stamp);
-        let all = self.holds.iter().chain(&self.snapshots);
-        let over: Vec<u64> = all.filter(|(_, until)| **until <= stamp).map(|(id, _)| *id).collect();
-        for id in over {
+        for (id, _) in self.ends().filter(|(_, until)| *until <= stamp).collect::<Vec<_>>() {
+            let is_held = self.holds.contains_key(&id);
+            self.reached.add(if is_held { Rare::HoldExpired } else { Rare::PinExpired });
             self.end(id);
         }
     }
@@ -44,7 +61,9 @@ impl Backups {
             BackupStep::Hold if !is_held && !is_pinned => {
                 self.make_room();
                 self.holds.insert(id, self.stamp + HELD_FOR);
+                self.reached.add_if(Rare::BackupsAtOnce, self.holds.len() > 1);
                 if has_parts {
+                    self.reached.add(Rare::HoldMetPart);
                     return TransactionOutcome::Locked;
                 }
             }
@@ -60,8 +79,11 @@ impl Backups {
     }
 
     /// Whether a `Prepare` or a `Decide` is refused now.
-    pub(super) fn refuses(&self) -> bool {
-        !self.holds.is_empty() || self.pins.values().any(|(at, _)| *at == self.index)
+    pub(super) fn refuses(&mut self) -> bool {
+        let refuses = self.is_held() || self.pins.values().any(|(at, _)| *at == self.index);
+        self.reached
+            .add_if(if self.is_held() { Rare::HoldRefused } else { Rare::PinRefused }, refuses);
+        refuses
     }
 
     /// Whether a replica that has applied an index may have a snapshot.
@@ -74,6 +96,7 @@ impl Backups {
         let is_full = self.holds.len() + self.snapshots.len() >= AT_ONCE;
         let among = if self.snapshots.is_empty() { &self.holds } else { &self.snapshots };
         if let Some((&id, _)) = among.iter().min_by_key(|(_, until)| **until).filter(|_| is_full) {
+            self.reached.add(Rare::BackupDisplaced);
             self.end(id);
         }
     }

@@ -59,6 +59,20 @@ impl Parts {
         (len_u64(self.prepared.len()), len_u64(self.decided.len()))
     }
 
+    pub(in crate::oracle) fn prepared(&self) -> impl Iterator<Item = TxnId> {
+        self.prepared.keys().copied()
+    }
+
+    /// The tries whose decisions are kept.
+    pub(in crate::oracle) fn decided(&self) -> impl Iterator<Item = TxnId> {
+        self.decided.iter().copied()
+    }
+
+    /// All parts that were carried out.
+    pub(in crate::oracle) fn written(&self) -> impl Iterator<Item = TxnId> {
+        self.written_at.keys().copied()
+    }
+
     /// When the oldest part was prepared that reads or writes a key.
     pub(super) fn locked_since(&self, partition: &[u8], key: &[u8]) -> Option<u64> {
         let parts = self.prepared.values();
@@ -243,7 +257,7 @@ impl Turn<'_> {
                 content.queues.carry_out(&SemaphoreCommand::Release { name, holder, token });
             }
             if let Op::Topic { topic, op } = op {
-                content.topics.change(topic, op);
+                content.topics.change(topic, op, self.revision);
             }
             let Some((partition, key)) = written(op) else { continue };
             let value = if let Op::Put { value, .. } = op { Some(value.clone()) } else { None };

@@ -1,7 +1,7 @@
 //! Semaphores, locks, elections and the leases of living keys, as a second state machine sees them:
 //! one list of every place that anybody ever had, with what became of it after each entry.
 //!
-//! A place is a holding or waits to become one. Its token is its number in the list.
+//! A place is a holding or waits to become one. Its token follows from its number in the list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,8 @@ const TOLD_MAX: (usize, usize) = (256, 16);
 #[derive(Debug, Default)]
 pub(in crate::oracle) struct Queues {
     places: Vec<Place>,
+    /// The token before the first place; 0 unless the cluster was restored.
+    base: u64,
     /// Those that are not over, in order.
     open: BTreeSet<usize>,
     /// How many permits each semaphore had, after which entry; 0: there was none.
@@ -75,10 +77,6 @@ impl Place {
     }
 }
 
-fn token(place: usize) -> Token {
-    Token(len_u64(place) + 1)
-}
-
 impl Queues {
     /// The next entry is applied at this shard time: first ends what is over.
     pub(super) fn begin(&mut self, index: u64, now: u64) {
@@ -95,16 +93,50 @@ impl Queues {
 
     /// Those that are not over, by token.
     pub(in crate::oracle) fn open(&self) -> impl Iterator<Item = (Token, &Place)> {
-        self.open.iter().map(|&place| (token(place), &self.places[place]))
+        self.open.iter().map(|&place| (self.token(place), &self.places[place]))
     }
 
     pub(in crate::oracle) fn place(&self, token: Token) -> Option<&Place> {
-        self.places.get(len_usize(token.0.checked_sub(1)?))
+        self.places.get(len_usize(token.0.checked_sub(self.base + 1)?))
+    }
+
+    /// Every place that there ever was, by token.
+    pub(in crate::oracle) fn all(&self) -> impl Iterator<Item = (Token, &Place)> {
+        self.places.iter().enumerate().map(|(number, place)| (self.token(number), place))
+    }
+
+    /// The last token that was given or skipped.
+    pub(in crate::oracle) fn last(&self) -> u64 {
+        self.base + len_u64(self.places.len())
+    }
+
+    /// Every name that a caller ever used, some more than once.
+    pub(in crate::oracle) fn names(&self) -> impl Iterator<Item = &Bytes> {
+        let named = self.places.iter().filter(|place| place.want != Want::Life);
+        named.map(|place| &place.name).chain(self.permits.keys())
+    }
+
+    /// The semaphores that exist, with their permits.
+    pub(super) fn semaphores(&self) -> impl Iterator<Item = (&Bytes, u32)> {
+        self.permits
+            .keys()
+            .map(|name| (name, self.permits(name)))
+            .filter(|(_, permits)| *permits > 0)
+    }
+
+    /// Only the semaphores stay, as the state after the first entry of a new cluster.
+    pub(super) fn refound(&mut self, raised: impl Fn(u64) -> u64) {
+        let permits = self.semaphores().map(|(name, permits)| (name.clone(), vec![(1, permits)]));
+        *self = Self { base: raised(self.last()), permits: permits.collect(), ..Self::default() };
     }
 
     /// Whether somebody holds this now.
     pub(super) fn is_held(&self, token: Token) -> bool {
         self.place(token).is_some_and(|place| place.stage().is_held())
+    }
+
+    fn token(&self, place: usize) -> Token {
+        Token(self.base + len_u64(place) + 1)
     }
 
     fn set(&mut self, place: usize, stage: Stage) {
@@ -171,7 +203,7 @@ impl Queues {
 
     /// What its holder is told of a place.
     fn told(&self, place: usize) -> SemaphoreOutcome {
-        let (token, at) = (token(place), self.now);
+        let (token, at) = (self.token(place), self.now);
         match self.places[place].stage() {
             Stage::Held { ends } => SemaphoreOutcome::Held { token, at, ends },
             Stage::Waits { .. } => SemaphoreOutcome::Queued { token, at },
@@ -182,7 +214,7 @@ impl Queues {
     /// What it is told of one that is over, or another's.
     fn gone(&self, name: &[u8], token: Token) -> SemaphoreOutcome {
         let is_later =
-            |&place: &usize| self.places[place].stage().is_held() && len_u64(place) + 1 > token.0;
+            |&place: &usize| self.places[place].stage().is_held() && self.token(place) > token;
         match self.of(name).any(|place| is_later(&place)) {
             true => SemaphoreOutcome::Fenced,
             false => SemaphoreOutcome::NotHeld,
@@ -205,7 +237,7 @@ impl Queues {
             SemaphoreCommand::Acquire(acquire) => self.acquire(acquire),
             SemaphoreCommand::Renew { name, holder, token, lease } => {
                 let found =
-                    self.of_holder(name, holder).filter(|&place| self::token(place) == *token);
+                    self.of_holder(name, holder).filter(|&place| self.token(place) == *token);
                 let Some(place) = found else { return self.gone(name, *token) };
                 self.places[place].lease = self.places[place].lease.max(*lease);
                 self.renew(place);
@@ -217,13 +249,13 @@ impl Queues {
                 };
                 let (kept, lost): (Vec<Token>, _) = tokens.iter().copied().partition(is_open);
                 for token in kept {
-                    self.renew(len_usize(token.0 - 1));
+                    self.renew(len_usize(token.0 - self.base - 1));
                 }
                 SemaphoreOutcome::Kept { at: self.now, lost }
             }
             SemaphoreCommand::Release { name, holder, token } => {
                 let found = self.of_holder(name, holder);
-                let is_it = |place: &usize| token.is_none_or(|token| self::token(*place) == token);
+                let is_it = |place: &usize| token.is_none_or(|token| self.token(*place) == token);
                 let Some(place) = found.filter(is_it) else {
                     return token.map_or(SemaphoreOutcome::NotHeld, |token| self.gone(name, token));
                 };
@@ -381,7 +413,7 @@ impl Queues {
         let Place { holder, value, .. } = &self.places[place];
         Holder {
             holder: holder.clone(),
-            token: token(place),
+            token: self.token(place),
             left: stage.ends().unwrap_or_default().saturating_sub(now),
             value: value.clone(),
         }

@@ -15,9 +15,11 @@ use ring_core::shard::topic::id::{ClaimId, LogId, Offset};
 use ring_core::shard::topic::query::{Log, ProcInfo};
 use ring_core::shard::transaction::command::Op;
 
+use super::refound::GAP;
 use crate::rare::{Rare, Reached};
 
 mod answers;
+mod refound;
 
 /// Topic and name of a proc.
 pub(in crate::oracle) type ProcKey = (Bytes, Bytes);
@@ -62,6 +64,8 @@ pub(in crate::oracle) struct Proc {
     /// Where it began.
     pub(in crate::oracle) first: u64,
     pub(in crate::oracle) next_claim: ClaimId,
+    /// Claims before this one are of an earlier proc, or of an earlier cluster.
+    first_claim: ClaimId,
     /// Logs before this one were part of a failed claim.
     suspect_until: u64,
     claim_ends: Option<u64>,
@@ -244,7 +248,7 @@ impl Topics {
             | ProcOp::Resume
             | ProcOp::Keep => return None,
         };
-        if id.proc < proc.next_claim.proc {
+        if id < proc.first_claim {
             return Some(TopicError::Fenced);
         }
         let Some(claim) = self.claims.get(&(topic.clone(), id)) else {
@@ -261,13 +265,17 @@ impl Topics {
         }
     }
 
-    /// An operation of a transaction that commits.
-    pub(super) fn change(&mut self, topic: &Bytes, op: &TopicOp<Bytes>) {
+    /// An operation of a transaction that commits at this revision.
+    pub(super) fn change(&mut self, topic: &Bytes, op: &TopicOp<Bytes>, revision: u64) {
         match op {
             TopicOp::Append { ms, bodies } => {
                 self.append(topic, *ms, bodies);
             }
             TopicOp::Proc { name, op } => {
+                // A restored cluster counts new procs from its revision on.
+                if revision >= GAP {
+                    self.topic(topic).procs_made = revision.max(self.topic(topic).procs_made);
+                }
                 self.change_proc(&(topic.clone(), name.clone()), op);
                 self.on_changed(topic);
             }
@@ -333,7 +341,15 @@ impl Topics {
             claimed_ms: None,
             acked_ms: None,
         };
-        let proc = Proc { info, first, next_claim, suspect_until: 0, claim_ends: None, lease_ends };
+        let proc = Proc {
+            info,
+            first,
+            next_claim,
+            first_claim: next_claim,
+            suspect_until: 0,
+            claim_ends: None,
+            lease_ends,
+        };
         self.state().procs.insert(key.clone(), proc);
     }
 

@@ -1,0 +1,150 @@
+//! A cluster that is founded from a backup or a recovery. Its oracle begins with the old one's
+//! truth, so every other check judges it, too.
+//!
+//! | check | what must hold |
+//! |---|---|
+//! | RESTORE | exactly the parts without a decision are reported as dropped |
+//! | | no token and no claim of the old cluster counts (asked by `swarm/heir.rs`) |
+//! | | new revisions and tokens are above all of the old cluster, and no claim gets an old id |
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::backup::Settled;
+use ring_core::genesis::Genesis;
+use ring_core::ids::Term;
+use ring_core::io::{Action, Consistency, SemaphoreAction, TopicAction};
+use ring_core::shard::semaphore::command::Want;
+use ring_core::shard::topic::command::ProcOp;
+use ring_core::shard::topic::id::Position;
+use ring_core::shard::topic::query::TopicQuery;
+
+use super::truth::Shard;
+use super::{Legacy, Oracle};
+use crate::client::parse;
+use crate::history::{Key, Value};
+use crate::net;
+
+impl Oracle {
+    /// The old cluster has ended. The legacy takes all that it has ever given.
+    pub(crate) fn bequeath(&mut self, legacy: &mut Legacy) {
+        legacy.last = std::mem::take(&mut self.answers.shards);
+    }
+
+    /// The first machine has founded this cluster at `wall_ms`, and has not started yet.
+    pub(crate) fn inherit(
+        &mut self,
+        mut legacy: Legacy,
+        (genesis, settled): (&Genesis, &[Settled]),
+        wall_ms: u64,
+    ) -> Result<(), String> {
+        let dropped =
+            settled.iter().flat_map(|its| its.dropped.iter().map(|txn| (*txn, its.state.group)));
+        let (decided, undecided) = (legacy.decided(), legacy.parts(false));
+        if undecided != dropped.collect() {
+            return Err(format!("{undecided:?} had no decision: {settled:?}"));
+        }
+        self.on_up(0, genesis);
+        self.on_born_alone(genesis);
+        for (group, mut shard) in legacy.shards {
+            shard.refound(group, &decided, wall_ms)?;
+            let old = legacy.last.remove(&group).unwrap_or_default();
+            if shard.revision() < old.revision() || shard.queues().last() < old.queues().last() {
+                return Err(format!("{group} counts on below the old cluster"));
+            }
+            self.groups.entry(group).or_default().ledger.push((Term(1), 0));
+            self.answers.shards.insert(group, shard);
+            self.former.insert(group, old);
+        }
+        Ok(())
+    }
+
+    /// A restore knows no address. The founder tells the genesis with the one at which it runs.
+    pub(super) fn is_told_by_heir(&self, genesis: &Genesis) -> bool {
+        let Some(mut told) = self.genesis.clone().filter(|_| !self.former.is_empty()) else {
+            return false;
+        };
+        told.members[0].address = net::address(0).to_string();
+        told == *genesis
+    }
+
+    /// The keys of a partition, each with its revision and its value.
+    pub(crate) fn content_of(&self, partition: &str) -> Vec<(u64, Key, Value)> {
+        let shard = self.answers.shard(self.home_of(partition)).into_iter();
+        let all =
+            shard.flat_map(|its| its.range(partition.as_bytes(), (&[], None), false, u64::MAX));
+        let named = |key: &Bytes| Key::new(partition, &String::from_utf8_lossy(key));
+        all.map(|(key, value, revision)| (revision, named(key), parse(value))).collect()
+    }
+
+    /// Questions about all that the old cluster ever had, each with its name. TRUTH judges them.
+    pub(crate) fn inventory(&self) -> Vec<(Bytes, Action)> {
+        let mut all = Vec::new();
+        let ask = |query, shard| Action::Topic(TopicAction::Ask { query, shard });
+        for (group, old) in &self.former {
+            let both = || [old].into_iter().chain(self.answers.shard(*group));
+            let keys: BTreeSet<_> = both().flat_map(Shard::keys).collect();
+            let partitions: BTreeSet<Bytes> = keys.iter().map(|key| key.0.clone()).collect();
+            all.extend(partitions.into_iter().map(|partition| (partition, Action::Info)));
+            for (partition, key) in keys {
+                let get = Action::Get { key: key.clone(), consistency: Consistency::Linearizable };
+                all.push((partition.clone(), get));
+            }
+            let names: BTreeSet<_> = both().flat_map(|its| its.queues().names()).cloned().collect();
+            all.extend(
+                names.into_iter().map(|name| (name, Action::Semaphore(SemaphoreAction::Read))),
+            );
+        }
+        for (group, shard) in
+            self.answers.shards.iter().filter(|(g, _)| self.former.contains_key(g))
+        {
+            let topics = shard.topics();
+            for query in [TopicQuery::Topics, TopicQuery::Procs { after: Bytes::new() }] {
+                all.push((Bytes::new(), ask(query, Some(*group))));
+            }
+            all.extend(
+                topics.now.names.keys().map(|name| (name.clone(), ask(TopicQuery::Find, None))),
+            );
+            // A page may end after any log.
+            for topic in topics.logs.keys() {
+                all.extend(topics.now.kept(topic).map(|seq| {
+                    let (from, to) = (Bound::Included(Position::Seq(seq)), Bound::Unbounded);
+                    (
+                        topic.clone(),
+                        ask(TopicQuery::Range { from, to, reverse: false, limit: 1 }, None),
+                    )
+                }));
+            }
+        }
+        all
+    }
+
+    /// A renewal of each token and an ack of each claim that the old cluster ever gave.
+    pub(crate) fn stale_calls(&self) -> Vec<(Bytes, Action)> {
+        let mut all = Vec::new();
+        for old in self.former.values() {
+            for (token, place) in old.queues().all().filter(|(_, place)| place.want != Want::Life) {
+                let (holder, lease) = (place.holder.clone(), Duration::from_secs(1));
+                let renew = SemaphoreAction::Renew { holder, token, lease };
+                all.push((place.name.clone(), Action::Semaphore(renew)));
+            }
+            for ((topic, id), claim) in &old.topics().claims {
+                let ack = TopicAction::Proc { name: claim.name.clone(), op: ProcOp::Ack(*id) };
+                all.push((topic.clone(), Action::Topic(ack)));
+            }
+        }
+        all
+    }
+
+    /// A claim of this cluster whose id the old one has given, too.
+    pub(crate) fn repeated_claim(&self) -> Option<String> {
+        self.former.iter().find_map(|(group, old)| {
+            let mut claims = self.answers.shard(*group)?.topics().claims.iter();
+            let again =
+                claims.find(|(id, new)| new.index > 0 && old.topics().claims.contains_key(id));
+            again.map(|claim| format!("both clusters have given {claim:?}"))
+        })
+    }
+}

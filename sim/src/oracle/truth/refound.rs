@@ -1,0 +1,75 @@
+//! What a shard holds at one entry, and what a new cluster makes of that.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::backup::Found as Item;
+use ring_core::ids::{GroupId, Revision, SessionId};
+use ring_core::raft::message::Entry;
+use ring_core::shard::PAYLOAD_VERSION;
+use ring_core::shard::transaction::command::{TransactionCommand, TxnId};
+
+use super::{End, Found, Shard, Turn, present};
+
+impl Shard {
+    /// The state after these entries.
+    pub(in crate::oracle) fn replay<'a>(
+        group: GroupId,
+        entries: impl IntoIterator<Item = &'a Entry>,
+    ) -> Found<Self> {
+        let mut shard = Self::default();
+        entries.into_iter().try_for_each(|entry| shard.apply(group, entry))?;
+        Ok(shard)
+    }
+
+    /// Partition and name of each key that it ever had.
+    pub(in crate::oracle) fn keys(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+        let partitions = self.content.partitions.iter();
+        partitions.flat_map(|(partition, keys)| keys.keys().map(move |key| (partition, key)))
+    }
+
+    /// What a backup of it lists, in any order.
+    pub(in crate::oracle) fn items(&self) -> Vec<Item<'_>> {
+        let keys = self.keys().filter_map(|(partition, key)| {
+            let (value, revision) = present(self.cells(partition, key), u64::MAX)?;
+            Some(Item::Key { partition, key, value, revision: Revision(revision) })
+        });
+        let ends = self.content.endings.iter().map(|(end, partition, key)| {
+            let left = if let End::At(at) = end { at.saturating_sub(self.stamp()) } else { 0 };
+            Item::End { partition, key, left: Duration::from_nanos(left) }
+        });
+        let semaphores = self.queues().semaphores();
+        let semaphores = semaphores.map(|(name, permits)| Item::Semaphore { name, permits });
+        keys.chain(ends).chain(semaphores).chain(self.topics().items()).collect()
+    }
+
+    /// Makes it the state after the first entry of a cluster that is founded at `wall_ms`.
+    pub(in crate::oracle) fn refound(
+        &mut self,
+        group: GroupId,
+        decided: &BTreeSet<TxnId>,
+        wall_ms: u64,
+    ) -> Found {
+        let raised = |counter: u64| if wall_ms == 0 { counter + GAP } else { wall_ms * 1_000 };
+        let (revision, version, stamp) = (raised(self.revision()), self.version, self.stamp());
+        let mut turn = Turn { data: &Bytes::new(), group, revision, version, stamp, wall_ms: 0 };
+        self.content.topics.forget_wall_clock();
+        for txn in self.parts().prepared().collect::<Vec<_>>() {
+            let resolve = TransactionCommand::Resolve { txn, commits: decided.contains(&txn) };
+            turn.step(&mut self.content, SessionId(0), resolve)?;
+        }
+        self.sessions.iter_mut().for_each(|session| session.is_over = true);
+        self.content.queues.refound(raised);
+        self.content.topics.refound(raised);
+        (self.content.parts, self.content.backups, self.entries) = Default::default();
+        turn.end_keys(&mut self.content)?;
+        (self.revisions, self.stamps) = (vec![turn.revision], vec![turn.stamp]);
+        (self.outcomes, self.open) = (vec![Vec::new()], vec![(0, 0)]);
+        (self.version, self.strays) = (PAYLOAD_VERSION, 0);
+        Ok(())
+    }
+}
+
+/// What a new cluster adds to its counters if its machine has no clock.
+pub(super) const GAP: u64 = 1 << 40;

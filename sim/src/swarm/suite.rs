@@ -1,0 +1,56 @@
+//! The kinds of plans that seeds may stand for.
+
+use crate::plan::Plan;
+
+/// Which plan a seed stands for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Suite {
+    /// [`Plan::of`].
+    #[default]
+    Mixed,
+    /// [`Plan::steady`].
+    Steady,
+    /// [`Plan::churning`].
+    Churn,
+    /// Members come and go, and the number of replicas changes.
+    Replicas,
+    /// [`Plan::torn`].
+    Torn,
+    /// [`Plan::leases`].
+    Leases,
+    /// [`Plan::transactions`].
+    Transactions,
+    /// [`Plan::topics`].
+    Topics,
+    /// [`Plan::backups`].
+    Backups,
+}
+
+impl Suite {
+    /// What `swarm` takes for each.
+    pub(super) const FLAGS: [(Self, &str); 9] = [
+        (Self::Mixed, ""),
+        (Self::Churn, " --churn"),
+        (Self::Replicas, " --replicas"),
+        (Self::Steady, " --steady"),
+        (Self::Torn, " --torn"),
+        (Self::Leases, " --leases"),
+        (Self::Transactions, " --transactions"),
+        (Self::Topics, " --topics"),
+        (Self::Backups, " --backups"),
+    ];
+
+    pub(super) fn plan_of(self, seed: u64) -> Plan {
+        match self {
+            Self::Mixed => Plan::of(seed),
+            Self::Steady => Plan::steady(seed),
+            Self::Churn => Plan::churning(seed),
+            Self::Replicas => Plan::replicas(seed),
+            Self::Torn => Plan::torn(seed),
+            Self::Leases => Plan::leases(seed),
+            Self::Transactions => Plan::transactions(seed),
+            Self::Topics => Plan::topics(seed),
+            Self::Backups => Plan::backups(seed),
+        }
+    }
+}
