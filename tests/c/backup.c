@@ -177,7 +177,7 @@ int main(int argc, char **argv) {
   CHECK_STATUS(cancelled(node, RING_BACKUP_TAKE, "never"), RING_CANCELLED);
   CHECK(!exists("never.part") && !exists("never"));
   CHECK_STATUS(cancelled(NULL, RING_BACKUP_RESTORE, "saved"), RING_CANCELLED);
-  CHECK_STATUS(cancelled(node, RING_BACKUP_RESTORE_PARTITION, "saved"), RING_OUTCOME_UNKNOWN);
+  CHECK_STATUS(cancelled(node, RING_BACKUP_RESTORE_PARTITION, "saved"), RING_CANCELLED);
 
   nothing_outlives_its_owner(cq);
   numbers_rise_after_a_restore(cq, revision);

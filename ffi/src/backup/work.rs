@@ -68,16 +68,10 @@ impl Work {
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "`BackupError` is not exhaustive")]
     fn fault(&self, error: BackupError) -> Fault {
-        let mut text = error.to_string();
+        let text = error.to_string();
         let code = match error {
-            BackupError::Call(Error::Denied(_)) => status::RING_DENIED,
             // Every other code promises that nothing happened.
-            BackupError::Call(_) | BackupError::Cancelled
-                if matches!(self.kind, Kind::RestorePartition(..)) =>
-            {
-                text = format!("some keys may be restored: repeat it with `replace` ({text})");
-                status::RING_OUTCOME_UNKNOWN
-            }
+            BackupError::Partly(_) => status::RING_OUTCOME_UNKNOWN,
             BackupError::Call(Error::Failed(Failure::Closed { .. })) => return Fault::closed(),
             BackupError::Call(error) => Fault::from(error).code,
             BackupError::Cancelled => status::RING_CANCELLED,
