@@ -275,7 +275,9 @@ fn membership_is_kept_with_what_is_applied() {
 
 #[test]
 fn a_newer_payload_stops_the_worker_for_good() {
-    for payload in [&[5, 0, 0][..], &[], &[1, 0, 1, 9], &[1, 0, 0, 0]] {
+    for payload in
+        [&[crate::shard::PAYLOAD_VERSION + 1, 0, 0][..], &[], &[1, 0, 1, 9], &[1, 0, 0, 0]]
+    {
         let mut shard = Shard::with_session();
         let before = shard.worker.store().clone();
         let good = entry(2, data(0, vec![item(1, 1, 1, &put("k", "a"))]));

@@ -75,7 +75,7 @@ fn the_state_is_frozen() {
 
     bytes[0] = 2;
     assert_eq!(Meta::decode(&bytes).map(|meta| meta.version), Ok(2));
-    bytes[0] = 5;
+    bytes[0] = crate::shard::PAYLOAD_VERSION + 1;
     assert!(Meta::decode(&bytes).is_err(), "another version");
     bytes[0] = 1;
     bytes.push(0);
