@@ -604,7 +604,11 @@ mod tests {
 
     #[test]
     fn keys_are_retired_and_remembered() {
-        let mut keys = Keys::new(2, 1);
+        let mut keys = Keys::new(&Workload {
+            partitions: 2,
+            keys: 1,
+            ..crate::plan::Plan::steady(1).workload
+        });
         let first = keys.write(0);
         for _ in 1..WRITES_MAX {
             assert_eq!(keys.write(0), first);

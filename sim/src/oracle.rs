@@ -20,7 +20,7 @@
 //! | LEASE | what nodes take themselves to hold fits, and ends in time: see `oracle/leases.rs` |
 //! | ATOM, TXN, DOUBT, BANK, SKEW | transactions are whole and end: see `oracle/transactions.rs` |
 //! | TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT | logs and claims: see `oracle/topics.rs` |
-//! | BACKUP, SALVAGE, RESTORE | what is saved is whole: see `oracle/backups.rs`, `oracle/heir.rs` |
+//! | BACKUP, SALVAGE, RESTORE | see `oracle/backups.rs` and `oracle/heir.rs` |
 //! | LEAVE | nobody is let go, unless by force, when those who would be left could decide nothing: see `oracle/leave.rs` |
 //! | REPLICAS | no setting of the number of replicas is undone: see `oracle/replicas.rs` |
 //! | TRUTH | every command does and every read finds what a state machine of the simulator's own says: see `oracle/truth.rs` |

@@ -42,3 +42,37 @@ fn transactions_meet_locks_and_faults() {
     ];
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }
+
+/// Backups and recoveries are whole, and the clusters that are founded from them pass all checks.
+/// `swarm --backups` runs more seeds.
+#[test]
+fn every_seed_with_backups_passes() {
+    let mut table = Table::default();
+    run_many(0..10, 2, &Options { suite: Suite::Backups, ..Options::default() }, |report| {
+        assert!(report.passed() && report.unjudged.is_empty(), "{report}");
+        table.add(&report.reached);
+        true
+    });
+    let wanted = [
+        Rare::BackupTaken,
+        Rare::BackupByClient,
+        Rare::BackupRepeated,
+        Rare::BackupOverStart,
+        Rare::BackupOpen,
+        Rare::BackupEnded,
+        Rare::BackupOrphaned,
+        Rare::BackupsAtOnce,
+        Rare::BackupDisplaced,
+        Rare::HoldMetPart,
+        Rare::HoldRefused,
+        Rare::HoldExpired,
+        Rare::SalvageAhead,
+        Rare::SalvageBehind,
+        Rare::HeirOfBackup,
+        Rare::HeirOfDisks,
+        Rare::HeirOfTooFewDisks,
+        Rare::HeirCarriedOut,
+        Rare::HeirDropped,
+    ];
+    assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
+}

@@ -77,6 +77,7 @@ struct Args {
     topics: bool,
     /// Plans about backups and recoveries, each followed by the cluster that is founded from one.
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions", "topics"])]
+    #[arg(conflicts_with = "replicas")]
     backups: bool,
     /// Seconds of faults, instead of what the plan says.
     #[arg(long)]

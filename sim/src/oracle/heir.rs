@@ -21,7 +21,6 @@ use ring_core::shard::topic::command::ProcOp;
 use ring_core::shard::topic::id::Position;
 use ring_core::shard::topic::query::TopicQuery;
 
-use super::truth::Shard;
 use super::{Legacy, Oracle};
 use crate::client::parse;
 use crate::history::{Key, Value};
@@ -79,43 +78,33 @@ impl Oracle {
         all.map(|(key, value, revision)| (revision, named(key), parse(value))).collect()
     }
 
-    /// Questions about all that the old cluster ever had, each with its name. TRUTH judges them.
+    /// Questions about all that either cluster has had, each with its name. TRUTH judges them.
     pub(crate) fn inventory(&self) -> Vec<(Bytes, Action)> {
         let mut all = Vec::new();
-        let ask = |query, shard| Action::Topic(TopicAction::Ask { query, shard });
         for (group, old) in &self.former {
-            let both = || [old].into_iter().chain(self.answers.shard(*group));
-            let keys: BTreeSet<_> = both().flat_map(Shard::keys).collect();
+            let new = &self.answers.shards[group];
+            let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
             let partitions: BTreeSet<Bytes> = keys.iter().map(|key| key.0.clone()).collect();
             all.extend(partitions.into_iter().map(|partition| (partition, Action::Info)));
             for (partition, key) in keys {
                 let get = Action::Get { key: key.clone(), consistency: Consistency::Linearizable };
                 all.push((partition.clone(), get));
             }
-            let names: BTreeSet<_> = both().flat_map(|its| its.queues().names()).cloned().collect();
-            all.extend(
-                names.into_iter().map(|name| (name, Action::Semaphore(SemaphoreAction::Read))),
-            );
-        }
-        for (group, shard) in
-            self.answers.shards.iter().filter(|(g, _)| self.former.contains_key(g))
-        {
-            let topics = shard.topics();
-            for query in [TopicQuery::Topics, TopicQuery::Procs { after: Bytes::new() }] {
-                all.push((Bytes::new(), ask(query, Some(*group))));
+            for name in old.queues().names().chain(new.queues().names()).collect::<BTreeSet<_>>() {
+                all.push((name.clone(), Action::Semaphore(SemaphoreAction::Read)));
             }
-            all.extend(
-                topics.now.names.keys().map(|name| (name.clone(), ask(TopicQuery::Find, None))),
-            );
-            // A page may end after any log.
-            for topic in topics.logs.keys() {
-                all.extend(topics.now.kept(topic).map(|seq| {
+            let mut ask = |name: &Bytes, query, shard| {
+                all.push((name.clone(), Action::Topic(TopicAction::Ask { query, shard })));
+            };
+            ask(&Bytes::new(), TopicQuery::Topics, Some(*group));
+            ask(&Bytes::new(), TopicQuery::Procs { after: Bytes::new() }, Some(*group));
+            new.topics().now.names.keys().for_each(|name| ask(name, TopicQuery::Find, None));
+            for topic in new.topics().logs.keys() {
+                // A page may end after any log.
+                for seq in new.topics().now.kept(topic) {
                     let (from, to) = (Bound::Included(Position::Seq(seq)), Bound::Unbounded);
-                    (
-                        topic.clone(),
-                        ask(TopicQuery::Range { from, to, reverse: false, limit: 1 }, None),
-                    )
-                }));
+                    ask(topic, TopicQuery::Range { from, to, reverse: false, limit: 1 }, None);
+                }
             }
         }
         all

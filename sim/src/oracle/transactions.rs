@@ -176,6 +176,11 @@ impl Oracle {
         }
     }
 
+    /// The callers begin only now, so the time before counts against none of their calls.
+    pub(crate) fn watch_transactions_from(&mut self, now: Nanos) {
+        self.transactions.looked = now;
+    }
+
     /// Looks at what time decides. To be called every 100 ms.
     pub(crate) fn watch_transactions(&mut self, now: Nanos, health: &Health) {
         let is_well = health.well && self.groups.keys().all(|group| self.is_led(*group, health));

@@ -23,8 +23,8 @@ impl Plan {
     }
 
     /// The plan of a cluster that one machine founds from what this one has left. Others join it,
-    /// processes die, and the founder may leave. Unless all transactions are whole, neither the bank
-    /// nor the pipeline can go on.
+    /// processes die, and the founder may leave. Unless all transactions are whole, neither the
+    /// bank nor the pipeline can go on.
     pub(crate) fn heir(&self, is_whole: bool) -> Self {
         let rng = &mut Rng::new(self.seed).fork(93);
         let mut plan = Self { members: 1, chaos: Duration::from_secs(5), ..self.clone() }.calm();

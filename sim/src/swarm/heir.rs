@@ -57,7 +57,9 @@ pub(super) async fn boot(cluster: &mut Cluster, estate: Option<Estate>) -> Resul
     record_keys(cluster);
     cluster.boot_all();
     cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
-    audit(cluster).await
+    audit(cluster).await?;
+    cluster.sim.oracle(|oracle| oracle.watch_transactions_from(cluster.sim.now()));
+    Ok(())
 }
 
 /// Reads all that the old cluster had, and tries all its tokens and claims. Without an old cluster
