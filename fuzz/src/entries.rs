@@ -11,6 +11,7 @@ use ring_core::ids::{
     GroupId, LogIndex, MemberId, ReadId, ReplicaId, Revision, Seq, SessionId, Term,
 };
 use ring_core::raft::message::{Entry, EntryBody, Membership, Replica};
+use ring_core::shard::backup::command::BackupStep;
 use ring_core::shard::command::{
     Answer, Change, Command, Expect, Item, ItemOutcome, Payload, Query,
 };
@@ -23,6 +24,9 @@ use crate::world::limits;
 
 /// The group that all entries are of.
 pub const GROUP: GroupId = GroupId(1);
+
+/// Ids of backups: more than fit at once, and mostly the first, so that its steps meet.
+pub const BACKUPS: [u64; 8] = [0, 0, 0, 0, 1, 2, 3, 4];
 
 /// See the [module](self).
 pub fn run(data: &[u8]) {
@@ -82,16 +86,18 @@ fn apply(tasks: Vec<Vec<Entry>>, queries: &[Query]) -> Applied {
         }
     }
     if !failed {
+        // Snapshots end with their process, so these answers are not compared.
+        ask(&mut worker, &BACKUPS.map(|id| Query::Backup { id, after: Bytes::new() }));
         let states = worker.states();
-        let again = Worker::new(worker.store().clone(), &limits()).expect("a sound store");
+        let mut again = Worker::new(worker.store().clone(), &limits()).expect("a sound store");
         assert_eq!(again.1, states, "a store opened again stands where it stood");
-        assert_eq!(ask(worker, queries), ask(again.0, queries), "and it answers alike");
+        assert_eq!(ask(&mut worker, queries), ask(&mut again.0, queries), "and it answers alike");
     }
     Applied { outcomes, digest, failed }
 }
 
 /// The answers to those questions that do not wait.
-fn ask(mut worker: Worker<MemoryStore>, queries: &[Query]) -> Vec<Answer> {
+fn ask(worker: &mut Worker<MemoryStore>, queries: &[Query]) -> Vec<Answer> {
     let task = |(n, query)| StoreTask::Read { read: ReadId(n), group: GROUP, query };
     let mut done = Vec::new();
     worker.run((1..).zip(queries.iter().cloned()).map(task), &mut done);
@@ -174,7 +180,7 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
         Ok(Bytes::copy_from_slice(u.bytes(len)?))
     };
     let (partition, key, value) = (short()?, short()?, short()?);
-    let command = match u.int_in_range(0..=19)? {
+    let command = match u.int_in_range(0..=22)? {
         0 => Command::Skip,
         1 => Command::Put { partition, key, value },
         2 => Command::Delete { partition, key },
@@ -192,9 +198,15 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Bytes> {
         }
         6 => return Ok(value),
         7..=10 => topics::command(u)?,
+        20.. => Command::Backup { id: *u.choose(&BACKUPS)?, step: backup_step(u)? },
         _ => Command::Transaction(step(u, partition, key, value)?),
     };
     Ok(Bytes::from(postcard::to_allocvec(&command).expect("memory does not fail")))
+}
+
+/// Any step of a backup.
+pub fn backup_step(u: &mut Unstructured<'_>) -> Result<BackupStep> {
+    u.choose(&[BackupStep::Hold, BackupStep::Pin, BackupStep::Keep, BackupStep::End]).copied()
 }
 
 /// A step of one of a few transactions, so that steps meet each other's records.

@@ -16,14 +16,14 @@ use ring_core::ids::{
     ConnId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId, SnapshotId,
     Term,
 };
-use ring_core::io::{Action, Call, Consistency, Halt};
+use ring_core::io::{Action, BackupAction, Call, Consistency, Halt};
 use ring_core::raft::message::{Beat, BeatAnswer, Body, Entry, Message as RaftMessage, Replica};
 use ring_core::shard::command::{Query, Scan, Watch};
 use ring_core::wire::message::{BeatOf, Leave, Message};
 
 mod requests;
 
-use crate::entries::{body, command};
+use crate::entries::{BACKUPS, backup_step, body, command};
 use crate::topics;
 use crate::world::Lone;
 
@@ -337,7 +337,7 @@ fn table(u: &mut Unstructured<'_>) -> Result<Table> {
 fn query(u: &mut Unstructured<'_>) -> Result<Query> {
     let partition = Bytes::from_static(b"p");
     let cursor = CursorId(u.int_in_range(0..=5)?);
-    Ok(match u.int_in_range(0..=8)? {
+    Ok(match u.int_in_range(0..=9)? {
         0 => Query::Get { partition, key: Bytes::from_static(b"k") },
         1 => {
             let (from, to) = (Bytes::new(), None);
@@ -351,6 +351,7 @@ fn query(u: &mut Unstructured<'_>) -> Result<Query> {
         3 => Query::ScanClose { cursor },
         4 => Query::Info { partition },
         6..=8 => topics::query(u)?,
+        9 => Query::Backup { id: *u.choose(&BACKUPS)?, after: suffix(u)? },
         _ => {
             let (after, limit, wait) =
                 (u.arbitrary::<Option<u8>>()?, u.arbitrary()?, u.arbitrary()?);
@@ -361,10 +362,15 @@ fn query(u: &mut Unstructured<'_>) -> Result<Query> {
     })
 }
 
+/// A place among a shard's keys, or beyond them.
+fn suffix(u: &mut Unstructured<'_>) -> Result<Bytes> {
+    (0..u.int_in_range(0..=3)?).map(|_| u.arbitrary::<u8>()).collect()
+}
+
 fn submit(lone: &mut Lone, u: &mut Unstructured<'_>) -> Result<()> {
     let key = Bytes::from_static(b"k");
     let consistency = if u.arbitrary()? { Consistency::Linearizable } else { Consistency::Local };
-    let action = match u.int_in_range(0..=9)? {
+    let action = match u.int_in_range(0..=11)? {
         0 => {
             let len = usize::from(u.arbitrary::<u8>()?);
             Action::Put { key, value: Bytes::from(vec![7; len * 8]) }
@@ -378,6 +384,17 @@ fn submit(lone: &mut Lone, u: &mut Unstructured<'_>) -> Result<()> {
         4 => Action::ScanNext { cursor: CursorId(u.int_in_range(0..=3)?), limit: 2 },
         5 => Action::Status { member: MemberId(u.int_in_range(0..=4)?) },
         7..=9 => Action::Topic(topics::action(u)?),
+        10.. => {
+            let action = match u.ratio(1, 3)? {
+                true => BackupAction::Read { after: suffix(u)? },
+                false => BackupAction::Step(backup_step(u)?),
+            };
+            Action::Backup {
+                shard: GroupId(u.int_in_range(0..=3)?),
+                id: *u.choose(&BACKUPS)?,
+                action,
+            }
+        }
         _ => Action::Info,
     };
     let deadline = lone.now.instant + Duration::from_millis(u64::from(u.arbitrary::<u16>()?));
