@@ -13,8 +13,9 @@ static int exists(const char *path) { return access(path, F_OK) == 0; }
 static ring_backup_t new_job(uint32_t kind, const char *file) {
   ring_backup_t job = ring_backup(kind, ring_text(file));
   job.tag = 7;
+  if (kind == RING_BACKUP_RESTORE_PARTITION) job.source = ring_text("test");
   if (kind == RING_BACKUP_RESTORE) job.data_dir = ring_text("new");
-  if (kind == RING_BACKUP_RESTORE_PARTITION) job.partition = ring_text("test");
+  if (kind == RING_BACKUP_RESTORE_PARTITION) job.partition = ring_text("copy");
   return job;
 }
 

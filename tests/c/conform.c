@@ -4,7 +4,7 @@
  * operation serves the requests that come meanwhile, and keeps what belongs to other operations. */
 #include "check.h"
 
-enum { TEXT = 4096, WORDS = 32, NODES = 5, HANDLERS = 16, KEPT = 256, ANSWERED = 1, HANDLER = 1000 };
+enum { TEXT = 4096, WORDS = 32, NODES = 4, HANDLERS = 16, KEPT = 256, ANSWERED = 1, HANDLER = 1000 };
 
 static const char *const CALLS[][2] = {
     {"open", "ring_node_open"},
