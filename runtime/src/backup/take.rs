@@ -1,10 +1,10 @@
 //! Takes a backup: makes the calls that core's `Taker` asks for, and writes its bytes.
 
 use std::io;
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 
 use ring_core::backup::{Header, Summary, Taker};
-use ring_core::io::Failure;
+use ring_core::io::{Action, Failure, Reply};
 
 use super::control::{Job, REPORT_EVERY};
 use super::target::Output;
@@ -27,29 +27,22 @@ impl Node {
         control: Control,
     ) -> Result<Summary, BackupError> {
         let (node, target) = (self.clone(), to.into());
-        // The data is worth saving also while the registry has no majority.
-        let replication = self.read_replication().await.unwrap_or_else(|_| self.replication());
         let take = move |job: &mut Job<'_>| {
             let mut output = Output::open(target)?;
-            let summary = node.take_backup(replication, &mut output, job)?;
+            let summary = node.take_backup(&mut output, job)?;
             output.finish().map(|()| summary)
         };
         control.run(take).await
     }
 
-    fn take_backup(
-        &self,
-        replication: u32,
-        output: &mut Output,
-        job: &mut Job<'_>,
-    ) -> Result<Summary, BackupError> {
+    fn take_backup(&self, output: &mut Output, job: &mut Job<'_>) -> Result<Summary, BackupError> {
         let (shared, clock) = (&self.inner.shared, self.inner.shared.clock);
         let genesis = shared.events.genesis().expect("a node that is up knows its cluster");
         let header = Header {
             cluster: genesis.name.clone(),
             cluster_id: genesis.cluster,
             shards: genesis.shards,
-            replication,
+            replication: self.newest_replication(job)?,
             begun_ms: clock.now().wall_ms,
         };
         let mut taker = Taker::new(clock.instant(), header, draw()?, shared.options.deadline);
@@ -88,6 +81,25 @@ impl Node {
                 failure
             });
             taker.on_reply(clock.instant(), asked, result);
+        }
+    }
+
+    /// The registry's number of replicas, or else the last one heard of: the data is worth saving
+    /// also while the registry has no majority.
+    fn newest_replication(&self, job: &mut Job<'_>) -> Result<u32, BackupError> {
+        let (tell, reply) = mpsc::channel();
+        let done = move |_, result| drop(tell.send(result));
+        let asked = self.submit("", Action::Replication, None, done)?;
+        loop {
+            if let Err(cancelled) = job.report(0, Some(0)) {
+                self.abandon(asked);
+                return Err(cancelled);
+            }
+            match reply.recv_timeout(REPORT_EVERY) {
+                Ok(Ok(Reply::Replication(replicas))) => return Ok(replicas),
+                Ok(_) | Err(RecvTimeoutError::Disconnected) => return Ok(self.replication()),
+                Err(RecvTimeoutError::Timeout) => {}
+            }
         }
     }
 }
