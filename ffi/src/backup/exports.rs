@@ -45,7 +45,7 @@ pub unsafe extern "C" fn ring_backup_start(
 }
 
 /// Ends a job of this queue early. Its DONE comes when it has cleaned up, and says RING_CANCELLED;
-/// that of RING_BACKUP_RESTORE_PARTITION says RING_OUTCOME_UNKNOWN. It may also just succeed.
+/// or RING_OUTCOME_UNKNOWN if it has begun to change a partition. It may also just succeed.
 /// Owns nothing.
 /// Any thread but a callback's; does not block.
 /// RING_OK, RING_INVALID (no such job, or it has ended), RING_FORKED, RING_MISUSE.

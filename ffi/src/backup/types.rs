@@ -49,8 +49,8 @@ pub const RING_BACKUP_LIST: u32 = 3;
 /// `replication`. Open it with these names and without `members`. DONE: `data` is the summary.
 pub const RING_BACKUP_RESTORE: u32 = 4;
 /// Writes the keys of `source` in `file` into `partition` of the node's cluster, with new
-/// revisions. DONE: `a` is their number. RING_OUTCOME_UNKNOWN: it was cancelled or a write has
-/// failed, and some keys may have changed; repeat it with RING_REPLACE.
+/// revisions. DONE: `a` is their number. RING_OUTCOME_UNKNOWN: it has ended in the middle, and
+/// some keys may have changed; repeat it with RING_REPLACE.
 pub const RING_BACKUP_RESTORE_PARTITION: u32 = 5;
 /// As RING_BACKUP_RESTORE, from the newest state of each shard in `dirs`, which do not change.
 /// DONE: `data` is a JSON object: cluster, and the array shards (shard, source, index, last_ms,
