@@ -552,7 +552,7 @@ pub(crate) struct Names {
     /// How long the certificates are valid
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
-    /// What the clients may do [default: admin; a renewal keeps the right]
+    /// What the clients may do [default: admin; a known name keeps its right]
     #[arg(long, requires = "clients", value_parser = keys::right_parser())]
     pub(crate) right: Option<libring::Right>,
 }

@@ -32,15 +32,21 @@ pub(crate) async fn run(common: &Common, args: &Bench) -> Result<(), Stop> {
     for number in 0..args.callers {
         callers.spawn(Arc::clone(&load).call_until_end(number, window));
     }
-    tokio::select! {
-        () = show_progress(&load, start, window.to) => {}
-        _ = tokio::signal::ctrl_c() => {
-            return Err(Stop::new(Code::Unreachable, "interrupted before the end"));
+    let calls = async {
+        while let Some(caller) = callers.join_next().await {
+            caller.map_err(|e| Stop::new(Code::Io, format!("a caller failed: {e}")))??;
         }
-    }
-    while let Some(caller) = callers.join_next().await {
-        caller.map_err(|e| Stop::new(Code::Io, format!("a caller failed: {e}")))?;
-    }
+        Ok(())
+    };
+    let progress = async {
+        tokio::select! {
+            () = show_progress(&load, start, window.to) => Ok(()),
+            _ = tokio::signal::ctrl_c() => {
+                Err(Stop::new(Code::Unreachable, "interrupted before the end"))
+            }
+        }
+    };
+    tokio::try_join!(calls, progress)?;
     load.report(common, args)
 }
 
@@ -135,8 +141,8 @@ impl Load {
         Ok(())
     }
 
-    /// One caller: one call after another.
-    async fn call_until_end(self: Arc<Self>, number: u32, window: Window) {
+    /// One caller: one call after another. A call beyond the right ends the run.
+    async fn call_until_end(self: Arc<Self>, number: u32, window: Window) -> Result<(), Stop> {
         let mut dice = Rng::new(u64::from(number));
         let place = usize::try_from(number).unwrap_or(0) % self.tallies.len();
         while Instant::now() < window.to {
@@ -151,6 +157,9 @@ impl Load {
                 partition.get(key_name(key)).await.map(drop)
             };
             let ended = Instant::now();
+            if let Err(error @ Error::Denied(_)) = &result {
+                return Err(Stop::call("put", error));
+            }
             if ended < window.from {
                 continue;
             }
@@ -158,6 +167,7 @@ impl Load {
             let mut tally = self.tallies[place].lock().unwrap_or_else(PoisonError::into_inner);
             tally.note(is_put, result, ended - began, ended < window.to);
         }
+        Ok(())
     }
 
     /// The partition that holds a key.

@@ -26,6 +26,7 @@ use std::time::{Duration, SystemTime};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use libring::Options;
 use libring::security::datagram::{self, Step};
+use libring::security::files::{CA_FILE, CERTIFICATE_FILE, DATAGRAM_FILE, KEY_FILE, REVOKED_FILE};
 use libring::security::{Right, Role, Subject};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
@@ -298,8 +299,13 @@ impl Authority {
                 )));
             }
         }
-        let right = names.right.unwrap_or(Right::Admin);
-        all.into_iter().try_for_each(|(role, name)| self.issue(dir, role, name, right, names.days))
+        for (role, name) in all {
+            // A name whose directory was moved away keeps its right.
+            let earlier = self.issued.all_of(role, name)?.pop().map(|newest| newest.right);
+            let right = names.right.or(earlier).unwrap_or(Right::Admin);
+            self.issue(dir, role, name, right, names.days)?;
+        }
+        Ok(())
     }
 
     fn issue(
@@ -334,7 +340,7 @@ impl Authority {
         make_dir(&place)?;
         replace(&place.join(CA_FILE), &self.pem)?;
         replace(&place.join(CERTIFICATE_FILE), &certificate.pem())?;
-        replace(&place.join("key.pem"), &key.serialize_pem())?;
+        replace(&place.join(KEY_FILE), &key.serialize_pem())?;
         if let Some(list) = &self.revoked {
             replace(&place.join(REVOKED_FILE), list)?;
         }
@@ -438,11 +444,7 @@ fn failed(error: &dyn std::error::Error) -> Stop {
 }
 
 const CLUSTER_FILE: &str = "cluster";
-const CA_FILE: &str = "ca.pem";
 const CA_KEY_FILE: &str = "ca.key";
-const DATAGRAM_FILE: &str = "datagram.keys";
-const CERTIFICATE_FILE: &str = "certificate.pem";
-const REVOKED_FILE: &str = "revoked.pem";
 const MEMBERS: &str = "members";
 const CLIENTS: &str = "clients";
 const NAME_BYTES_MAX: usize = 255;

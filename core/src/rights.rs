@@ -16,7 +16,7 @@ use core::fmt;
 use crate::call::{Action, SemaphoreAction, TopicAction, TransactionAction};
 use crate::ids::GroupId;
 use crate::request::message::Part;
-use crate::shard::command::{Command, Query};
+use crate::shard::command::Query;
 use crate::wire::message::{Leave, Message};
 
 /// What a client may do. Each right includes those before it.
@@ -196,22 +196,12 @@ impl Right {
         }
     }
 
+    /// Reads only the variant's number, which postcard encodes as a `u32`.
     fn of_command(encoded: &[u8]) -> Self {
-        // A later release may know what this one cannot decode.
-        let Ok(command) = postcard::from_bytes::<Command<&[u8]>>(encoded) else {
-            return Self::Admin;
-        };
-        match command {
-            Command::Skip
-            | Command::Put { .. }
-            | Command::Delete { .. }
-            | Command::CompareAndSet { .. }
-            | Command::Batch { .. }
-            | Command::Semaphore(_)
-            | Command::PutLiving { .. }
-            | Command::Transaction(_)
-            | Command::Topic { .. } => Self::Write,
-            Command::Backup { .. } => Self::Admin,
+        match postcard::take_from_bytes::<u32>(encoded) {
+            Ok((..BACKUP_VARIANT, _)) => Self::Write,
+            // A step of a backup, or a command of a later release.
+            Ok(_) | Err(_) => Self::Admin,
         }
     }
 }
@@ -235,3 +225,6 @@ impl fmt::Display for Denied {
 }
 
 impl core::error::Error for Denied {}
+
+/// The number of `Command::Backup` on the wire. A writer may propose all commands before it.
+const BACKUP_VARIANT: u32 = 9;

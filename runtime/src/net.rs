@@ -225,6 +225,11 @@ impl Net {
             () = self.shared.events.is_over() => return None,
         };
         let failed = match secured {
+            // A list may have come since the handshake began.
+            Ok(Ok(secured)) if self.shared.revokes(&secured.proof) => {
+                self.shared.unsecured(&Fault::revoked(), &peer);
+                return None;
+            }
             Ok(Ok(secured)) => {
                 (peer.proof, peer.own_right) = (Some(secured.proof), keys.right());
                 return Some((Stream::Tls(Box::new(secured.stream)), peer));
@@ -420,7 +425,7 @@ async fn read(
                 known = true;
             }
             match decoder.next() {
-                Ok(Some(message)) if !shared.admits(peer, &message) => {}
+                Ok(Some(message)) if !shared.admits(link, peer, &message) => {}
                 Ok(Some(message)) => {
                     if let Err(fault) = peer.may_say(&message, shared.events.genesis()) {
                         shared.unsecured(&fault, peer);

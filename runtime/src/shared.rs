@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -27,8 +27,10 @@ pub(crate) struct Shared {
     pub(crate) options: Options,
     /// The keys in use. Those in `options` are the ones of the start.
     pub(crate) keys: Option<watch::Sender<Keys>>,
-    /// The certificate of each member's last handshake.
-    pub(crate) introduced: Mutex<BTreeMap<MemberId, Proof>>,
+    /// Their right, as an index into [`Right::ALL`]: each call reads it.
+    right: AtomicUsize,
+    /// The distinct certificates of each member's last handshakes, the latest last.
+    pub(crate) introduced: Mutex<BTreeMap<MemberId, Vec<Proof>>>,
     pub(crate) logger: Logger,
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
@@ -66,6 +68,7 @@ impl Shared {
         Self {
             logger: Logger::new(options.logger.clone()),
             keys: options.keys.clone().map(watch::Sender::new),
+            right: index_of(options.keys.as_ref().map_or(Right::Admin, Keys::right)).into(),
             introduced: Mutex::default(),
             options,
             clock,
@@ -87,8 +90,11 @@ impl Shared {
 
     /// Refuses a call of this node that members would drop.
     pub(crate) fn check_right(&self, needs: Right) -> Result<(), Error> {
-        let has = self.keys.as_ref().map_or(Right::Admin, |keys| keys.borrow().right());
-        has.check(needs).map_err(Error::Denied)
+        Right::ALL[self.right.load(Ordering::Relaxed)].check(needs).map_err(Error::Denied)
+    }
+
+    pub(crate) fn set_right(&self, right: Right) {
+        self.right.store(index_of(right), Ordering::Relaxed);
     }
 
     /// From now on nothing is written to the data directory.
@@ -119,6 +125,10 @@ impl Shared {
         self.events.close();
         self.inbox.clear();
     }
+}
+
+fn index_of(right: Right) -> usize {
+    Right::ALL.partition_point(|less| *less < right)
 }
 
 #[cfg(test)]

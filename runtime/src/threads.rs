@@ -135,6 +135,7 @@ fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, 
     if let Some((socket, told)) = datagrams {
         threads.carry_datagrams((socket, scope_of(told)), &node, &net);
     }
+    threads.follow_keys();
     let (appends, tasks) = (Arc::clone(&threads.appends), Arc::clone(&threads.tasks));
     let way = if log.is_some() { Log::Disk(appends) } else { Log::Memory };
     let talks = Talks::new(Arc::clone(&threads.requests));
@@ -154,10 +155,6 @@ fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, 
         threads.spawn(metrics::serve(scraped, Arc::downgrade(&shared)));
     }
     threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
-    if let Some(keys) = &shared.options.keys {
-        let shared = Arc::clone(&shared);
-        threads.spawn(follow(keys.clone(), move |keys| shared.set_keys(keys)));
-    }
     let Options { name, data, .. } = &shared.options;
     tracing::info!(name, ?address, ?data, "started");
     Ok((shared, threads, address))
@@ -233,6 +230,14 @@ impl Threads {
         let (received, sent) = (Arc::clone(datagrams), Arc::clone(datagrams));
         self.spawn(receive(received, Arc::clone(shared), Arc::clone(&socket)));
         self.spawn(transmit(sent, socket, scope, outgoing, net.alive()));
+    }
+
+    /// Takes new files of keys, now and from now on. Call it before the first connection.
+    fn follow_keys(&self) {
+        if let Some(keys) = &self.shared.options.keys {
+            let shared = Arc::clone(&self.shared);
+            self.spawn(follow(keys.clone(), move |keys| shared.set_keys(keys)));
+        }
     }
 
     fn begin(&self, name: &str, body: Body) -> Result<(), OpenError> {

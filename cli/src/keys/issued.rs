@@ -38,24 +38,31 @@ impl Issued {
         role: Role,
         name: &str,
     ) -> Result<(Certificate, Vec<Certificate>), Stop> {
-        // Release 0.1.0 records nothing. Its certificates are found in their places, and are
-        // written with the next record.
-        let path = place(&self.dir, role, name).join(CERTIFICATE_FILE);
-        if let Some(text) = read_if_there(&path)?
-            && !self.text.contains(text.trim())
-            && Certificate::parse_all(&path, &text).is_ok_and(|all| !all.is_empty())
-        {
-            self.text.extend([text.trim(), "\n"]);
-        }
-        let mut all = Certificate::parse_all(&self.dir.join(ISSUED_FILE), &self.text)?;
-        all.retain(|it| it.subject.role == role && it.subject.name == name);
+        let mut all = self.all_of(role, name)?;
         let newest = all.pop().ok_or_else(|| {
             let (role, dir) = (role.as_str(), self.dir.display());
             usage(&format!("--{role} {name:?}: {dir} has no certificate of it: correct the name"))
         })?;
-        // A copy with other line ends is the same certificate.
+        // It may be both in the record and in its place.
         all.retain(|it| it.pem.contents != newest.pem.contents);
         Ok((newest, all))
+    }
+
+    /// The certificates of a name, the newest last. The certificate in the name's place counts as
+    /// the newest: a renewal may have failed after its record.
+    pub(super) fn all_of(&mut self, role: Role, name: &str) -> Result<Vec<Certificate>, Stop> {
+        let mut all = Certificate::parse_all(&self.dir.join(ISSUED_FILE), &self.text)?;
+        let path = place(&self.dir, role, name).join(CERTIFICATE_FILE);
+        let text = read_if_there(&path)?.unwrap_or_default();
+        // A damaged file must not hold up the renewal that replaces it.
+        let placed = Certificate::parse_all(&path, &text).unwrap_or_default();
+        // Release 0.1.0 records nothing. Its certificates are written with the next record.
+        if !placed.is_empty() && !self.text.contains(text.trim()) {
+            self.text.extend([text.trim(), "\n"]);
+        }
+        all.extend(placed);
+        all.retain(|it| it.subject.role == role && it.subject.name == name);
+        Ok(all)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::mpsc;
 
 use ring_core::backup::{Header, Summary, Taker};
 use ring_core::io::Failure;
+use ring_core::rights::Right;
 
 use super::control::{Job, REPORT_EVERY};
 use super::target::Output;
@@ -26,6 +27,7 @@ impl Node {
         to: impl Into<Target>,
         control: Control,
     ) -> Result<Summary, BackupError> {
+        self.inner.shared.check_right(Right::Admin)?;
         let (node, target) = (self.clone(), to.into());
         // The data is worth saving also while the registry has no majority.
         let replication = self.read_replication().await.unwrap_or_else(|_| self.replication());

@@ -3,29 +3,50 @@
 use std::future::pending;
 
 use ring_core::rights::Right;
+use ring_core::shard::command::ItemOutcome;
 use ring_core::wire::Message;
 
-use super::link::End;
+use super::link::{End, Link, Overflow};
 use super::stream::Peer;
 use crate::security::datagram::SENDERS_MAX;
-use crate::security::{Fault, Keys};
+use crate::security::{Fault, Keys, Proof};
 use crate::shared::Shared;
 
 impl Shared {
-    /// Whether core may hear a message. Clients check their own calls, so one that exceeds its
-    /// right is at fault: it is reported and gets no answer.
-    pub(super) fn admits(&self, peer: &Peer, message: &Message) -> bool {
+    /// Whether core may hear a message. Clients check their own calls, so a client that exceeds its
+    /// right is at fault. Writes are excepted: they may have begun before the right was lowered.
+    pub(super) fn admits(&self, link: &Link, peer: &Peer, message: &Message) -> bool {
         let Some(proof) = peer.proof.as_ref().filter(|proof| proof.right < Right::Admin) else {
             return true;
         };
         let Err(denied) = proof.right.check(Right::of_message(message)) else { return true };
-        let what = "sent what its certificate does not allow";
+        if let &Message::Propose { group, session, ref commands, .. } = message
+            && link.is_welcome()
+        {
+            // A client repeats a command until it is answered. This answer ends its session.
+            let outcomes = commands.iter().map(|&(seq, _)| (seq, ItemOutcome::Expired)).collect();
+            // A full queue ends the connection.
+            let _: Result<(), Overflow> = link.send(Message::Proposed { group, session, outcomes });
+        }
+        let is_write = matches!(message, Message::Open { .. } | Message::Propose { .. });
+        let what = if is_write {
+            "sent a write that its certificate does not allow"
+        } else {
+            "sent what its certificate does not allow"
+        };
         if let Some(before) = self.events.notice(peer.whom(), what) {
             let (subject, has, needs) = (&proof.subject, denied.has, denied.needs);
             tracing::warn!(peer = peer.address, before, %has, %needs, "dropped: {subject} {what}");
-            self.events.report(peer.fault(what));
+            if !is_write {
+                self.events.report(peer.fault(what));
+            }
         }
         false
+    }
+
+    /// Whether the list in use revokes a certificate.
+    pub(super) fn revokes(&self, proof: &Proof) -> bool {
+        self.keys.as_ref().is_some_and(|keys| keys.borrow().revokes(proof))
     }
 
     /// Waits until new keys end a connection: the peer's certificate is revoked, or this node has
@@ -47,25 +68,28 @@ impl Shared {
         } else {
             return;
         };
-        let (Some(datagrams), Some(keys), Some(proof)) =
-            (self.datagrams.get(), &self.keys, &peer.proof)
-        else {
-            return;
-        };
+        let (Some(datagrams), Some(proof)) = (self.datagrams.get(), &peer.proof) else { return };
         let mut introduced = self.introduced.lock();
-        // A list may have come since the handshake began.
-        if who.member.is_client() || keys.borrow().revokes(proof) {
+        // A client sends no datagrams. A list may have come since the handshake.
+        if who.member.is_client() || self.revokes(proof) {
             return;
         }
-        if introduced.len() >= SENDERS_MAX {
+        if introduced.len() >= SENDERS_MAX && !introduced.contains_key(&who.member) {
             introduced.pop_first();
         }
-        introduced.insert(who.member, proof.clone());
+        // Core has not judged this peer yet: it may be a copy of the member, with older keys.
+        let proofs = introduced.entry(who.member).or_default();
+        proofs.retain(|known| known != proof);
+        if proofs.len() >= PROOFS_MAX {
+            proofs.remove(0);
+        }
+        proofs.push(proof.clone());
         datagrams.introduce(self.clock.instant(), who);
     }
 
     /// Connections and datagrams use these keys from now on.
     pub(crate) fn set_keys(&self, keys: &Keys) {
+        self.set_right(keys.right());
         if let Some(in_use) = &self.keys {
             in_use.send_replace(keys.clone());
         }
@@ -74,8 +98,15 @@ impl Shared {
         };
         datagrams.set_keys(seals);
         // Gossip would keep a revoked member the owner of keys for which nobody can reach it.
-        for (member, _) in self.introduced.lock().extract_if(.., |_, proof| keys.revokes(proof)) {
-            datagrams.forget(member);
-        }
+        self.introduced.lock().retain(|&member, proofs| {
+            proofs.retain(|proof| !keys.revokes(proof));
+            if proofs.is_empty() {
+                datagrams.forget(member);
+            }
+            !proofs.is_empty()
+        });
     }
 }
+
+/// The most certificates that are remembered of one member.
+const PROOFS_MAX: usize = 4;

@@ -140,11 +140,8 @@ impl Datagrams {
         *guard = Guard::Sealed { cluster, opener: Box::new(opener), sealer: Box::new(sealer) };
     }
 
-    /// A member has said over a secured connection who it is. A client sends no datagrams.
+    /// A member has said over a secured connection who it is.
     pub(crate) fn introduce(&self, now: Instant, who: &Identity) {
-        if who.member.is_client() {
-            return;
-        }
         let start = start_of(who.boot);
         let introduced = match &mut *self.guard.lock() {
             Guard::Open { .. } => Ok(()),

@@ -59,8 +59,13 @@ impl File {
     }
 }
 
-pub(super) const CA_FILE: &str = "ca.pem";
-pub(super) const CERTIFICATE_FILE: &str = "certificate.pem";
-pub(super) const KEY_FILE: &str = "key.pem";
-pub(super) const DATAGRAM_FILE: &str = "datagram.keys";
-pub(super) const REVOKED_FILE: &str = "revoked.pem";
+/// The certificate of the cluster's authority.
+pub const CA_FILE: &str = "ca.pem";
+/// The node's certificate.
+pub const CERTIFICATE_FILE: &str = "certificate.pem";
+/// The node's private key.
+pub const KEY_FILE: &str = "key.pem";
+/// The keys of datagrams.
+pub const DATAGRAM_FILE: &str = "datagram.keys";
+/// The authority's revocation list.
+pub const REVOKED_FILE: &str = "revoked.pem";

@@ -81,8 +81,8 @@ impl Keys {
         warn_if_open(&key.path);
         let own = Own::parse(dir, authority.needed()?, certificate.needed()?, key.needed()?)?;
         let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
-        let keys = Self::new(dir, Some(absolute), own, datagram.optional()?)?;
-        keys.with_revoked(keys.parse_list(revoked.optional()?)?)?.unless_revoked()
+        let revoked = own.parse_list(dir, revoked.optional()?)?;
+        Self::new(dir, Some(absolute), own, revoked, datagram.optional()?)?.unless_revoked()
     }
 
     /// From the same files' contents (PEM). Such keys are never renewed, and know no revocations.
@@ -97,16 +97,17 @@ impl Keys {
     ) -> Result<Self, KeysError> {
         let place = Path::new("");
         let own = Own::parse(place, authority, certificate, key)?;
-        Self::new(place, None, own, datagram.map(str::as_bytes))
+        Self::new(place, None, own, Revoked::default(), datagram.map(str::as_bytes))
     }
 
     fn new(
         place: &Path,
         dir: Option<PathBuf>,
         own: Own,
+        revoked: Revoked,
         datagram: Option<&[u8]>,
     ) -> Result<Self, KeysError> {
-        let (own, revoked) = (Arc::new(own), Arc::default());
+        let (own, revoked) = (Arc::new(own), Arc::new(revoked));
         let tls = own.tls(place, &revoked)?;
         let inner = Inner { place: place.to_path_buf(), dir, own, revoked, tls, datagram: None };
         let keys = Self { inner: Arc::new(inner) };
@@ -223,10 +224,7 @@ impl Keys {
 
     /// What a list revokes. Works after this node's certificate has expired, too.
     pub(super) fn parse_list(&self, pem: Option<&[u8]>) -> Result<Revoked, KeysError> {
-        let Some(pem) = pem else { return Ok(Revoked::default()) };
-        let Own { roots, chain, expires, .. } = &*self.inner.own;
-        let at = UnixTime::since_unix_epoch(Duration::from_secs(*expires));
-        Revoked::parse(pem, roots, chain, at).map_err(|problem| self.wrong(REVOKED_FILE, problem))
+        self.inner.own.parse_list(&self.inner.place, pem)
     }
 
     pub(super) fn with_revoked(&self, revoked: Revoked) -> Result<Self, KeysError> {
@@ -314,6 +312,13 @@ impl Own {
         Ok(Self { roots, chain, key, subject, right, expires })
     }
 
+    fn parse_list(&self, dir: &Path, pem: Option<&[u8]>) -> Result<Revoked, KeysError> {
+        let Some(pem) = pem else { return Ok(Revoked::default()) };
+        let at = UnixTime::since_unix_epoch(Duration::from_secs(self.expires));
+        Revoked::parse(pem, &self.roots, &self.chain, at)
+            .map_err(|problem| KeysError::new(dir.join(REVOKED_FILE), problem.into()))
+    }
+
     fn tls(&self, dir: &Path, revoked: &Arc<Revoked>) -> Result<Tls, KeysError> {
         Tls::new(&self.roots, &self.chain, &self.key, &self.subject.cluster, revoked).map_err(|e| {
             let problem = format!("it and {CERTIFICATE_FILE} cannot be used together: {e}");
@@ -369,7 +374,7 @@ fn check_own(
         if fault == Fault::Expired {
             "it has expired: make a new one (`ring keys renew`)".into()
         } else if fault == Fault::NotYetValid {
-            "it is not valid yet: correct this machine's clock".into()
+            NOT_YET_VALID.into()
         } else if fault == Fault::Foreign {
             format!("it is not of the authority in {CA_FILE}: use files of one set")
         } else {
@@ -414,6 +419,8 @@ fn warn_if_open(path: &Path) {
 #[cfg(not(unix))]
 fn warn_if_open(_: &Path) {}
 
+/// The only problem of a file that passes with time.
+pub(super) const NOT_YET_VALID: &str = "it is not valid yet: correct this machine's clock";
 /// A certificate that expires within this is told of.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
 /// How often a warning about keys is repeated.

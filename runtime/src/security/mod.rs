@@ -32,7 +32,7 @@
 
 pub mod datagram;
 mod fault;
-mod files;
+pub mod files;
 mod keys;
 mod notices;
 mod reload;

@@ -1,10 +1,11 @@
 //! A running node follows the directory of its keys.
 //!
-//! 1. Files count once two looks in a row have shown the same: a copy may be under way.
+//! 1. Files count once two looks in a row have shown the same: a copy may be under way. The look
+//!    at a node's start counts at once: its keys may have been read long before.
 //! 2. The revocation list, the certificate with its key, and the keys of datagrams are taken each
 //!    by itself. A bad certificate does not hold up a revocation.
-//! 3. A file that cannot be used changes nothing. It is tried again at each look, since a
-//!    certificate may become valid.
+//! 3. A file that cannot be used changes nothing. It is tried again when a file changes. A
+//!    certificate that is not valid yet is tried at each look.
 //! 4. Revocations only add up, so an older list brings no certificate back.
 
 use std::time::{Duration, Instant};
@@ -13,24 +14,33 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::files::Files;
-use super::keys::{DAY, Keys, KeysError};
+use super::keys::{DAY, Keys, KeysError, NOT_YET_VALID};
 
-/// Hands new keys to `take`, and logs what is wrong, for as long as it is polled.
-pub(crate) async fn follow(keys: Keys, take: impl Fn(&Keys)) {
-    let mut follower = Follower::new(keys);
-    loop {
-        if let Some(dir) = follower.keys.dir() {
-            let dir = dir.to_path_buf();
-            // A disk that hangs must not hold up the sockets.
-            let Ok(files) = spawn_blocking(move || Files::read(&dir)).await else { return };
-            let news = follower.on_files(files);
-            if !news.is_empty() {
-                take(&follower.keys);
-            }
-            news.iter().for_each(|news| tracing::info!("{news}"));
+/// Hands new keys to `take`, and logs what is wrong, for as long as the future is polled. Blocks
+/// for the first look.
+pub(crate) fn follow(keys: Keys, take: impl Fn(&Keys)) -> impl Future<Output = ()> {
+    let publish = move |news: Vec<String>, keys: &Keys| {
+        if !news.is_empty() {
+            take(keys);
         }
-        follower.warnings(Instant::now()).iter().for_each(|text| tracing::warn!("{text}"));
-        sleep(if follower.is_changing { SETTLE } else { LOOK }).await;
+        news.iter().for_each(|news| tracing::info!("{news}"));
+    };
+    let mut follower = Follower::new(keys);
+    if let Some(files) = follower.keys.dir().map(Files::read) {
+        publish(follower.take_all(&files), &follower.keys);
+        follower.seen = Some(files);
+    }
+    async move {
+        loop {
+            follower.warnings(Instant::now()).iter().for_each(|text| tracing::warn!("{text}"));
+            sleep(if follower.is_changing { SETTLE } else { LOOK }).await;
+            if let Some(dir) = follower.keys.dir() {
+                let dir = dir.to_path_buf();
+                // A disk that hangs must not hold up the sockets.
+                let Ok(files) = spawn_blocking(move || Files::read(&dir)).await else { return };
+                publish(follower.on_files(files), &follower.keys);
+            }
+        }
     }
 }
 
@@ -56,18 +66,29 @@ impl Follower {
     pub(super) fn on_files(&mut self, files: Files) -> Vec<String> {
         let was_changing = self.is_changing;
         self.is_changing = self.seen.as_ref() != Some(&files);
+        let is_early = self.problems.iter().any(|error| error.problem == NOT_YET_VALID);
+        let is_due = !self.is_changing && (was_changing || is_early);
+        let news = if is_due { self.take_all(&files) } else { Vec::new() };
+        self.seen = Some(files);
+        news
+    }
+
+    fn take_all(&mut self, files: &Files) -> Vec<String> {
         let mut news = Vec::new();
-        if !self.is_changing && (was_changing || !self.problems.is_empty()) {
+        loop {
+            let before = news.len();
             self.problems.clear();
             for take in [Self::take_list, Self::take_certificate, Self::take_datagram] {
-                match take(self, &files) {
+                match take(self, files) {
                     Ok(taken) => news.extend(taken),
                     Err(problem) => self.problems.push(problem),
                 }
             }
+            // A list may be signed by the issuer of the certificate that was just taken.
+            if self.problems.is_empty() || news.len() == before {
+                return news;
+            }
         }
-        self.seen = Some(files);
-        news
     }
 
     /// What is to be logged now: each warning when it arises, and then daily.

@@ -6,14 +6,20 @@ use rcgen::{
     CertificateParams, CertificateRevocationListParams, CertifiedIssuer, KeyIdMethod, KeyPair,
     RevokedCertParams, SanType,
 };
-use ring_core::ids::{GroupId, Seq, SessionId};
-use ring_core::wire::Message;
+use ring_core::ids::{Boot, GroupId, MemberId, Seq, SessionId};
+use ring_core::shard::command::ItemOutcome;
+use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN};
+use ring_core::wire::{Decoder, Encoder, Message};
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::files::{CA_FILE, CERTIFICATE_FILE, DATAGRAM_FILE, Files, KEY_FILE, REVOKED_FILE};
 use super::keys::DAY;
 use super::reload::Follower;
+use super::tls::Secured;
 use super::*;
+use crate::backup::{BackupError, Control};
 use crate::{Data, Error, Event, Node, Offset, Options, Range, Request, Response};
 
 /// An authority, and the directory of one node.
@@ -95,10 +101,21 @@ impl Authority {
     }
 
     fn keys(&self, who: &str) -> Keys {
-        let (ca, (certificate, key)) = (self.issuer.pem(), self.pair(who, 100));
+        self.numbered(who, 100)
+    }
+
+    fn numbered(&self, who: &str, serial: u32) -> Keys {
+        let (ca, (certificate, key)) = (self.issuer.pem(), self.pair(who, serial));
         let datagram = datagram::new_file().unwrap();
         Keys::from_pem(ca.as_bytes(), certificate.as_bytes(), key.as_bytes(), Some(&datagram))
             .unwrap()
+    }
+
+    /// Hands a list to a running member.
+    fn revoke(&self, member: &Node, serials: &[u64]) {
+        let keys = member.inner.shared.options.keys.as_ref().unwrap();
+        let list = keys.parse_list(Some(self.list(serials).as_bytes())).unwrap();
+        member.inner.shared.set_keys(&keys.with_revoked(list).unwrap());
     }
 
     /// A cluster of one, with a handler and a key.
@@ -116,6 +133,54 @@ impl Authority {
 async fn client(member: &Node, keys: Keys) -> Node {
     let (join, keys) = (vec![member.address().unwrap().to_string()], Some(keys));
     Node::open(Options { client: true, join, keys, ..Options::default() }).await.unwrap()
+}
+
+/// A peer that sends single messages.
+struct Wire {
+    secured: Secured<TcpStream>,
+    encoder: Encoder,
+    decoder: Decoder,
+}
+
+impl Wire {
+    /// Dials, and waits for the answer to its `Hello`.
+    async fn greet(to: &Node, keys: &Keys, member: MemberId) -> Self {
+        let socket = TcpStream::connect(to.address().unwrap()).await.unwrap();
+        let secured = keys.dial(socket).await.map_err(|failed| failed.error).unwrap();
+        let mut wire = Self { secured, encoder: Encoder::new(), decoder: Decoder::dialled() };
+        let who = Identity {
+            cluster_name: "ring".into(),
+            cluster: None,
+            member,
+            name: keys.subject().name.clone(),
+            boot: Boot(9),
+            earlier: Vec::new(),
+            birth: 1,
+            agreement: 1,
+            ring: ring_core::ring::parameters(),
+        };
+        let hello = Hello { version_min: VERSION_MIN, version_max: VERSION_MAX, who };
+        wire.send(&Message::Hello(Box::new(hello))).await;
+        wire.next().await;
+        wire
+    }
+
+    async fn send(&mut self, message: &Message) {
+        let mut bytes = Vec::new();
+        self.encoder.push(message).unwrap();
+        while self.encoder.frame(&mut bytes) {}
+        self.secured.stream.write_all(&bytes).await.unwrap();
+        self.secured.stream.flush().await.unwrap();
+    }
+
+    async fn next(&mut self) -> Message {
+        loop {
+            if let Some(message) = self.decoder.next().unwrap() {
+                return message;
+            }
+            assert_ne!(self.secured.stream.read_buf(self.decoder.buffer()).await.unwrap(), 0);
+        }
+    }
 }
 
 #[test]
@@ -196,16 +261,20 @@ fn an_unknown_right_is_no_right() {
 
 #[test]
 fn a_writer_reaches_neither_the_registry_nor_the_answers_of_members() {
-    let propose = |group, command: u8| Message::Propose {
+    let propose = |group, command: &[u8]| Message::Propose {
         group,
         session: SessionId(1),
         first: Seq(1),
-        commands: vec![(Seq(1), vec![0].into()), (Seq(2), vec![command].into())],
+        commands: vec![(Seq(1), vec![0].into()), (Seq(2), command.to_vec().into())],
     };
-    assert_eq!(Right::of_message(&propose(GroupId(1), 0)), Right::Write);
+    assert_eq!(Right::of_message(&propose(GroupId(1), &[8])), Right::Write);
     for message in [
-        propose(GroupId::DIRECTORY, 0),
-        propose(GroupId(1), 127),
+        propose(GroupId::DIRECTORY, &[0]),
+        propose(GroupId(1), &[]),
+        propose(GroupId(1), &[127]),
+        // A step of a backup, in two encodings of its number.
+        propose(GroupId(1), &[9]),
+        propose(GroupId(1), &[0x89, 0]),
         Message::Open { group: GroupId::DIRECTORY, nonce: 1 },
         Message::Proposed { group: GroupId(1), session: SessionId(1), outcomes: Vec::new() },
     ] {
@@ -235,6 +304,15 @@ async fn each_right_is_refused_what_it_may_not_do() {
         ] {
             assert_eq!(error, expected(Right::Write));
         }
+        assert_eq!(node.set_replication(1).await.err(), expected(Right::Admin));
+        let dir = tempfile::tempdir().unwrap();
+        let backup = node.backup(dir.path().join("backup"), Control::default()).await;
+        let error = backup.err().map(|error| {
+            let BackupError::Call(error) = error else { panic!("{error}") };
+            error
+        });
+        assert_eq!(error, expected(Right::Admin));
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), usize::from(error.is_none()));
         assert_eq!(node.tell_to_leave(id, false).await.err(), expected(Right::Admin));
 
         assert_eq!(p.get("k").await.unwrap().unwrap().value, "v");
@@ -278,4 +356,48 @@ async fn a_member_drops_what_a_client_has_not_checked() {
     reader.request_to(id, Request::new("monitoring/info")).await.unwrap();
     assert_eq!(writer.status(id).await.unwrap().stays, None, "it has not asked to leave");
     assert_eq!(member.connections().accepted, 2, "no connection was lost");
+}
+
+#[tokio::test]
+async fn a_write_beyond_the_right_ends_its_session_and_is_no_fault() {
+    let authority = Authority::new();
+    let member = authority.member().await;
+    let (keys, mut events) = (authority.keys("client/x/read"), member.events());
+    let mut wire = Wire::greet(&member, &keys, MemberId::client(5)).await;
+    let (group, session, first) = (GroupId(1), SessionId(1), Seq(1));
+    let commands = vec![(first, vec![0].into())];
+    wire.send(&Message::Open { group, nonce: 1 }).await;
+    wire.send(&Message::Propose { group, session, first, commands }).await;
+    let outcomes = vec![(first, ItemOutcome::Expired)];
+    let answer = Message::Proposed { group, session, outcomes };
+    while wire.next().await != answer {}
+    drop(wire);
+    member.close().await.unwrap();
+    while let Some(event) = events.next().await {
+        assert!(!matches!(event, Event::PeerFault { .. }), "{event:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_member_is_heard_until_all_its_certificates_are_revoked() {
+    let (authority, b) = (Authority::new(), MemberId(7));
+    let member = authority.member().await;
+    let [old, new] = [101, 102].map(|serial| authority.numbered("member/b", serial));
+    for keys in [&new].into_iter().chain([&old; 5]) {
+        Wire::greet(&member, keys, b).await;
+    }
+    let is_heard = || member.inner.shared.introduced.lock().contains_key(&b);
+    authority.revoke(&member, &[101]);
+    assert!(is_heard());
+    authority.revoke(&member, &[101, 102]);
+    assert!(!is_heard());
+}
+
+#[test]
+fn a_list_that_came_before_the_start_counts_at_once() {
+    let authority = Authority::new();
+    let (keys, revoked) = (authority.follower(100).keys, std::cell::Cell::new(0));
+    authority.write(REVOKED_FILE, &authority.list(&[7]));
+    drop(follow(keys, |keys| revoked.set(keys.revoked().len())));
+    assert_eq!(revoked.get(), 1);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use libring::{Event, Events, Keys, MemberState, Node, Options};
+use libring::{Event, Events, Keys, MemberState, Node, Options, Right};
 use tests::PATIENCE;
 
 use super::User;
@@ -106,7 +106,7 @@ async fn a_renewal_keeps_or_changes_the_right_of_a_running_client() {
         user.start(&format!("serve --name a --memory --shards 2 --listen {at} --keys k/members/a"));
     drop(a.wait_line(" is up: "));
     let call = |line: &str| user.run(&format!("--connect {at} --keys k/clients/x {line}"));
-    for line in ["kv put k v", "lock l -- true", "request work --member a"] {
+    for line in ["kv put k v", "lock l -- true", "request work --member a", "bench"] {
         call(line).refused(8, &["denied", "--right write"]);
     }
     call("members").ok();
@@ -145,4 +145,36 @@ fn the_authority_forgets_no_certificate_and_no_revocation() {
     user.run("keys add k --member z --right read").refused(2, &["--client"]);
     fs::write(user.path("k/revoked.pem"), "cut").expect("the directory is ours");
     user.run("keys revoke k --member a").refused(7, &["revoked.pem", "a member's copy"]);
+}
+
+#[test]
+fn the_certificate_in_its_place_is_the_newest() {
+    let user = User::new();
+    user.run("keys new k --member a --client x").ok();
+    // As a renewal leaves it that fails after its record.
+    user.copy("k/clients/x", "before");
+    user.run("keys renew k --client x").ok();
+    fs::remove_dir_all(user.path("k/clients/x")).expect("it was made");
+    user.copy("before", "k/clients/x");
+    // A record from before a renewal.
+    let record = fs::read(user.path("k/issued.pem")).expect("it was made");
+    user.run("keys renew k --member a").ok();
+    fs::write(user.path("k/issued.pem"), record).expect("the directory is ours");
+
+    let revoke = "keys revoke k --replaced --member a --client x";
+    assert!(user.run(revoke).ok().starts_with("2 revoked"));
+    for place in ["k/members/a", "k/clients/x"] {
+        Keys::read(user.path(place)).expect("it is not revoked");
+    }
+}
+
+#[test]
+fn a_client_that_is_added_again_keeps_its_right() {
+    let user = User::new();
+    user.run("keys new k --member a --client x --right read").ok();
+    for (flag, right) in [("", Right::Read), ("--right write", Right::Write), ("", Right::Write)] {
+        fs::remove_dir_all(user.path("k/clients/x")).expect("it was made");
+        user.run(&format!("keys add k --client x {flag}")).ok();
+        assert_eq!(Keys::read(user.path("k/clients/x")).expect("it was made").right(), right);
+    }
 }
