@@ -5,6 +5,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 
 use ring_core::backup::{Header, Summary, Taker};
 use ring_core::io::{Action, Failure, Reply};
+use ring_core::rights::Right;
 
 use super::control::{Job, REPORT_EVERY};
 use super::target::Output;
@@ -26,6 +27,7 @@ impl Node {
         to: impl Into<Target>,
         control: Control,
     ) -> Result<Summary, BackupError> {
+        self.inner.shared.check_right(Right::Admin)?;
         let (node, target) = (self.clone(), to.into());
         let take = move |job: &mut Job<'_>| {
             let mut output = Output::open(target)?;
