@@ -156,8 +156,9 @@ impl Copy<'_> {
                 None => self.change(key, Some(value)).await?,
             }
         }
-        for some in living.chunks(LIVING_AT_ONCE) {
-            let puts = some.iter().cloned().map(async |(into, key, value, left)| {
+        while !living.is_empty() {
+            let some = living.split_off(living.len().saturating_sub(LIVING_AT_ONCE));
+            let puts = some.into_iter().map(async |(into, key, value, left)| {
                 into.put_for(key, value, left).await.map(drop)
             });
             let puts = JoinSet::from_iter(puts).join_all().await;

@@ -29,9 +29,11 @@ pub(crate) struct Loader {
     tables: Arc<Tables>,
 }
 
-/// Threads that write a table each. They also answer the keys that are too long for one.
+/// A thread that writes a table. It also answers the keys that are too long for one.
+type TableWriter = JoinHandle<(Result<Vec<Table>, OpenError>, Recent)>;
+
 #[derive(Default)]
-struct Writers(VecDeque<JoinHandle<(Result<Vec<Table>, OpenError>, Recent)>>);
+struct Writers(VecDeque<TableWriter>);
 
 impl Loader {
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
