@@ -79,7 +79,7 @@ fn pins_shard_4(message: &Message) -> bool {
 
 impl Cluster {
     /// A step in shard 1.
-    fn step(&mut self, id: u64, step: BackupStep) -> TransactionOutcome {
+    fn backup_step(&mut self, id: u64, step: BackupStep) -> TransactionOutcome {
         let action = Action::Backup { shard: GroupId(1), id, action: BackupAction::Step(step) };
         let request = self.submit(CALLER, "", action);
         let answer = self.after(MOMENT * 10, CALLER, request);
@@ -122,7 +122,7 @@ fn a_transaction_that_begins_at_any_turn_is_in_the_backup_whole_or_not_at_all() 
 #[test]
 fn a_hold_stops_only_transactions_over_several_shards_and_ends_by_itself() {
     let mut cluster = Cluster::with_caller();
-    assert_eq!(cluster.step(1, BackupStep::Hold), Done);
+    assert_eq!(cluster.backup_step(1, BackupStep::Hold), Done);
     let both = cluster.commit(CALLER, vec![set(1, "both"), set(2, "both")]);
     let one = cluster.commit(CALLER, vec![set(1, "one")]);
     let plain = cluster.submit(CALLER, &of(1), put("k", "plain"));
@@ -130,18 +130,21 @@ fn a_hold_stops_only_transactions_over_several_shards_and_ends_by_itself() {
     assert!(matches!(cluster.after(MOMENT, CALLER, plain), Some(Ok(Reply::Written { .. }))));
     assert_eq!(cluster.after(HOLD_TIME - MOMENT * 20, CALLER, both), None);
     assert_eq!(cluster.after(MOMENT * 25, CALLER, both), Some(Ok(Reply::Committed)));
-    assert_eq!(cluster.step(1, BackupStep::Pin), Aborted);
+    assert_eq!(cluster.backup_step(1, BackupStep::Pin), Aborted);
 }
 
 #[test]
 fn a_snapshot_goes_with_its_end_with_its_time_or_for_a_later_one() {
     let mut cluster = Cluster::with_caller();
     for id in 0..=BACKUPS_MAX as u64 {
-        assert_eq!([BackupStep::Hold, BackupStep::Pin].map(|s| cluster.step(id, s)), [Done; 2]);
+        assert_eq!(
+            [BackupStep::Hold, BackupStep::Pin].map(|s| cluster.backup_step(id, s)),
+            [Done; 2]
+        );
     }
-    cluster.step(1, BackupStep::End);
+    cluster.backup_step(1, BackupStep::End);
     assert_eq!([0, 1, 2].map(|id| cluster.has_snapshot(id)), [false, false, true]);
-    cluster.step(3, BackupStep::Keep);
+    cluster.backup_step(3, BackupStep::Keep);
     cluster.run(PIN_TIME - SECOND * 5);
     assert_eq!([3, 2].map(|id| cluster.has_snapshot(id)), [true, false]);
 }
@@ -216,7 +219,7 @@ fn every_cut_and_every_flipped_bit_of_a_file_is_noticed_and_so_is_a_later_releas
 #[test]
 fn the_snapshot_of_a_shard_without_a_majority_goes_while_others_are_written() {
     let mut cluster = Cluster::with_caller();
-    assert_eq!([BackupStep::Hold, BackupStep::Pin].map(|s| cluster.step(1, s)), [Done; 2]);
+    assert_eq!([BackupStep::Hold, BackupStep::Pin].map(|s| cluster.backup_step(1, s)), [Done; 2]);
     cluster.net.loses = Some(replicates::<1>);
     assert!(cluster.has_snapshot(1));
     for wait in [PIN_TIME, SECOND, PIN_TIME, SECOND] {

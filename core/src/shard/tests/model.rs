@@ -74,6 +74,7 @@ impl Twin {
             Command::Skip => Outcome::Skipped,
             Command::Semaphore(_)
             | Command::Transaction(_)
+            | Command::Backup { .. }
             | Command::Topic { .. }
             | Command::PutLiving { .. } => {
                 panic!("these have tests of their own")
