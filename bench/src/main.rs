@@ -115,6 +115,9 @@ enum What {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
+    /// Become a client process of `cluster`.
+    #[command(name = cluster::clients::COMMAND, hide = true)]
+    RunClient { system: System, addresses: Vec<String> },
     /// Answer requests, as a server of `requests`.
     #[command(name = requests::COMMAND, hide = true)]
     AnswerRequests { kind: String, port: u16 },
@@ -140,8 +143,18 @@ struct RaftArguments {
 
 #[derive(clap::Args)]
 struct ClusterArguments {
+    /// Calls in flight, over all client processes.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256])]
     callers: Vec<usize>,
+    /// Client processes. A load with fewer callers than processes is left out.
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 8])]
+    clients: Vec<usize>,
+    /// Also measure `spread` with this `ring` as members, and this `bench` as clients. Repeatable.
+    #[arg(long, value_name = "RING[,BENCH]")]
+    build: Vec<String>,
+    /// Also measure `spread` with these numbers of shards.
+    #[arg(long, value_delimiter = ',')]
+    shards: Vec<u32>,
     #[arg(long, value_delimiter = ',', default_values = ["ring", "spread", "etcd", "redis"])]
     systems: Vec<System>,
     /// What to call.
@@ -188,6 +201,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let result = match &arguments.what {
         What::RunServer { words } => process::run_server(words),
+        What::RunClient { system, addresses } => cluster::clients::serve(*system, addresses),
         What::AnswerRequests { kind, port } => requests::serve(kind, *port),
         What::RecoveryStep { step, place } => {
             recovery::step(*step, place).map(|told| print(&told.to_string()))
@@ -259,6 +273,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         | What::Recovery { .. }
         | What::Report { .. }
         | What::RunServer { .. }
+        | What::RunClient { .. }
         | What::AnswerRequests { .. }
         | What::RecoveryStep { .. } => Vec::new(),
     };
@@ -295,16 +310,7 @@ impl Common {
                 rounds: self.pick(5, 3),
                 data,
             })?,
-            What::Cluster(given) => cluster::run(&cluster::Plan {
-                systems: given.systems.clone(),
-                calls: given.calls.clone(),
-                callers: given.callers.clone(),
-                rounds: given.rounds.unwrap_or(self.pick(3, 1)),
-                window: seconds(given.seconds.unwrap_or(self.pick(2.5, 1.5))),
-                value_bytes: given.value_bytes,
-                keys: 10_000,
-                data,
-            })?,
+            What::Cluster(given) => cluster::run(&self.cluster(given))?,
             What::Locks(given) => locks::run(&self.locks(given))?,
             What::Transactions(given) => transactions::run(&self.turns(given, 0.8))?,
             What::Topics(given) => topics::run(&self.turns(given, 1.5))?,
@@ -351,12 +357,29 @@ impl Common {
             What::All
             | What::Report { .. }
             | What::RunServer { .. }
+            | What::RunClient { .. }
             | What::AnswerRequests { .. }
             | What::RecoveryStep { .. } => {
                 return Ok(None);
             }
         };
         Ok(Some(section))
+    }
+
+    fn cluster(&self, given: &ClusterArguments) -> cluster::Plan {
+        cluster::Plan {
+            systems: given.systems.clone(),
+            builds: given.build.clone(),
+            shards: given.shards.clone(),
+            calls: given.calls.clone(),
+            callers: given.callers.clone(),
+            clients: given.clients.clone(),
+            rounds: given.rounds.unwrap_or(self.pick(9, 2)),
+            window: Duration::from_secs_f64(given.seconds.unwrap_or(self.pick(0.75, 0.5))),
+            value_bytes: given.value_bytes,
+            keys: 10_000,
+            data: self.data.clone(),
+        }
     }
 
     fn locks(&self, given: &TurnsArguments) -> locks::Plan {

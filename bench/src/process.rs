@@ -11,6 +11,7 @@ use std::process::{self, Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::time::{ClockId, clock_gettime};
 
 /// A running server. Killed when this is dropped, and by the system when the benchmark dies first.
 #[derive(Debug)]
@@ -101,7 +102,7 @@ pub(crate) fn run_server(words: &[String]) -> Result<(), String> {
 
 /// Processor time of this process.
 pub(crate) fn own_cpu() -> Duration {
-    cpu_of("/proc/self/stat")
+    clock_gettime(ClockId::ProcessCPUTime).try_into().expect("not negative")
 }
 
 /// A directory of this process, removed with everything in it when this is dropped.

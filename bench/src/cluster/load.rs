@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ring_core::rng::Rng;
+use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 /// What the load calls. A clone is one more handle to the same connections.
@@ -21,7 +22,9 @@ pub(crate) trait Caller: Send + 'static {
 }
 
 /// One kind of call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
+)]
 pub(crate) enum Call {
     Put,
     Get,
@@ -37,7 +40,7 @@ impl Call {
 }
 
 /// What to do.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Load {
     pub(crate) call: Call,
     pub(crate) callers: usize,
@@ -60,7 +63,7 @@ pub(crate) struct Random<C> {
 }
 
 /// What came of it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     /// Calls that ended well in the window, and also those that were under way at its end: their
     /// times in µs, from least to most.
@@ -151,6 +154,14 @@ async fn call_until_end(mut caller: impl Caller, from: Instant, to: Instant) -> 
 }
 
 impl Outcome {
+    /// The outcomes of several processes as one.
+    pub(crate) fn total(parts: impl Iterator<Item = Self>) -> Self {
+        let mut total = Self::default();
+        parts.for_each(|part| total.add(part));
+        total.micros.sort_unstable();
+        total
+    }
+
     fn note(&mut self, took: Duration, in_window: bool) {
         self.micros.push(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
         self.done += u64::from(in_window);

@@ -1,10 +1,11 @@
-//! `bench cluster`: what a cluster of three processes on one machine does for one client process, and what
-//! etcd and redis do under the same load.
+//! `bench cluster`: what a cluster of three processes on one machine does for 1 and 8 client
+//! processes, and what etcd and redis do under the same load.
 //!
-//! Every system is started fresh for each round, with its data on the same file system, filled with the same keys,
-//! and then called by so many callers, each of which makes one call after another. Callers share one process and
-//! one connection a server, so that a system can coalesce what it writes. Only one system runs at a time; the rounds
-//! take turns, because the machine's speed changes: figures of one run compare, figures of two runs do not.
+//! Every system is started once, with its data on the same file system, and filled with the same
+//! keys. Each caller makes one call after another. The callers of a process share one connection a
+//! server, so that a system can coalesce what it writes. The machine's speed changes, so the
+//! systems take short turns under each load, and ratios are taken within a round. One system is
+//! called at a time; the others stay up, and may still compact what they were given.
 //!
 //! What it does not show: a network (everything is on loopback), servers with processors of their own
 //! (servers and client share the cores, so that processor time a call decides), large values, a data set beyond
@@ -12,24 +13,27 @@
 //! Its reads are plain reads of that server. etcd has one Raft group: `libring` is one partition, which lives in
 //! one group too; `libring, spread` is 64 partitions, whose leaders all three members share.
 
+pub(crate) mod clients;
 #[cfg(feature = "peers")]
 pub(crate) mod etcd;
 pub(crate) mod load;
 #[cfg(feature = "peers")]
 mod redis;
 pub(crate) mod ring;
+mod rounds;
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use self::load::{Call, Caller, Client, Load, Outcome, Span};
-use crate::process::{Directory, Server, own_cpu};
-use crate::report::{Columns, Section, float, median, range, show};
+use self::load::{Caller, Client, Outcome, Span};
+pub(crate) use self::rounds::{Plan, run};
+use crate::process::{Server, own_cpu};
+use crate::report::{Columns, float, median, range, show};
 
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -45,20 +49,6 @@ pub(crate) enum System {
     JetStream,
 }
 
-/// How it is measured.
-#[derive(Clone, Debug)]
-pub(crate) struct Plan {
-    pub(crate) systems: Vec<System>,
-    pub(crate) calls: Vec<Call>,
-    pub(crate) callers: Vec<usize>,
-    pub(crate) rounds: usize,
-    pub(crate) window: Duration,
-    pub(crate) value_bytes: usize,
-    pub(crate) keys: u64,
-    /// Where data directories are made.
-    pub(crate) data: PathBuf,
-}
-
 /// The processes of one system.
 #[derive(Debug)]
 pub(crate) struct Servers {
@@ -72,9 +62,6 @@ pub(crate) type Place = (&'static str, usize);
 /// All measurements, each round by round.
 pub(crate) type Results = BTreeMap<(Place, System), Vec<Measured>>;
 
-/// What one system did in one round, and what went wrong.
-type Round = (Vec<(Place, Measured)>, Vec<String>);
-
 /// One measurement of one round.
 #[derive(Debug)]
 pub(crate) struct Measured {
@@ -82,7 +69,7 @@ pub(crate) struct Measured {
     pub(crate) per_second: f64,
     pub(crate) p50: u32,
     p99: u32,
-    /// Processor time of each server and of the client, in µs a call.
+    /// Processor time of each server and of all client processes, in µs a call.
     servers: Vec<f64>,
     client: f64,
     errors: u64,
@@ -90,25 +77,11 @@ pub(crate) struct Measured {
     error: Option<String>,
 }
 
-/// Measures, round by round.
-pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
-    let mut notes = Vec::new();
-    let systems = available(&plan.systems, &mut notes);
-    let ring = ring::build()?;
-    let mut results = Results::new();
-    for round in 0..plan.rounds {
-        // Each system comes first once.
-        for k in 0..systems.len() {
-            let system = systems[(round + k) % systems.len()];
-            let (measured, problems) = run_round(plan, system, &ring, round)
-                .map_err(|e| format!("{}: {e}", system.name()))?;
-            for (place, measured) in measured {
-                results.entry((place, system)).or_default().push(measured);
-            }
-            notes.extend(problems);
-        }
+impl Servers {
+    /// Processor time that each has used.
+    fn cpu(&self) -> Vec<Duration> {
+        self.servers.iter().map(Server::cpu).collect()
     }
-    Ok(section(plan, &results, notes))
 }
 
 impl System {
@@ -119,6 +92,20 @@ impl System {
             Self::Etcd => "etcd",
             Self::Redis => "redis",
             Self::JetStream => "JetStream",
+        }
+    }
+
+    /// Starts its servers; those of libring are the program `ring` with further `flags`.
+    fn start(self, ring: &Path, flags: &[String], dir: &Path) -> Result<Servers, String> {
+        match self {
+            Self::Ring | Self::Spread => ring::start_with(ring, flags, dir),
+            #[cfg(feature = "peers")]
+            Self::Etcd => etcd::start(dir),
+            #[cfg(feature = "peers")]
+            Self::Redis => redis::start(dir),
+            #[cfg(not(feature = "peers"))]
+            Self::Etcd | Self::Redis => unreachable!("left out by `available`"),
+            Self::JetStream => unreachable!("`topics` starts it"),
         }
     }
 
@@ -151,12 +138,6 @@ pub(crate) fn available(systems: &[System], notes: &mut Vec<String>) -> Vec<Syst
     found
 }
 
-/// Everything of one system, in one round, in a runtime of its own.
-fn run_round(plan: &Plan, system: System, ring: &Path, round: usize) -> Result<Round, String> {
-    let dir = Directory::new(&plan.data, system.name())?;
-    with_client(system, ring, dir.path(), Measure { plan, round }).map(|(_, measured)| measured)
-}
-
 /// Something to do with a client of any system.
 pub(crate) trait Use {
     type Output;
@@ -174,34 +155,32 @@ pub(crate) fn with_client<U: Use>(
     dir: &Path,
     task: U,
 ) -> Result<(Servers, U::Output), String> {
+    let mut servers = system.start(ring, &[], dir)?;
+    use_client(system, &mut servers, task).map(|output| (servers, output))
+}
+
+/// Uses running servers through a client with a runtime of its own.
+fn use_client<U: Use>(system: System, servers: &mut Servers, task: U) -> Result<U::Output, String> {
     let runtime = tokio::runtime::Runtime::new().map_err(|e| format!("no runtime: {e}"))?;
+    let addresses = servers.addresses.clone();
     runtime.block_on(async {
         match system {
             System::Ring | System::Spread => {
                 let partitions = if system == System::Ring { 1 } else { SPREAD };
-                let mut servers = ring::start(ring, dir)?;
-                let addresses = servers.addresses.clone();
                 let client =
-                    connect(&mut servers, || ring::Ring::connect(&addresses, partitions)).await?;
-                let output = task.call(&client, &servers).await?;
-                client.close().await?;
-                Ok((servers, output))
+                    connect(servers, || ring::Ring::connect(&addresses, partitions)).await?;
+                let output = task.call(&client, servers).await?;
+                client.close().await.map(|()| output)
             }
             #[cfg(feature = "peers")]
             System::Etcd => {
-                let mut servers = etcd::start(dir)?;
-                let addresses = servers.addresses.clone();
-                let client = connect(&mut servers, || etcd::Etcd::connect(&addresses)).await?;
-                let output = task.call(&client, &servers).await?;
-                Ok((servers, output))
+                let client = connect(servers, || etcd::Etcd::connect(&addresses)).await?;
+                task.call(&client, servers).await
             }
             #[cfg(feature = "peers")]
             System::Redis => {
-                let mut servers = redis::start(dir)?;
-                let addresses = servers.addresses.clone();
-                let client = connect(&mut servers, || redis::Redis::connect(&addresses)).await?;
-                let output = task.call(&client, &servers).await?;
-                Ok((servers, output))
+                let client = connect(servers, || redis::Redis::connect(&addresses)).await?;
+                task.call(&client, servers).await
             }
             #[cfg(not(feature = "peers"))]
             System::Etcd | System::Redis => unreachable!("left out by `available`"),
@@ -229,33 +208,6 @@ pub(crate) async fn connect<C: Client, F: Future<Output = Result<C, String>>>(
             Err(problem) if Instant::now() >= give_up => return Err(problem),
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
-    }
-}
-
-/// Everything of one round.
-struct Measure<'a> {
-    plan: &'a Plan,
-    round: usize,
-}
-
-impl Use for Measure<'_> {
-    type Output = Round;
-
-    async fn call(self, client: &impl Client, servers: &Servers) -> Result<Self::Output, String> {
-        let Self { plan, round } = self;
-        plan.load(Call::Put, FILLERS).fill(client).await?;
-        let (mut all, mut problems) = (Vec::new(), Vec::new());
-        for &call in &plan.calls {
-            for &callers in &plan.callers {
-                let span = Span { warmup: WARMUP, window: plan.window };
-                let load = plan.load(call, callers).callers(client);
-                let measured = measure(servers, round, span, load).await;
-                let place = (call.name(), callers);
-                problems.extend(measured.problem(place));
-                all.push((place, measured));
-            }
-        }
-        Ok((all, problems))
     }
 }
 
@@ -294,18 +246,12 @@ pub(crate) async fn measure(
 ) -> Measured {
     let mut times: Vec<Vec<Duration>> = Vec::new();
     let look = || {
-        let mut used: Vec<Duration> = servers.servers.iter().map(Server::cpu).collect();
+        let mut used = servers.cpu();
         used.push(own_cpu());
         times.push(used);
     };
     let outcome = load::run(callers, span, look).await;
     Measured::new(round, span.window, outcome, &times)
-}
-
-impl Plan {
-    fn load(&self, call: Call, callers: usize) -> Load {
-        Load { call, callers, keys: self.keys, value_bytes: self.value_bytes }
-    }
 }
 
 impl Measured {
@@ -350,29 +296,27 @@ impl Measured {
 
 /// What each system did, as a table and round by round.
 pub(crate) fn rates(results: &Results) -> (Columns, Vec<Value>) {
-    let mut rates = Columns::new(&[
-        "call",
-        "callers",
-        "system",
-        "calls/s",
-        "least",
-        "most",
-        "p50 ms",
-        "p99 ms",
-        "CPU µs/call",
-        "servers",
-        "client",
-        "errors",
-    ]);
+    let rows = results.iter().map(|(((call, callers), system), rounds)| {
+        ([json!(call), json!(callers), json!(system.name())], rounds)
+    });
+    rates_by(["call", "callers", "system"], rows)
+}
+
+/// As [`rates`], for rows that have a label under each of `names`.
+fn rates_by<'a, const N: usize>(
+    names: [&str; N],
+    rows: impl Iterator<Item = ([Value; N], &'a Vec<Measured>)>,
+) -> (Columns, Vec<Value>) {
+    let speed = ["calls/s", "least", "most", "p50 ms", "p99 ms"];
+    let cost = ["CPU µs/call", "servers", "client", "errors"];
+    let mut rates = Columns::new(&[&names[..], &speed, &cost].concat());
     let mut figures = Vec::new();
-    for (((call, callers), system), rounds) in results {
+    let text = |label: &Value| label.as_str().map_or_else(|| label.to_string(), String::from);
+    for (labels, rounds) in rows {
         let of = |figure: fn(&Measured) -> f64| median(rounds.iter().map(figure));
         let (least, most) = range(rounds.iter().map(|m| m.per_second));
         let errors: u64 = rounds.iter().map(|m| m.errors).sum();
-        rates.rows.push(vec![
-            String::from(*call),
-            callers.to_string(),
-            String::from(system.name()),
+        let cells = [
             show(of(|m| m.per_second)),
             show(least),
             show(most),
@@ -382,72 +326,21 @@ pub(crate) fn rates(results: &Results) -> (Columns, Vec<Value>) {
             show(of(Measured::of_servers)),
             show(of(|m| m.client)),
             errors.to_string(),
-        ]);
+        ];
+        rates.rows.push(labels.iter().map(text).chain(cells).collect());
         figures.extend(rounds.iter().map(|m| {
-            json!({
-                "call": call, "callers": callers, "system": system.name(), "round": m.round,
+            let mut figure = json!({
+                "round": m.round,
                 "per_second": m.per_second, "p50_us": m.p50, "p99_us": m.p99, "errors": m.errors,
                 "cpu_us_per_call": { "servers": m.servers, "client": m.client },
-            })
+            });
+            for (name, label) in names.iter().zip(&labels) {
+                figure[name] = label.clone();
+            }
+            figure
         }));
     }
     (rates, figures)
-}
-
-fn section(plan: &Plan, results: &Results, notes: Vec<String>) -> Section {
-    let (rates, figures) = rates(results);
-    let mut ratios =
-        Columns::new(&["call", "callers", "libring beside", "calls/s", "p50", "p99", "CPU/call"]);
-    for (((call, callers), system), rounds) in results {
-        if let Some(ours) = results.get(&((call, *callers), System::Ring))
-            && !matches!(*system, System::Ring | System::Spread)
-        {
-            ratios.rows.push(ratio_row(call, *callers, *system, ours, rounds));
-        }
-    }
-    Section {
-        name: String::from("cluster"),
-        title: String::from("three processes on one machine, beside etcd and redis"),
-        about: vec![
-            format!(
-                "One client process, one connection a server, {} keys of 20 bytes, values of {} \
-                 bytes, everything synced before it is answered.",
-                plan.keys, plan.value_bytes
-            ),
-            format!(
-                "Medians of {} rounds of {} s in turn. redis is one server with `appendfsync \
-                 always`. Ratios are of the same round.",
-                plan.rounds,
-                plan.window.as_secs_f64()
-            ),
-        ],
-        tables: vec![rates, ratios],
-        notes,
-        figures: figures.into(),
-    }
-}
-
-/// How we compare, as the median of the rounds' ratios.
-fn ratio_row(
-    call: &str,
-    callers: usize,
-    peer: System,
-    ours: &[Measured],
-    theirs: &[Measured],
-) -> Vec<String> {
-    let ratio = |figure: fn(&Measured) -> f64| {
-        let of_round = ours.iter().zip(theirs).map(|(ours, theirs)| figure(ours) / figure(theirs));
-        format!("{:.2}", median(of_round))
-    };
-    vec![
-        String::from(call),
-        callers.to_string(),
-        String::from(peer.name()),
-        ratio(|m| m.per_second),
-        ratio(|m| f64::from(m.p50)),
-        ratio(|m| f64::from(m.p99)),
-        ratio(Measured::cpu),
-    ]
 }
 
 /// A key of 20 bytes.
@@ -459,6 +352,5 @@ pub(crate) fn key_name(key: u64) -> Bytes {
 pub(crate) const SPREAD: u64 = 64;
 /// How many callers write every key before it is measured.
 pub(crate) const FILLERS: usize = 256;
-const WARMUP: Duration = Duration::from_millis(500);
 /// How long a system may take to come up.
 const PATIENCE: Duration = Duration::from_secs(60);

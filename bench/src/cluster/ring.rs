@@ -34,6 +34,11 @@ pub(crate) fn build() -> Result<PathBuf, String> {
 
 /// Starts three members with all defaults.
 pub(crate) fn start(ring: &Path, dir: &Path) -> Result<Servers, String> {
+    start_with(ring, &[], dir)
+}
+
+/// Starts three members with further flags.
+pub(super) fn start_with(ring: &Path, flags: &[String], dir: &Path) -> Result<Servers, String> {
     let ports = free_ports(3)?;
     let addresses: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let names = ["a", "b", "c"];
@@ -46,6 +51,7 @@ pub(crate) fn start(ring: &Path, dir: &Path) -> Result<Servers, String> {
         for (name, address) in names.iter().zip(&addresses) {
             words.extend([String::from("--member"), format!("{name}={address}")]);
         }
+        words.extend_from_slice(flags);
         servers.push(Server::spawn(&format!("ring-{name}"), &words, dir)?);
     }
     Ok(Servers { servers, addresses })
