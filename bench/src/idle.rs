@@ -1,6 +1,6 @@
 //! `bench idle`: what a cluster costs that nobody calls.
 //!
-//! Three members as processes on this machine with 64 shards each, beside three nodes of etcd and one redis if they
+//! Three members as processes on this machine with 16 shards each, beside three nodes of etcd and one redis if they
 //! are there: all started, written to once, left alone until they have settled, then watched together.
 //!
 //! What it does not show: memory after long use, other numbers of shards.
@@ -9,6 +9,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ring_core::config::SHARDS_DEFAULT;
 use serde_json::json;
 
 use crate::cluster::load::Client;
@@ -76,7 +77,7 @@ pub(crate) fn run(data: &Path, settle: Duration, watch: Duration) -> Result<Sect
         name: String::from("idle"),
         title: String::from("a cluster that nobody calls"),
         about: vec![format!(
-            "Three members with 64 shards, left alone for {} s, then watched for {} s.",
+            "Three members with {SHARDS_DEFAULT} shards, left alone for {} s, then watched for {} s.",
             settle.as_secs(),
             watch.as_secs()
         )],

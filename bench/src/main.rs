@@ -322,7 +322,7 @@ impl Common {
                 members: vec![3, 10, 100, 1000],
                 draws: self.pick(20, 3),
                 rounds: self.pick(100, 20),
-                shards: 64,
+                shards: ring_core::config::SHARDS_DEFAULT,
                 replicas: 3,
             }),
             What::Requests(given) => requests::run(&requests::Plan {

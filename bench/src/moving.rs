@@ -1,6 +1,6 @@
 //! `bench move`: what a cluster under load does while replicas move, and after its leaders die.
 //!
-//! Three members as processes, 64 shards, filled with values of 16 KiB spread over 64 partitions. Callers of one client
+//! Three members as processes, 16 shards, filled with values of 16 KiB spread over 64 partitions. Callers of one client
 //! process write small values to all partitions, one call after another each. Then a fourth member joins: a quarter
 //! of all replicas moves to it, while the load goes on. It is done when the directory says that nothing moves and the
 //! new member has applied, in each group that it holds, what was committed when that was first so. The bytes that moved are
@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use libring::{GroupId, LogIndex, MemberId, Node, Options, Role, Timers};
 use parking_lot::Mutex;
+use ring_core::config::SHARDS_DEFAULT;
 use ring_core::rng::Rng;
 use serde_json::json;
 use tokio::runtime::Runtime;
@@ -413,7 +414,9 @@ async fn busiest(client: &Node) -> Result<(usize, MemberId, BTreeSet<GroupId>), 
         let all: usize = found.iter().map(|(_, _, led)| led.len()).sum();
         let busiest = found.into_iter().max_by_key(|(_, _, led)| led.len());
         // All groups and the directory have a leader.
-        if let Some(busiest) = busiest.filter(|_| all > 64) {
+        if let Some(busiest) =
+            busiest.filter(|_| all > usize::try_from(SHARDS_DEFAULT).expect("few"))
+        {
             return Ok(busiest);
         }
         if Instant::now() > give_up {
@@ -493,7 +496,7 @@ fn section(plan: &Plan, moved: &Moved, outages: &[f64]) -> Section {
         title: String::from("a member joins under load, and leaders die"),
         about: vec![
             format!(
-                "Three members, then four; 64 shards; {} callers that write {LOAD_BYTES} bytes. First the join of the \
+                "Three members, then four; {SHARDS_DEFAULT} shards; {} callers that write {LOAD_BYTES} bytes. First the join of the \
                  fourth.",
                 plan.callers
             ),

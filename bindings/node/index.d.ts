@@ -57,7 +57,7 @@ export interface Options {
   insecure?: boolean;
   /** Turns requests without a handler away until `serve()` is called. */
   holdRequests?: boolean;
-  /** Shards of a new cluster. Default: 64. */
+  /** Number of shards. Default: 0, which means what the cluster has, and 16 for a new one. */
   shards?: number;
   /** Replicas of each shard of a new cluster. Default: 3. */
   replication?: number;

@@ -131,7 +131,7 @@ pub(crate) struct Dev {
     /// made]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
-    /// Number of shards [default: 64, or as the data directory was made]
+    /// Number of shards [default: 16, or as the data directory was made]
     #[arg(long, value_name = "S")]
     pub(crate) shards: Option<u32>,
     /// Encrypt all connections, with keys that are made and kept beside the data
@@ -201,7 +201,7 @@ pub(crate) struct Serve {
     /// proves who they are
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// Number of shards, fixed when the cluster is made [default: 64]
+    /// Number of shards, fixed when the cluster is made [default: the cluster's; 16 if it is new]
     #[arg(long, value_name = "S")]
     pub(crate) shards: Option<u32>,
     /// Replicas of each shard of a new cluster; `ring replicas` changes them later [default: 3]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use libring::security::Role;
 use libring::{Data, Event, Events, Halt, Node, Options};
+use ring_core::config::SHARDS_DEFAULT;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -88,6 +89,7 @@ impl Plan {
     /// From the command line and what the data directory was made with. Writes the directory only
     /// once the ports are known to be free.
     fn new(common: &Common, args: &Dev) -> Result<Self, Stop> {
+        let shards = args.shards.filter(|&shards| shards != 0);
         let wanted = |kept: Option<&Shape>| {
             let default = Options::default();
             Shape {
@@ -98,7 +100,7 @@ impl Plan {
                     .unwrap_or(default.cluster),
                 members: args.members.or(kept.map(|kept| kept.members)).unwrap_or(3),
                 port: args.port.or(kept.map(|kept| kept.port)).unwrap_or(4701),
-                shards: args.shards.or(kept.map(|kept| kept.shards)).unwrap_or(default.shards),
+                shards: shards.or(kept.map(|kept| kept.shards)).unwrap_or(SHARDS_DEFAULT),
             }
         };
         if args.memory {

@@ -426,7 +426,7 @@ const EXAMPLES: [(&str, &str); 24] = [
     ("probe_timeout", "probe-timeout = \"750ms\""),
     ("replace_after", "replace-after = \"5m\""),
     ("replication", "replication = 3"),
-    ("shards", "shards = 64"),
+    ("shards", "shards = 16"),
     ("suspicion_max", "suspicion-max = 6"),
     ("suspicion_min", "suspicion-min = 5"),
     ("sync_interval", "sync-interval = \"30s\""),
@@ -526,7 +526,7 @@ mod tests {
         refused(
             "\n\nshards = 'many'",
             3,
-            &["shards: \"many\": a whole number", "write shards = 64"],
+            &["shards: \"many\": a whole number", "write shards = 16"],
         );
         refused("weight = [1]", 1, &["one value", "write weight = 1"]);
         refused("memory = 'maybe'", 1, &["true or false", "write memory = true"]);

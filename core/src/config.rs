@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use validate::{REPLICAS, TEXT_MAX, validate};
 
+/// Shards of a new cluster whose founders were given no number.
+pub const SHARDS_DEFAULT: u32 = 16;
+
 /// The configuration of one member. Times are of the member's own monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
@@ -44,7 +47,8 @@ pub struct Config {
     /// The application's own data about this member, which the others are told of by gossip: sorted by key, each key
     /// once, at most 32, and with the name about 480 bytes.
     pub tags: Vec<(String, String)>,
-    /// Number of shards, fixed when the cluster is created.
+    /// Number of shards, fixed when the cluster is created. 0, the default, means what the cluster
+    /// has, and [`SHARDS_DEFAULT`] for a new one.
     pub shards: u32,
     /// Replicas of each shard of a new cluster, at most this many.
     pub replication: u32,
@@ -343,7 +347,7 @@ impl Default for Config {
             watch_ring: true,
             gossip: None,
             tags: Vec::new(),
-            shards: 64,
+            shards: 0,
             replication: 3,
             timers: Timers::default(),
             detector: Detector::default(),

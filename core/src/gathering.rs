@@ -157,6 +157,11 @@ impl Gathering {
         }
     }
 
+    /// Changes the number of shards, while no genesis is held.
+    pub(crate) fn set_shards(&mut self, shards: u32) {
+        self.terms.shards = shards;
+    }
+
     /// This member answered at an address that was dialled, or another one did.
     pub(crate) fn on_found_at(&mut self, address: &str, who: MemberId) {
         if let Some(found) = self.told.get_mut(address) {

@@ -101,6 +101,8 @@ struct Target {
     fruitless: u32,
     /// The link that it was dialled for was lost, and it was not dialled since.
     was_lost: bool,
+    /// The process that listens there has refused this node with [`Refusal::Agreement`].
+    has_disagreed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -305,6 +307,7 @@ impl Links {
             failures: 0,
             fruitless: 0,
             was_lost: false,
+            has_disagreed: false,
         };
         self.targets.insert(self.next_target, target);
         self.next_target += 1;
@@ -477,6 +480,7 @@ impl Links {
         target.fruitless = target.fruitless.saturating_add(1);
         let (member, address) = (target.who(), target.address.clone());
         target.found = None;
+        target.has_disagreed = false;
         (target.failures == 1).then_some(Event::PeerFailed { member, address })
     }
 
@@ -550,6 +554,21 @@ impl Links {
     pub(crate) fn dialled(&self, conn: ConnId) -> Option<&str> {
         let number = self.conns.get(&conn)?.target?;
         Some(&self.targets.get(&number)?.address)
+    }
+
+    /// Notes that a dialled peer has other terms of founding. True the first time.
+    pub(crate) fn note_disagreement(&mut self, conn: ConnId) -> bool {
+        let target = self.conns.get(&conn).and_then(|conn| self.targets.get_mut(&conn.target?));
+        target.is_some_and(|target| !core::mem::replace(&mut target.has_disagreed, true))
+    }
+
+    pub(crate) fn has_disagreed(&mut self, dial: Dial) -> bool {
+        self.target_of(dial).is_some_and(|(_, target)| target.has_disagreed)
+    }
+
+    /// All other connections, in any stage.
+    pub(crate) fn conns_except(&self, kept: ConnId) -> Vec<ConnId> {
+        self.conns.keys().copied().filter(|conn| *conn != kept).collect()
     }
 
     /// Nobody is dialled at this address any more, unless the directory has a member there.

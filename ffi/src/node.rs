@@ -453,7 +453,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         // Not known here.
         logger: None,
         insecure: o.flags & RING_INSECURE != 0,
-        shards: if o.shards == 0 { defaults.shards } else { o.shards },
+        shards: o.shards,
         replication: if o.replication == 0 { defaults.replication } else { o.replication },
         limits,
         deadline: nanos(o.timeout_ns).unwrap_or(defaults.deadline),

@@ -254,7 +254,7 @@ unsafe fn read_config(o: &ring_core_options_t) -> Result<Config, Fault> {
         name: given(text(o.name, "name")?).unwrap_or(defaults.name),
         client,
         members,
-        shards: if o.shards == 0 { defaults.shards } else { o.shards },
+        shards: o.shards,
         replication: if o.replication == 0 { defaults.replication } else { o.replication },
         ..Config::default()
     })

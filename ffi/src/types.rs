@@ -255,7 +255,7 @@ pub struct ring_options_t {
     pub join: *const ring_bytes_t,
     /// How many addresses there are.
     pub n_join: usize,
-    /// Shards of a new cluster; 0: 64.
+    /// Number of shards; 0: what the cluster has, and 16 for a new one.
     pub shards: u32,
     /// Replicas of each shard of a new cluster; 0: 3.
     pub replication: u32,

@@ -58,8 +58,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// All shards of the cluster.
     pub(crate) fn shards(&self) -> impl Iterator<Item = GroupId> + use<> {
-        (1..=self.events.genesis().map_or(self.options.shards, |genesis| genesis.shards))
-            .map(GroupId)
+        self.events.genesis().expect("a node that is up knows its cluster").groups()
     }
 
     pub(crate) fn new(options: Options) -> Self {

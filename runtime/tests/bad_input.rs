@@ -187,7 +187,7 @@ async fn options_that_cannot_be_meant() {
         ("deadline", Options { deadline: Duration::ZERO, ..memory() }),
         ("name", Options { name: "nobody".into(), ..members(3, None).remove(0) }),
         ("cluster", Options { cluster: String::new(), ..memory() }),
-        ("shards", Options { shards: 0, ..memory() }),
+        ("shards", Options { shards: 65_537, ..memory() }),
     ];
     for (field, options) in wrong {
         let error = error(options).await;

@@ -195,6 +195,11 @@ impl Members {
         self.disk(k).join("data")
     }
 
+    /// Sets `--shards` for all members started from now on.
+    pub fn set_shards(&mut self, shards: u32) {
+        self.shards = shards;
+    }
+
     /// Sets a variable of the environment for all members started from now on.
     pub fn set_env(&mut self, name: &str, value: impl Into<OsString>) {
         self.env.push((name.into(), value.into()));

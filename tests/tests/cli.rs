@@ -131,7 +131,7 @@ fn a_bad_configuration_names_the_field() {
     };
     refused("adress = '127.0.0.1:1'", &["ring.toml:2", "adress"]);
     refused("shards = 'many'", &["ring.toml:2"]);
-    refused("shards = 0", &["shards"]);
+    refused("shards = 65537", &["shards"]);
     refused("replication = 0", &["replication"]);
     refused("name = 'x'\n[members]\na = '127.0.0.1:1'", &["name", "x"]);
     refused("listen = '0.0.0.0:0'", &["insecure"]);

@@ -196,6 +196,28 @@ fn rolling_restart(mut members: Members) {
     assert_eq!(tally.unknown, 0, "a write is sent again to whoever leads next");
 }
 
+/// 0.1.0 took 64 shards if it was given no number. Each write here needs two members, so the first
+/// one needs a link between a member that has that number and one that has none.
+#[test]
+fn a_cluster_keeps_its_shards_while_its_members_are_upgraded() {
+    for mut members in [Members::new(3, 64), Members::expecting(3, 3, 64).replaced_after("60m")] {
+        members.start_all();
+        members.set_shards(0);
+        members.stop(0);
+        for k in 0..3 {
+            members.start_all();
+            members.stop((k + 1) % 3);
+            members.wait_led();
+            members.run(&["kv", "put", &members.name(k), "upgraded"]).ok();
+        }
+        members.start_all();
+        assert_eq!(members.run(&["kv", "get", &members.name(0)]).ok().trim(), "upgraded");
+        let status = members.run(&["status", "--json"]);
+        let said: Value = serde_json::from_str(&status.stdout).expect("JSON was asked for");
+        assert_eq!(said["shards"].as_array().map(Vec::len), Some(64));
+    }
+}
+
 /// Members in networks of their own, with keys: one is cut off while it is written to and asked, until the others take
 /// it for dead; they go on, one more joins meanwhile, and what the first missed is there after the heal. Then another,
 /// until it is replaced.

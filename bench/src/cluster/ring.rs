@@ -7,6 +7,7 @@ use std::{env, io};
 
 use bytes::Bytes;
 use libring::{Lock, Node, Options, Partition, Topic};
+use ring_core::config::SHARDS_DEFAULT;
 use ring_core::ring::shard_of;
 
 use super::load::Client;
@@ -63,7 +64,6 @@ pub(crate) struct Ring {
     node: Node,
     /// One, or many that are spread over the shards.
     partitions: Vec<Partition>,
-    shards: u32,
 }
 
 impl Ring {
@@ -77,7 +77,7 @@ impl Ring {
         };
         let node = Node::open(options).await.map_err(|e| e.to_string())?;
         let partitions = (0..partitions).map(|k| node.partition(&format!("bench-{k}"))).collect();
-        Ok(Self { node, partitions, shards: Options::default().shards })
+        Ok(Self { node, partitions })
     }
 
     pub(crate) async fn close(self) -> Result<(), String> {
@@ -111,7 +111,7 @@ impl Transacts for Ring {
     }
 
     fn are_apart(&self, [one, other]: [u64; 2]) -> bool {
-        let shard = |key| shard_of(self.partition(key).name().as_bytes(), self.shards);
+        let shard = |key| shard_of(self.partition(key).name().as_bytes(), SHARDS_DEFAULT);
         shard(one) != shard(other)
     }
 }

@@ -28,7 +28,8 @@ const upTo65535 = (/** @type {string} */ field, /** @type {unknown} */ value) =>
  * Numbers, in the order in which src/node.c has them behind the flags. Each has the check for it.
  */
 const NUMBERS = {
-  shards: check.positive,
+  shards: (/** @type {string} */ field, /** @type {unknown} */ value) =>
+    check.count(field, value, 0xffffffff),
   replication: check.positive,
   maxInflight: check.positive,
   timeout: check.milliseconds,

@@ -65,8 +65,8 @@ pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
             return wrong("members", format!("{} members; 255 are allowed", names.len()));
         }
     }
-    if config.shards == 0 || config.shards > 65_536 {
-        return wrong("shards", format!("{}; 1 to 65536 are allowed", config.shards));
+    if config.shards > 65_536 {
+        return wrong("shards", format!("{}; at most 65536 are allowed", config.shards));
     }
     if !REPLICAS.contains(&config.replication) {
         return wrong("replication", format!("{}; 1 to 9 are allowed", config.replication));

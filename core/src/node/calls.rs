@@ -42,7 +42,6 @@ impl Node {
             let limit = crate::ids::len_u64(self.config.limits.calls);
             return Err(Refused::Full { what: "what this node holds and waits for", limit });
         }
-        // The number of shards is part of what a client has yet to learn; a member knows it.
         if self.genesis.is_none() && self.config.client {
             return Err(Refused::Invalid { what: "a call before the cluster is known" });
         }
@@ -55,6 +54,8 @@ impl Node {
         }
         if call.action.since() > self.versions.cluster {
             self.wait_for_version(request, call);
+        } else if !self.knows_shards() && needs_shards(&call.action) {
+            self.versions.early.insert(request, call);
         } else {
             self.route(now.instant, request, call);
         }
@@ -134,11 +135,6 @@ impl Node {
         }
     }
 
-    /// How many shards the cluster has.
-    pub(super) fn shards(&self) -> u32 {
-        self.genesis.as_ref().map_or(self.config.shards, |genesis| genesis.shards)
-    }
-
     fn next_page(
         &mut self,
         now: crate::time::Instant,
@@ -152,6 +148,21 @@ impl Node {
             self.outputs.0.push(Output::Reply { request, result });
         }
     }
+}
+
+/// Whether the way of a call depends on the number of shards.
+fn needs_shards(action: &Action) -> bool {
+    !matches!(
+        action,
+        Action::Status { .. }
+            | Action::Leave { .. }
+            | Action::Replication
+            | Action::SetReplication { .. }
+            | Action::ScanNext { .. }
+            | Action::ScanClose { .. }
+            | Action::Semaphore(SemaphoreAction::ReleaseAll)
+            | Action::Topic(TopicAction::Cancel(_) | TopicAction::Close)
+    )
 }
 
 /// The shard of a semaphore, a topic or the name of a proc: `{partition}rest` lives in the shard of

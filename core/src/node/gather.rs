@@ -51,7 +51,7 @@ pub(super) fn begin(
     let terms = Terms {
         cluster: config.cluster.clone(),
         founders: config.expect.unwrap_or_default().into(),
-        shards: config.shards,
+        shards: super::shards::at_start(config, recovered),
         replication: config.replication,
     };
     let held = recovered.genesis.clone();
@@ -177,6 +177,7 @@ impl Node {
         } else {
             self.keep_links(now);
         }
+        self.route_early(now);
     }
 
     pub(super) fn on_gathering_stored(&mut self, upto: LogSeq) {

@@ -16,6 +16,7 @@
 //! | `replication.rs` | the number of replicas: calls that read and set it |
 //! | `ring.rs` | who owns a key |
 //! | `requests.rs` | requests to owners and leaders |
+//! | `shards.rs` | the number of shards, and how founders agree on it |
 //! | `transactions.rs` | the steps of transactions |
 //! | `topics.rs` | calls on topics and procs |
 //! | `transfer.rs` | how fast snapshots are sent |
@@ -37,6 +38,7 @@ mod reads;
 mod replication;
 mod requests;
 mod ring;
+mod shards;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -155,6 +157,8 @@ pub struct Node {
     /// While this member looks for others to found a cluster with.
     gathering: Option<Gathering>,
     gathered: Gathered,
+    /// The number of shards until there is a genesis. Never 0.
+    founding_shards: u32,
     genesis: Option<Genesis>,
     log: Log,
     /// Nothing is said before this batch, which holds this start's counter, is durable.
@@ -349,6 +353,7 @@ impl Node {
             genesis_at: None,
             gathering,
             gathered: Gathered::default(),
+            founding_shards: shards::at_start(&config, &recovered),
             genesis,
             log: Log::new(&recovered.tail, config.limits.segment_bytes),
             awake_at: None,
@@ -769,7 +774,7 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
     } else if names.len() > 1 {
         return wrong("members", format!("the cluster was created with the members {names:?}"));
     }
-    if genesis.shards != config.shards {
+    if genesis.shards != shards::at_start(config, recovered) {
         let problem = format!("the cluster was created with {} shards", genesis.shards);
         return wrong("shards", problem);
     }

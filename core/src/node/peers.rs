@@ -30,7 +30,8 @@ impl Node {
             self.outputs.0.push(Output::Disconnect { conn });
             return;
         }
-        let me = self.identity();
+        let shards = self.shards_to_offer(dial);
+        let me = self.identity(shards);
         self.links.on_connected(now, conn, dial, &me, &mut self.outputs.0);
     }
 
@@ -76,7 +77,10 @@ impl Node {
                     self.outputs.0.push(Output::Disconnect { conn });
                 }
             }
-            None => self.on_handshake(now, conn, &message),
+            None => {
+                self.adopt_shards(now, conn, &message);
+                self.on_handshake(now, conn, &message);
+            }
         }
     }
 
@@ -148,7 +152,7 @@ impl Node {
     }
 
     fn on_handshake(&mut self, now: Instant, conn: ConnId, message: &Message) {
-        let me = self.identity();
+        let me = self.identity(self.shards());
         let members = self.judged();
         let (boots, former) = (&self.boots, &self.former);
         let held = self.gathering.as_ref().and_then(Gathering::written);
@@ -330,8 +334,15 @@ impl Node {
                 self.links.on_dialled_itself(conn);
             }
         }
+        let offers_again = !by_us
+            && reason == Refusal::Agreement
+            && self.may_adopt_shards()
+            && self.links.note_disagreement(conn);
         self.on_disconnected(now, conn);
         self.outputs.0.push(Output::Disconnect { conn });
+        if offers_again {
+            return;
+        }
         if !by_us && !self.config.client {
             match &reason {
                 Refusal::RolledBack { seen } => self.halt(Halt::RolledBack { seen: *seen }),
@@ -389,6 +400,7 @@ impl Node {
         self.founding.join(genesis.clone());
         self.genesis = Some(genesis);
         self.keep_links(now);
+        self.route_early(now);
     }
 
     /// The cluster that this member belongs to from now on becomes durable, with the starts of the founders that are
@@ -427,9 +439,9 @@ impl Node {
         Some(genesis)
     }
 
-    fn identity(&self) -> Identity {
+    pub(super) fn identity(&self, shards: u32) -> Identity {
         let client = self.config.client;
-        let (shards, replication) = (self.config.shards, self.config.replication);
+        let replication = self.config.replication;
         let cluster = &self.config.cluster;
         Identity {
             cluster_name: cluster.clone(),
@@ -483,7 +495,7 @@ impl Node {
         if self.me.is_joiner() {
             return;
         }
-        let (shards, replication) = (self.config.shards, self.config.replication);
+        let (shards, replication) = (self.shards(), self.config.replication);
         let name = self.config.cluster.clone();
         let step = self.founding.advance(&name, &self.members, shards, replication);
         self.on_founding_step(now, step);
@@ -500,6 +512,7 @@ impl Node {
                     self.note_boot(member);
                 }
                 self.genesis_at = Some(self.log.next_seq());
+                self.route_early(now);
             }
             Step::Founded => {
                 self.records.push(Record::Founded);

@@ -18,6 +18,7 @@ mod leases;
 mod local;
 mod requests;
 mod ring;
+mod shards;
 mod topics;
 mod transactions;
 mod version;

@@ -30,7 +30,7 @@ pub(super) struct Versions {
     pub(super) cluster: u8,
     /// The one that the directory's group is to have, where this node leads it.
     next: u8,
-    /// Calls that wait for a greater version.
+    /// Calls that wait for a greater version, or for the number of shards.
     pub(super) early: BTreeMap<RequestId, Call>,
 }
 
@@ -99,6 +99,15 @@ impl Node {
                 self.let_go(now, member);
             }
         }
+        self.route_early(now);
+    }
+
+    /// Routes the waiting calls for which the cluster's version and shards are known by now.
+    pub(super) fn route_early(&mut self, now: Instant) {
+        if !self.knows_shards() {
+            return;
+        }
+        let version = self.versions.cluster;
         let known = self.versions.early.extract_if(.., |_, call| call.action.since() <= version);
         for (request, call) in known.collect::<Vec<_>>() {
             self.route(now, request, call);
@@ -134,7 +143,7 @@ impl Node {
         self.versions.early.values().map(|call| call.deadline).min()
     }
 
-    /// Ends calls that have waited for the cluster's version until their deadline.
+    /// Ends calls that have waited for the cluster's version or shards until their deadline.
     pub(super) fn expire_early(&mut self, now: Instant) {
         if self.versions.early.is_empty() {
             return;

@@ -56,7 +56,7 @@ class Options(TypedDict, total=False):
     hold_requests: bool
     """Turn requests without a handler away until `serve()`: their callers ask the next member."""
     shards: int
-    """Shards of a new cluster. Default: 64."""
+    """Number of shards. Default: 0, which means what the cluster has, and 16 for a new one."""
     replication: int
     """Replicas of each shard of a new cluster. Default: 3."""
     max_inflight: int
@@ -102,7 +102,8 @@ class NodeOptions:
         self._set_data()
         for name, most in COUNTS.items():
             if name in given:
-                value = to_count(options[name], name, least=1, most=most)
+                least = 0 if name == "shards" else 1
+                value = to_count(options[name], name, least=least, most=most)
                 setattr(self.c, name, value)
         for name in TIMES:
             if name in given:

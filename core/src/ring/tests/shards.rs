@@ -33,6 +33,22 @@ fn few_members_lead_evenly() {
     }
 }
 
+/// The table in `docs/clusters.md`.
+#[test]
+fn the_default_serves_three_to_nine_members() {
+    let mut rng = Rng::new(1);
+    for (count, most) in (3..).zip([(6, 16), (4, 13), (4, 10), (3, 8), (3, 7), (2, 6), (2, 6)]) {
+        for _ in 0..20 {
+            let set = drawn(count, &mut rng);
+            let placement = place(&set, crate::config::SHARDS_DEFAULT, 3);
+            for &(member, _) in &set {
+                let has = (leads(&placement, member), holds(&placement, member));
+                assert!(has.0 <= most.0 && has.1 <= most.1, "{count} members: {has:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn those_behind_one_leader_are_many() {
     let mut rng = Rng::new(1);

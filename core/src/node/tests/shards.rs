@@ -1,0 +1,131 @@
+//! Members that were given no number of shards. One of 0.1.0 shakes hands as if it was given 64.
+
+use super::*;
+use crate::ring::shard_of;
+
+const WHILE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug)]
+enum By {
+    List,
+    /// All dial the first member, which is told of none.
+    Number,
+    Joining,
+}
+
+impl Cluster {
+    fn founders(by: By, shards: [u32; 3]) -> Self {
+        let mut cluster = Self::start(0);
+        for (place, shards) in shards.into_iter().enumerate() {
+            cluster.start_at(place, by, shards, Recovered::default());
+        }
+        cluster
+    }
+
+    /// Starts the next member, or an earlier one again.
+    fn start_at(&mut self, place: usize, by: By, shards: u32, log: Recovered) {
+        let (name, names) = (alloc::format!("m{place}"), ["m0", "m1", "m2"].map(String::from));
+        let (address, join) = (name.clone(), names[..1].to_vec());
+        let joins = Config { name, address, join, shards, ..Config::default() };
+        let config = match by {
+            By::List => Config { shards, ..config(&names, &joins.name) },
+            By::Number => Config { expect: Some(3), ..joins },
+            By::Joining => joins,
+        };
+        let (worker, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
+        self.next_request += 1;
+        let restored = Restored { log, store, ..Restored::default() };
+        let node = Node::new(config, restored, self.next_request * 1000, self.now).unwrap();
+        self.break_links(|from, _| from == place);
+        match self.members.get_mut(place) {
+            Some(member) => *member = Member::new(node, worker),
+            None => self.members.push(Member::new(node, worker)),
+        }
+    }
+
+    #[track_caller]
+    fn assert_shards(&mut self, shards: u32) {
+        self.run(WHILE);
+        for Member { node, halt, .. } in &self.members {
+            assert_eq!((halt, node.is_up, node.shards()), (&None, true, shards));
+        }
+    }
+
+    /// Asks a member for a partition's shard before it knows the cluster, which has `shards`.
+    #[track_caller]
+    fn assert_early_call(&mut self, place: usize, shards: u32) {
+        let request = self.submit(place, "a", Action::Info);
+        self.assert_shards(shards);
+        let reply = &self.members[place].replies[&request];
+        let shard = shard_of(b"a", shards);
+        assert!(matches!(reply, Ok(Reply::Info { info, .. }) if info.group == shard), "{reply:?}");
+    }
+}
+
+#[test]
+fn a_new_cluster_has_16() {
+    for by in [By::List, By::Number] {
+        Cluster::founders(by, [0, 16, 0]).assert_early_call(0, 16);
+    }
+}
+
+#[test]
+fn founders_give_way_to_a_late_one_of_the_first_release() {
+    for (by, old) in [(By::List, 0), (By::List, 2), (By::Number, 0), (By::Number, 2)] {
+        let mut cluster = Cluster::founders(by, [0, 1, 2].map(|k| if k == old { 64 } else { 0 }));
+        cluster.net.old.insert(old);
+        cluster.net.isolated.insert(old);
+        cluster.run(WHILE);
+        cluster.net.isolated.clear();
+        cluster.assert_early_call(1, 64);
+    }
+}
+
+#[test]
+fn any_other_number_is_refused() {
+    for by in [By::List, By::Number] {
+        let mut cluster = Cluster::founders(by, [8, 0, 0]);
+        cluster.run(WHILE);
+        assert!(cluster.members.iter().any(|m| m.halt == Some(Halt::Agreement)), "{by:?}");
+        assert!(cluster.members.iter().all(|m| m.node.genesis.is_none()), "{by:?}");
+    }
+}
+
+#[test]
+fn a_founding_that_the_first_release_began_is_finished() {
+    for by in [By::List, By::Number] {
+        let mut first = Cluster::founders(by, [64; 3]);
+        first.assert_shards(64);
+        let proposer = first.members[0].node.genesis.as_ref().unwrap().proposer();
+        // The crash left the genesis on the proposer's disk alone, or on all.
+        for on_all in [false, true] {
+            let mut cluster = Cluster::start(0);
+            for place in 0..3 {
+                let log = first.log_of(place);
+                let holds = on_all || first.members[place].node.me == proposer;
+                let genesis = log.genesis.filter(|_| holds);
+                cluster.start_at(place, by, 0, Recovered { genesis, founded: false, ..log });
+            }
+            cluster.assert_early_call(1, 64);
+        }
+    }
+}
+
+#[test]
+fn a_wiped_founder_of_the_first_release_learns_that_it_was_wiped() {
+    let mut cluster = Cluster::founders(By::List, [64; 3]);
+    cluster.assert_shards(64);
+    cluster.start_at(1, By::List, 0, Recovered::default());
+    cluster.run(WHILE);
+    assert_eq!(cluster.members[1].halt, Some(Halt::Wiped));
+}
+
+#[test]
+fn early_calls_of_a_member_that_joins_reach_their_shard() {
+    for given in [0, 2] {
+        let mut cluster = Cluster::founders(By::List, [4; 3]);
+        cluster.assert_shards(4);
+        cluster.start_at(3, By::Joining, given, Recovered::default());
+        cluster.assert_early_call(3, 4);
+    }
+}
