@@ -179,6 +179,7 @@ impl Process {
             Err(StartError::Config(error)) => panic!("the plan draws valid limits: {error}"),
             Err(StartError::Halt(halt)) => return Err(halt),
         };
+        node.place_with(crate::ring::placement_of);
         if me < sim.members {
             let id = node.view().me();
             sim.oracle(|oracle| {

@@ -3,7 +3,7 @@
 //! far every slot is from it, and each slot looks for the nearest.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use ring_core::ids::{GroupId, MemberId};
 use ring_core::ring::Placement;
@@ -15,6 +15,8 @@ use crate::lock;
 const SLOTS: u32 = 1 << 16;
 /// So many rings are remembered, of some MiB each: most runs have the same few.
 const KNOWN_MAX: usize = 24;
+/// And so many of core's placements, of 256 KiB each.
+const PLACEMENTS_MAX: usize = 1024;
 
 /// Members and their weights, sorted by id.
 pub(crate) type Set = Vec<(MemberId, u16)>;
@@ -54,21 +56,42 @@ fn top_16(hash: u64) -> u16 {
     u16::try_from(hash >> 48).expect("16 bits")
 }
 
+/// Core's placement on a set. Each node would take milliseconds to make the same.
+pub(crate) fn placement_of(set: Set) -> Arc<Placement> {
+    static KNOWN: Known<Placement> = Known::new(PLACEMENTS_MAX);
+    KNOWN.get(&set, || Placement::new(set.iter().copied()))
+}
+
+/// What was made of sets, for all runs of the process.
+struct Known<T> {
+    made: Mutex<BTreeMap<Set, Arc<T>>>,
+    most: usize,
+}
+
+impl<T> Known<T> {
+    const fn new(most: usize) -> Self {
+        Self { made: Mutex::new(BTreeMap::new()), most }
+    }
+
+    fn get(&self, set: &Set, make: impl FnOnce() -> T) -> Arc<T> {
+        if let Some(known) = lock(&self.made).get(set) {
+            return Arc::clone(known);
+        }
+        let new = Arc::new(make());
+        let made = &mut *lock(&self.made);
+        if made.len() >= self.most {
+            made.clear();
+        }
+        made.insert(set.clone(), Arc::clone(&new));
+        new
+    }
+}
+
 impl Ring {
     /// The ring of these members, which is made once for each set.
     pub(crate) fn of(set: &Set) -> Arc<Self> {
-        static KNOWN: OnceLock<Mutex<BTreeMap<Set, Arc<Ring>>>> = OnceLock::new();
-        let known = KNOWN.get_or_init(Mutex::default);
-        if let Some(ring) = lock(known).get(set) {
-            return Arc::clone(ring);
-        }
-        let ring = Arc::new(Self::new(set));
-        let known = &mut *lock(known);
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        known.insert(set.clone(), Arc::clone(&ring));
-        ring
+        static KNOWN: Known<Ring> = Known::new(KNOWN_MAX);
+        KNOWN.get(set, || Self::new(set))
     }
 
     fn new(set: &Set) -> Self {

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use ring_core::ids::{ConnId, GroupId, LogIndex, Term};
+use ring_core::io::Event;
 use ring_core::membership::SyncMessage;
 use ring_core::raft::message::Body;
 use ring_core::wire::Message;
@@ -72,6 +73,8 @@ pub enum What {
     Received(ConnId, Brief),
     /// A message went out.
     Sent(ConnId, Brief),
+    /// The node told of something. Few are ever shown, and to put one into words is dear.
+    Event(Box<Event>),
     /// Something rarer, in words.
     Said(String),
 }
@@ -252,6 +255,7 @@ impl fmt::Display for Line {
         match &self.what {
             What::Received(conn, brief) => write!(f, "<- {conn} {brief}"),
             What::Sent(conn, brief) => write!(f, "-> {conn} {brief}"),
+            What::Event(event) => write!(f, "{event:?}"),
             What::Said(words) => f.write_str(words),
         }
     }

@@ -759,7 +759,7 @@ impl World for SimWorld {
             | Event::TopicAhead { .. }
             | Event::PeerFault { .. } => {}
         }
-        self.sim.say(me, format!("{event:?}"));
+        self.sim.trace(|trace| trace.line(me, self.now, What::Event(Box::new(event))));
     }
 
     fn halt(&mut self, reason: Halt) {

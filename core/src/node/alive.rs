@@ -76,6 +76,8 @@ pub(super) struct Alive {
     is_leaving: bool,
     /// The failure detector was acted on in this turn.
     is_touched: bool,
+    /// The same of the turn that has just ended.
+    was_touched: bool,
     /// Who was asked over its link for want of an answer to a datagram, and when.
     asked: Option<(MemberId, Instant)>,
     /// Who was known by its link alone, has lost it, and counts until then.
@@ -118,7 +120,7 @@ impl Alive {
     }
 
     pub(super) fn check(&self) {
-        if let Some(gossip) = self.gossip.as_ref().filter(|_| self.is_touched) {
+        if let Some(gossip) = self.gossip.as_ref().filter(|_| self.is_touched || self.was_touched) {
             gossip.check();
         }
     }
@@ -207,6 +209,7 @@ impl Node {
             effects.persist.clear();
             self.carry_out_gossip(now, effects);
         }
+        self.alive.was_touched = mem::take(&mut self.alive.is_touched);
         let before = self.alive.unlinked.len();
         self.alive.unlinked.retain(|_, until| *until > now);
         self.alive.is_due |= self.alive.unlinked.len() < before;
@@ -285,6 +288,7 @@ impl Node {
         let seeds: Vec<SocketAddr> =
             others.filter_map(|(_, (_, address))| address.parse().ok()).collect();
         gossip.join(now, &seeds);
+        self.alive.is_touched = true;
     }
 
     /// Who has left the cluster says so by gossip.

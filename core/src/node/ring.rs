@@ -13,7 +13,7 @@ use super::Node;
 use crate::directory::Registered;
 use crate::ids::MemberId;
 use crate::io::Event;
-use crate::ring::{RingView, TrackError, TrackId};
+use crate::ring::{Place, RingView, TrackError, TrackId};
 
 /// Which change of a key's owner or of the one behind it is waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,6 +31,11 @@ impl Node {
     pub fn ring(&mut self) -> &RingView {
         self.refresh_ring();
         &self.ring
+    }
+
+    /// Takes placements from `place` from now on.
+    pub fn place_with(&mut self, place: Place) {
+        self.ring.place_with(place);
     }
 
     /// Tells, with [`Event::Ring`], what is awaited of a key. Ends by itself as [`RingView`] says.

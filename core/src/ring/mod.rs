@@ -50,7 +50,7 @@ mod view;
 
 pub use placement::{MEMBERS_PLACED_MAX, Placement};
 pub use shards::ShardPlacement;
-pub use view::{RingEvent, RingView, TrackError, TrackId};
+pub use view::{Place, RingEvent, RingView, TrackError, TrackId};
 
 /// Number of slots.
 pub const SLOTS: u32 = 1 << 16;

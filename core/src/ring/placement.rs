@@ -131,6 +131,25 @@ impl Placement {
         slots
     }
 
+    /// The slots that a member owns in just one of two placements, ascending.
+    pub(super) fn won_or_lost(&self, old: &Self, member: MemberId) -> Vec<u16> {
+        let (now, before) = (self.place(member).map(small), old.place(member).map(small));
+        if now.or(before).is_none() {
+            return Vec::new();
+        }
+        let owns = |owners: &[u16], place: Option<u16>, slot: u16| {
+            place.is_some_and(|place| owners[usize::from(slot)] == place)
+        };
+        // Without a branch: slots fall to members at random.
+        let (mut slots, mut count) = (vec![0; SLOT_COUNT], 0);
+        for slot in 0..=u16::MAX {
+            slots[count] = slot;
+            count += usize::from(owns(&self.owners, now, slot) != owns(&old.owners, before, slot));
+        }
+        slots.truncate(count);
+        slots
+    }
+
     fn second(&self, slot: u16) -> Option<MemberId> {
         self.at(&self.seconds, slot)
     }

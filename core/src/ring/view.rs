@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use core::mem;
 use core::ops::Range;
 
@@ -22,6 +23,26 @@ pub struct RingView {
     tracks: BTreeMap<TrackId, Track>,
     next_track: TrackId,
     tracks_max: usize,
+    placer: Placer,
+}
+
+/// Gives [`Placement::new`] of a set. A world with many nodes may remember the placements.
+pub type Place = fn(Vec<(MemberId, u16)>) -> Arc<Placement>;
+
+/// All give the same placements, so all are equal.
+#[derive(Clone, Copy, Debug)]
+struct Placer(Place);
+
+impl PartialEq for Placer {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Placer {}
+
+impl Hash for Placer {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 /// A tracked name. Never used twice by one view.
@@ -120,7 +141,12 @@ impl RingView {
             tracks: BTreeMap::new(),
             next_track: TrackId(1),
             tracks_max,
+            placer: Placer(|set| Arc::new(Placement::new(set))),
         }
+    }
+
+    pub(crate) fn place_with(&mut self, place: Place) {
+        self.placer = Placer(place);
     }
 
     /// The present placement, to look names up without the view.
@@ -164,7 +190,7 @@ impl RingView {
         if self.placement.is_of(set.iter().copied()) {
             return Vec::new();
         }
-        self.set_placement(Arc::new(Placement::new(set)))
+        self.set_placement(self.placer.0(set))
     }
 
     /// The same with a placement that was made elsewhere.
@@ -272,14 +298,11 @@ impl RingView {
     fn changes(&self, old: &Placement) -> Vec<RingEvent> {
         let mut moved: BTreeMap<Option<MemberId>, Vec<Range<u32>>> = BTreeMap::new();
         let mut stolen = moved.clone();
-        for slot in 0..=u16::MAX {
+        for slot in self.placement.won_or_lost(old, self.me) {
             let (before, now) = (old.owner(slot), self.placement.owner(slot));
-            if before == now {
-                continue;
-            }
             if before == Some(self.me) {
                 add_slot(moved.entry(now).or_default(), slot);
-            } else if now == Some(self.me) {
+            } else {
                 add_slot(stolen.entry(before).or_default(), slot);
             }
         }
