@@ -104,6 +104,8 @@ enum Awaited {
 
 /// Bytes that an item takes beyond its command.
 const ITEM_OVERHEAD: usize = 32;
+/// Places for gathered items are kept for as many.
+const STAGED_SPARE: usize = 32;
 
 impl Group {
     pub(crate) fn new(raft: Raft, last_record: LogSeq, store: &StoreState) -> Self {
@@ -213,6 +215,11 @@ impl Group {
         self.staged_bytes + self.proposed_bytes
     }
 
+    /// How many proposals are in no entry yet, and their bytes.
+    pub(crate) fn staged(&self) -> (usize, usize) {
+        (self.staged.len(), self.staged_bytes)
+    }
+
     fn is_busy(&self) -> bool {
         !self.staged.is_empty() || !self.proposed.is_empty()
     }
@@ -269,20 +276,14 @@ impl Group {
                 bytes <= entry_bytes
             };
             let count = self.staged.iter().map(fits).take_while(|&fits| fits).count().max(1);
-            let rest = self.staged.split_off(count);
-            let batch = mem::replace(&mut self.staged, rest);
-            let mut waiters = Vec::with_capacity(batch.len());
-            let mut items = Vec::with_capacity(batch.len());
-            let mut bytes = 0;
-            for staged in &batch {
-                waiters.push(staged.waiter);
-                items.push(staged.item.clone());
-                bytes += staged.bytes;
-            }
+            let items = self.staged[..count].iter().map(|staged| staged.item.borrowed()).collect();
             let payload =
                 Payload { version: self.version, stamp: self.stamp_now(now.instant), items };
             match self.raft.propose(payload.encode(now.wall_ms), fx) {
                 Ok(index) => {
+                    let bytes = self.staged[..count].iter().map(|staged| staged.bytes).sum();
+                    let waiters = self.staged.drain(..count).map(|staged| staged.waiter).collect();
+                    self.staged.shrink_to(STAGED_SPARE);
                     self.staged_bytes -= bytes;
                     self.proposed_bytes += bytes;
                     self.proposed.push_back(Proposed { index, waiters, bytes });
@@ -294,10 +295,7 @@ impl Group {
                     | ProposeRefused::NoCommitInTerm
                     | ProposeRefused::ChangePending
                     | ProposeRefused::BadMembership,
-                ) => {
-                    self.staged.splice(0..0, batch);
-                    return;
-                }
+                ) => return,
             }
         }
     }

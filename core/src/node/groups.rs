@@ -277,8 +277,11 @@ impl Node {
         let append_bytes = self.config.limits.append_bytes;
         let version = self.version_for(id);
         let clocks = Now { instant: now, wall_ms: self.wall_ms };
+        let proposes = self.groups.get(&id).is_some_and(|group| {
+            self.rounds.admit(now, (id, group.raft.log().last_index().next()), group.staged())
+        });
         self.with_group(now, id, |group, fx| {
-            if group.raft.is_leader() {
+            if group.raft.is_leader() && proposes {
                 group.propose_staged(clocks, append_bytes, version, fx);
             }
             group.raft.flush(fx);

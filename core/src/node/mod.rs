@@ -16,6 +16,7 @@
 //! | `replication.rs` | the number of replicas: calls that read and set it |
 //! | `ring.rs` | who owns a key |
 //! | `requests.rs` | requests to owners and leaders |
+//! | `rounds.rs` | when the leaders on this member make their entries |
 //! | `shards.rs` | the number of shards, and how founders agree on it |
 //! | `transactions.rs` | the steps of transactions |
 //! | `topics.rs` | calls on topics and procs |
@@ -38,6 +39,7 @@ mod reads;
 mod replication;
 mod requests;
 mod ring;
+mod rounds;
 mod shards;
 #[cfg(test)]
 mod tests;
@@ -85,6 +87,7 @@ use alive::Alive;
 use gather::Gathered;
 use losses::Losses;
 use replication::Replicating;
+use rounds::Rounds;
 use transfer::Transfers;
 use version::Versions;
 
@@ -171,6 +174,7 @@ pub struct Node {
     deadlines: BTreeSet<(Instant, GroupId)>,
     dirty: BTreeSet<GroupId>,
     touched: BTreeSet<GroupId>,
+    rounds: Rounds,
     records: Vec<Record>,
     /// Promises that wait for their batch.
     held: BTreeMap<LogSeq, Vec<(MemberId, Message)>>,
@@ -364,6 +368,7 @@ impl Node {
             deadlines: BTreeSet::new(),
             dirty: BTreeSet::new(),
             touched: BTreeSet::new(),
+            rounds: Rounds::default(),
             records: Vec::new(),
             held: BTreeMap::new(),
             unstored: BTreeMap::new(),
@@ -529,6 +534,7 @@ impl Node {
         let link = self.links.deadline().map(|at| (at, Timer::Link));
         let calls = [
             self.router.deadline(),
+            self.rounds.deadline(),
             self.replicating.deadline(),
             self.early_deadline(),
             self.coordinator.deadline(),

@@ -59,6 +59,7 @@ impl Node {
             self.on_timers(now);
             self.drive_wishes(now);
             self.expire_early(now);
+            self.drive_rounds(now);
             self.settle(now);
             self.load_next_chunk(now);
             self.drive_alive(now);
@@ -137,6 +138,13 @@ impl Node {
             self.hand_over(now);
             self.compare_tables();
         }
+    }
+
+    fn drive_rounds(&mut self, now: Instant) {
+        let leader = |id| self.groups.get(&id).filter(|group| group.raft.is_leader());
+        let is_awaited = |(id, index)| leader(id).is_some_and(|group| group.raft.commit() < index);
+        let freed = self.rounds.begin_turn(now, is_awaited);
+        self.dirty.extend(freed.into_iter().filter(|&id| leader(id).is_some()));
     }
 
     /// Lets everything that this node says to itself arrive, until nothing is left to do.

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use bytes::Bytes;
+use postcard::ser_flavors::Size;
 
 use super::{At, PAUSE, Reach, Router, choose_replica};
 use crate::config::Timers;
@@ -380,7 +381,10 @@ impl Route {
 }
 
 pub(super) fn encode(command: &Command<Bytes>) -> Vec<u8> {
-    postcard::to_allocvec(command).expect("memory is the only limit")
+    // To count is cheaper than to let the vector grow.
+    let size = postcard::serialize_with_flavor(command, Size::default());
+    let encoded = size.and_then(|size| postcard::to_extend(command, Vec::with_capacity(size)));
+    encoded.expect("memory is the only limit")
 }
 
 fn reply_of(outcome: Outcome) -> Result<Reply, Failure> {

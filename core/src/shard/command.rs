@@ -22,7 +22,7 @@ use super::transaction::command::{Op, OpenTransactions, TransactionCommand, Tran
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 use crate::wire::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
 
-/// A shard's log entry: everything its leader gathered in one turn.
+/// A shard's log entry: everything its leader has gathered since the last.
 ///
 /// Since version 4 the leader's wall clock may follow it, in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -35,12 +35,12 @@ pub struct Payload<B> {
     pub items: Vec<Item<B>>,
 }
 
-impl Payload<Bytes> {
+impl<B: AsRef<[u8]> + Serialize> Payload<B> {
     /// The entry's data, with the leader's wall clock if its version has a place for that.
     #[must_use]
     pub fn encode(&self, wall_ms: u64) -> Bytes {
-        let length = |item: &Item<Bytes>| match item {
-            Item::Command { command, .. } => command.len() + 16,
+        let length = |item: &Item<B>| match item {
+            Item::Command { command, .. } => command.as_ref().len() + 16,
             Item::Open { .. } => 21,
         };
         let room = Vec::with_capacity(24 + self.items.iter().map(length).sum::<usize>());
@@ -85,6 +85,17 @@ pub enum Item<B> {
         /// An encoded [`Command`].
         command: B,
     },
+}
+
+impl<B> Item<B> {
+    pub(crate) fn borrowed(&self) -> Item<&B> {
+        match *self {
+            Self::Open { member, nonce } => Item::Open { member, nonce },
+            Self::Command { session, seq, first, ref command } => {
+                Item::Command { session, seq, first, command }
+            }
+        }
+    }
 }
 
 /// A change to one partition. Variants are only added, at the end.

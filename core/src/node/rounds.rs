@@ -1,0 +1,119 @@
+//! Rounds: under load, the leaders on a member make their entries together.
+//!
+//! Commands of many clients come one or two at a time. An entry for each would cost a write to
+//! each follower's socket, its answer, and a share of three syncs. So a round takes a few commands
+//! as they come, and the rest wait until its first entry is committed. They then begin the next
+//! round: one entry a group, one write a follower, one batch of the log.
+//!
+//! A round only delays, by [`WAIT_MAX`] at most. That bounds what a group without a majority, or a
+//! long way between members, costs the other commands.
+
+use alloc::collections::BTreeSet;
+use core::mem;
+use core::time::Duration;
+
+use crate::ids::{GroupId, LogIndex};
+use crate::time::Instant;
+
+/// A round is full with so many commands. Fewer callers never wait for each other.
+const COMMANDS: usize = 4;
+/// So many bytes are worth an entry at any time.
+const ENTRY_BYTES: usize = 32 << 10;
+const WAIT_MAX: Duration = Duration::from_millis(5);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Rounds {
+    running: Option<Round>,
+    /// Decided as a turn begins: the commands of one turn go together.
+    is_full: bool,
+    /// Groups whose commands wait for the next round.
+    waiting: BTreeSet<GroupId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Round {
+    first: (GroupId, LogIndex),
+    commands: usize,
+    until: Instant,
+}
+
+impl Rounds {
+    /// Ends the running round if its time is over or its first entry no longer `is_awaited`.
+    /// Returns the groups that have waited for that.
+    pub(super) fn begin_turn(
+        &mut self,
+        now: Instant,
+        is_awaited: impl FnOnce((GroupId, LogIndex)) -> bool,
+    ) -> BTreeSet<GroupId> {
+        self.running = self.running.filter(|round| now < round.until && is_awaited(round.first));
+        self.is_full = self.running.is_some_and(|round| round.commands >= COMMANDS);
+        if self.is_full { BTreeSet::new() } else { mem::take(&mut self.waiting) }
+    }
+
+    /// Whether a group may make this entry now, of so many commands and bytes.
+    pub(super) fn admit(
+        &mut self,
+        now: Instant,
+        entry: (GroupId, LogIndex),
+        (commands, bytes): (usize, usize),
+    ) -> bool {
+        if commands == 0 {
+            return true;
+        }
+        if self.is_full && bytes < ENTRY_BYTES {
+            self.waiting.insert(entry.0);
+            return false;
+        }
+        let new = Round { first: entry, commands: 0, until: now + WAIT_MAX };
+        self.running.get_or_insert(new).commands += commands;
+        true
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.running.filter(|_| !self.waiting.is_empty()).map(|round| round.until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Instant = Instant(7);
+    const FIRST: (GroupId, LogIndex) = (GroupId(1), LogIndex(5));
+    const OTHER: (GroupId, LogIndex) = (GroupId(2), LogIndex(9));
+
+    /// A full round, behind which `OTHER` waits.
+    fn full() -> Rounds {
+        let mut rounds = Rounds::default();
+        for _ in 0..COMMANDS {
+            rounds.begin_turn(NOW, |_| true);
+            assert!(rounds.admit(NOW, FIRST, (1, 100)));
+        }
+        assert!(rounds.admit(NOW, OTHER, (1, 100)), "in the same turn");
+        assert_eq!(rounds.deadline(), None);
+        rounds.begin_turn(NOW, |_| true);
+        assert!(!rounds.admit(NOW, OTHER, (1, 100)));
+        rounds
+    }
+
+    #[test]
+    fn commands_behind_a_full_round_go_when_its_first_entry_commits() {
+        let mut rounds = full();
+        assert!(rounds.begin_turn(NOW, |entry| entry == FIRST).is_empty());
+        assert_eq!(rounds.begin_turn(NOW, |entry| entry != FIRST), [OTHER.0].into());
+        assert!(rounds.admit(NOW, OTHER, (1, 100)));
+    }
+
+    #[test]
+    fn an_entry_that_never_commits_holds_others_until_the_deadline() {
+        let mut rounds = full();
+        assert_eq!(rounds.deadline(), Some(NOW + WAIT_MAX));
+        assert_eq!(rounds.begin_turn(NOW + WAIT_MAX, |_| true), [OTHER.0].into());
+        assert_eq!(rounds.deadline(), None);
+    }
+
+    #[test]
+    fn a_large_entry_does_not_wait() {
+        assert!(full().admit(NOW, OTHER, (1, ENTRY_BYTES)));
+    }
+}
