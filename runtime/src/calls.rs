@@ -45,6 +45,8 @@ struct Table {
     waiting: HashMap<RequestId, Waiting>,
     /// In all that wait.
     bytes: usize,
+    /// How many of them are of a common kind that is answered after one round trip.
+    quick: usize,
     last: RequestId,
     /// Ended since the start: with an answer, and with an error.
     answered: u64,
@@ -58,9 +60,19 @@ struct Waiting {
     answer: Option<Completion>,
     write: bool,
     claims: bool,
+    quick: bool,
     bytes: usize,
     /// When to give up if core's thread does not answer.
     guard: Instant,
+}
+
+/// The other calls that are under way when one begins.
+#[derive(Clone, Copy)]
+enum Company {
+    None,
+    Some,
+    /// An answer will soon cause a turn, even if the new call's task is not polled again.
+    Quick,
 }
 
 /// Numbers about calls on partitions.
@@ -97,11 +109,8 @@ impl Calls {
         action: Action,
         deadline: Duration,
     ) -> Result<oneshot::Receiver<Answer>, Error> {
-        let (answer, receiver) = oneshot::channel();
-        let done = move |_, result| {
-            let _: Result<(), Answer> = answer.send(result);
-        };
-        self.begin(partition, action, deadline, Box::new(done))?;
+        let (done, receiver) = completion();
+        self.begin(partition, action, deadline, done)?;
         Ok(receiver)
     }
 
@@ -112,7 +121,18 @@ impl Calls {
         action: Action,
         deadline: Duration,
     ) -> Result<Reply, Error> {
-        let answer = self.call(partition, action, deadline)?;
+        let (done, answer) = completion();
+        let deferred = match self.enter(partition, action, deadline, done)? {
+            // The callers that one turn has answered call again together.
+            (_, item, Company::Quick) => self.inbox.put_deferred(item, 0).ok(),
+            (_, item, company) => {
+                self.hand_over(item, company);
+                None
+            }
+        };
+        if let Some(deferred) = deferred {
+            deferred.turn().await;
+        }
         answer.await.unwrap_or(Err(Refused::Halted.into()))
     }
 
@@ -125,12 +145,39 @@ impl Calls {
         deadline: Duration,
         answer: Completion,
     ) -> Result<RequestId, Error> {
+        let (request, item, company) = self.enter(partition, action, deadline, answer)?;
+        self.hand_over(item, company);
+        Ok(request)
+    }
+
+    /// A call that is alone has none to share a turn with. Others wait for core's thread, and
+    /// share its turns.
+    fn hand_over(&self, item: Item, company: Company) {
+        // When the node has just ended its last act is to answer all calls, this one too.
+        let _: Result<(), Closed> = match company {
+            Company::None => self.inbox.put_here(item, 0),
+            Company::Some | Company::Quick => self.inbox.put(item, 0),
+        };
+    }
+
+    /// Gives a call its place in the table.
+    fn enter(
+        &self,
+        partition: &str,
+        action: Action,
+        deadline: Duration,
+        answer: Completion,
+    ) -> Result<(RequestId, Item, Company), Error> {
         if action.may_hold() {
             self.holds.store(true, Ordering::Relaxed);
         }
         let deadline = self.clock.instant() + deadline;
         let (write, mut bytes) = (action.is_write(), action.weight());
         let claims = matches!(&action, Action::Topic(TopicAction::Claim(_)));
+        let quick = matches!(
+            &action,
+            Action::Put { .. } | Action::Get { .. } | Action::Topic(TopicAction::Write(_))
+        );
         let times = if action.frees() { 2 } else { 1 };
         if bytes > self.bytes_max {
             bytes = 0; // Core refuses it and says which part of it is too long.
@@ -152,17 +199,16 @@ impl Calls {
         let request = table.last;
         let guard = deadline + GUARD;
         let answer = Some(answer);
-        table.waiting.insert(request, Waiting { answer, write, claims, bytes, guard });
-        let is_alone = table.waiting.len() == 1;
+        let company = match (table.waiting.len(), table.quick) {
+            (0, _) => Company::None,
+            (_, 0) => Company::Some,
+            _ => Company::Quick,
+        };
+        table.quick += usize::from(quick);
+        table.waiting.insert(request, Waiting { answer, write, claims, quick, bytes, guard });
         drop(table);
         let call = Call { deadline, partition: partition.to_owned(), action };
-        // When the node has just ended its last act is to answer all calls, this one too.
-        let item = Item::Call { request, call };
-        // A call that is alone has none to share a turn with. Others wait for core's thread, and
-        // share its turns.
-        let _: Result<(), Closed> =
-            if is_alone { self.inbox.put_here(item, 0) } else { self.inbox.put(item, 0) };
-        Ok(request)
+        Ok((request, Item::Call { request, call }, company))
     }
 
     /// Whether the node may hold something that others wait for.
@@ -228,6 +274,7 @@ impl Calls {
         for (request, answer) in answers.drain(..) {
             if let Some(waiting) = table.waiting.remove(&request) {
                 table.bytes -= waiting.bytes;
+                table.quick -= usize::from(waiting.quick);
                 match &answer {
                     Ok(_) => table.answered += 1,
                     Err(_) => table.failed += 1,
@@ -263,6 +310,7 @@ impl Calls {
         table.failed += len_u64(late.len());
         for (_, waiting) in &late {
             table.bytes -= waiting.bytes;
+            table.quick -= usize::from(waiting.quick);
         }
         drop(table);
         if !late.is_empty() {
@@ -280,7 +328,7 @@ impl Calls {
     pub(crate) fn end(&self, later: Error) {
         let mut table = self.table.lock();
         table.ended.get_or_insert(later);
-        table.bytes = 0;
+        (table.bytes, table.quick) = (0, 0);
         let waiting = std::mem::take(&mut table.waiting);
         drop(table);
         let mut waiting: Vec<(RequestId, Waiting)> = waiting.into_iter().collect();
@@ -291,6 +339,12 @@ impl Calls {
             }
         }
     }
+}
+
+/// A completion that tells a receiver.
+fn completion() -> (Completion, oneshot::Receiver<Answer>) {
+    let (answer, receiver) = oneshot::channel();
+    (Box::new(move |_, result| drop(answer.send(result))), receiver)
 }
 
 /// Each action has its own kind of reply. Another one is a defect of ours, or of the member that

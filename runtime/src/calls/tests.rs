@@ -82,3 +82,15 @@ fn a_call_without_an_answer_is_given_up_after_its_deadline() {
     assert_eq!(read.blocking_recv().unwrap(), Err(Failure::Deadline.into()));
     assert_eq!(calls.table.lock().bytes, 0);
 }
+
+#[test]
+fn calls_that_defer_their_turn_keep_their_order_and_outlive_their_futures() {
+    let calls = calls(9, 100);
+    for _ in 0..3 {
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(std::pin::pin!(calls.ask("p", put(1), DEADLINE)).poll(&mut context).is_pending());
+    }
+    assert_eq!(last_request(&calls), RequestId(3));
+    calls.answer(&mut (1..=3).map(|n| (RequestId(n), Err(Failure::Deadline.into()))).collect());
+    assert_eq!(calls.table.lock().quick, 0, "the next call defers nothing");
+}
