@@ -9,11 +9,11 @@
 //! processor time that it took, of the three members, of the new one, and of the load's own process.
 //!
 //! Then, again and again, the member that leads most is killed (SIGKILL), and in each of the partitions that it led one
-//! write begins at once: how long after the kill it ends. The member is started again and has caught up before the
-//! next kill.
+//! write begins at once: how long after the kill it ends. The member is started again.
+//! Before the next kill it has caught up, and the second in which it does not vote is over.
 //!
 //! What it does not show: a network (all members share loopback, the disk and the cores, so that a move costs the
-//! load more than between machines), deletes of what has moved away.
+//! load more than between machines), deletes of what has moved away, a leader that falls silent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -394,6 +394,8 @@ async fn kills(
         let server = restart(ring, dir, place, &servers.addresses)?;
         servers.servers.insert(place, server);
         caught_up(client, member).await?;
+        // Until it votes again, the next kill would leave its shards one voter of three.
+        sleep(Timers::default().election_max).await;
     }
     Ok(outages)
 }
@@ -475,7 +477,6 @@ fn section(plan: &Plan, moved: &Moved, outages: &[f64]) -> Section {
     let last = sorted.len().saturating_sub(1);
     let place = |permille: usize| sorted.get((sorted.len() * permille / 1000).min(last)).copied();
     let figure = |figure: Option<f64>| show(figure.unwrap_or(f64::NAN) * 1e3);
-    let limit = 2.0 * Timers::default().election_max.as_secs_f64();
     let mut killed =
         Columns::new(&["kills", "partitions", "p50 ms", "p99 ms", "most ms", "goal ms"]);
     killed.rows.push(vec![
@@ -484,7 +485,7 @@ fn section(plan: &Plan, moved: &Moved, outages: &[f64]) -> Section {
         figure(Some(median(sorted.iter().copied()))),
         figure(place(990)),
         figure(sorted.last().copied()),
-        show(limit * 1e3),
+        show(OUTAGE_GOAL.as_secs_f64() * 1e3),
     ]);
     let rates = |rates: &Rates| {
         json!({ "per_second": rates.per_second, "slowest_second": rates.least, "errors": rates.errors,
@@ -525,6 +526,7 @@ const PARTITIONS: u64 = 64;
 const FILL_BYTES: u64 = 16 << 10;
 const LOAD_BYTES: usize = 64;
 const LOAD_KEYS: u64 = 10_000;
+const OUTAGE_GOAL: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(60);
 const MOVE_PATIENCE: Duration = Duration::from_secs(600);

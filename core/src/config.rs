@@ -64,6 +64,7 @@ pub struct Config {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Timers {
     /// A follower that hears nothing for a time drawn from `election_min..election_max` stands for election.
+    /// If its connection to the leader ends, it stands from a fifth of `election_min` on.
     pub election_min: Duration,
     /// See `election_min`.
     pub election_max: Duration,

@@ -68,6 +68,16 @@ impl Node {
         self.with_led_groups(now, |raft| raft.on_peer_lost(member));
     }
 
+    /// The link to this member is lost: the groups that it leads may elect early.
+    pub(super) fn lose_leader(&mut self, now: Instant, member: MemberId) {
+        if member.is_client() {
+            return;
+        }
+        for id in self.group_ids() {
+            self.with_group(now, id, |group, fx| group.raft.on_leader_lost(now, member, fx));
+        }
+    }
+
     pub(super) fn with_led_groups(&mut self, now: Instant, step: impl Fn(&mut Raft)) {
         for id in self.group_ids() {
             if self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {

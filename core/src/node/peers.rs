@@ -41,6 +41,7 @@ impl Node {
             self.router.on_disconnected(now, member);
             self.doubt_peer(now, member);
             self.give_up_reads_asked_of(member);
+            self.lose_leader(now, member);
             self.miss_link(now, member);
             if let Some(gathering) = &mut self.gathering {
                 gathering.on_lost(member);

@@ -19,6 +19,7 @@ mod local;
 mod requests;
 mod ring;
 mod shards;
+mod succession;
 mod topics;
 mod transactions;
 mod version;

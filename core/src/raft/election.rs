@@ -11,6 +11,7 @@ use crate::time::Instant;
 impl Raft {
     pub(super) fn on_election_timeout(&mut self, now: Instant, fx: &mut Effects) {
         self.reset_election_deadline(now);
+        self.schedule_next_turn(now);
         // Who is no voter never stands: a learner, or a replica that was removed.
         if self.as_candidate().is_none() {
             return;
@@ -65,6 +66,7 @@ impl Raft {
             fx.leader_changed = true;
         }
         self.heard = None;
+        self.succession = None;
         self.term = self.term_to_stand();
         self.vote = Some(self.id);
         self.record_vote(fx);
@@ -92,6 +94,9 @@ impl Raft {
             && asked > self.term
             && !self.hears_leader(now)
             && self.log.is_up_to_date(last_index, last_term);
+        if granted {
+            self.give_way(sender.id);
+        }
         let term = if granted { asked } else { self.term };
         fx.sends.push(self.message(sender, term, Body::PreVoteAnswer { granted }));
     }

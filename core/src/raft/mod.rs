@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `mod.rs` | the replica's state, terms, the dispatch of messages |
 //! | `election.rs` | pre-vote, vote, transfer |
+//! | `succession.rs` | the early election when the connection to the leader ends |
 //! | `replication.rs` | appends, commit, beats, check-quorum, membership changes |
 //! | `read.rs` | ReadIndex |
 //! | `snapshot.rs` | sending and receiving a snapshot |
@@ -32,6 +33,7 @@ pub mod quorum;
 mod read;
 mod replication;
 mod snapshot;
+mod succession;
 #[cfg(test)]
 mod tests;
 
@@ -50,6 +52,7 @@ pub use doubts::Loss;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
 use snapshot::{Installing, Receiving, Sending};
+use succession::Succession;
 
 /// What a replica may wait for and hold, taken from the node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -118,6 +121,7 @@ pub struct Raft {
     receiving: Option<Receiving>,
     installing: Installing,
     doubts: Doubts,
+    succession: Option<Succession>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -305,6 +309,7 @@ impl Raft {
             receiving: None,
             installing: Installing::default(),
             doubts: Doubts::new(now),
+            succession: None,
         };
         raft.reset_election_deadline(now);
         if raft.term > term {
@@ -679,6 +684,7 @@ impl Raft {
             fx.leader_changed = true;
         }
         self.heard = leader.map(|_| now);
+        self.succession = None;
         self.reset_election_deadline(now);
     }
 

@@ -3,6 +3,7 @@
 mod doubts;
 mod lost;
 mod snapshots;
+mod succession;
 
 use alloc::boxed::Box;
 use alloc::vec;

@@ -1,0 +1,72 @@
+//! What callers see when the connections of a leader end.
+
+use super::*;
+use crate::ids::Term;
+
+/// A cluster whose client has written: the client, and the leader of its partition.
+fn written() -> (Cluster, usize, usize) {
+    let mut cluster = Cluster::start(3);
+    cluster.run(Duration::from_secs(2));
+    let client = cluster.client("m0", Config::default());
+    cluster.run(Duration::from_secs(1));
+    assert!(ends_within(&mut cluster, client, put("k", "v"), 100));
+    let leader = cluster.leaders(crate::ring::shard_of(b"p", 4))[0];
+    (cluster, client, leader)
+}
+
+fn ends_within(cluster: &mut Cluster, member: usize, action: Action, millis: u64) -> bool {
+    let request = cluster.submit(member, "p", action);
+    cluster.run(Duration::from_millis(millis));
+    matches!(cluster.members[member].replies.remove(&request), Some(Ok(_)))
+}
+
+fn terms(cluster: &Cluster) -> Vec<Term> {
+    let groups = cluster.members.iter().flat_map(|member| member.node.groups.values());
+    groups.map(|group| group.raft.term()).collect()
+}
+
+#[test]
+fn calls_go_on_soon_after_the_end_of_a_leader() {
+    for action in [put("k", "w"), get("k")] {
+        let (mut cluster, client, leader) = written();
+        cluster.net.isolated.insert(leader);
+        cluster.break_links(|from, _| from == leader);
+        assert!(ends_within(&mut cluster, client, action, 150));
+    }
+}
+
+/// The follower that notices first lacks an entry, so only the other one can be elected.
+#[test]
+fn the_longer_log_is_elected_soon_whichever_is_first_in_turn() {
+    for offset in [1, 2] {
+        let (mut cluster, client, leader) = written();
+        cluster.net.unlinked.insert((leader + offset) % 3);
+        assert!(ends_within(&mut cluster, client, put("k", "w"), 0));
+        cluster.net.unlinked.clear();
+
+        cluster.net.isolated.insert(leader);
+        cluster.break_links(|from, to| from == leader && to == (leader + offset) % 3);
+        cluster.run(Duration::from_millis(160));
+        cluster.break_links(|from, _| from == leader);
+        assert!(ends_within(&mut cluster, client, put("k", "x"), 200));
+    }
+}
+
+#[test]
+fn a_leader_that_a_majority_hears_stays() {
+    let (mut cluster, _, leader) = written();
+    let before = terms(&cluster);
+    cluster.net.loses = Some(|message| matches!(message, Message::Hello(_)));
+    cluster.break_links(|from, to| from == leader && to == (leader + 1) % 3);
+    cluster.run(Duration::from_secs(2));
+    assert_eq!(terms(&cluster), before);
+}
+
+#[test]
+fn a_leader_that_connects_again_at_once_stays() {
+    let (mut cluster, _, leader) = written();
+    let before = terms(&cluster);
+    cluster.break_links(|from, _| from == leader);
+    cluster.run(Duration::from_secs(2));
+    assert_eq!(terms(&cluster), before);
+}

@@ -1,0 +1,91 @@
+//! The rules of `succession.rs`. In this group replica 1 is the second in turn after leader 2.
+
+use super::*;
+
+const ASK: Body = Body::PreVote { last_index: LogIndex(1), last_term: Term(1) };
+const GRANT: Body = Body::PreVoteAnswer { granted: true };
+
+/// Replica 1 hears leader 2, and loses its connection to `lost` at once.
+fn after_loss(mut raft: Raft, lost: u64) -> Raft {
+    step(&mut raft, at(0), from(2, 1, append((1, 1), 0, vec![])));
+    let mut fx = Effects::default();
+    raft.on_leader_lost(at(0), MemberId(lost), &mut fx);
+    assert_eq!(fx, Effects { leader_changed: lost == 2, ..Effects::default() });
+    raft
+}
+
+fn wake(raft: &mut Raft) -> Effects {
+    let mut fx = Effects::default();
+    raft.on_wakeup(raft.deadline(), &mut fx);
+    fx
+}
+
+#[test]
+fn only_the_loss_of_the_leader_frees_the_pre_vote() {
+    let mut raft = after_loss(three(1, &[1]), 2);
+    assert_eq!(step(&mut raft, at(1), from(3, 2, ASK)).sends, [to(3, 2, GRANT)]);
+
+    let mut raft = after_loss(three(1, &[1]), 3);
+    let refusal = to(3, 1, Body::PreVoteAnswer { granted: false });
+    assert_eq!(step(&mut raft, at(1), from(3, 2, ASK)).sends, [refusal]);
+    assert!(raft.deadline() >= at(500));
+}
+
+#[test]
+fn a_voter_asks_in_each_round_for_one_time_out() {
+    let mut raft = after_loss(three(1, &[1]), 2);
+    for millis in (150..=1050).step_by(100) {
+        assert_eq!(raft.deadline(), at(millis));
+        let sends = vec![to(2, 2, ASK), to(3, 2, ASK)];
+        assert_eq!(wake(&mut raft), Effects { sends, ..Effects::default() });
+    }
+    assert!(raft.deadline() >= at(1550));
+}
+
+#[test]
+fn a_leader_that_is_heard_again_has_the_whole_time_out() {
+    let mut raft = after_loss(three(1, &[1]), 2);
+    wake(&mut raft);
+    step(&mut raft, at(160), from(2, 1, append((1, 1), 0, vec![])));
+    step(&mut raft, at(160), from(3, 2, GRANT));
+    assert_eq!((raft.leader(), raft.term()), (Some(replica(2)), Term(1)));
+    assert!(raft.deadline() >= at(660) && raft.succession.is_none());
+}
+
+#[test]
+fn a_vote_has_the_whole_time_out() {
+    let mut raft = after_loss(three(1, &[1]), 2);
+    wake(&mut raft);
+    step(&mut raft, at(150), from(3, 2, GRANT));
+    assert_eq!(raft.role(), Role::Candidate);
+    assert!(raft.deadline() >= at(650) && raft.succession.is_none());
+}
+
+#[test]
+fn of_two_that_ask_at_once_the_later_withdraws() {
+    let short = Body::PreVote { last_index: LogIndex(0), last_term: Term(0) };
+    // Replica 3 is before this one in turn, replica 0 behind it.
+    for (rival, ask, role) in
+        [(3, ASK, Role::Follower), (0, ASK, Role::Candidate), (3, short, Role::Candidate)]
+    {
+        let mut raft = after_loss(with_log(membership(&[1, 2, rival], &[]), 1, &[1]), 2);
+        wake(&mut raft);
+        step(&mut raft, at(150), from(rival, 2, ask));
+        step(&mut raft, at(150), from(rival, 2, GRANT));
+        assert_eq!(raft.role(), role);
+    }
+}
+
+#[test]
+fn a_learner_and_a_doubted_log_do_not_stand_early() {
+    let raft = after_loss(with_log(membership(&[2], &[1]), 1, &[1]), 2);
+    assert!(raft.deadline() >= at(500));
+
+    let mut raft = three(1, &[1]);
+    raft.doubt_own_log(at(0));
+    let mut raft = after_loss(raft, 2);
+    while raft.deadline() < at(1000) {
+        assert_eq!(wake(&mut raft), Effects::default());
+    }
+    assert_eq!((raft.deadline(), wake(&mut raft).sends.len()), (at(1050), 2));
+}
