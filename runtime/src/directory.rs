@@ -23,6 +23,7 @@ use ring_core::ids::{SegmentId, len_u64};
 use ring_core::storage::{self, Recovered, SegmentSource};
 
 use crate::error::OpenError;
+use crate::log::warm;
 
 /// An open data directory. Locked until it is dropped.
 #[derive(Debug)]
@@ -169,7 +170,9 @@ impl Segments {
 
     /// Reads the log.
     pub(crate) fn recover(mut self) -> Result<Recovered, OpenError> {
-        storage::recover(&mut self).map_err(|source| match self.unread {
+        let (dir, ids) = (self.dir.clone(), self.ids.clone());
+        let recovered = warm::beside(&dir, &ids, || storage::recover(&mut self));
+        recovered.map_err(|source| match self.unread {
             // An unreadable file is not damage.
             Some((path, error)) => OpenError::directory(&path, "read")(error),
             None => OpenError::Log { dir: self.dir, source },

@@ -4,18 +4,25 @@
 //! sync runs, the next batches gather. A batch that opens a segment waits until the segment before
 //! it is durable.
 //!
+//! Writes are whole [`blocks`], past the page cache where that is possible ([`direct`]). So the
+//! open segment ends with zeros. They are cut off when it is complete; a crash leaves them.
+//!
 //! After a failed write or sync nothing is known about what is durable, and a later sync that
 //! succeeds proves nothing: the system may have dropped the data. So this node never touches the
 //! log again, and the next start rewrites the bytes in doubt ([`Files::secure`]). The one exception
 //! is a missing file descriptor: the log has written nothing then, and tries again.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+mod blocks;
+mod direct;
+pub(crate) mod warm;
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-use ring_core::ids::{LogSeq, SegmentId, len_u64};
+use ring_core::ids::{LogSeq, SegmentId};
 use ring_core::io::Input;
 use ring_core::storage::record::Batch;
 use ring_core::storage::{self, Tail};
@@ -27,6 +34,9 @@ use crate::mailbox::{Closed, Mailbox, Taken};
 use crate::panics::panic_text;
 use crate::scarce::Patience;
 use crate::shared::Shared;
+
+use blocks::Blocks;
+use direct::DirectFile;
 
 /// What the log thread is asked to do.
 #[derive(Debug)]
@@ -53,6 +63,9 @@ pub(crate) fn run(
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Stored { upto }, 0);
             }
         }
+        if !shared.is_sealed() {
+            writer.close_segment()?;
+        }
         Ok(!shared.is_sealed())
     }));
     let problem = match worked {
@@ -71,8 +84,10 @@ pub(crate) trait Disk {
     type File;
     /// Makes a new, empty segment.
     fn create(&mut self, segment: SegmentId) -> io::Result<Self::File>;
-    /// Writes at the end.
-    fn write(&mut self, file: &mut Self::File, bytes: &[u8]) -> io::Result<()>;
+    /// Writes whole blocks.
+    fn write(&mut self, file: &mut Self::File, bytes: &[u8], offset: u64) -> io::Result<()>;
+    /// Cuts off the zeros behind a segment's `len` bytes.
+    fn trim(&mut self, file: Self::File, len: u64) -> io::Result<()>;
     /// Makes a segment's bytes durable.
     fn sync(&mut self, file: &mut Self::File) -> io::Result<()>;
     /// Makes durable which segments there are.
@@ -88,23 +103,20 @@ pub(crate) trait Disk {
 pub(crate) struct Writer<D: Disk> {
     disk: D,
     open: Option<Segment<D::File>>,
-    /// Encoded and not yet written; always of the open segment.
-    buffer: Vec<u8>,
 }
 
 #[derive(Debug)]
 struct Segment<F> {
     id: SegmentId,
     file: F,
-    /// Bytes in it, those in the buffer included.
-    len: u64,
-    /// Whether some of them are not durable.
+    blocks: Blocks,
+    /// Whether some of its bytes are not durable.
     dirty: bool,
 }
 
 impl<D: Disk> Writer<D> {
     pub(crate) fn new(disk: D) -> Self {
-        Self { disk, open: None, buffer: Vec::new() }
+        Self { disk, open: None }
     }
 
     /// Carries out tasks, in order. Answers with the last batch, which is durable now.
@@ -126,35 +138,40 @@ impl<D: Disk> Writer<D> {
         if last.is_some() {
             self.settle(false)?;
         }
-        if self.buffer.capacity() > BUFFER_KEPT {
-            self.buffer = Vec::new();
+        if let Some(segment) = &mut self.open {
+            segment.blocks.shrink();
         }
         Ok(last)
     }
 
     fn append(&mut self, batch: &Batch) -> Result<(), String> {
         if batch.opens.is_some() {
-            self.settle(false)?;
+            self.close_segment()?;
             let file = self.disk.create(batch.segment);
             let file = file.map_err(|e| self.problem("create", Some(batch.segment), &e))?;
             tracing::debug!(segment = batch.segment.0, "log segment opened");
-            self.open = Some(Segment { id: batch.segment, file, len: 0, dirty: false });
+            self.open =
+                Some(Segment { id: batch.segment, file, blocks: Blocks::default(), dirty: false });
         }
         let segment = self.open.as_mut().expect("a run's first batch opens a segment");
         assert_eq!(segment.id, batch.segment, "batches come in the order of their segments");
-        assert_eq!(segment.len, batch.offset, "batches stand one behind the other");
-        let before = self.buffer.len();
-        storage::encode_batch(batch, &mut self.buffer);
-        let len = len_u64(self.buffer.len() - before);
-        assert_eq!(len, batch.len, "core knows how long its batches are");
-        segment.len += len;
+        assert_eq!(segment.blocks.len(), batch.offset, "batches stand one behind the other");
+        segment.blocks.push(batch.len, |out| storage::encode_batch(batch, out));
         segment.dirty = true;
         if batch.opens.is_some() {
             self.settle(true)?;
-        } else if self.buffer.len() > BUFFER_MOST {
+        } else if segment.blocks.unwritten() > BUFFER_MOST {
             self.write()?;
         }
         Ok(())
+    }
+
+    /// Makes the open segment durable, and its file as long as its batches: [`crate::closed`] notes
+    /// that length. It needs no sync, since zeros that come back do not count.
+    fn close_segment(&mut self) -> Result<(), String> {
+        self.settle(false)?;
+        let Some(Segment { id, file, blocks, .. }) = self.open.take() else { return Ok(()) };
+        self.disk.trim(file, blocks.len()).map_err(|e| self.problem("truncate", Some(id), &e))
     }
 
     /// Writes what is encoded and syncs the open segment; also its name when it is new.
@@ -175,15 +192,12 @@ impl<D: Disk> Writer<D> {
     }
 
     fn write(&mut self) -> Result<(), String> {
-        if self.buffer.is_empty() {
+        let Some(segment) = self.open.as_mut().filter(|open| open.blocks.unwritten() > 0) else {
             return Ok(());
-        }
-        let segment = self.open.as_mut().expect("what is encoded belongs to a segment");
-        let id = segment.id;
-        let written = self.disk.write(&mut segment.file, &self.buffer);
-        written.map_err(|e| self.problem("write", Some(id), &e))?;
-        self.buffer.clear();
-        Ok(())
+        };
+        let (id, file) = (segment.id, &mut segment.file);
+        let written = segment.blocks.write(|bytes, offset| self.disk.write(file, bytes, offset));
+        written.map_err(|e| self.problem("write", Some(id), &e))
     }
 
     fn problem(&self, attempt: &str, segment: Option<SegmentId>, error: &io::Error) -> String {
@@ -236,20 +250,24 @@ impl Files {
 }
 
 impl Disk for Files {
-    type File = File;
+    type File = DirectFile;
 
-    fn create(&mut self, segment: SegmentId) -> io::Result<File> {
+    fn create(&mut self, segment: SegmentId) -> io::Result<DirectFile> {
         let path = self.path(segment);
-        let create = || OpenOptions::new().create_new(true).append(true).open(&path);
-        self.patience.insist(create)
+        let create = || OpenOptions::new().create_new(true).write(true).open(&path);
+        self.patience.insist(create).map(DirectFile::new)
     }
 
-    fn write(&mut self, file: &mut File, bytes: &[u8]) -> io::Result<()> {
-        file.write_all(bytes)
+    fn write(&mut self, open: &mut DirectFile, bytes: &[u8], offset: u64) -> io::Result<()> {
+        open.write(bytes, offset)
     }
 
-    fn sync(&mut self, file: &mut File) -> io::Result<()> {
-        file.sync_data()
+    fn trim(&mut self, open: DirectFile, len: u64) -> io::Result<()> {
+        open.file.set_len(len)
+    }
+
+    fn sync(&mut self, open: &mut DirectFile) -> io::Result<()> {
+        open.file.sync_data()
     }
 
     fn sync_names(&mut self) -> io::Result<()> {
@@ -277,8 +295,6 @@ impl Disk for Files {
 
 /// More encoded bytes than this are written before the rest is encoded.
 const BUFFER_MOST: usize = 4 << 20;
-/// A buffer that grew past this is given back.
-const BUFFER_KEPT: usize = 256 << 10;
 
 #[cfg(test)]
 mod tests;

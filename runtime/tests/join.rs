@@ -483,7 +483,12 @@ fn copy(from: &Path, to: &Path) {
         if entry.file_type().unwrap().is_dir() {
             copy(&entry.path(), &there);
         } else {
-            fs::copy(entry.path(), there).unwrap();
+            // As of one moment: a running member writes into the zeros at the end of its log.
+            let mut bytes = fs::read(entry.path()).unwrap();
+            while let Some(later) = fs::read(entry.path()).ok().filter(|later| *later != bytes) {
+                bytes = later;
+            }
+            fs::write(there, bytes).unwrap();
         }
     }
 }

@@ -23,6 +23,9 @@
  * | nonames | no directory can be synced (EINVAL), as in VirtualBox's shared folders |
  * | nosync | every sync says that it succeeded and does nothing: a disk that lies |
  *
+ * The log writes over bytes that are there (`pwrite`). A torn such write leaves the first or the
+ * second half of what it changes. `lost` and `lie` bring the old bytes back.
+ *
  * Only calls that go through the C library are seen. A test compares the count with that of a tracer.
  */
 
@@ -56,6 +59,12 @@ static atomic_long count;
 /* By descriptor: how much of the file is known durable. */
 enum { FDS = 4096 };
 static atomic_long durable[FDS];
+/* By descriptor: the durable bytes from the first `pwrite` since the last sync on. */
+static struct {
+    char *bytes;
+    size_t len;
+    off_t offset;
+} old[FDS];
 
 __attribute__((constructor)) static void begin(void) {
     static const char *const names[] = {"", "kill", "torn", "eio", "enospc", "short", "lost", "lie", "emfile", "nonames", "nosync"};
@@ -202,8 +211,56 @@ static long size_of(int fd) {
         return real;               \
     } while (0)
 
+/* Reads or writes a descriptor's file through another one, which is free of O_DIRECT. */
+static void beside(long number, int fd, const char *bytes, size_t len, off_t offset) {
+    char path[PATH_MAX];
+    path_of(fd, path);
+    long other = syscall(SYS_openat, AT_FDCWD, path, O_RDWR | O_CLOEXEC);
+    if (syscall(number, other, bytes, len, offset) < 0) {
+        _exit(99);
+    }
+    syscall(SYS_close, other);
+}
+
+/* Bytes of a file, with zeros behind its end. */
+static char *content(int fd, size_t len, off_t offset) {
+    char *bytes = calloc(len + 1, 1);
+    beside(SYS_pread64, fd, bytes, len, offset);
+    return bytes;
+}
+
+static void keep_old(int fd, off_t offset) {
+    if (fd >= 0 && fd < FDS && !old[fd].bytes && offset < atomic_load(&durable[fd])) {
+        old[fd].len = (size_t)(atomic_load(&durable[fd]) - offset);
+        old[fd].offset = offset;
+        old[fd].bytes = content(fd, old[fd].len, offset);
+    }
+}
+
+static void forget_old(int fd) {
+    free(old[fd].bytes);
+    old[fd].bytes = NULL;
+}
+
+/* Writes one half of what a write changes, and dies. */
+static void tear(int fd, const char *bytes, size_t len, off_t offset) {
+    const char *before = content(fd, len, offset);
+    size_t from = 0;
+    while (from < len && bytes[from] == before[from]) {
+        from++;
+    }
+    while (from < len && bytes[len - 1] == before[len - 1]) {
+        len--;
+    }
+    size_t half = (len - from) / 2;
+    from = at % 2 ? len - half : from;
+    beside(SYS_pwrite64, fd, bytes + from, half, offset + (off_t)from);
+    die();
+}
+
 static int opened(int fd) {
     if (fd >= 0 && fd < FDS) {
+        forget_old(fd);
         atomic_store(&durable[fd], size_of(fd));
     }
     return fd;
@@ -290,6 +347,12 @@ ssize_t write(int fd, const void *bytes, size_t len) {
 
 ssize_t pwrite(int fd, const void *bytes, size_t len, off_t offset) {
     enum kind what = meet_fd(WRITE, "pwrite", fd);
+    if (what == TORN) {
+        tear(fd, bytes, len, offset);
+    }
+    if (what == NONE && (kind == LOST || kind == LIE)) {
+        keep_old(fd, offset);
+    }
     END_WRITE(what, len, syscall(SYS_pwrite64, fd, bytes, some, offset));
 }
 
@@ -331,6 +394,9 @@ static int sync_with(long number, const char *name, int fd) {
         if (size_of(fd) > lost_from) {
             (void)syscall(SYS_ftruncate, fd, lost_from);
         }
+        if (old[fd].bytes) {
+            beside(SYS_pwrite64, fd, old[fd].bytes, old[fd].len, old[fd].offset);
+        }
         errno = EIO;
         return what == LIE ? 0 : -1;
     }
@@ -343,6 +409,7 @@ static int sync_with(long number, const char *name, int fd) {
         die();
     }
     if (done == 0 && fd < FDS) {
+        forget_old(fd);
         atomic_store(&durable[fd], size);
     }
     return done;

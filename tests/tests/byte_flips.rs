@@ -370,7 +370,10 @@ fn log_of_one() -> Log {
     let half = usize::try_from(last.len / 2).expect("small");
     let file = log.files.get_mut(&last.segment).expect("it was read");
     let mut torn = file.to_vec();
-    torn.extend_from_within(begin..begin + half);
+    // Into the zeros behind the last batch.
+    let end = begin + 2 * half;
+    torn.resize(torn.len().max(end + half), 0);
+    torn.copy_within(begin..begin + half, end);
     *file = torn.into();
     assert_eq!(recover(&mut log.files.clone()).as_ref(), Ok(&log.whole), "half a batch is void");
     log

@@ -454,7 +454,8 @@ fn damage_in_the_log_is_named_with_its_place_and_a_way_out() {
     assert!(fsck().ok().contains("the log is sound"));
 
     let mut bytes = fs::read(&segment).expect("it is there");
-    let middle = bytes.len() / 2;
+    // A member that is killed leaves zeros behind its last batch.
+    let middle = bytes.iter().rposition(|byte| *byte != 0).expect("it has batches") / 2;
     bytes[middle] ^= 0x10;
     fs::write(&segment, &bytes).expect("the directory is ours");
 

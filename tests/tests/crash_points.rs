@@ -272,7 +272,7 @@ impl Scenario {
         let clean = Run::of(&life);
         clean.go(faults, None).expect("it ends").ok();
         let calls = clean.calls();
-        let is_write = |call: &Call| call.name == "write" && call.in_log();
+        let is_write = |call: &Call| call.name == "pwrite" && call.in_log();
         let mut last = calls.iter().rposition(is_write).expect("a life writes to its log");
         // Writes are gathered differently in each run: what one run reaches, another may not.
         let (run, exit) = loop {

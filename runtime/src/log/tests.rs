@@ -1,7 +1,8 @@
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ring_core::ids::Boot;
+use ring_core::ids::{Boot, len_u64, len_usize};
 use ring_core::storage::record::{Checkpoint, Record};
 use ring_core::storage::{Log, Tail};
 
@@ -33,8 +34,12 @@ impl Disk for Paper {
         self.note(format!("create {segment}")).map(|()| segment)
     }
 
-    fn write(&mut self, file: &mut SegmentId, bytes: &[u8]) -> io::Result<()> {
-        self.note(format!("write {file} {}", bytes.len()))
+    fn write(&mut self, file: &mut SegmentId, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.note(format!("write {file} {} at {offset}", bytes.len()))
+    }
+
+    fn trim(&mut self, file: SegmentId, len: u64) -> io::Result<()> {
+        self.note(format!("trim {file} {len}"))
     }
 
     fn sync(&mut self, file: &mut SegmentId) -> io::Result<()> {
@@ -81,13 +86,12 @@ fn what_waits_is_written_once_and_synced_once() {
 
     let stored = writer.work_off(&mut appends(first)).unwrap();
     assert_eq!(stored, Some(LogSeq(1)));
-    let wrote = format!("write seg1 {}", first[0].len);
-    assert_eq!(disk.done.take(), ["create seg1", &wrote, "sync seg1", "sync names"]);
+    let wrote = "write seg1 4096 at 0";
+    assert_eq!(disk.done.take(), ["create seg1", wrote, "sync seg1", "sync names"]);
 
     let stored = writer.work_off(&mut appends(rest)).unwrap();
     assert_eq!(stored, Some(LogSeq(4)));
-    let wrote = format!("write seg1 {}", rest.iter().map(|b| b.len).sum::<u64>());
-    assert_eq!(disk.done.take(), [&wrote, "sync seg1"]);
+    assert_eq!(disk.done.take(), [wrote, "sync seg1"]);
 }
 
 /// A new segment says that everything before it is durable: so it is.
@@ -97,20 +101,20 @@ fn a_segment_is_durable_before_the_next_one_exists() {
     let mut writer = Writer::new(disk.clone());
     let made = batches(&[true, false, true, false]);
     assert_eq!(writer.work_off(&mut appends(&made)).unwrap(), Some(LogSeq(4)));
-    let wrote = |segment: u64, n: usize| format!("write seg{segment} {}", made[n].len);
     let done = disk.done.take();
     let expected = [
         "create seg1",
-        &wrote(1, 0),
+        "write seg1 4096 at 0",
         "sync seg1",
         "sync names",
-        &wrote(1, 1),
+        "write seg1 4096 at 0",
         "sync seg1",
+        &format!("trim seg1 {}", made[0].len + made[1].len),
         "create seg2",
-        &wrote(2, 2),
+        "write seg2 4096 at 0",
         "sync seg2",
         "sync names",
-        &wrote(2, 3),
+        "write seg2 4096 at 0",
         "sync seg2",
     ];
     assert_eq!(done, expected);
@@ -136,7 +140,7 @@ fn old_segments_go_after_what_was_asked_before_is_durable() {
 #[test]
 fn after_a_failure_nothing_is_done() {
     let made = batches(&[true, false, true]);
-    for at in 0..10 {
+    for at in 0..11 {
         let disk = Paper { fails: Some((at, io::ErrorKind::Other)), ..Paper::default() };
         let mut writer = Writer::new(disk.clone());
         let problem = writer.work_off(&mut appends(&made)).unwrap_err();
@@ -225,4 +229,69 @@ fn a_start_writes_anew_what_no_batch_knew_durable() {
     assert_eq!(unsure(made[1].offset), 0, "one batch alone is in doubt");
     files().secure(&tail).unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), bytes);
+}
+
+#[test]
+fn a_log_that_ends_in_good_order_keeps_no_zeros_and_fits_its_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let (shared, mailbox) = (Shared::new(crate::Options::default()), Mailbox::new());
+    mailbox.push_all(&mut appends(&batches(&[true, false, true, false])));
+    mailbox.close();
+    assert!(run(Writer::new(Files::of(dir.path(), Patience::until(|| true))), &mailbox, &shared));
+    let report = storage::inspect(&mut Segments::of(dir.path()).unwrap());
+    assert_eq!(report.segments.iter().map(|segment| segment.void).collect::<Vec<_>>(), [0, 0]);
+    crate::closed::mark(dir.path(), dir.path()).unwrap();
+    let tail = Segments::of(dir.path()).unwrap().recover().unwrap().tail;
+    assert!(crate::closed::take(dir.path(), &tail).unwrap());
+}
+
+/// Any choice of a write's sectors is a torn end, also once the segment is not the last. A durable
+/// sector that reads as zeros is damage.
+#[test]
+fn a_power_cut_in_prepared_blocks_is_told_from_damage() {
+    const SECTOR: usize = 512;
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = Writer::new(Files::of(dir.path(), Patience::until(|| true)));
+    let mut log = Log::new(&Tail::default(), 1 << 20);
+    log.open_segment(Checkpoint::default());
+    let mut write = |count: usize| {
+        let batch = |_| {
+            log.push(Record::Boot(Boot(1)));
+            log.seal().unwrap()
+        };
+        let made: Vec<Batch> = (0..count).map(batch).collect();
+        log.on_stored(writer.work_off(&mut appends(&made)).unwrap().unwrap());
+        (fs::read(dir.path().join(storage::segment_name(SegmentId(1)))).unwrap(), made)
+    };
+    let ((before, _), (after, made)) = (write(90), write(30));
+    assert_eq!(before.len(), after.len(), "the blocks were prepared");
+    let sectors = (0..after.len()).step_by(SECTOR).map(|at| at..at + SECTOR);
+    let changed: Vec<_> = sectors.filter(|at| before[at.clone()] != after[at.clone()]).collect();
+    assert!(changed[1..].iter().any(|at| at.start % blocks::BLOCK == 0), "two blocks change");
+
+    for landed in 0..1_u32 << changed.len() {
+        let mut torn = before.clone();
+        for (_, at) in changed.iter().enumerate().filter(|(bit, _)| landed >> bit & 1 == 1) {
+            torn[at.clone()].copy_from_slice(&after[at.clone()]);
+        }
+        let same = len_u64(torn.iter().zip(&after).take_while(|(a, b)| a == b).count());
+        let whole = made.iter().map(|batch| batch.offset + batch.len).rfind(|end| *end <= same);
+        let mut files = BTreeMap::from([(SegmentId(1), bytes::Bytes::from(torn))]);
+        let tail = storage::recover(&mut files).unwrap().tail;
+        assert_eq!(tail.last_len, whole.unwrap_or(made[0].offset), "{landed:b}");
+
+        let (mut next, mut opening) = (Log::new(&tail, 1 << 20), Vec::new());
+        next.open_segment(Checkpoint { boot: Boot(1), ..Checkpoint::default() });
+        storage::encode_batch(&next.seal().unwrap(), &mut opening);
+        files.insert(SegmentId(2), opening.into());
+        assert_eq!(storage::inspect(&mut files).damage, None, "{landed:b}");
+    }
+
+    for at in (0..len_usize(made[0].offset)).step_by(SECTOR) {
+        let mut rotten = after.clone();
+        rotten[at..at + SECTOR].fill(0);
+        let mut files = BTreeMap::from([(SegmentId(1), bytes::Bytes::from(rotten))]);
+        let damage = storage::inspect(&mut files).damage;
+        assert!(matches!(damage, Some(storage::RecoveryError::Damaged { .. })), "{at}: {damage:?}");
+    }
 }

@@ -1,0 +1,66 @@
+//! A file that is written past the page cache where its file system can, else through it.
+//!
+//! Either way only a sync makes a write durable: the disk has a cache too.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt;
+
+/// A segment's open file.
+#[derive(Debug)]
+pub(crate) struct DirectFile {
+    pub(super) file: File,
+    is_direct: bool,
+}
+
+impl DirectFile {
+    /// Takes an open file, since an `open` that refuses `O_DIRECT` still creates the file.
+    pub(super) fn new(file: File) -> Self {
+        let is_direct = set_direct(&file, true).is_ok();
+        Self { file, is_direct }
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        match self.file.write_all_at(bytes, offset) {
+            // The disk has larger blocks, or a short write ended inside a sector.
+            Err(error) if self.is_direct && error.kind() == ErrorKind::InvalidInput => {
+                set_direct(&self.file, false)?;
+                self.is_direct = false;
+                self.file.write_all_at(bytes, offset)
+            }
+            written => written,
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn set_direct(file: &File, is_direct: bool) -> io::Result<()> {
+    let mut flags = rustix::fs::fcntl_getfl(file)?;
+    flags.set(rustix::fs::OFlags::DIRECT, is_direct);
+    Ok(rustix::fs::fcntl_setfl(file, flags)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_direct(_: &File, _: bool) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_cannot_pass_the_page_cache_goes_through_it() {
+        let named = tempfile::NamedTempFile::new().unwrap();
+        let mut file = DirectFile::new(named.reopen().unwrap());
+        file.write(b"no whole", 0).unwrap();
+        file.write(b" block", 8).unwrap();
+        assert_eq!(std::fs::read(named.path()).unwrap(), b"no whole block");
+    }
+
+    #[test]
+    fn a_file_that_refuses_the_flag_is_written() {
+        let mut file = DirectFile::new(File::options().write(true).open("/dev/null").unwrap());
+        file.write(b"bytes", 0).unwrap();
+    }
+}

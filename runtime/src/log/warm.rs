@@ -1,0 +1,36 @@
+//! Reads a log into the page cache ahead of recovery.
+//!
+//! The log is written past the cache, so each start reads it from the disk. With a second thread
+//! the disk delivers the next segment while recovery decodes this one.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader};
+use std::path::Path;
+use std::thread;
+
+use ring_core::ids::SegmentId;
+use ring_core::storage::segment_name;
+
+/// Runs `recover` while the large segments but the first are read. Errors are left to `recover`.
+pub(crate) fn beside<T>(dir: &Path, ids: &[SegmentId], recover: impl FnOnce() -> T) -> T {
+    let mut paths: Vec<_> = ids.iter().skip(1).map(|id| dir.join(segment_name(*id))).collect();
+    paths.retain(|path| fs::metadata(path).is_ok_and(|file| file.len() >= SEGMENT_BYTES_MIN));
+    let read = || -> io::Result<()> {
+        for path in &paths {
+            let mut file = BufReader::with_capacity(READ_BYTES, File::open(path)?);
+            io::copy(&mut file, &mut io::sink())?;
+        }
+        Ok(())
+    };
+    thread::scope(|scope| {
+        if !paths.is_empty() {
+            // Without the thread a start only takes longer.
+            drop(thread::Builder::new().name("ring-warm".into()).spawn_scoped(scope, read));
+        }
+        recover()
+    })
+}
+
+/// A smaller segment is not worth a thread.
+const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+const READ_BYTES: usize = 64 << 10;
