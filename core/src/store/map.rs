@@ -1,8 +1,8 @@
 //! An ordered map of byte strings that is copied in no time: a B+tree whose nodes are shared by all copies until
 //! one of them writes, which then copies only the nodes on the way to what it changes.
 //!
-//! Reading follows few pointers: a node keeps, beside its keys, eight bytes of each in one array (the first eight
-//! behind what all its keys begin with), so that most keys are told apart without being looked at.
+//! A search mostly waits for memory, so it follows few pointers. A node holds in itself the prefix
+//! that its keys share, and the next eight bytes of each. Most keys are found without being read.
 //!
 //! Invariants, checked by [`Map::check`] in tests:
 //! 1. All leaves are equally deep. No node but the root is empty, none holds more than [`ROOM`].
@@ -13,6 +13,7 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::mem;
 
 use bytes::Bytes;
@@ -34,7 +35,10 @@ enum Node<V> {
 #[derive(Clone, Debug)]
 struct Keyed<T> {
     shared: usize,
-    heads: Vec<u64>,
+    /// The shared bytes, as far as they fit.
+    prefix: [u8; PREFIX_MAX],
+    /// One for each pair, then `u64::MAX`.
+    heads: [u64; ROOM],
     pairs: Vec<(Bytes, T)>,
 }
 
@@ -317,27 +321,45 @@ impl<V: Clone> Keyed<Node<V>> {
 
 impl<T: Clone> Keyed<T> {
     fn new() -> Self {
-        Self { shared: 0, heads: Vec::new(), pairs: Vec::new() }
+        Self { shared: 0, prefix: [0; PREFIX_MAX], heads: [u64::MAX; ROOM], pairs: Vec::new() }
+    }
+
+    /// What all keys begin with.
+    fn shared(&self) -> &[u8] {
+        self.prefix.get(..self.shared).unwrap_or_else(|| &self.pairs[0].0[..self.shared])
     }
 
     /// Where a key is, or where it would have to go.
     fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        let Some((first, _)) = self.pairs.first() else {
-            return Err(0);
-        };
-        let shared = &first[..self.shared];
+        let shared = self.shared();
         let head = match key.get(..self.shared) {
             Some(begin) if begin == shared => head(&key[self.shared..]),
             Some(_) | None if key < shared => return Err(0),
             Some(_) | None => return Err(self.pairs.len()),
         };
-        let first = self.heads.partition_point(|other| *other < head);
-        let ties = self.heads[first..].partition_point(|other| *other == head);
-        let ties = &self.pairs[first..first + ties];
-        match ties.binary_search_by(|(other, _)| other[..].cmp(key)) {
-            Ok(place) => Ok(first + place),
-            Err(place) => Err(first + place),
+        let mut low = self.count(|other| other < head);
+        let mut high = self.count(|other| other <= head).min(self.pairs.len());
+        // With branches, unlike `binary_search_by`: the processor guesses and fetches the next key.
+        while low < high {
+            let middle = low.midpoint(high);
+            let other = &self.pairs[middle].0;
+            // Of two keys with equal heads, a key that ends within its head begins the other.
+            let is_prefix = other.len().min(key.len()) <= self.shared + size_of::<u64>();
+            let order = if is_prefix { other.len().cmp(&key.len()) } else { other[..].cmp(key) };
+            match order {
+                Ordering::Less => low = middle + 1,
+                Ordering::Equal => return Ok(middle),
+                Ordering::Greater => high = middle,
+            }
         }
+        Err(low)
+    }
+
+    /// Counts the low heads. It reads one of each cache line first: these reads wait together.
+    fn count(&self, is_low: impl Fn(u64) -> bool) -> usize {
+        let (lines, _) = self.heads.as_chunks::<8>();
+        let line = lines[1..].iter().filter(|line| is_low(line[0])).count();
+        8 * line + lines[line].iter().filter(|head| is_low(**head)).count()
     }
 
     /// The child below which a key belongs.
@@ -350,7 +372,7 @@ impl<T: Clone> Keyed<T> {
 
     /// Makes the first key one that is less.
     fn lower(&mut self, key: Bytes) {
-        let fits = key.starts_with(&self.pairs[0].0[..self.shared]);
+        let fits = key.starts_with(self.shared());
         if fits {
             self.heads[0] = head(&key[self.shared..]);
         }
@@ -370,7 +392,6 @@ impl<T: Clone> Keyed<T> {
         let middle = if place == ROOM { ROOM - 1 } else { ROOM / 2 };
         let mut right = Self::new();
         right.pairs.reserve_exact(ROOM);
-        right.heads.reserve_exact(ROOM);
         right.pairs.extend(self.pairs.drain(middle..));
         right.renew();
         self.renew();
@@ -383,10 +404,9 @@ impl<T: Clone> Keyed<T> {
     }
 
     fn put(&mut self, place: usize, key: Bytes, what: T) {
-        let first = self.pairs.first().map_or(&key, |(first, _)| first);
-        let fits = key.len() >= self.shared && key[..self.shared] == first[..self.shared];
-        if fits && !self.pairs.is_empty() {
-            self.heads.insert(place, head(&key[self.shared..]));
+        if !self.pairs.is_empty() && key.starts_with(self.shared()) {
+            self.heads.copy_within(place..self.pairs.len(), place + 1);
+            self.heads[place] = head(&key[self.shared..]);
             self.pairs.insert(place, (key, what));
         } else {
             self.pairs.insert(place, (key, what));
@@ -395,7 +415,11 @@ impl<T: Clone> Keyed<T> {
     }
 
     fn take(&mut self, place: usize) -> (Bytes, T) {
-        self.heads.remove(place);
+        self.heads.copy_within(place + 1.., place);
+        self.heads[ROOM - 1] = u64::MAX;
+        if self.pairs.len() == 1 {
+            self.shared = 0;
+        }
         self.pairs.remove(place)
     }
 
@@ -407,16 +431,19 @@ impl<T: Clone> Keyed<T> {
 
     /// Finds out anew what all keys share.
     fn renew(&mut self) {
+        self.heads = [u64::MAX; ROOM];
         let (Some((first, _)), Some((last, _))) = (self.pairs.first(), self.pairs.last()) else {
             self.shared = 0;
-            self.heads.clear();
             return;
         };
         // What the first and the last of an order share, all between them do.
         let shared = first.iter().zip(last.iter()).take_while(|(a, b)| a == b).count();
         self.shared = shared;
-        self.heads.clear();
-        self.heads.extend(self.pairs.iter().map(|(key, _)| head(&key[shared..])));
+        let kept = shared.min(PREFIX_MAX);
+        self.prefix[..kept].copy_from_slice(&first[..kept]);
+        for (place, (key, _)) in self.heads.iter_mut().zip(&self.pairs) {
+            *place = head(&key[shared..]);
+        }
     }
 }
 
@@ -424,16 +451,14 @@ impl<T: Clone> Keyed<T> {
 fn head(key: &[u8]) -> u64 {
     match key.first_chunk() {
         Some(first) => u64::from_be_bytes(*first),
-        None => {
-            let mut first = [0; 8];
-            first[..key.len()].copy_from_slice(key);
-            u64::from_be_bytes(first)
-        }
+        None => key.iter().rev().fold(0, |head, byte| head >> 8 | u64::from(*byte) << 56),
     }
 }
 
-/// Most pairs of a node.
+/// Most pairs of a node: a multiple of the eight heads in a cache line.
 const ROOM: usize = 48;
+/// Most shared bytes that a node keeps in itself.
+const PREFIX_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -488,9 +513,9 @@ mod tests {
         fn check(&self) {
             assert!(self.pairs.len() <= ROOM);
             assert!(self.pairs.windows(2).all(|two| two[0].0 < two[1].0));
-            assert_eq!(self.heads.len(), self.pairs.len());
+            assert!(self.heads[self.pairs.len()..].iter().all(|head| *head == u64::MAX));
             for ((key, _), head_of) in self.pairs.iter().zip(&self.heads) {
-                assert!(key.starts_with(&self.pairs[0].0[..self.shared]));
+                assert!(key.starts_with(self.shared()));
                 assert_eq!(head(&key[self.shared..]), *head_of);
             }
         }
@@ -515,6 +540,12 @@ mod tests {
             proptest::collection::vec(letters(), 0..4).prop_map(|end| [
                 &b"a long beginning "[..],
                 &end
+            ]
+            .concat()),
+            // Around the end of a head, which is the least or the greatest.
+            (letters(), proptest::collection::vec(letters(), 0..4)).prop_map(|(letter, end)| [
+                vec![letter; 7],
+                end
             ]
             .concat()),
             any::<u16>().prop_map(|number| number.to_be_bytes().to_vec()),
@@ -580,6 +611,26 @@ mod tests {
                 let all = map.iter().map(|(key, value)| (key.to_vec(), *value));
                 prop_assert!(all.eq(twin));
             }
+        }
+    }
+
+    #[test]
+    fn keys_may_share_more_than_a_node_keeps() {
+        for shared in PREFIX_MAX - 2..PREFIX_MAX + 2 {
+            let key = |number: u16| [&vec![7; shared][..], &number.to_be_bytes()].concat();
+            let mut map = Map::new();
+            for number in (0..300).map(|step| step * 7 % 300).rev() {
+                assert_eq!(map.insert(key(number).into(), number), None);
+            }
+            map.check();
+            assert!(map.iter().map(|(_, number)| *number).eq(0..300));
+            for number in 0..300 {
+                let mut other = key(number);
+                other[shared - 1] = 8;
+                assert_eq!(map.get(&other), None);
+                assert_eq!(map.remove(&key(number)), Some(number));
+            }
+            assert_eq!(map.get(&key(0)), None);
         }
     }
 
