@@ -429,13 +429,15 @@ impl Node {
     /// over at once.
     pub(super) fn hand_over(&mut self, now: Instant) {
         let mut heirs = Vec::new();
+        let filling = self.members_being_filled();
         let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
         for (&id, group) in &self.groups {
             let preferred = self.preferred_leader(id, first.as_ref());
             let preferred = preferred.filter(|&member| member != self.me);
             let Some(member) = preferred.filter(|_| group.raft.is_leader()) else { continue };
             let Some(replica) = group.raft.membership().on_member(member) else { continue };
-            if self.links.conn_of(member).is_some() && group.raft.could_hand_over(replica.id) {
+            let is_free = self.links.conn_of(member).is_some() && !filling.contains(&member);
+            if is_free && group.raft.could_hand_over(replica.id) {
                 heirs.push((id, replica.id));
             }
             if heirs.len() == HAND_OVERS {

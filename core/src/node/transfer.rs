@@ -21,13 +21,13 @@
 //! Limits: each sender keeps to its own budget, and the one that receives asks each as fast as its store goes; as many may
 //! send to it at once as groups change their members at once ([`Limits::moves`](crate::config::Limits::moves)).
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
 use crate::budget::Budget;
-use crate::ids::{GroupId, SnapshotId};
+use crate::ids::{GroupId, MemberId, SnapshotId};
 use crate::io::Output;
 use crate::store::StoreTask;
 use crate::time::Instant;
@@ -162,6 +162,19 @@ impl Transfers {
 }
 
 impl Node {
+    /// Members to which a replica of one of this member's groups still moves. They are handed no
+    /// leadership: their store is busy with snapshots, and a leader's callers wait for its store.
+    pub(super) fn members_being_filled(&self) -> BTreeSet<MemberId> {
+        let mut members = BTreeSet::new();
+        for assignment in self.table.iter().flat_map(|table| &table.groups) {
+            let group = self.groups.get(&assignment.group).filter(|_| !assignment.settled);
+            let learners = group.into_iter().flat_map(|group| &group.raft.membership().learners);
+            let coming = learners.filter(|learner| assignment.voters.contains(learner));
+            members.extend(coming.map(|learner| learner.member));
+        }
+        members
+    }
+
     /// The store is asked for the next chunk, if it is time.
     pub(super) fn load_next_chunk(&mut self, now: Instant) {
         let kept_max = self.log_memory_max() / 2;

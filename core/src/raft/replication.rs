@@ -22,7 +22,8 @@ impl Raft {
         let State::Leader(leader) = &self.state else {
             return Err(ProposeRefused::NotLeader);
         };
-        if leader.transfer.is_some() {
+        // A leader that removes itself needs an heir with its whole log, so that log must not grow.
+        if leader.transfer.is_some() || !self.is_voter() {
             return Err(ProposeRefused::Transferring);
         }
         Ok(self.append_own(EntryBody::Data(data), fx))

@@ -583,6 +583,8 @@ fn a_removed_leader_hands_over() {
     step(&mut raft, at(0), from(2, 2, accepted(2)));
     store(&mut raft, at(0));
     assert!(raft.is_leader(), "until the last change is committed");
+    let late = raft.propose(bytes::Bytes::new(), &mut fx);
+    assert_eq!(late, Err(ProposeRefused::Transferring), "its heir would lack this entry");
     let fx = step(&mut raft, at(0), from(2, 2, accepted(3)));
     assert!(fx.sends.contains(&to(2, 2, Body::TimeoutNow)));
     assert_eq!(raft.role(), Role::Learner, "it takes no part any more");

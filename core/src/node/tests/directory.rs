@@ -112,6 +112,21 @@ fn joining(place: usize, name: &str) -> Config {
 
 const GROUPS: [GroupId; 5] = [GroupId(0), GroupId(1), GroupId(2), GroupId(3), GroupId(4)];
 
+#[test]
+fn a_new_member_leads_only_when_it_has_all_its_replicas() {
+    let mut cluster = Cluster::alone();
+    cluster.net.loses =
+        Some(|message| matches!(message, Message::Raft(raft) if raft.group == GroupId(1)));
+    let new = cluster.join("m1");
+    let leads = |cluster: &Cluster| GROUPS[2..].iter().any(|&id| cluster.leaders(id) == [new]);
+    cluster.run(Duration::from_secs(6));
+    assert_eq!((cluster.table(0).moving(), leads(&cluster)), (1, false));
+
+    cluster.net.loses = None;
+    cluster.run(Duration::from_secs(4));
+    assert!(cluster.is_at_rest() && leads(&cluster));
+}
+
 /// From one to three to five: every group follows, and what was written stays.
 #[test]
 fn a_cluster_grows() {
