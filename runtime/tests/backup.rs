@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::{alone, client, free_addresses, members, open_all, quick};
 use libring::backup::{
@@ -16,12 +16,13 @@ use libring::backup::{
     Target,
 };
 use libring::{
-    Bytes, Data, Error, Event, Limits, Node, Offset, OpenError, Options, ProcOptions, Range,
-    Refusal, TopicError,
+    Bytes, Data, Error, Event, Limits, MemberStatus, Node, Offset, OpenError, Options, ProcOptions,
+    Range, Refusal, TopicError,
 };
 use tokio::sync::oneshot;
 
 const HOUR: Duration = Duration::from_secs(3600);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Each key is a piece of its own.
 fn in_memory() -> Options {
@@ -49,6 +50,27 @@ async fn fill(node: &Node, keys: &[&'static str], byte: u8) {
 async fn restored(file: &Path, dir: &Path) -> Node {
     backup::restore(file, NewMember::at(dir), Control::default()).await.unwrap();
     Node::open(alone(dir)).await.unwrap()
+}
+
+/// Asks a member until it says this of itself: no event tells how far a replica is.
+async fn until(node: &Node, is_so: impl Fn(&MemberStatus) -> bool) {
+    let began = Instant::now();
+    loop {
+        let status = node.status(node.whoami()).await.unwrap();
+        if is_so(&status) {
+            return;
+        }
+        assert!(began.elapsed() < PATIENCE, "{status:?}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Closes a member once each of its replicas has an entry, and that of "p" has all its writes.
+async fn close_caught_up(node: Node) {
+    let p = node.partition("p").info().await.unwrap();
+    let needed = |group| if group == p.shard { p.applied.0 } else { 1 };
+    until(&node, |status| status.groups.iter().all(|it| it.applied.0 >= needed(it.group))).await;
+    node.close().await.unwrap();
 }
 
 fn files_of(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -242,7 +264,9 @@ async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
         let (file, nodes) = (dir.path().join("file"), open_all(&options).await);
         fill(&nodes[0], &["a", "b", "c", "d"], 1).await;
         let before = all_of(&nodes[0], "p").await;
-        let caller = Options { deadline: Duration::from_secs(4), ..client(&options) };
+        // Only a deadline shows that all replicas are gone.
+        let deadline = if count == 2 { PATIENCE } else { Duration::from_secs(4) };
+        let caller = Options { deadline, ..client(&options) };
         let (join, caller) = (caller.join.clone(), Node::open(caller).await.unwrap());
         let ((stalls, stalled), (go_on, goes_on)) = (oneshot::channel(), mpsc::channel());
         let to = Box::new(Stalling(fs::File::create(&file).unwrap(), Some((stalls, goes_on))));
@@ -251,6 +275,12 @@ async fn a_backup_outlives_a_move_or_names_the_shard_whose_replicas_are_gone() {
             fill(&nodes[0], &["d", "e"], 2).await;
             let new = Options { join, listen: free_addresses(1).pop(), ..in_memory() };
             let new = if count == 2 { Some(Node::open(new).await.unwrap()) } else { None };
+            if let Some(new) = &new {
+                // The registry's leader refuses a leave while it misses a member.
+                for node in nodes.iter().chain([new]) {
+                    until(node, |status| status.connected.len() == 2).await;
+                }
+            }
             let gone = nodes[0].clone();
             if count == 2 { gone.leave().await } else { gone.close().await }.unwrap();
             go_on.send(()).unwrap();
@@ -280,14 +310,14 @@ async fn a_recovery_takes_the_newest_of_each_shard_and_says_what_may_be_missing(
     };
     let mut nodes = open_all(&members(3, Some(&at("old")))).await;
     fill(&nodes[0], &["early"], 1).await;
-    all_of(&nodes[0], "p").await;
-    nodes.remove(0).close().await.unwrap();
+    close_caught_up(nodes.remove(0)).await;
     fill(&nodes[0], &["late"], 1).await;
     assert!(matches!(
         recover(&["old/n2"], "x").await,
         Err(BackupError::Open(OpenError::InUse { .. }))
     ));
-    drop(nodes);
+    close_caught_up(nodes.remove(1)).await;
+    nodes.remove(0).close().await.unwrap();
     Node::open(alone(&at("other"))).await.unwrap().close().await.unwrap();
     let before = files_of(&at("old"));
 
@@ -322,7 +352,7 @@ async fn a_shard_that_no_directory_has_begins_empty() {
         nodes[0].partition(name).put("k", "v").await.unwrap();
         shards.insert(name, ring_core::ring::shard_of(name.as_bytes(), 4));
     }
-    drop(nodes);
+    close_caught_up(nodes[1].clone()).await;
     let (old, data) = ([dir.path().join("n2")], dir.path().join("new"));
     let found = backup::recover(old, NewMember::at(&data), Control::default()).await.unwrap();
     let new = Node::open(alone(&data)).await.unwrap();

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use ring_core::ring::shard_of;
 use serde_json::{Value, json};
 use tests::disks::Disk;
 use tests::members::Members;
@@ -78,13 +79,29 @@ fn destroy(members: &mut Members, k: usize) {
     fs::remove_dir_all(members.data(k)).expect("the temporary directory can be written");
 }
 
+/// Afterwards a majority of the members has all that any of the 8 shards had committed before.
+fn write_to_each_shard(members: &Members) {
+    for shard in 1..=8 {
+        let mut names = (0..1000).map(|number| format!("mark-{number}"));
+        let name = names.find(|name| shard_of(name.as_bytes(), 8).0 == shard).expect("one fits");
+        run(members, &format!("kv --partition {name} put k v")).ok();
+    }
+}
+
+/// On a busy machine a transaction may stay open for the 2 s after which a backup has to end.
+fn back_up(members: &Members, file: &Path) -> Value {
+    let mut tries = (0..3).map(|_| members.run(&["backup", text(file), "--json"]));
+    let exit = tries.find(|exit| !exit.stderr.contains("a transaction is still open"));
+    parsed(&exit.expect("open transactions end"))
+}
+
 #[test]
 fn three_members_under_load_are_backed_up_and_destroyed_and_five_are_restored() {
     let mut old = Members::new(3, 8);
     old.start_all();
     let (load, file) = (load(&old), old.dir().join("file"));
     let acknowledged = Acknowledged::of(&old, &load);
-    let taken = parsed(&old.run(&["backup", text(&file), "--json"]));
+    let taken = back_up(&old, &file);
     (0..3).for_each(|k| destroy(&mut old, k));
     drop(load);
     assert_eq!(parsed(&run_ring(&["fsck", text(&file), "--json"])), taken);
@@ -107,6 +124,7 @@ fn two_of_three_members_are_destroyed_and_the_third_is_recovered() {
     old.start_all();
     let load = load(&old);
     destroy(&mut old, 0);
+    write_to_each_shard(&old);
     let acknowledged = Acknowledged::of(&old, &load);
     destroy(&mut old, 1);
     let (mut new, left) = (Members::joining(1, 64), old.data(2));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use libring::{Event, Events, Keys, MemberState, Node, Options, Right};
+use libring::{Event, Keys, MemberState, Node, Options, Right};
 use tests::PATIENCE;
 
 use super::User;
@@ -28,14 +28,15 @@ impl User {
     }
 }
 
-async fn until_connections_end(events: &mut Events, count: usize) {
-    let ended = async {
-        for _ in 0..count {
-            while !matches!(events.next().await.expect("it runs"), Event::PeerDisconnected { .. }) {
-            }
+/// Waits until a client is connected to this many members.
+async fn until_connected(client: &Node, count: usize) {
+    let mut events = client.events();
+    let reached = async {
+        while client.members().iter().filter(|member| member.connected).count() != count {
+            events.next().await.expect("it runs");
         }
     };
-    tokio::time::timeout(PATIENCE, ended).await.expect("the connections end");
+    tokio::time::timeout(PATIENCE, reached).await.expect("its connections come and go");
 }
 
 /// No write fails while all certificates are replaced, and then a member is shut out.
@@ -67,9 +68,10 @@ async fn certificates_are_renewed_and_revoked_under_load() {
     all_say("took the new certificate");
     copy.partition("c").put("k", "v").await.expect("a renewal alone ends no certificate");
 
-    let mut events = copy.events();
+    until_connected(&copy, 3).await;
     assert!(user.run(&format!("keys revoke k --replaced {all}")).ok().starts_with("4 revoked"));
-    until_connections_end(&mut events, 3).await;
+    all_say("took a new revocation list");
+    until_connected(&copy, 0).await;
     let late = copy.partition("c").with_deadline(Duration::from_millis(300));
     late.get("k").await.expect_err("no member talks to it");
     let call = format!("--connect {} --timeout 2s --keys copy kv get k", user.ports.address(0));
@@ -114,7 +116,10 @@ async fn a_renewal_keeps_or_changes_the_right_of_a_running_client() {
     let x = user.client("k/clients/x").await;
     let mut events = x.events();
     user.run("keys renew k --client x --right write").ok();
-    until_connections_end(&mut events, 1).await;
+    let ended = async {
+        while !matches!(events.next().await.expect("it runs"), Event::PeerDisconnected { .. }) {}
+    };
+    tokio::time::timeout(PATIENCE, ended).await.expect("its connection ends");
     x.partition("p").put("k", "v").await.expect("it has connected with its new right");
 }
 
