@@ -31,7 +31,7 @@ pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
     };
     let replicas = asked.map_err(|error| Stop::call("the number of replicas", &error))?;
     await_directory(&node, patience).await;
-    let Progress { shards, done, missing } = match args.number {
+    let Progress { shards, done, missing, .. } = match args.number {
         Some(_) => await_moves(common, &node, replicas, patience).await?,
         None => Progress::of(&node, replicas)?,
     };
@@ -54,7 +54,8 @@ pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
 }
 
 /// Waits as long as the data needs, but only for `patience` where members that are away may be the
-/// reason that no shard gets done.
+/// reason that no shard gets done. It waits for the registry too: until that has moved, the loss of
+/// one member may cost its majority.
 async fn await_moves(
     common: &Common,
     node: &Node,
@@ -69,7 +70,7 @@ async fn await_moves(
             return Err(Stop::new(Code::No, line));
         }
         let progress @ Progress { shards, done, .. } = Progress::of(node, replicas)?;
-        if done == shards {
+        if done == shards && progress.is_settled {
             return Ok(progress);
         }
         let is_news = shown.replace(done) != Some(done);
@@ -79,6 +80,7 @@ async fn await_moves(
         match awaited(node).filter(|_| !is_news) {
             None => since = Instant::now(),
             Some(_) if since.elapsed() < patience => {}
+            Some(_) if done == shards => return Ok(progress),
             Some(away) => {
                 let line = format!(
                     "the number is {replicas} now, but only {done} of {shards} shards are done, \
@@ -110,6 +112,8 @@ struct Progress {
     done: usize,
     /// Members that the number lacks.
     missing: usize,
+    /// No replica moves, those of the registry included.
+    is_settled: bool,
 }
 
 impl Progress {
@@ -123,6 +127,7 @@ impl Progress {
         let fits = |voters| least == 0 || (least..=most).contains(&voters);
         let is_done = |shard: &&Assignment| shard.settled && fits(shard.voters.len());
         let done = shards.clone().filter(is_done).count();
-        Ok(Self { shards: shards.count(), done, missing: most - least })
+        let is_settled = table.groups.iter().all(|group| group.settled);
+        Ok(Self { shards: shards.count(), done, missing: most - least, is_settled })
     }
 }
