@@ -177,8 +177,8 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::Ring(RingEvent::Steal { from, slots }) => {
             Some(slots_of(RING_EV_STEAL, *from, slots))
         }
-        // Told by RING_OP_TRACK; by ring_node_open(); by what RING_OP_MEMBERS and RING_OP_OWNERS
-        // say.
+        // Told by RING_OP_TRACK; by ring_node_open(); by what RING_OP_MEMBERS, RING_OP_OWNERS and
+        // RING_OP_REPLICATION say.
         NodeEvent::Ring(
             RingEvent::Left { .. } | RingEvent::NextChanged { .. } | RingEvent::Came { .. },
         )

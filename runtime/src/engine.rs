@@ -38,6 +38,8 @@ pub(crate) struct Engine {
     world: Host,
     outbox: Outbox,
     items: Vec<Item>,
+    /// Connections whose peer core has not let in yet.
+    unjudged: Vec<ConnId>,
     /// Until when core's thread waits for something to do.
     alarm: Option<Instant>,
 }
@@ -97,7 +99,14 @@ impl Engine {
             unsaid: Vec::new(),
             halt: None,
         };
-        Self { node, world, outbox: Outbox::new(), items: Vec::new(), alarm: None }
+        Self {
+            node,
+            world,
+            outbox: Outbox::new(),
+            items: Vec::new(),
+            unjudged: Vec::new(),
+            alarm: None,
+        }
     }
 
     /// Works, on core's thread, until the node is closed or halts. A defect of ours stops this node
@@ -129,6 +138,7 @@ impl Engine {
                 Item::Connected { link, dial } => {
                     let conn = link.conn();
                     self.world.links.insert(conn, link);
+                    self.unjudged.push(conn);
                     self.node.handle(now, Input::Connected { conn, dial });
                 }
                 // A connection that core has closed is silent, whatever was on its way.
@@ -177,11 +187,25 @@ impl Engine {
             }
         }
         self.node.flush(now, &mut self.outbox);
+        self.introduce_peers();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
         if cfg!(debug_assertions) {
             self.node.check();
         }
+    }
+
+    /// Opens the datagrams of the members that core has let in. If the handshake alone did that, a
+    /// refused copy of a member would silence its original by its later start.
+    fn introduce_peers(&mut self) {
+        self.unjudged.retain(|conn| {
+            let Some(link) = self.world.links.get(conn) else { return false };
+            let Some(member) = self.node.view().member_on(*conn) else { return true };
+            if let Some(why) = self.world.shared.introduce(link) {
+                self.world.log(move || tracing::debug!(%member, %why, "its datagrams are dropped"));
+            }
+            false
+        });
     }
 }
 

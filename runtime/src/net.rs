@@ -440,8 +440,7 @@ async fn read(
                     {
                         shared.turned_away(&peer.address, reason);
                     }
-                    shared.introduce(peer, &message);
-                    link.note(&message);
+                    link.note(&message, peer.proof.as_ref());
                     bytes += size_of::<Message>();
                     messages.push(message);
                 }

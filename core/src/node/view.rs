@@ -168,6 +168,12 @@ impl<'a> View<'a> {
         self.0.peer_faults
     }
 
+    /// The peer that was let in on a connection.
+    #[must_use]
+    pub fn member_on(&self, conn: ConnId) -> Option<MemberId> {
+        self.0.links.member_of(conn)
+    }
+
     /// True for a connection whose peer is checked, and is believed once what it said is durable.
     #[must_use]
     pub fn is_pending(&self, conn: ConnId) -> bool {

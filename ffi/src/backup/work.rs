@@ -72,8 +72,10 @@ impl Work {
         let code = match error {
             // Every other code promises that nothing happened.
             BackupError::Partly(_) => status::RING_OUTCOME_UNKNOWN,
-            BackupError::Call(Error::Failed(Failure::Closed { .. })) => return Fault::closed(),
-            BackupError::Call(error) => Fault::from(error).code,
+            BackupError::Call(Error::Failed(Failure::Closed { .. })) => {
+                return self.fault_of_call(Failure::Closed { maybe: false }.into());
+            }
+            BackupError::Call(error) => return self.fault_of_call(error),
             BackupError::Cancelled => status::RING_CANCELLED,
             BackupError::File(FileError::Later { .. }) => status::RING_UNSUPPORTED,
             BackupError::File(_) => status::RING_BAD_BACKUP,
@@ -88,5 +90,13 @@ impl Work {
             _ => status::RING_IO,
         };
         Fault::new(code, text)
+    }
+
+    /// The node knows whether a defect or a halt is behind the error.
+    fn fault_of_call(&self, error: Error) -> Fault {
+        match self.handle() {
+            Some(handle) => handle.fault(error),
+            None => error.into(),
+        }
     }
 }

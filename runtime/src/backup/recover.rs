@@ -58,7 +58,7 @@ pub enum Missing {
 
 /// Founds a cluster of one member from the newest state of each shard in `dirs`, as
 /// [`restore`](super::restore()) does from a backup. Their members must be stopped. Nothing in
-/// these directories changes.
+/// these directories changes. All their logs are held in memory; their stores are not.
 ///
 /// # Errors
 /// See [`BackupError`]. A damaged directory is named: leave it out.

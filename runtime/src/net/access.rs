@@ -8,7 +8,7 @@ use ring_core::wire::Message;
 
 use super::link::{End, Link, Overflow};
 use super::stream::Peer;
-use crate::security::datagram::SENDERS_MAX;
+use crate::security::datagram::{NotIntroduced, SENDERS_MAX};
 use crate::security::{Fault, Keys, Proof};
 use crate::shared::Shared;
 
@@ -59,32 +59,25 @@ impl Shared {
         if is_revoked { End::Unsecured(Fault::revoked()) } else { End::Dropped }
     }
 
-    /// A member that has proven who it is by its certificate is heard by datagram, too.
-    pub(super) fn introduce(&self, peer: &Peer, message: &Message) {
-        let who = if let Message::Hello(hello) = message {
-            &hello.who
-        } else if let Message::Welcome(welcome) = message {
-            &welcome.who
-        } else {
-            return;
-        };
-        let (Some(datagrams), Some(proof)) = (self.datagrams.get(), &peer.proof) else { return };
+    /// Core has let the peer of this link in. A member with a certificate is now heard by datagram,
+    /// too; if not, the answer says why.
+    pub(crate) fn introduce(&self, link: &Link) -> Option<NotIntroduced> {
+        let (datagrams, (who, proof)) = (self.datagrams.get()?, &**link.proven.get()?);
         let mut introduced = self.introduced.lock();
-        // A client sends no datagrams. A list may have come since the handshake.
-        if who.member.is_client() || self.revokes(proof) {
-            return;
+        // A list may have come since the handshake.
+        if self.revokes(proof) {
+            return None;
         }
         if introduced.len() >= SENDERS_MAX && !introduced.contains_key(&who.member) {
             introduced.pop_first();
         }
-        // Core has not judged this peer yet: it may be a copy of the member, with older keys.
         let proofs = introduced.entry(who.member).or_default();
         proofs.retain(|known| known != proof);
         if proofs.len() >= PROOFS_MAX {
             proofs.remove(0);
         }
         proofs.push(proof.clone());
-        datagrams.introduce(self.clock.instant(), who);
+        datagrams.introduce(self.clock.instant(), who)
     }
 
     /// Connections and datagrams use these keys from now on.

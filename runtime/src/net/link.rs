@@ -2,12 +2,14 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use ring_core::ids::ConnId;
+use ring_core::wire::message::Identity;
 use ring_core::wire::{Message, WireError};
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
@@ -15,7 +17,7 @@ use tokio::time::sleep;
 
 use super::outlet::{Outlet, Sent};
 use super::size::size;
-use crate::security::Fault;
+use crate::security::{Fault, Proof};
 
 /// A connection's queue, bounded in bytes. Core puts messages in and never waits; the connection's
 /// writer takes them out, encodes and sends them. What little there is on a connection that has
@@ -39,6 +41,8 @@ pub(crate) struct Link {
     most: AtomicUsize,
     /// Set when the two sides have shaken hands.
     welcome: AtomicBool,
+    /// What a member has first said of itself, and the certificate that fits it.
+    pub(super) proven: OnceLock<Box<(Identity, Proof)>>,
     /// A stranger's place, given back at the welcome.
     stranger: Mutex<Option<OwnedSemaphorePermit>>,
 }
@@ -110,6 +114,7 @@ impl Link {
             backlog: AtomicUsize::new(0),
             most: AtomicUsize::new(STRANGER_QUEUE_BYTES),
             welcome: AtomicBool::new(false),
+            proven: OnceLock::new(),
             stranger: Mutex::new(stranger),
         }
     }
@@ -272,7 +277,7 @@ impl Link {
     }
 
     /// Looks at an arrived message for who is there.
-    pub(super) fn note(&self, message: &Message) {
+    pub(super) fn note(&self, message: &Message, proof: Option<&Proof>) {
         let who = if let Message::Hello(hello) = message {
             &hello.who
         } else if let Message::Welcome(welcome) = message {
@@ -281,6 +286,9 @@ impl Link {
         } else {
             return;
         };
+        if let Some(proof) = proof.filter(|_| !who.member.is_client()) {
+            self.proven.get_or_init(|| Box::new((who.clone(), proof.clone())));
+        }
         let most = if who.member.is_client() { CLIENT_QUEUE_BYTES } else { MEMBER_QUEUE_BYTES };
         self.most.store(most, Ordering::Relaxed);
     }

@@ -297,7 +297,7 @@ async fn a_closed_connection_that_is_not_read_is_dropped_after_a_while() {
     let peer = TcpStream::connect(world.address).await.unwrap();
     let link = world.accepted().await;
     link.send(welcome()).unwrap();
-    link.note(&hello(MemberId(2)));
+    link.note(&hello(MemberId(2)), None);
     for _ in 0..32 {
         link.send(bulk(1 << 20)).unwrap(); // more than the sockets' buffers hold
     }
@@ -314,7 +314,7 @@ async fn a_closed_connection_that_is_not_read_is_dropped_after_a_while() {
 #[tokio::test]
 async fn what_waits_keeps_its_order_and_is_overtaken_by_what_is_urgent() {
     let link = Link::new(ConnId(1), None);
-    link.note(&hello(MemberId(2)));
+    link.note(&hello(MemberId(2)), None);
     let (near, mut far) = tokio::io::duplex(64 << 20);
     link.open(near);
     let lengths = [10, 700, 20_000, 65_000, 65_536, 3_000, 400_000];

@@ -13,10 +13,10 @@
 //!
 //! # Who is heard
 //!
-//! With keys a sender must have introduced itself over a secured connection before its datagrams are opened. Its
-//! handshake does that: `Hello` and `Welcome` say which start of which member speaks, and the reader of the connection has
-//! checked them against the certificate. A datagram of this start that was recorded before is opened once; core
-//! believes nobody who does not answer it now, so that changes nothing.
+//! With keys, the datagrams of a sender are opened once core has let it in over a secured
+//! connection. `Hello` and `Welcome` say which start of which member speaks, and the connection's
+//! reader has checked them against the certificate. A datagram of this start that was recorded
+//! before is opened once; core believes nobody who does not answer it now, so that changes nothing.
 //!
 //! # Bounds
 //!
@@ -41,7 +41,8 @@ use ring_core::wire::message::Identity;
 use tokio::sync::mpsc;
 
 use crate::security::datagram::{
-    DatagramKeys, Dropped, Introduction, OVERHEAD_BYTES, Opener, SENDERS_MAX, Sealer, Start,
+    DatagramKeys, Dropped, Introduction, NotIntroduced, OVERHEAD_BYTES, Opener, SENDERS_MAX,
+    Sealer, Start,
 };
 
 /// A datagram with where it comes from or goes to.
@@ -140,8 +141,8 @@ impl Datagrams {
         *guard = Guard::Sealed { cluster, opener: Box::new(opener), sealer: Box::new(sealer) };
     }
 
-    /// A member has said over a secured connection who it is.
-    pub(crate) fn introduce(&self, now: Instant, who: &Identity) {
+    /// A member has said over a secured connection who it is. Answers why it is not heard.
+    pub(crate) fn introduce(&self, now: Instant, who: &Identity) -> Option<NotIntroduced> {
         let start = start_of(who.boot);
         let introduced = match &mut *self.guard.lock() {
             Guard::Open { .. } => Ok(()),
@@ -157,9 +158,7 @@ impl Datagrams {
                 opener.introduce(now, who.member, Introduction { start, next: 0 })
             }
         };
-        if let Err(why) = introduced {
-            tracing::debug!(member = %who.member, %why, "datagrams of it are not opened");
-        }
+        introduced.err()
     }
 
     /// A member is not heard until its next handshake.

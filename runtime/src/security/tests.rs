@@ -143,8 +143,14 @@ struct Wire {
 }
 
 impl Wire {
-    /// Dials, and waits for the answer to its `Hello`.
+    /// Dials, and is let in.
     async fn greet(to: &Node, keys: &Keys, member: MemberId) -> Self {
+        let mut wire = Self::say_hello(to, keys, member).await;
+        assert!(matches!(wire.next().await, Message::Welcome(_)));
+        wire
+    }
+
+    async fn say_hello(to: &Node, keys: &Keys, member: MemberId) -> Self {
         let socket = TcpStream::connect(to.address().unwrap()).await.unwrap();
         let secured = keys.dial(socket).await.map_err(|failed| failed.error).unwrap();
         let mut wire = Self { secured, encoder: Encoder::new(), decoder: Decoder::dialled() };
@@ -161,7 +167,6 @@ impl Wire {
         };
         let hello = Hello { version_min: VERSION_MIN, version_max: VERSION_MAX, who };
         wire.send(&Message::Hello(Box::new(hello))).await;
-        wire.next().await;
         wire
     }
 
@@ -380,7 +385,7 @@ async fn a_write_beyond_the_right_ends_its_session_and_is_no_fault() {
 
 #[tokio::test]
 async fn a_member_is_heard_until_all_its_certificates_are_revoked() {
-    let (authority, b) = (Authority::new(), MemberId(7));
+    let (authority, b) = (Authority::new(), MemberId::joiner(1));
     let member = authority.member().await;
     let [old, new] = [101, 102].map(|serial| authority.numbered("member/b", serial));
     for keys in [&new].into_iter().chain([&old; 5]) {
@@ -391,6 +396,15 @@ async fn a_member_is_heard_until_all_its_certificates_are_revoked() {
     assert!(is_heard());
     authority.revoke(&member, &[101, 102]);
     assert!(!is_heard());
+}
+
+#[tokio::test]
+async fn a_refused_copy_of_a_member_is_not_heard() {
+    let authority = Authority::new();
+    let member = authority.member().await;
+    let mut copy = Wire::say_hello(&member, &authority.keys("member/a"), member.whoami()).await;
+    assert_eq!(copy.next().await, Message::Refuse(crate::Refusal::Twin));
+    assert!(member.inner.shared.introduced.lock().is_empty());
 }
 
 #[test]

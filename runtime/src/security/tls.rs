@@ -38,7 +38,7 @@ pub(crate) struct Secured<S> {
 }
 
 /// The certificate that the other side has shown, and what it says.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Proof {
     pub(crate) subject: Subject,
     pub(crate) right: Right,
