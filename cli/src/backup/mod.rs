@@ -54,7 +54,7 @@ async fn take(common: &Common, file: &Path) -> Result<(), Stop> {
     let target = if is_stream(file) { Target::Stream(stream(&io::stdout())?) } else { file.into() };
     let node = connect(common, common.timeout_or(Options::default().deadline)).await?;
     let summary = watched("backup", |control| node.backup(target, control)).await?;
-    let said = if common.json { json(&summary).to_string() } else { text(&summary) };
+    let said = if common.json { json!(summary).to_string() } else { text(&summary) };
     if is_stream(file) || !file.is_file() {
         out::aside(&said);
         return Ok(());
@@ -66,7 +66,7 @@ async fn take(common: &Common, file: &Path) -> Result<(), Stop> {
 pub(crate) async fn check(common: &Common, file: &Path) -> Result<(), Stop> {
     let source = source(file)?;
     let summary = watched(file.display(), |control| backup::check(source, control)).await?;
-    out::tell(common.json, || format!("sound: {}", text(&summary)), || json(&summary))
+    out::tell(common.json, || format!("sound: {}", text(&summary)), || json!(summary))
 }
 
 async fn list(common: &Common, file: &Path) -> Result<(), Stop> {
@@ -75,7 +75,7 @@ async fn list(common: &Common, file: &Path) -> Result<(), Stop> {
         watched(file.display(), |control| backup::list(source, control)).await?;
     let items = items(listing);
     if common.json {
-        let mut all = json(&summary);
+        let mut all = json!(summary);
         let item = |(kind, name, _, mut item): Item| {
             (item["kind"], item["name"]) = (kind.into(), name.into());
             item
@@ -124,23 +124,6 @@ fn text(Summary { header, contents, bytes, checksum, .. }: &Summary) -> String {
         count(contents.procs, "proc"),
         count(contents.semaphores, "semaphore"),
     )
-}
-
-fn json(Summary { header, contents, bytes, checksum, .. }: &Summary) -> Value {
-    json!({
-        "cluster": header.cluster,
-        "shards": header.shards,
-        "replication": header.replication,
-        "begun_ms": header.begun_ms,
-        "bytes": bytes,
-        "checksum": format!("{checksum:016x}"),
-        "partitions": contents.partitions,
-        "keys": contents.keys,
-        "semaphores": contents.semaphores,
-        "topics": contents.topics,
-        "logs": contents.logs,
-        "procs": contents.procs,
-    })
 }
 
 fn count(number: u64, word: &str) -> String {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use libring::Options;
 use libring::backup::{self, Missing, NewMember, PartitionRestore, RecoveredShard};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{count, date, is_stream, source, watched};
 use crate::args::Common;
@@ -76,7 +76,7 @@ pub(crate) async fn restore(common: &Common, args: &Restore) -> Result<(), Stop>
     out::tell(
         common.json,
         || format!("restored: {}\n{}", super::text(&summary), how_to_start(cluster, &member)),
-        || json!({ "cluster": cluster, "name": member.name, "backup": super::json(&summary) }),
+        || json!({ "cluster": cluster, "name": member.name, "backup": summary }),
     )
 }
 
@@ -103,9 +103,8 @@ pub(crate) async fn recover(common: &Common, args: &Recover) -> Result<(), Stop>
     let found =
         watched("recover", |control| backup::recover(&args.dirs, member.clone(), control)).await?;
     if common.json {
-        let shards: Value = found.shards.iter().map(shard_json).collect();
         return out::json(
-            &json!({ "cluster": found.cluster, "name": member.name, "shards": shards }),
+            &json!({ "cluster": found.cluster, "name": member.name, "shards": found.shards }),
         );
     }
     let head = ["SHARD", "FROM", "ENTRY", "MAY BE MISSING"];
@@ -134,23 +133,8 @@ fn shard_row(shard: &RecoveredShard) -> Vec<String> {
         missing +=
             &format!("; dropped {}", out::count(shard.dropped.len(), "undecided transaction"));
     }
-    let from = shard.from.as_deref().unwrap_or(Path::new("-")).display();
+    let from = shard.source.as_deref().unwrap_or(Path::new("-")).display();
     vec![shard.shard.0.to_string(), from.to_string(), shard.index.0.to_string(), missing]
-}
-
-fn shard_json(shard: &RecoveredShard) -> Value {
-    json!({
-        "shard": shard.shard.0,
-        "from": shard.from.as_deref().map(Path::to_string_lossy),
-        "index": shard.index.0,
-        "last_ms": shard.last_ms,
-        "missing": match shard.missing {
-            Missing::Nothing => "nothing",
-            Missing::LastWrites => "last_writes",
-            Missing::All => "all",
-        },
-        "dropped": shard.dropped.iter().map(ToString::to_string).collect::<Value>(),
-    })
 }
 
 fn how_to_start(cluster: &str, member: &NewMember) -> String {

@@ -13,7 +13,8 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::{Buf, Bytes};
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 use twox_hash::XxHash64;
 
 use crate::ids::{ClusterId, GroupId, len_u64, len_usize};
@@ -48,6 +49,27 @@ pub struct Summary {
     pub bytes: u64,
     /// A checksum over all of it. It shows accidents, not forgery.
     pub checksum: u64,
+}
+
+/// The fields that `--json` and the other languages show.
+impl Serialize for Summary {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let Self { header, contents, .. } = self;
+        let mut all = to.serialize_struct("Summary", 12)?;
+        all.serialize_field("cluster", &header.cluster)?;
+        all.serialize_field("shards", &header.shards)?;
+        all.serialize_field("replication", &header.replication)?;
+        all.serialize_field("begun_ms", &header.begun_ms)?;
+        all.serialize_field("bytes", &self.bytes)?;
+        all.serialize_field("checksum", &format!("{:016x}", self.checksum))?;
+        all.serialize_field("partitions", &contents.partitions)?;
+        all.serialize_field("keys", &contents.keys)?;
+        all.serialize_field("semaphores", &contents.semaphores)?;
+        all.serialize_field("topics", &contents.topics)?;
+        all.serialize_field("logs", &contents.logs)?;
+        all.serialize_field("procs", &contents.procs)?;
+        all.end()
+    }
 }
 
 /// Why a file cannot be used as a backup.

@@ -8,8 +8,9 @@ use libring::backup::{
     self, BackupError, Control, FileError, NewMember, PartitionRestore, TakeError,
 };
 use libring::{Error, Failure, OpenError};
+use serde_json::json;
 
-use super::answers::{listing, recovered, summary};
+use super::answers::{listing, recovered};
 use crate::fault::Fault;
 use crate::handle::Handle;
 use crate::status;
@@ -51,10 +52,10 @@ impl Work {
     async fn call(&self, control: Control) -> Result<(u64, Bytes), BackupError> {
         let file = &self.file;
         let json = match &self.kind {
-            Kind::Take(handle) => summary(&handle.node.backup(file, control).await?),
-            Kind::Check => summary(&backup::check(file, control).await?),
+            Kind::Take(handle) => json!(handle.node.backup(file, control).await?),
+            Kind::Check => json!(backup::check(file, control).await?),
             Kind::List => listing(&backup::list(file, control).await?),
-            Kind::Restore(first) => summary(&backup::restore(file, first.clone(), control).await?),
+            Kind::Restore(first) => json!(backup::restore(file, first.clone(), control).await?),
             Kind::Recover(dirs, first) => {
                 recovered(&backup::recover(dirs, first.clone(), control).await?)
             }

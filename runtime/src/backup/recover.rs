@@ -7,6 +7,8 @@ use ring_core::backup::{Remains, Salvage};
 use ring_core::genesis::Genesis;
 use ring_core::ids::{GroupId, LogIndex, MemberId, len_u64};
 use ring_core::shard::transaction::command::TxnId;
+use serde::ser::SerializeStruct;
+use serde::{Serialize, Serializer};
 
 use super::control::Job;
 use super::restore::Site;
@@ -33,7 +35,7 @@ pub struct RecoveredShard {
     /// The shard.
     pub shard: GroupId,
     /// The directory with its newest state; none: no directory has it.
-    pub from: Option<PathBuf>,
+    pub source: Option<PathBuf>,
     /// The last entry of that state.
     pub index: LogIndex,
     /// When that was written, in milliseconds since 1970, if the log still says it.
@@ -44,9 +46,25 @@ pub struct RecoveredShard {
     pub dropped: Vec<TxnId>,
 }
 
+/// The fields that `--json` and the other languages show.
+impl Serialize for RecoveredShard {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let dropped = Vec::from_iter(self.dropped.iter().map(ToString::to_string));
+        let mut all = to.serialize_struct("RecoveredShard", 6)?;
+        all.serialize_field("shard", &self.shard.0)?;
+        all.serialize_field("source", &self.source.as_deref().map(Path::to_string_lossy))?;
+        all.serialize_field("index", &self.index.0)?;
+        all.serialize_field("last_ms", &self.last_ms)?;
+        all.serialize_field("missing", &self.missing)?;
+        all.serialize_field("dropped", &dropped)?;
+        all.end()
+    }
+}
+
 /// What a shard may lack after a recovery. Unless no shard lacks anything, a transaction over
 /// several may be there in part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Missing {
     /// No acknowledged write, provided that each directory is its member's last state.
     Nothing,
@@ -92,9 +110,9 @@ fn recover_from(
     let mut site = Site::open(member, old.name.clone(), old.shards, replication(&remains, &old))?;
     let (mut shards, mut tails, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
     for shard in old.groups() {
-        let (from, index, last_ms, dropped) = Default::default();
+        let (source, index, last_ms, dropped) = Default::default();
         let mut found =
-            RecoveredShard { shard, from, index, last_ms, missing: Missing::All, dropped };
+            RecoveredShard { shard, source, index, last_ms, missing: Missing::All, dropped };
         let newest = Salvage::of(&mut remains, shard);
         if let Some(mut newest) = newest.map_err(|(at, error)| store_error(&dirs[at])(error))? {
             let (dir, store) = (&dirs[newest.source], &remains[newest.source].store);
@@ -103,7 +121,7 @@ fn recover_from(
                 site.loader.add(piece)?;
                 job.report(bytes, Some(u64::from(shard.0 - 1) * 100 / u64::from(old.shards)))?;
             }
-            (found.from, found.index, found.last_ms) =
+            (found.source, found.index, found.last_ms) =
                 (Some(dir.clone()), newest.index, newest.last_ms);
             let is_whole = newest.is_complete && !doubted.contains(&shard);
             found.missing = if is_whole { Missing::Nothing } else { Missing::LastWrites };

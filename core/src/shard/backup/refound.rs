@@ -36,17 +36,19 @@ pub(crate) fn refound<S: Store>(
     wall_ms: u64,
 ) -> Result<Vec<Settled>, StoreError> {
     let layout = genesis.layout();
-    let mut decided = BTreeSet::new();
+    let (mut states, mut decided) = (Vec::new(), BTreeSet::new());
     for group in genesis.groups() {
         let mut shard = Shard::load(store, group)?;
         shard.catch_up(&tails.remove(&group).unwrap_or_default())?;
         decided.extend(shard.state.transactions.decided());
+        states.push(shard.state);
     }
-    let settled = genesis.groups().map(|group| {
-        let mut shard = Shard::load(store, group)?;
+    let settled = genesis.groups().zip(states).map(|(group, state)| {
+        let mut shard = Shard { store: &mut *store, state, pending: Pending::default() };
         raise(&mut shard.state.meta.revision.0, wall_ms);
         let dropped = shard.resolve(&decided)?;
         shard.forget_callers()?;
+        // Loading works out what follows from that, such as the keys whose lease has ended.
         let mut shard = Shard::load(store, group)?;
         shard.state.meta.membership = layout.membership(group);
         shard.begin_anew(wall_ms)?;
