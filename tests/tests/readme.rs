@@ -8,9 +8,11 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use libring::{Data, Node, Options};
 use tempfile::TempDir;
+use tests::PATIENCE;
 use tests::ports::Ports;
 use tests::program::{Program, ring};
 
@@ -205,11 +207,14 @@ impl User {
         };
         let mut words = words.split_whitespace();
         assert_eq!(words.next(), Some("ring"), "{line}");
-        let mut command = ring();
-        command
-            .args(words.clone())
-            .env("XDG_STATE_HOME", self.home.path())
-            .current_dir(self.home.path());
+        let all = words.clone();
+        let typed = || {
+            let mut command = ring();
+            let home = self.home.path();
+            command.args(all.clone()).env("XDG_STATE_HOME", home).current_dir(home);
+            command
+        };
+        let mut command = typed();
         let verb = words.find(|word| ["dev", "serve", "leave"].contains(word));
         if verb == Some("dev") {
             command.args(["--port", &self.ports.first().to_string()]);
@@ -223,7 +228,11 @@ impl User {
             return;
         }
         wait_up(running);
-        let exit = Program::spawn(command).wait_exit();
+        let (began, mut exit) = (Instant::now(), Program::spawn(command).wait_exit());
+        // `ring status` may meet a shard that is being handed to a new member.
+        while exit.stdout.contains("being elected: look again") && began.elapsed() < PATIENCE {
+            exit = Program::spawn(typed()).wait_exit();
+        }
         if let Some(expected) = expected {
             assert_eq!(exit.ok().lines().next_back(), Some(expected), "{line}");
         } else {
