@@ -125,6 +125,10 @@ fn section(bytes: u64, rows: &[Timed], rates: &[f64]) -> Section {
     }
     let [before, meanwhile, after] = [0, 1, 2].map(|at| show(rates[at]));
     let share = show(rates[1] * 2.0 / (rates[0] + rates[2]));
+    let of_cp = |name| {
+        let row = rows.iter().find(|row| row.name == name).expect("it was measured");
+        show(rows[0].seconds / row.seconds)
+    };
     Section {
         name: "backup".into(),
         title: "backup and restore, beside cp".into(),
@@ -137,6 +141,11 @@ fn section(bytes: u64, rows: &[Timed], rates: &[f64]) -> Section {
         notes: vec![
             format!(
                 "{CALLERS} callers put {before} a second before the backup, {meanwhile} during it and {after} after it: {share} of their rate."
+            ),
+            format!(
+                "A backup yields to writes: it has {} of cp's rate on the idle cluster and {} under this load. cp ran without the load.",
+                of_cp("backup"),
+                of_cp("writes and backup")
             ),
             "Goal: half of cp's rate, at most 100 MiB more memory, and 0.8 of the writes' rate."
                 .into(),

@@ -32,6 +32,7 @@
 
 mod control;
 mod error;
+mod pace;
 mod partition;
 mod read;
 mod recover;

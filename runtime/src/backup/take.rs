@@ -1,13 +1,15 @@
 //! Takes a backup: makes the calls that core's `Taker` asks for, and writes its bytes.
 
-use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+use std::{io, mem};
 
 use ring_core::backup::{Header, Summary, Taker};
 use ring_core::io::{Action, Failure, Reply};
 use ring_core::rights::Right;
 
 use super::control::{Job, REPORT_EVERY};
+use super::pace::Pace;
 use super::target::Output;
 use super::{BackupError, Control, Target};
 use crate::error::{Error, OpenError};
@@ -18,7 +20,8 @@ impl Node {
     /// before this call, each shard as of one moment, and never half of a transaction.
     ///
     /// Transactions over several shards wait until those under way have ended, 2 s at most. Each
-    /// step may take the node's deadline.
+    /// step may take the node's deadline. While the cluster is being written to, the backup rests
+    /// most of the time.
     ///
     /// # Errors
     /// See [`BackupError`]. An earlier backup in the same file is as it was.
@@ -49,7 +52,7 @@ impl Node {
         };
         let mut taker = Taker::new(clock.instant(), header, draw()?, shared.options.deadline);
         let (tell, replies) = mpsc::channel();
-        let mut problem = None;
+        let (mut problem, mut pace, mut idle) = (None, None, Duration::ZERO);
         loop {
             for (asked, call) in taker.calls(clock.instant()) {
                 let (time, done) = (call.deadline.since(clock.instant()), tell.clone());
@@ -59,8 +62,12 @@ impl Node {
                 }
             }
             if problem.is_none() {
-                let (bytes, percent) = taker.progress();
+                let ((bytes, percent), began) = (taker.progress(), Instant::now());
                 let written = taker.bytes().iter().try_for_each(|bytes| output.write(bytes));
+                // A file may share its disk with a member. A stream's reader is taken not to.
+                if matches!(output, Output::Stream(..)) {
+                    idle += began.elapsed();
+                }
                 problem = written.and_then(|()| job.report(bytes, Some(percent))).err();
                 if problem.is_some() {
                     taker.cancel(clock.instant());
@@ -74,6 +81,10 @@ impl Node {
             let Ok((asked, result)) = replies.recv_timeout(wait.min(REPORT_EVERY)) else {
                 continue;
             };
+            // Before the taker hears of it, so that no rest counts against the next read's deadline.
+            if problem.is_none() && matches!(result, Ok(Reply::Pairs { .. })) {
+                pace.get_or_insert_with(Pace::new).on_piece(self, mem::take(&mut idle));
+            }
             let result = result.map_err(|error| {
                 let Error::Failed(failure) = error else {
                     problem.get_or_insert(error.into());
