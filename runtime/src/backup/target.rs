@@ -139,4 +139,5 @@ fn check_replaceable(path: &Path) -> Result<(), BackupError> {
     }
 }
 
-const CACHED_MAX: usize = 8 << 20;
+/// A sync of a log on the same disk may have to wait for this many bytes.
+const CACHED_MAX: usize = 1 << 20;
