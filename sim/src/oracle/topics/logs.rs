@@ -92,7 +92,8 @@ impl Oracle {
         let mut places = Places::new();
         let topics = self.all_topics().flat_map(|topics| &topics.logs);
         for (topic, logs) in topics.filter(|(topic, _)| *topic != dead_letters) {
-            // Only a restored cluster has logs after its first entry. The old one has judged them.
+            // Only a restored cluster has logs after its first entry. No call of its own made them:
+            // its audits read each one, and TRUTH holds that against the old entries.
             let inherited = self.topics_of(topic).at(1).kept(topic).end;
             for (log, _) in logs.iter().filter(|(log, _)| log.id.seq >= inherited) {
                 if let Some(first) = places.insert((topic, &log.body), log.id) {
