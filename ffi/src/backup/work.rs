@@ -8,8 +8,9 @@ use libring::backup::{
     self, BackupError, Control, FileError, NewMember, PartitionRestore, TakeError,
 };
 use libring::{Error, Failure, OpenError};
+use serde_json::json;
 
-use super::answers::{listing, recovered, summary};
+use super::answers::{listing, recovered};
 use crate::fault::Fault;
 use crate::handle::Handle;
 use crate::status;
@@ -51,10 +52,10 @@ impl Work {
     async fn call(&self, control: Control) -> Result<(u64, Bytes), BackupError> {
         let file = &self.file;
         let json = match &self.kind {
-            Kind::Take(handle) => summary(&handle.node.backup(file, control).await?),
-            Kind::Check => summary(&backup::check(file, control).await?),
+            Kind::Take(handle) => json!(handle.node.backup(file, control).await?),
+            Kind::Check => json!(backup::check(file, control).await?),
             Kind::List => listing(&backup::list(file, control).await?),
-            Kind::Restore(first) => summary(&backup::restore(file, first.clone(), control).await?),
+            Kind::Restore(first) => json!(backup::restore(file, first.clone(), control).await?),
             Kind::Recover(dirs, first) => {
                 recovered(&backup::recover(dirs, first.clone(), control).await?)
             }
@@ -72,8 +73,10 @@ impl Work {
         let code = match error {
             // Every other code promises that nothing happened.
             BackupError::Partly(_) => status::RING_OUTCOME_UNKNOWN,
-            BackupError::Call(Error::Failed(Failure::Closed { .. })) => return Fault::closed(),
-            BackupError::Call(error) => Fault::from(error).code,
+            BackupError::Call(Error::Failed(Failure::Closed { .. })) => {
+                return self.fault_of_call(Failure::Closed { maybe: false }.into());
+            }
+            BackupError::Call(error) => return self.fault_of_call(error),
             BackupError::Cancelled => status::RING_CANCELLED,
             BackupError::File(FileError::Later { .. }) => status::RING_UNSUPPORTED,
             BackupError::File(_) => status::RING_BAD_BACKUP,
@@ -88,5 +91,13 @@ impl Work {
             _ => status::RING_IO,
         };
         Fault::new(code, text)
+    }
+
+    /// The node knows whether a defect or a halt is behind the error.
+    fn fault_of_call(&self, error: Error) -> Fault {
+        match self.handle() {
+            Some(handle) => handle.fault(error),
+            None => error.into(),
+        }
     }
 }
