@@ -56,6 +56,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Section, String> {
         let client = connect(&mut servers).await?;
         // The fourth member gets three of four shards.
         let held = fill(&client, plan.moved_bytes * 4 / 3).await?;
+        come_to_rest(&servers).await;
         let moved = join(plan, &ring, dir.path(), &mut servers, &client, &held).await?;
         let outages = kills(plan, &ring, dir.path(), &mut servers, &client).await?;
         client.close().await.map_err(|e| e.to_string())?;
@@ -258,6 +259,18 @@ pub(crate) async fn fill(client: &Node, bytes: u64) -> Result<BTreeMap<GroupId, 
         filled.map_err(|e| e.to_string()).flatten()?;
     }
     Ok(shards)
+}
+
+/// Waits until the stores have merged what was filled in. That would slow the load before the join.
+async fn come_to_rest(servers: &Servers) {
+    let give_up = Instant::now() + PATIENCE * 2;
+    while Instant::now() < give_up {
+        let before = Cores::used(servers);
+        sleep(Duration::from_secs(2)).await;
+        if Cores::used(servers).since(before, 2.0).three < CORES_AT_REST {
+            return;
+        }
+    }
 }
 
 /// A fourth member joins under load.
@@ -526,6 +539,8 @@ const PARTITIONS: u64 = 64;
 const FILL_BYTES: u64 = 16 << 10;
 const LOAD_BYTES: usize = 64;
 const LOAD_KEYS: u64 = 10_000;
+/// Three idle members use less than this share of a core.
+const CORES_AT_REST: f64 = 0.08;
 const OUTAGE_GOAL: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(60);
