@@ -81,7 +81,7 @@ impl Node {
             let Ok((asked, result)) = replies.recv_timeout(wait.min(REPORT_EVERY)) else {
                 continue;
             };
-            // Before the taker hears of it, so that no rest counts against the next read's deadline.
+            // Before the taker hears of it: no rest may count against the next read's deadline.
             if problem.is_none() && matches!(result, Ok(Reply::Pairs { .. })) {
                 pace.get_or_insert_with(Pace::new).on_piece(self, mem::take(&mut idle));
             }
