@@ -608,7 +608,12 @@ impl Links {
 
     /// Whether the peer is checked, and only what it said is not durable yet.
     pub(crate) fn is_pending(&self, conn: ConnId) -> bool {
-        self.conns.get(&conn).is_some_and(|conn| matches!(conn.stage, Stage::Pending { .. }))
+        self.pending_peer(conn).is_some()
+    }
+
+    pub(crate) fn pending_peer(&self, conn: ConnId) -> Option<MemberId> {
+        let Stage::Pending { who, .. } = self.conns.get(&conn)?.stage else { return None };
+        Some(who)
     }
 
     /// Keeps a part of a request that came on a connection which is pending: its peer takes it for up, and would send the part

@@ -78,6 +78,13 @@ impl Node {
                     self.outputs.0.push(Output::Disconnect { conn });
                 }
             }
+            // It follows the welcome at once and is not said again. A member without replicas has
+            // no other way to learn it.
+            None if let Message::Version(version) = message
+                && self.links.pending_peer(conn).is_some_and(|peer| !peer.is_client()) =>
+            {
+                self.learn_version(now, version);
+            }
             None => {
                 self.adopt_shards(now, conn, &message);
                 self.on_handshake(now, conn, &message);

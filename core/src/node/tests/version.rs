@@ -1,6 +1,7 @@
 //! A cluster is upgraded member by member.
 
 use super::*;
+use crate::ids::Boot;
 use crate::io::SemaphoreAction;
 use crate::wire::message::Refusal;
 
@@ -56,4 +57,20 @@ fn a_call_waits_for_the_version_until_its_deadline() {
     cluster.run(SECOND * 2);
 
     assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Deadline)));
+}
+
+/// The side that was dialled tells the version while the dialler still stores that side's start.
+#[test]
+fn a_members_version_counts_before_its_link_is_up() {
+    let mut cluster = Cluster::start(3);
+    cluster.net.isolated.extend([1, 2]);
+    cluster.run(SECOND);
+    let (now, node, conn) = (cluster.now, &mut cluster.members[0].node, ConnId(9999));
+    node.handle(now, Input::Connected { conn, dial: None });
+
+    for (peer, known) in [(MemberId(u64::MAX), 1), (MemberId(2), 5)] {
+        node.links.hold(conn, (peer, Boot(1), 5), node.log.next_seq(), None);
+        node.handle(now, Input::Message { conn, message: Message::Version(5) });
+        assert_eq!(node.versions.cluster, known, "a client: {}", peer.is_client());
+    }
 }
