@@ -282,7 +282,8 @@ fn is_well(sim: &Sim) -> bool {
     let is_fit = |machine: &crate::world::Machine| {
         let state = machine.state();
         let is_out = state.idle || state.lost || state.gone || state.left;
-        is_out || (machine.inbox.runs() && state.slow == 1 && state.slow_store == 1)
+        let is_slow = state.slow > 1 || state.slow_store > 1 || sim.now() < state.stalled_until;
+        is_out || (machine.inbox.runs() && !is_slow)
     };
     sim.net.is_well() && sim.machines[..sim.members].iter().all(is_fit)
 }

@@ -112,6 +112,8 @@ pub struct MachineState {
     pub slow: u64,
     /// The store takes so many times longer than that.
     pub slow_store: u64,
+    /// When the last round of the slowed store ends. A heal does not shorten it.
+    pub stalled_until: Nanos,
 }
 
 /// How quick machines are; drawn by the plan. Times are in nanoseconds.
@@ -442,7 +444,9 @@ impl SimWorld {
         let slow = lock(&self.sim.machines[self.me].state).slow_store;
         if slow > 1 {
             let usual = self.sim.pace.store * slow;
-            return usual / 2 + self.rng.below(usual);
+            let stall = usual / 2 + self.rng.below(usual);
+            lock(&self.sim.machines[self.me].state).stalled_until = self.now + stall;
+            return stall;
         }
         if self.rng.chance(1, 2) { 0 } else { self.latency(self.sim.pace.store) }
     }
