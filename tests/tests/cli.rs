@@ -427,7 +427,8 @@ fn a_rolled_back_directory_is_refused() {
     copy(&members.data(2), &backup);
     for _start in 0..2 {
         members.start(2);
-        members.wait_up(2);
+        // Only a start that a peer has seen counts.
+        drop(members.program(2).wait_line(" reaches a majority"));
         run_ring(&["--connect", &members.addresses(), "kv", "put", "k", "v"]).ok();
         members.stop(2);
     }
