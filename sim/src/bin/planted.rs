@@ -87,7 +87,8 @@ type Error = Box<dyn std::error::Error>;
 fn main() -> Result<ExitCode, Error> {
     let args = Args::parse();
     let mut out = io::stdout().lock();
-    let bed = Bed::new()?;
+    // The tests check the patches while bugs may be planted beside them.
+    let bed = Bed::new(if args.check { "planted-check" } else { "planted" })?;
     let mut patches = bed.patches()?;
     for id in &args.ids {
         if patches.iter().all(|patch| patch.id != *id) {
@@ -259,12 +260,12 @@ fn described(class: &str, problem: &str) -> String {
 }
 
 impl Bed {
-    fn new() -> Result<Self, Error> {
+    fn new(folder: &str) -> Result<Self, Error> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
         let program = std::env::current_exe()?;
         // The program stands in <target>/<profile>.
         let target = program.ancestors().nth(2).ok_or("no target folder")?;
-        Ok(Self { root, copy: target.join("planted") })
+        Ok(Self { root, copy: target.join(folder) })
     }
 
     /// All patches, in the order of their ids.
