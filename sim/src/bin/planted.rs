@@ -349,7 +349,9 @@ impl Bed {
             true => "members = [\"core\", \"sim\"]",
             false => line,
         });
-        let manifest: Vec<&str> = lines.collect();
+        // `QUICK_BUILDS` takes the place of the manifest's last tables.
+        let manifest: Vec<&str> =
+            lines.take_while(|line| !line.starts_with("[profile.release.package.")).collect();
         let manifest = format!("{}\n{QUICK_BUILDS}", manifest.join("\n"));
         put(&self.copy.join("Cargo.toml"), manifest.as_bytes())
     }
@@ -362,10 +364,10 @@ impl Bed {
         Ok(files.iter().map(fs::read).collect::<Result<_, _>>()?)
     }
 
-    fn cargo(&self, args: &[&str]) -> Result<Output, Error> {
+    fn cargo(&self, seconds: &str, args: &[&str]) -> Result<Output, Error> {
         // With a limit for it and its children: a planted bug may be a loop without an end.
         let mut cargo = Command::new("timeout");
-        cargo.arg(LIMIT_SECONDS).arg(std::env::var_os("CARGO").unwrap_or("cargo".into()));
+        cargo.arg(seconds).arg(std::env::var_os("CARGO").unwrap_or("cargo".into()));
         cargo.args(args).current_dir(&self.copy).env_remove("RUSTFLAGS");
         cargo.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_LTO", "off");
         // What fails is enough; the least of it is not looked for.
@@ -374,8 +376,10 @@ impl Bed {
     }
 
     fn build(&self, program: &str) -> Result<PathBuf, Error> {
-        let output =
-            self.cargo(&["build", "--release", "--offline", "-p", "sim", "--bin", program])?;
+        let output = self.cargo(
+            BUILD_SECONDS,
+            &["build", "--release", "--offline", "-p", "sim", "--bin", program],
+        )?;
         match output.status.success() {
             true => Ok(self.copy.join("target/release").join(program)),
             false => Err(died("build", &output)),
@@ -384,7 +388,8 @@ impl Bed {
 
     /// Runs core's own tests, and says which of them failed; of those that do not end only that they were running.
     fn test_core(&self) -> Result<Finding, Error> {
-        let output = self.cargo(&["test", "--offline", "-p", "ring-core", "--lib"])?;
+        let output =
+            self.cargo(TEST_SECONDS, &["test", "--offline", "-p", "ring-core", "--lib"])?;
         let said = String::from_utf8_lossy(&output.stdout);
         let mut failed: Vec<&str> = said
             .lines()
@@ -457,8 +462,10 @@ debug = false
 opt-level = 1
 debug = false
 ";
-/// For a build, or a build and core's tests.
-const LIMIT_SECONDS: &str = "900";
+/// For a build, which may get only the processor time that others leave.
+const BUILD_SECONDS: &str = "3600";
+/// For a build and core's tests.
+const TEST_SECONDS: &str = "900";
 /// What `timeout` exits with when the time is over.
 const TIMED_OUT: i32 = 124;
 /// What the test harness says of a test that takes long.
