@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::cluster::{self, Servers};
-use crate::moving::{Load, connect, fill, mark};
+use crate::moving::{Load, come_to_rest, connect, fill, mark};
 use crate::process::{Directory, Server};
 use crate::report::{Columns, Section, float, show};
 
@@ -42,7 +42,7 @@ pub(crate) fn run(data: &Path, bytes: u64) -> Result<Section, String> {
         let timed = async |name, words: &[&str]| timed(name, words, dir.path(), &servers).await;
         timed("replicas", &[&ring, "--connect", &address, "replicas", "1"]).await?;
         fill(&client, bytes).await?;
-        wait_for_rest(&servers).await;
+        come_to_rest(&servers).await;
         let backup = [&ring, "--connect", &address, "backup", &file];
         let mut rows = vec![timed("backup", &backup).await?];
         let cp = r#"cp --reflink=never "$0" "$1" && sync "$1""#;
@@ -82,18 +82,6 @@ async fn timed(
         sleep(LOOK_EVERY).await;
     }
     Ok(Timed { name, seconds: began.elapsed().as_secs_f64(), own, member })
-}
-
-/// The members have merged their tables.
-async fn wait_for_rest(servers: &Servers) {
-    let cpu = || servers.servers.iter().map(Server::cpu).sum::<Duration>();
-    loop {
-        let before = cpu();
-        sleep(WARM_UP).await;
-        if cpu().saturating_sub(before) < WARM_UP / 10 {
-            return;
-        }
-    }
 }
 
 fn uncache(dir: &Path) -> io::Result<()> {

@@ -261,8 +261,8 @@ pub(crate) async fn fill(client: &Node, bytes: u64) -> Result<BTreeMap<GroupId, 
     Ok(shards)
 }
 
-/// Waits until the stores have merged what was filled in. That would slow the load before the join.
-async fn come_to_rest(servers: &Servers) {
+/// Waits until the stores have merged what was filled in. That would slow what is measured.
+pub(crate) async fn come_to_rest(servers: &Servers) {
     let give_up = Instant::now() + PATIENCE * 2;
     while Instant::now() < give_up {
         let before = Cores::used(servers);
