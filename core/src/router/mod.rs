@@ -58,8 +58,9 @@ pub(crate) struct Router {
     calls_bytes: usize,
     deadlines: BTreeSet<(Instant, RequestId)>,
     routes: BTreeMap<Lane, Route>,
-    /// Routes that have something to send or to wait for.
-    active: BTreeSet<Lane>,
+    /// Routes that have something to send or to wait for, each with when it is driven next.
+    /// Whatever changes a route makes that [`AT_ONCE`].
+    active: BTreeMap<Lane, Instant>,
     asks: BTreeMap<u64, Ask>,
     ask_due: BTreeSet<(Instant, u64)>,
     next_ask: u64,
@@ -87,6 +88,7 @@ enum At {
 
 /// How long nothing is sent to a group whose leader is busy or not known.
 const PAUSE: Duration = Duration::from_millis(50);
+const AT_ONCE: Instant = Instant(0);
 
 impl Router {
     pub(crate) fn new(timers: Timers, limits: &Limits, mut rng: Rng) -> Self {
@@ -102,7 +104,7 @@ impl Router {
             calls_bytes: 0,
             deadlines: BTreeSet::new(),
             routes: BTreeMap::new(),
-            active: BTreeSet::new(),
+            active: BTreeMap::new(),
             asks: BTreeMap::new(),
             ask_due: BTreeSet::new(),
             next_ask,
@@ -141,7 +143,7 @@ impl Router {
         self.add_call(request, deadline, command.len(), At::Queue(lane));
         let route = self.routes.entry(lane).or_insert_with(|| Route::new(now));
         route.queue.push_back((request, command));
-        self.active.insert(lane);
+        self.active.insert(lane, AT_ONCE);
     }
 
     fn add_call(&mut self, request: RequestId, deadline: Instant, bytes: usize, at: At) {
@@ -191,10 +193,15 @@ impl Router {
         out: &mut Vec<Output>,
     ) {
         self.expire(now, out);
-        let lanes: Vec<Lane> = self.active.iter().copied().collect();
-        for lane in lanes {
+        let mut active = core::mem::take(&mut self.active);
+        active.retain(|&lane, due| {
+            if *due > now {
+                return true;
+            }
             self.drive_route(now, lane, reach, send);
-        }
+            self.routes[&lane].due(now).map(|next| *due = next).is_some()
+        });
+        self.active = active;
         while let Some(&(due, id)) = self.ask_due.first() {
             if due > now {
                 break;
@@ -211,13 +218,15 @@ impl Router {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let call = self.expires();
         let ask = self.ask_due.first().map(|&(at, _)| at);
-        let routes = self.active.iter().filter_map(|lane| self.routes.get(lane));
-        let route = routes.map(|route| route.retry_at.max(route.pause_until)).min();
+        let route = self.active.values().copied().min();
         [call, ask, route].into_iter().flatten().min()
     }
 
     fn on_deadline(&mut self, request: RequestId, out: &mut Vec<Output>) {
         let Some(call) = self.calls.get(&request) else { return };
+        if let At::Queue(lane) | At::Window(lane, _) = call.at {
+            self.active.insert(lane, AT_ONCE);
+        }
         let failure = match call.at {
             At::Queue(lane) => {
                 if let Some(route) = self.routes.get_mut(&lane) {
@@ -246,6 +255,7 @@ impl Router {
 
     /// A member can no longer be reached: whatever it was asked is asked elsewhere.
     pub(crate) fn on_disconnected(&mut self, now: Instant, member: MemberId) {
+        self.active.values_mut().for_each(|due| *due = AT_ONCE);
         for route in self.routes.values_mut() {
             if route.leader == Some(member) {
                 route.leader = None;
@@ -303,8 +313,12 @@ impl Router {
         assert_eq!(bytes, self.calls_bytes, "bytes of calls add up");
         assert_eq!(len_u64(self.calls.len()), len_u64(self.deadlines.len()), "a deadline each");
         for (lane, route) in &self.routes {
-            let idle = route.window.is_empty() && route.queue.is_empty();
-            assert!(idle || self.active.contains(lane), "a route with work is active");
+            if route.is_idle() {
+                continue;
+            }
+            let due = *self.active.get(lane).expect("a route with work is active");
+            let is_sent = route.window.values().all(|write| write.sent);
+            assert!(is_sent || due <= route.pause_until, "only a pause holds a command back");
             let open = matches!(route.session, Session::Open(_));
             assert!(open || route.window.is_empty(), "numbers belong to an open session");
         }

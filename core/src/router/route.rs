@@ -7,7 +7,7 @@ use core::ops::RangeInclusive;
 use bytes::Bytes;
 use postcard::ser_flavors::Size;
 
-use super::{At, PAUSE, Reach, Router, choose_replica};
+use super::{AT_ONCE, At, PAUSE, Reach, Router, choose_replica};
 use crate::config::Timers;
 use crate::ids::{GroupId, MemberId, RequestId, Seq, SessionId};
 use crate::io::{Failure, Output, Reply};
@@ -94,11 +94,7 @@ impl Router {
     ) {
         let (group, window_max) = (lane.group, self.window_max);
         let route = self.routes.get_mut(&lane).expect("an active route exists");
-        if route.window.is_empty() && route.queue.is_empty() {
-            self.active.remove(&lane);
-            return;
-        }
-        if now < route.pause_until {
+        if route.is_idle() || now < route.pause_until {
             return;
         }
         // No answer for a while: the leader may be another by now.
@@ -166,7 +162,7 @@ impl Router {
         route.next_seq = Seq(1);
         route.used = now;
         route.leader = Some(from);
-        self.active.insert(lane);
+        self.active.insert(lane, AT_ONCE);
     }
 
     /// What became of commands.
@@ -231,7 +227,7 @@ impl Router {
                 }
             }
         }
-        self.active.insert(lane);
+        self.active.insert(lane, AT_ONCE);
         for (request, result) in done {
             self.end_call(request, result, out);
         }
@@ -245,7 +241,7 @@ impl Router {
         group: GroupId,
         hint: Option<MemberId>,
     ) {
-        for (_, route) in self.routes.range_mut(Lane::both(group)) {
+        for route in self.routes_to_change(group) {
             if route.target != Some(from) {
                 continue;
             }
@@ -260,7 +256,7 @@ impl Router {
 
     /// A replica on this member knows who leads.
     pub(crate) fn on_leader(&mut self, group: GroupId, leader: MemberId) {
-        for (_, route) in self.routes.range_mut(Lane::both(group)) {
+        for route in self.routes_to_change(group) {
             if route.leader == Some(leader) {
                 continue;
             }
@@ -277,13 +273,18 @@ impl Router {
         // Steps come again first. A write that waits for a lock would else take the leader's last
         // room each time, from the step that frees the lock.
         let mut pause = PAUSE;
-        for (_, route) in self.routes.range_mut(Lane::both(group)).rev() {
+        for route in self.routes_to_change(group).rev() {
             if route.target == Some(from) && route.awaits() {
                 route.resend();
                 route.pause_until = now + pause;
                 pause += PAUSE / 10;
             }
         }
+    }
+
+    fn routes_to_change(&mut self, group: GroupId) -> impl DoubleEndedIterator<Item = &mut Route> {
+        self.active.range_mut(Lane::both(group)).for_each(|(_, due)| *due = AT_ONCE);
+        self.routes.range_mut(Lane::both(group)).map(|(_, route)| route)
     }
 }
 
@@ -301,6 +302,16 @@ impl Route {
             retry_at: now,
             used: now,
         }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.window.is_empty() && self.queue.is_empty()
+    }
+
+    /// When a route that was just driven has something to do again, unless it changes before.
+    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+        let due = if now < self.pause_until { self.pause_until } else { self.retry_at };
+        (!self.is_idle()).then_some(due)
     }
 
     /// True when an answer is awaited.
