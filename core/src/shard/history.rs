@@ -8,7 +8,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::command::{Changed, Watch};
 use crate::config::Limits;
@@ -21,7 +21,13 @@ pub(super) struct History {
     bytes: usize,
     /// Every change from this revision on is here.
     first: Revision,
+    /// Room for the next short texts. They are forgotten in order, so they can share allocations.
+    chunk: BytesMut,
 }
+
+const CHUNK: usize = 2 << 10;
+/// A longer text has its own allocation, so that little of a chunk stays unused.
+const SHORT_MAX: usize = CHUNK / 8;
 
 /// One change.
 #[derive(Clone, Debug)]
@@ -79,7 +85,7 @@ impl Past {
 impl History {
     /// Nothing is known of what happened up to this revision.
     pub(super) fn after(revision: Revision) -> Self {
-        Self { changes: VecDeque::new(), bytes: 0, first: revision.next() }
+        Self { changes: VecDeque::new(), bytes: 0, first: revision.next(), chunk: BytesMut::new() }
     }
 
     /// A change, the latest so far.
@@ -90,18 +96,30 @@ impl History {
         key: &[u8],
         value: Option<&[u8]>,
     ) {
-        let text = [partition, key, value.unwrap_or_default()].concat();
+        let text = self.join([partition, key, value.unwrap_or_default()]);
         let end = |len: usize| u32::try_from(len).expect("names and keys are short");
         let past = Past {
             revision,
             stamp,
-            text: Bytes::from(text),
+            text,
             name_end: end(partition.len()),
             key_end: end(partition.len() + key.len()),
             is_removal: value.is_none(),
         };
         self.bytes += past.bytes();
         self.changes.push_back(past);
+    }
+
+    fn join(&mut self, parts: [&[u8]; 3]) -> Bytes {
+        let len: usize = parts.iter().map(|part| part.len()).sum();
+        if len > SHORT_MAX {
+            return parts.concat().into();
+        }
+        if len > self.chunk.capacity() {
+            self.chunk = BytesMut::with_capacity(CHUNK);
+        }
+        parts.into_iter().for_each(|part| self.chunk.extend_from_slice(part));
+        self.chunk.split().freeze()
     }
 
     /// Forgets what is too much or too old. A revision is forgotten as a whole.
