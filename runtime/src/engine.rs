@@ -40,6 +40,8 @@ pub(crate) struct Engine {
     items: Vec<Item>,
     /// Connections whose peer core has not let in yet.
     unjudged: Vec<ConnId>,
+    /// Core's next deadline, as the last turn left it.
+    wakeup: Option<Instant>,
     /// Until when core's thread waits for something to do.
     alarm: Option<Instant>,
 }
@@ -105,6 +107,7 @@ impl Engine {
             outbox: Outbox::new(),
             items: Vec::new(),
             unjudged: Vec::new(),
+            wakeup: None,
             alarm: None,
         }
     }
@@ -127,7 +130,7 @@ impl Engine {
 
     fn turn(&mut self) {
         let now = self.world.shared.clock.now();
-        if self.node.wakeup().is_some_and(|wakeup| wakeup.at <= now.instant) {
+        if self.wakeup.is_some_and(|at| at <= now.instant) {
             self.node.handle(now, Input::Wakeup);
         }
         for input in self.world.next.drain(..) {
@@ -190,6 +193,7 @@ impl Engine {
         self.introduce_peers();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
+        self.wakeup = self.node.wakeup().map(|wakeup| wakeup.at);
         if cfg!(debug_assertions) {
             self.node.check();
         }
@@ -228,7 +232,7 @@ impl Core for Engine {
                 return Next::End;
             }
             let now = self.world.shared.clock.instant();
-            let wakeup = self.node.wakeup().map(|wakeup| wakeup.at);
+            let wakeup = self.wakeup;
             let is_due = wakeup.is_some_and(|at| at <= now);
             if taken == Taken::Late && !is_due && self.world.next.is_empty() {
                 self.alarm = wakeup;
@@ -256,7 +260,7 @@ impl Core for Engine {
         if world.halt.is_some() || !world.next.is_empty() || !world.unsaid.is_empty() {
             return true;
         }
-        let wakeup = self.node.wakeup().map(|wakeup| wakeup.at);
+        let wakeup = self.wakeup;
         let is_earlier = match (wakeup, self.alarm) {
             (Some(wakeup), Some(alarm)) => wakeup < alarm,
             (Some(_), None) => true,
