@@ -77,6 +77,12 @@ impl Shares {
         len_usize(self.members)
     }
 
+    /// How many sorted runs a store may gather for one merge, which opens them all. They borrow
+    /// from the members' reserve.
+    pub(crate) fn postponed_runs(self) -> usize {
+        (self.members() / 2).min(64)
+    }
+
     /// For whom there is room at this descriptor.
     pub(crate) fn room(self, descriptor: u64) -> Room {
         let left = self.limit.map_or(u64::MAX, |limit| limit.saturating_sub(descriptor));

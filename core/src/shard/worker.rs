@@ -590,6 +590,7 @@ impl<S: Store> Worker<S> {
         }
         let next = receiving.next;
         slot.receiving = Some(receiving);
+        self.store.expect_bulk();
         Ok(Some(StoreDone::Staged { group, id, next }))
     }
 

@@ -64,6 +64,9 @@ pub trait Store: View {
         true
     }
 
+    /// A hint that many new keys follow, which nobody reads yet.
+    fn expect_bulk(&mut self) {}
+
     /// Makes everything written so far durable. The last batch was a whole one.
     ///
     /// # Errors

@@ -4,10 +4,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ring_core::store::{Store, StoreError, SyncNumber, View, WriteBatch};
 
+use crate::descriptors::Shares;
 use crate::error::OpenError;
 use crate::logger::Logger;
 use crate::scarce::Patience;
@@ -162,6 +164,10 @@ impl Store for DiskStore {
         self.held >= self.room
     }
 
+    fn expect_bulk(&mut self) {
+        self.flusher.postpone_merges(Instant::now() + BULK_PAUSE, Shares::now().postponed_runs());
+    }
+
     fn sync(&mut self) -> Result<(), StoreError> {
         let number = self.start_sync()?;
         self.flusher.wait(number)
@@ -221,5 +227,7 @@ impl View for DiskSnapshot {
 const RECENT_BYTES: usize = 16 << 20;
 /// What an entry takes beside its key and its value.
 const ENTRY_BYTES: usize = 112;
+/// Bulk writes are over after a pause this long. One between two moves is shorter.
+const BULK_PAUSE: Duration = Duration::from_secs(3);
 /// Writers wait while so many frozen maps wait to be written out.
 const FROZEN_MAX: usize = 2;

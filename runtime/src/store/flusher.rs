@@ -1,8 +1,12 @@
 //! Two threads a store: one writes frozen maps out, one merges tables. They are two so that a merge of many tables
 //! does not hold up a map, and writers behind it.
+//!
+//! Each merge also rewrites what the one before it wrote. So while snapshots arrive, merges are
+//! postponed and then take many runs at once. Reads go through more runs meanwhile.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 use ring_core::store::{StoreError, SyncNumber};
@@ -31,6 +35,10 @@ struct State {
     flushed: SyncNumber,
     /// Runs were added since the last merge.
     unmerged: bool,
+    /// No merge begins before this time, unless so many runs wait.
+    pause: Option<(Instant, usize)>,
+    /// Runs that have waited for that. They do not hold up writers.
+    postponed: usize,
     failed: Option<StoreError>,
     stopping: bool,
 }
@@ -43,6 +51,8 @@ impl Flusher {
             frozen: SyncNumber(0),
             flushed: SyncNumber(0),
             unmerged: true,
+            pause: None,
+            postponed: 0,
             failed: None,
             stopping: false,
         };
@@ -97,6 +107,11 @@ impl Flusher {
         state.check()
     }
 
+    /// Begins no merge `until` then, unless so many `runs` wait.
+    pub(super) fn postpone_merges(&self, until: Instant, runs: usize) {
+        self.state.lock().pause = Some((until, runs));
+    }
+
     /// Ends the threads. A map that is being written out is finished; others are not begun.
     pub(super) fn stop(&self) {
         self.tables.stop_merging();
@@ -135,6 +150,7 @@ impl Flusher {
                     // So that tables which were merged are no longer read, and go.
                     let levels = Arc::new(Levels { frozen, tables: self.tables.present() });
                     let before = std::mem::replace(&mut state.levels, levels);
+                    state.postponed = state.postponed.min(state.levels.tables.unmerged);
                     let is_stopping = state.stopping;
                     drop(state);
                     self.changed.notify_all();
@@ -157,7 +173,7 @@ impl Flusher {
                 return None;
             }
             if let Some(first) = state.levels.frozen.first()
-                && state.levels.tables.unmerged < UNMERGED_MAX
+                && state.levels.tables.unmerged < UNMERGED_MAX + state.postponed
             {
                 return Some(Arc::clone(first));
             }
@@ -165,17 +181,23 @@ impl Flusher {
         }
     }
 
-    /// Waits until runs were added; false: it was stopped.
+    /// Waits until runs were added and may be merged; false: it was stopped.
     fn wait_for_runs(&self) -> bool {
         let mut state = self.state.lock();
         loop {
             if state.stopping || state.failed.is_some() {
                 return false;
             }
-            if std::mem::take(&mut state.unmerged) {
-                return true;
+            let runs = state.levels.tables.unmerged;
+            match state.pause.filter(|&(until, most)| Instant::now() < until && runs < most) {
+                Some((until, _)) => {
+                    state.postponed = runs;
+                    self.changed.notify_all();
+                    self.changed.wait_until(&mut state, until);
+                }
+                None if std::mem::take(&mut state.unmerged) => return true,
+                None => self.changed.wait(&mut state),
             }
-            self.changed.wait(&mut state);
         }
     }
 
@@ -204,3 +226,64 @@ impl State {
 
 /// With so many sorted runs unmerged no further one is written: reads go through all of them.
 const UNMERGED_MAX: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::scarce::Patience;
+
+    const RUNS: usize = UNMERGED_MAX + 4;
+
+    /// Writes more runs than writers else may, while merges are postponed until there is one more.
+    /// After `release` they must be merged.
+    fn postpone_and(release: impl FnOnce(&Flusher)) {
+        let dir = tempfile::tempdir().unwrap();
+        Tables::make(dir.path()).unwrap();
+        let tables = Tables::open(dir.path(), Arc::new(Patience::until(|| true))).unwrap();
+        let flusher = Arc::new(Flusher::new(tables, Box::new(|| ())));
+        flusher.postpone_merges(Instant::now() + Duration::from_secs(3600), RUNS + 1);
+        let threads = [Flusher::flush_all, Flusher::merge_all].map(|work| {
+            let flusher = Arc::clone(&flusher);
+            std::thread::spawn(move || work(&flusher))
+        });
+        for run in 1..=RUNS {
+            add_run(&flusher, run);
+            wait_for(&flusher, |runs| runs == run);
+        }
+        release(&flusher);
+        wait_for(&flusher, |runs| runs == 0);
+        assert_eq!(flusher.state.lock().postponed, 0);
+        assert_eq!(flusher.levels().get(b"key"), Ok(Some(RUNS.to_string().into())));
+        flusher.stop();
+        threads.into_iter().for_each(|thread| thread.join().unwrap());
+    }
+
+    fn add_run(flusher: &Flusher, value: usize) {
+        let mut map = Recent::new();
+        map.insert(Bytes::from("key"), Some(value.to_string().into()));
+        flusher.freeze(map, usize::MAX).unwrap();
+    }
+
+    fn wait_for(flusher: &Flusher, runs: impl Fn(usize) -> bool) {
+        let lacks = |state: &mut State| !runs(state.levels.tables.unmerged);
+        let (mut state, long) = (flusher.state.lock(), Duration::from_secs(60));
+        assert!(!flusher.changed.wait_while_for(&mut state, lacks, long).timed_out());
+    }
+
+    #[test]
+    fn postponed_runs_are_merged_when_they_are_many() {
+        postpone_and(|flusher| add_run(flusher, RUNS));
+    }
+
+    #[test]
+    fn postponed_runs_are_merged_when_the_pause_is_over() {
+        postpone_and(|flusher| {
+            flusher.postpone_merges(Instant::now() + Duration::from_millis(100), RUNS + 1);
+            flusher.changed.notify_all();
+        });
+    }
+}
