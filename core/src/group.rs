@@ -337,6 +337,16 @@ impl Group {
         members
     }
 
+    /// True when there are committed entries for the store, and no call here waits for them.
+    /// A log of `bytes_max` must not wait: a follower takes no entries while it lags with one.
+    pub(crate) fn may_apply_later(&self, bytes_max: usize) -> bool {
+        !self.raft.is_leader()
+            && self.raft.handed() < self.raft.commit()
+            && self.reads.is_empty()
+            && self.confirming.is_empty()
+            && self.raft.log().bytes() < bytes_max
+    }
+
     /// Whether the outcomes of entries up to `index` are wanted.
     pub(crate) fn wants_outcomes(&self, index: LogIndex) -> bool {
         self.proposed.front().is_some_and(|proposed| proposed.index <= index)

@@ -438,9 +438,9 @@ impl Node {
         self.deadlines.remove(&(group.raft.deadline(), id));
         self.persist.memory_bytes -= group.counted_bytes;
         self.proposals_bytes -= group.counted_waiting;
-        self.dirty.remove(&id);
+        self.dirty.remove(id);
         for groups in self.unstored.values_mut() {
-            groups.remove(&id);
+            groups.remove(id);
         }
         for held in self.held.values_mut() {
             held.retain(|(_, message)| !matches!(message, Message::Raft(raft) if raft.group == id));

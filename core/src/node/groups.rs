@@ -1,7 +1,9 @@
 //! The replicas of this member: their effects, reads, snapshots, and the cutting of their logs.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
+use core::hash::{Hash, Hasher};
 use core::mem;
 
 use super::Node;
@@ -27,6 +29,22 @@ const APPLY_BYTES: usize = 1 << 20;
 const HELD_MAX: usize = 256;
 /// Most leaderships that are handed to their preferred members in one go.
 const HAND_OVERS: usize = 4;
+
+/// Empty effects, which keep their memory for the next step.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Spare(Option<Box<Effects>>);
+
+impl PartialEq for Spare {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Spare {}
+
+impl Hash for Spare {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
 
 impl Node {
     /// The cluster exists: this member's replicas begin.
@@ -146,7 +164,7 @@ impl Node {
         self.deadlines.insert((group.raft.deadline(), id));
         self.groups.insert(id, group);
         self.dirty.insert(id);
-        self.absorb(now, id, fx);
+        self.absorb(now, id, &mut fx);
         Ok(())
     }
 
@@ -164,7 +182,7 @@ impl Node {
             }
             return;
         };
-        let mut fx = Effects::default();
+        let mut fx = self.spare.0.take().unwrap_or_default();
         let before = group.raft.deadline();
         step(group, &mut fx);
         let after = group.raft.deadline();
@@ -173,28 +191,30 @@ impl Node {
             self.deadlines.insert((after, id));
         }
         self.dirty.insert(id);
-        self.absorb(now, id, fx);
+        self.absorb(now, id, &mut fx);
+        self.spare.0 = Some(fx);
     }
 
-    fn absorb(&mut self, now: Instant, id: GroupId, fx: Effects) {
+    /// Leaves `fx` empty.
+    fn absorb(&mut self, now: Instant, id: GroupId, fx: &mut Effects) {
         let group = self.groups.get_mut(&id).expect("effects come from a group");
         if !fx.records.is_empty() {
             let seq = self.log.next_seq();
             group.last_record = seq;
             group.raft.on_recorded(seq);
             self.unstored.entry(seq).or_default().insert(id);
-            self.records.extend(fx.records);
+            self.records.append(&mut fx.records);
         }
         if !fx.promises.is_empty() {
             // Every record that this replica has made so far comes first.
             let seq = group.last_record;
             if seq <= self.log.stored() {
-                for (to, message) in fx.promises {
+                for (to, message) in fx.promises.drain(..) {
                     self.send_raft(to, message);
                 }
             } else {
                 let held = self.held.entry(seq).or_default();
-                for (to, message) in fx.promises {
+                for (to, message) in fx.promises.drain(..) {
                     let promise = (to, Message::Raft(message));
                     // While a disk stands still its leader repeats itself; what would only be said twice is not
                     // gathered without end.
@@ -204,24 +224,24 @@ impl Node {
                 }
             }
         }
-        if fx.leader_changed {
+        if mem::take(&mut fx.leader_changed) {
             self.on_leader_changed(now, id);
         }
-        for (to, message) in fx.sends {
+        for (to, message) in fx.sends.drain(..) {
             self.send_raft(to, message);
         }
-        for (read, index) in fx.reads {
+        for (read, index) in fx.reads.drain(..) {
             self.on_read_index(id, ReadId(read), index);
         }
-        for (snapshot, chunk) in fx.loads {
+        for (snapshot, chunk) in fx.loads.drain(..) {
             self.transfers.want_chunk(id, snapshot, chunk);
         }
-        for snapshot in fx.unloads {
+        for snapshot in fx.unloads.drain(..) {
             if self.transfers.end(snapshot) {
                 self.outputs.0.push(Output::Store(StoreTask::CloseSnapshot { id: snapshot }));
             }
         }
-        for install in fx.installs {
+        for install in fx.installs.drain(..) {
             let task = StoreTask::Install {
                 group: id,
                 id: install.id,
@@ -231,10 +251,10 @@ impl Node {
             };
             self.outputs.0.push(Output::Store(task));
         }
-        for (member, what) in fx.faults {
+        for (member, what) in fx.faults.drain(..) {
             self.peer_fault(Some(member), what);
         }
-        for loss in fx.losses {
+        for loss in fx.losses.drain(..) {
             self.note_loss(now, id, loss);
         }
     }
@@ -286,10 +306,12 @@ impl Node {
             }
             group.raft.flush(fx);
         });
-        self.dirty.remove(&id);
+        self.dirty.remove(id);
         self.touched.insert(id);
+        let memory_max = self.log_memory_max();
         let group = self.groups.get_mut(&id).expect("driven just now");
-        while group.applying < APPLYING_MAX {
+        let waits = group.may_apply_later(memory_max) && self.rounds.holds(id);
+        while !waits && group.applying < APPLYING_MAX {
             let entries = group.raft.take_committed(APPLY_BYTES);
             let Some(last) = entries.last() else { break };
             let answers = group.wants_outcomes(last.index);

@@ -8,6 +8,7 @@
 //! | `peers.rs` | connections, handshakes, founding, messages |
 //! | `directory.rs` | the registry: its leader's part, and what follows from its table |
 //! | `gather.rs` | members that found a cluster with whom they find |
+//! | `group_set.rs` | a set of groups |
 //! | `groups.rs` | the replicas: their effects, snapshots, cuts |
 //! | `leases.rs` | semaphores, locks, elections and living keys |
 //! | `local.rs` | reads of what a replica has, and how stale they are |
@@ -30,6 +31,7 @@ mod alive;
 mod calls;
 mod directory;
 mod gather;
+mod group_set;
 mod groups;
 mod leases;
 mod local;
@@ -85,6 +87,7 @@ use crate::time::{Instant, Now};
 use crate::wire::message::{BeatOf, Message};
 use alive::Alive;
 use gather::Gathered;
+use group_set::GroupSet;
 use losses::Losses;
 use replication::Replicating;
 use rounds::Rounds;
@@ -172,14 +175,15 @@ pub struct Node {
     /// Where the store stood when this member was started.
     store: BTreeMap<GroupId, StoreState>,
     deadlines: BTreeSet<(Instant, GroupId)>,
-    dirty: BTreeSet<GroupId>,
-    touched: BTreeSet<GroupId>,
+    dirty: GroupSet,
+    touched: GroupSet,
+    spare: groups::Spare,
     rounds: Rounds,
     records: Vec<Record>,
     /// Promises that wait for their batch.
     held: BTreeMap<LogSeq, Vec<(MemberId, Message)>>,
     /// Groups that wait for a batch.
-    unstored: BTreeMap<LogSeq, BTreeSet<GroupId>>,
+    unstored: BTreeMap<LogSeq, GroupSet>,
     /// Messages of this node to itself.
     local: VecDeque<Message>,
     beats: BTreeMap<MemberId, Vec<BeatOf<Beat>>>,
@@ -366,8 +370,9 @@ impl Node {
             groups: BTreeMap::new(),
             store: store.iter().map(|state| (state.group, state.clone())).collect(),
             deadlines: BTreeSet::new(),
-            dirty: BTreeSet::new(),
-            touched: BTreeSet::new(),
+            dirty: GroupSet::default(),
+            touched: GroupSet::default(),
+            spare: groups::Spare::default(),
             rounds: Rounds::default(),
             records: Vec::new(),
             held: BTreeMap::new(),
@@ -555,8 +560,8 @@ impl Node {
 
     /// Asserts the invariants of what the last turn touched.
     pub fn check(&self) {
-        for id in &self.touched {
-            if let Some(group) = self.groups.get(id) {
+        for id in self.touched.iter() {
+            if let Some(group) = self.groups.get(&id) {
                 group.check();
             }
         }

@@ -5,13 +5,16 @@
 //! as they come, and the rest wait until its first entry is committed. They then begin the next
 //! round: one entry a group, one write a follower, one batch of the log.
 //!
+//! Followers on the member wait, too, before they give their store what is committed. The store
+//! then works once a round, for all groups.
+//!
 //! A round only delays, by [`WAIT_MAX`] at most. That bounds what a group without a majority, or a
 //! long way between members, costs the other commands.
 
-use alloc::collections::BTreeSet;
 use core::mem;
 use core::time::Duration;
 
+use super::group_set::GroupSet;
 use crate::ids::{GroupId, LogIndex};
 use crate::time::Instant;
 
@@ -26,8 +29,8 @@ pub(super) struct Rounds {
     running: Option<Round>,
     /// Decided as a turn begins: the commands of one turn go together.
     is_full: bool,
-    /// Groups whose commands wait for the next round.
-    waiting: BTreeSet<GroupId>,
+    /// Groups that wait for the next round.
+    waiting: GroupSet,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -44,10 +47,10 @@ impl Rounds {
         &mut self,
         now: Instant,
         is_awaited: impl FnOnce((GroupId, LogIndex)) -> bool,
-    ) -> BTreeSet<GroupId> {
+    ) -> GroupSet {
         self.running = self.running.filter(|round| now < round.until && is_awaited(round.first));
         self.is_full = self.running.is_some_and(|round| round.commands >= COMMANDS);
-        if self.is_full { BTreeSet::new() } else { mem::take(&mut self.waiting) }
+        if self.is_full { GroupSet::default() } else { mem::take(&mut self.waiting) }
     }
 
     /// Whether a group may make this entry now, of so many commands and bytes.
@@ -60,13 +63,20 @@ impl Rounds {
         if commands == 0 {
             return true;
         }
-        if self.is_full && bytes < ENTRY_BYTES {
-            self.waiting.insert(entry.0);
+        if bytes < ENTRY_BYTES && self.holds(entry.0) {
             return false;
         }
         let new = Round { first: entry, commands: 0, until: now + WAIT_MAX };
         self.running.get_or_insert(new).commands += commands;
         true
+    }
+
+    /// Whether the round is full. The group then waits for its end.
+    pub(super) fn holds(&mut self, group: GroupId) -> bool {
+        if self.is_full {
+            self.waiting.insert(group);
+        }
+        self.is_full
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -100,7 +110,7 @@ mod tests {
     fn commands_behind_a_full_round_go_when_its_first_entry_commits() {
         let mut rounds = full();
         assert!(rounds.begin_turn(NOW, |entry| entry == FIRST).is_empty());
-        assert_eq!(rounds.begin_turn(NOW, |entry| entry != FIRST), [OTHER.0].into());
+        assert!(rounds.begin_turn(NOW, |entry| entry != FIRST).iter().eq([OTHER.0]));
         assert!(rounds.admit(NOW, OTHER, (1, 100)));
     }
 
@@ -108,8 +118,18 @@ mod tests {
     fn an_entry_that_never_commits_holds_others_until_the_deadline() {
         let mut rounds = full();
         assert_eq!(rounds.deadline(), Some(NOW + WAIT_MAX));
-        assert_eq!(rounds.begin_turn(NOW + WAIT_MAX, |_| true), [OTHER.0].into());
+        assert!(rounds.begin_turn(NOW + WAIT_MAX, |_| true).iter().eq([OTHER.0]));
         assert_eq!(rounds.deadline(), None);
+    }
+
+    #[test]
+    fn a_follower_waits_only_for_a_full_round() {
+        let follower = GroupId(3);
+        assert!(!Rounds::default().holds(follower));
+        let mut rounds = full();
+        assert!(rounds.holds(follower));
+        assert!(rounds.begin_turn(NOW, |_| false).iter().eq([OTHER.0, follower]));
+        assert!(!rounds.holds(follower));
     }
 
     #[test]

@@ -144,7 +144,7 @@ impl Node {
         let leader = |id| self.groups.get(&id).filter(|group| group.raft.is_leader());
         let is_awaited = |(id, index)| leader(id).is_some_and(|group| group.raft.commit() < index);
         let freed = self.rounds.begin_turn(now, is_awaited);
-        self.dirty.extend(freed.into_iter().filter(|&id| leader(id).is_some()));
+        freed.iter().filter(|id| self.groups.contains_key(id)).for_each(|id| self.dirty.insert(id));
     }
 
     /// Lets everything that this node says to itself arrive, until nothing is left to do.
@@ -177,7 +177,7 @@ impl Node {
             while let Some(message) = self.local.pop_front() {
                 self.on_peer_message(now, self.me, message);
             }
-            for id in mem::take(&mut self.dirty) {
+            for id in mem::take(&mut self.dirty).iter() {
                 self.drive_group(now, id);
             }
         }
@@ -253,7 +253,7 @@ impl Node {
             if *first.key() > upto {
                 break;
             }
-            for id in first.remove() {
+            for id in first.remove().iter() {
                 self.with_group(now, id, |group, fx| group.raft.on_stored(now, upto, fx));
             }
         }

@@ -123,7 +123,7 @@ impl<'a> View<'a> {
     /// The replicas that the last turn touched.
     pub fn touched(&self) -> impl Iterator<Item = (GroupId, GroupView<'a>)> + use<'a> {
         let node = self.0;
-        node.touched.iter().filter_map(|&id| node.groups.get(&id).map(|g| (id, GroupView(g))))
+        node.touched.iter().filter_map(|id| node.groups.get(&id).map(|g| (id, GroupView(g))))
     }
 
     /// What this member says of itself.

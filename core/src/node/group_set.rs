@@ -1,0 +1,35 @@
+//! A set of groups that is filled and emptied in each turn.
+
+use alloc::vec::Vec;
+
+use crate::ids::GroupId;
+
+/// Groups in rising order. Unlike a tree it keeps its memory when it is emptied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct GroupSet(Vec<GroupId>);
+
+impl GroupSet {
+    pub(super) fn insert(&mut self, id: GroupId) {
+        if let Err(place) = self.0.binary_search(&id) {
+            self.0.insert(place, id);
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: GroupId) {
+        if let Ok(place) = self.0.binary_search(&id) {
+            self.0.remove(place);
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = GroupId> {
+        self.0.iter().copied()
+    }
+}
