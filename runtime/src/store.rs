@@ -10,6 +10,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `disk` | [`DiskStore`]: the store and its snapshots |
+//! | `recent`, `front` | what is in memory and not frozen; the newest of it, not sorted yet |
 //! | `levels` | what a reader goes through: frozen maps, then tables; the merged scan |
 //! | `flusher` | the threads that write frozen maps out and merge tables |
 //! | `tables` | the tables (the crate `lsm-tree`) and how they are changed; the format's marker |
@@ -31,11 +32,13 @@
 mod archive;
 mod disk;
 mod flusher;
+mod front;
 mod inspect;
 mod levels;
 mod list;
 mod loader;
 mod long;
+mod recent;
 mod tables;
 mod untouched;
 mod version;

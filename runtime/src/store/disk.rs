@@ -1,5 +1,6 @@
 //! The store and its snapshots.
 
+use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use crate::scarce::Patience;
 
 use super::flusher::{Flusher, Wake};
 use super::levels::Levels;
+use super::recent::RecentWrites;
 use super::tables::{Recent, Tables};
 
 /// An ordered store in a directory.
@@ -25,12 +27,8 @@ use super::tables::{Recent, Tables};
 ///    tables is what some number of batches left, the last of them a whole one.
 /// 2. What is in a map hides what is in an older one, and in the tables.
 pub(crate) struct DiskStore {
-    recent: Recent,
-    /// About what `recent` holds in memory...
-    held: usize,
-    /// ... and what it would hold if what was written over were gone. A write shares its memory with others of its
-    /// time, which all keep it.
-    live: usize,
+    /// A read may have to sort them first.
+    recent: RefCell<RecentWrites>,
     /// It is thinned or frozen when it holds so much.
     room: usize,
     /// Whether the last batch was a whole one.
@@ -58,9 +56,7 @@ impl DiskStore {
     pub(super) fn of(tables: Tables, wake: Wake, logger: &Logger) -> Result<Self, OpenError> {
         let flusher = Arc::new(Flusher::new(tables, wake));
         let mut store = Self {
-            recent: Recent::new(),
-            held: 0,
-            live: 0,
+            recent: RefCell::default(),
             room: RECENT_BYTES,
             whole: true,
             flusher,
@@ -91,33 +87,26 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Gives back the memory of what was written over, by copying the rest: keys that are written again and again
-    /// need not go to the disk each time.
-    fn thin(&mut self) {
-        let mut recent = Recent::new();
-        for (key, value) in self.recent.iter() {
-            let value = value.as_ref().map(|value| Bytes::copy_from_slice(value));
-            recent.insert(Bytes::copy_from_slice(key), value);
-        }
-        self.recent = recent;
-        self.held = self.live;
+    /// A copy of the recent writes, in order.
+    fn sorted(&self) -> Recent {
+        self.recent.borrow_mut().sorted().clone()
     }
 
     /// Freezes the recent writes, if there are any; the number of the last map that was.
     fn freeze(&mut self, most: usize) -> Result<SyncNumber, StoreError> {
         assert!(self.whole, "recent writes are frozen after a whole batch");
-        if self.recent.is_empty() {
+        let recent = self.recent.get_mut().take();
+        if recent.is_empty() {
             return Ok(self.flusher.frozen());
         }
-        (self.held, self.live) = (0, 0);
-        self.flusher.freeze(std::mem::take(&mut self.recent), most)
+        self.flusher.freeze(recent, most)
     }
 }
 
 impl View for DiskStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self.recent.get(key) {
-            Some(value) => Ok(value.clone()),
+        match self.recent.borrow_mut().get(key) {
+            Some(value) => Ok(value),
             None => self.flusher.levels().get(key),
         }
     }
@@ -129,7 +118,7 @@ impl View for DiskStore {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        self.flusher.levels().scan(&self.recent, from, to, reverse, visit)
+        self.flusher.levels().scan(&self.sorted(), from, to, reverse, visit)
     }
 }
 
@@ -137,31 +126,19 @@ impl Store for DiskStore {
     type Snapshot = DiskSnapshot;
 
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError> {
-        for (key, value) in batch.writes {
-            let (key_len, len) = (key.len(), value.as_ref().map_or(0, Bytes::len));
-            match self.recent.insert(key, value) {
-                Some(before) => self.live -= before.map_or(0, |before| before.len()),
-                None => {
-                    self.live += key_len + ENTRY_BYTES;
-                    self.held += ENTRY_BYTES;
-                }
-            }
-            self.live += len;
-            self.held += key_len + len;
-        }
+        self.recent.get_mut().write(batch.writes);
         self.whole = batch.whole;
-        if self.held >= self.room {
-            if self.live <= self.room / 2 {
-                self.thin();
-            } else if self.whole {
-                self.freeze(FROZEN_MAX)?;
-            }
+        if self.wants_whole() {
+            self.recent.get_mut().thin(self.room / 2);
+        }
+        if self.whole && self.wants_whole() {
+            self.freeze(FROZEN_MAX)?;
         }
         Ok(())
     }
 
     fn wants_whole(&self) -> bool {
-        self.held >= self.room
+        self.recent.borrow().held() >= self.room
     }
 
     fn expect_bulk(&mut self) {
@@ -183,7 +160,7 @@ impl Store for DiskStore {
     }
 
     fn snapshot(&self) -> DiskSnapshot {
-        DiskSnapshot { recent: self.recent.clone(), levels: self.flusher.levels() }
+        DiskSnapshot { recent: self.sorted(), levels: self.flusher.levels() }
     }
 }
 
@@ -225,8 +202,6 @@ impl View for DiskSnapshot {
 
 /// Recent writes are thinned or frozen when they hold so much memory.
 const RECENT_BYTES: usize = 16 << 20;
-/// What an entry takes beside its key and its value.
-const ENTRY_BYTES: usize = 112;
 /// Bulk writes are over after a pause this long. One between two moves is shorter.
 const BULK_PAUSE: Duration = Duration::from_secs(3);
 /// Writers wait while so many frozen maps wait to be written out.
