@@ -15,7 +15,7 @@
 
 use std::io;
 
-use ring_core::ids::len_usize;
+use ring_core::ids::{len_u64, len_usize};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Lets this process have as many files and connections open as its system allows it: raises the
@@ -54,6 +54,8 @@ pub(crate) struct Shares {
     tables: u64,
     /// How many members may be connected beyond what everybody may take.
     members: u64,
+    /// How many sorted runs a store may gather for one merge, which opens them all.
+    runs: u64,
 }
 
 impl Shares {
@@ -64,7 +66,8 @@ impl Shares {
 
     fn of(limit: Option<u64>) -> Self {
         let few = limit.unwrap_or(u64::MAX);
-        Self { limit, tables: (few / 8).min(256), members: (few / 16).clamp(8, 512) }
+        let runs = if few < PLENTY { 0 } else { len_u64(POSTPONED_MAX) };
+        Self { limit, tables: (few / 8).min(256), members: (few / 16).clamp(8, 512), runs }
     }
 
     /// How many tables a store may keep open; more are opened when they are read.
@@ -77,18 +80,17 @@ impl Shares {
         len_usize(self.members)
     }
 
-    /// How many sorted runs a store may gather for one merge, which opens them all. They borrow
-    /// from the members' reserve.
+    /// How many sorted runs a store may gather for one merge.
     pub(crate) fn postponed_runs(self) -> usize {
-        (self.members() / 2).min(64)
+        len_usize(self.runs)
     }
 
     /// For whom there is room at this descriptor.
     pub(crate) fn room(self, descriptor: u64) -> Room {
         let left = self.limit.map_or(u64::MAX, |limit| limit.saturating_sub(descriptor));
-        if left <= LAST {
+        if left <= self.runs + LAST {
             Room::Files
-        } else if left <= self.tables + BESIDE_TABLES + self.members {
+        } else if left <= self.runs + self.tables + BESIDE_TABLES + self.members {
             Room::Members
         } else {
             Room::Everybody
@@ -107,6 +109,10 @@ impl Shares {
 
 /// A member works from so many descriptors on.
 const LEAST: u64 = 80;
+/// From so many descriptors on, a store may postpone merges.
+const PLENTY: u64 = 4096;
+/// Most sorted runs that wait for a postponed merge.
+pub(crate) const POSTPONED_MAX: usize = 64;
 /// Files of a member that are no tables: its log, and what is written or merged.
 const BESIDE_TABLES: u64 = 16;
 /// So many are for files alone.
@@ -128,6 +134,14 @@ mod tests {
         assert_eq!((usual.room(815), usual.room(816)), (Room::Everybody, Room::Members));
         assert_eq!((usual.room(999), usual.room(1000)), (Room::Members, Room::Files));
         assert_eq!(Shares::of(None).room(1 << 30), Room::Everybody);
+    }
+
+    #[test]
+    fn merges_are_postponed_only_with_descriptors_that_are_kept_for_them() {
+        assert_eq!(Shares::of(Some(4095)).postponed_runs(), 0);
+        let plenty = Shares::of(Some(4096));
+        assert_eq!(plenty.postponed_runs(), 64);
+        assert_eq!((plenty.room(4007), plenty.room(4008)), (Room::Members, Room::Files));
     }
 
     /// Most of a process's descriptors are for whoever wants them, and a member is told when it has too few.

@@ -13,6 +13,7 @@ use ring_core::store::{StoreError, SyncNumber};
 
 use super::levels::Levels;
 use super::tables::{Recent, Tables};
+use crate::descriptors::POSTPONED_MAX;
 use crate::panics::panic_text;
 
 /// What a store and its threads share.
@@ -35,7 +36,7 @@ struct State {
     flushed: SyncNumber,
     /// Runs were added since the last merge.
     unmerged: bool,
-    /// No merge begins before this time, unless so many runs wait.
+    /// An idle merging thread rests until this time, unless so many runs wait.
     pause: Option<(Instant, usize)>,
     /// Runs that have waited for that. They do not hold up writers.
     postponed: usize,
@@ -46,13 +47,15 @@ struct State {
 impl Flusher {
     pub(super) fn new(tables: Tables, wake: Wake) -> Self {
         let levels = Arc::new(Levels { frozen: Vec::new(), tables: tables.present() });
+        // They may have been postponed before this start.
+        let postponed = levels.tables.unmerged.min(POSTPONED_MAX);
         let state = State {
             levels,
             frozen: SyncNumber(0),
             flushed: SyncNumber(0),
             unmerged: true,
             pause: None,
-            postponed: 0,
+            postponed,
             failed: None,
             stopping: false,
         };
@@ -107,7 +110,7 @@ impl Flusher {
         state.check()
     }
 
-    /// Begins no merge `until` then, unless so many `runs` wait.
+    /// Lets the merging thread rest `until` then, once it is idle, unless so many `runs` wait.
     pub(super) fn postpone_merges(&self, until: Instant, runs: usize) {
         self.state.lock().pause = Some((until, runs));
     }
@@ -229,6 +232,7 @@ const UNMERGED_MAX: usize = 24;
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
     use std::time::Duration;
 
     use bytes::Bytes;
@@ -242,9 +246,7 @@ mod tests {
     /// After `release` they must be merged.
     fn postpone_and(release: impl FnOnce(&Flusher)) {
         let dir = tempfile::tempdir().unwrap();
-        Tables::make(dir.path()).unwrap();
-        let tables = Tables::open(dir.path(), Arc::new(Patience::until(|| true))).unwrap();
-        let flusher = Arc::new(Flusher::new(tables, Box::new(|| ())));
+        let flusher = Arc::new(Flusher::new(tables(dir.path()), Box::new(|| ())));
         flusher.postpone_merges(Instant::now() + Duration::from_secs(3600), RUNS + 1);
         let threads = [Flusher::flush_all, Flusher::merge_all].map(|work| {
             let flusher = Arc::clone(&flusher);
@@ -262,16 +264,41 @@ mod tests {
         threads.into_iter().for_each(|thread| thread.join().unwrap());
     }
 
-    fn add_run(flusher: &Flusher, value: usize) {
+    fn tables(dir: &Path) -> Tables {
+        Tables::make(dir).unwrap();
+        Tables::open(dir, Arc::new(Patience::until(|| true))).unwrap()
+    }
+
+    fn run_of(value: usize) -> Recent {
         let mut map = Recent::new();
         map.insert(Bytes::from("key"), Some(value.to_string().into()));
-        flusher.freeze(map, usize::MAX).unwrap();
+        map
+    }
+
+    fn add_run(flusher: &Flusher, value: usize) {
+        flusher.freeze(run_of(value), usize::MAX).unwrap();
     }
 
     fn wait_for(flusher: &Flusher, runs: impl Fn(usize) -> bool) {
         let lacks = |state: &mut State| !runs(state.levels.tables.unmerged);
         let (mut state, long) = (flusher.state.lock(), Duration::from_secs(60));
         assert!(!flusher.changed.wait_while_for(&mut state, lacks, long).timed_out());
+    }
+
+    #[test]
+    fn runs_that_a_start_finds_hold_up_no_writer() {
+        let dir = tempfile::tempdir().unwrap();
+        let tables = tables(dir.path());
+        for run in 0..RUNS {
+            tables.add(&run_of(run)).unwrap();
+        }
+        let flusher = Arc::new(Flusher::new(tables, Box::new(|| ())));
+        let flushing = Arc::clone(&flusher);
+        let thread = std::thread::spawn(move || flushing.flush_all());
+        add_run(&flusher, RUNS);
+        wait_for(&flusher, |runs| runs == RUNS + 1);
+        flusher.stop();
+        thread.join().unwrap();
     }
 
     #[test]
