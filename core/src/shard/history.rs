@@ -70,11 +70,17 @@ impl Past {
         let is_meant = self.text[..name_end] == watch.partition[..]
             && *key >= watch.from[..]
             && watch.to.as_ref().is_none_or(|to| *key < to[..]);
-        is_meant.then(|| Changed {
+        let text = is_meant.then(|| self.own_text())?;
+        Some(Changed {
             revision: self.revision,
-            key: self.text.slice(name_end..key_end),
-            value: (!self.is_removal).then(|| self.text.slice(key_end..)),
+            key: text.slice(name_end..key_end),
+            value: (!self.is_removal).then(|| text.slice(key_end..)),
         })
+    }
+
+    /// A watcher that keeps a short change must not keep its whole chunk.
+    fn own_text(&self) -> Bytes {
+        if self.text.len() > SHORT_MAX { self.text.clone() } else { self.text.to_vec().into() }
     }
 
     fn bytes(&self) -> usize {
