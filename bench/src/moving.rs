@@ -4,9 +4,10 @@
 //! process write small values to all partitions, one call after another each. Then a fourth member joins: a quarter
 //! of all replicas moves to it, while the load goes on. It is done when the directory says that nothing moves and the
 //! new member has applied, in each group that it holds, what was committed when that was first so. The bytes that moved are
-//! those of the filled values in the shards that it holds. The load is watched once more when that is over: four members
-//! on the same cores are what the time of the move is to be compared with, beside three. Beside each rate stands the
-//! processor time that it took, of the three members, of the new one, and of the load's own process.
+//! those of the filled values in the shards that it holds. The load is watched once more when all
+//! stores have merged: four members on the same cores are what the time of the move is to be
+//! compared with, beside three. Beside each rate stands the processor time that it took, of the
+//! three members, of the new one, and of the load's own process.
 //!
 //! Then, again and again, the member that leads most is killed (SIGKILL), and in each of the partitions that it led one
 //! write begins at once: how long after the kill it ends. The member is started again.
@@ -267,7 +268,8 @@ pub(crate) async fn come_to_rest(servers: &Servers) {
     while Instant::now() < give_up {
         let before = Cores::used(servers);
         sleep(Duration::from_secs(2)).await;
-        if Cores::used(servers).since(before, 2.0).three < CORES_AT_REST {
+        let used = Cores::used(servers).since(before, 2.0);
+        if used.three + used.new < CORES_AT_REST {
             return;
         }
     }
@@ -311,6 +313,10 @@ async fn join(
     };
     caught_up(client, member).await?;
     let done = mark(servers);
+    let (before, meanwhile) = (load.rates(before, joined)?, load.rates(joined, done)?);
+    load.stop().await;
+    come_to_rest(servers).await;
+    let load = Load::start(client, plan.callers);
     sleep(plan.window / 4).await;
     let settled = mark(servers);
     sleep(plan.window).await;
@@ -319,8 +325,8 @@ async fn join(
         seconds: (done.0 - joined.0).as_secs_f64(),
         bytes: shards.iter().filter_map(|shard| held.get(shard)).sum(),
         replicas: shards.len(),
-        before: load.rates(before, joined)?,
-        meanwhile: load.rates(joined, done)?,
+        before,
+        meanwhile,
         after: load.rates(settled, after)?,
     };
     load.stop().await;
@@ -539,7 +545,7 @@ const PARTITIONS: u64 = 64;
 const FILL_BYTES: u64 = 16 << 10;
 const LOAD_BYTES: usize = 64;
 const LOAD_KEYS: u64 = 10_000;
-/// Three idle members use less than this share of a core.
+/// Four idle members use less than this share of a core.
 const CORES_AT_REST: f64 = 0.08;
 const OUTAGE_GOAL: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
