@@ -18,6 +18,7 @@ mod leases;
 mod local;
 mod requests;
 mod ring;
+mod rounds;
 mod shards;
 mod succession;
 mod topics;
