@@ -315,7 +315,7 @@ impl Default for Limits {
             history_bytes: 1 << 20,
             history_time: Duration::from_secs(600),
             chunk_bytes: 256 << 10,
-            transfer_bytes: 24 << 20,
+            transfer_bytes: 16 << 20,
             cursors: 1024,
             reads: 65_536,
             strangers: 128,
