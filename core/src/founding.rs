@@ -22,6 +22,8 @@ use crate::wire::message::Founding as Said;
 pub(crate) struct Founding {
     me: MemberId,
     births: BTreeMap<MemberId, u64>,
+    /// The cluster that each founder named in its last handshake.
+    named: BTreeMap<MemberId, Option<ClusterId>>,
     genesis: Option<Genesis>,
     /// Who has said that it holds our genesis.
     holders: BTreeSet<MemberId>,
@@ -48,6 +50,7 @@ impl Founding {
         Self {
             me,
             births: BTreeMap::from([(me, birth)]),
+            named: BTreeMap::new(),
             held: genesis.is_some(),
             holders: BTreeSet::new(),
             genesis,
@@ -74,9 +77,10 @@ impl Founding {
     }
 
     /// A founder's birth became known: by its own handshake, so it cannot be an older one.
-    pub(crate) fn on_birth(&mut self, member: MemberId, birth: u64) {
+    pub(crate) fn on_birth(&mut self, member: MemberId, birth: u64, cluster: Option<ClusterId>) {
         if self.genesis.is_none() {
             self.births.insert(member, birth);
+            self.named.insert(member, cluster);
         }
     }
 
@@ -92,6 +96,12 @@ impl Founding {
             return Step::Wait;
         }
         if self.genesis.is_none() && self.births.len() == members.len() {
+            let cluster = cluster_id(name, self.births.iter().map(|(&m, &b)| (m, b)));
+            // A founder was wiped. With a genesis of its own it would be refused as a member of
+            // another cluster, and never learn why.
+            if self.named.values().flatten().any(|&theirs| theirs != cluster) {
+                return Step::Wait;
+            }
             let founders = members.iter().map(|(&id, (name, address))| Founder {
                 id,
                 name: name.clone(),
@@ -99,7 +109,7 @@ impl Founding {
                 birth: self.births[&id],
             });
             let genesis = Genesis {
-                cluster: cluster_id(name, self.births.iter().map(|(&m, &b)| (m, b))),
+                cluster,
                 name: String::from(name),
                 members: founders.collect(),
                 shards,
@@ -160,7 +170,7 @@ mod tests {
         let mut a = Founding::new(MemberId(1), 11, None, false);
         assert_eq!(a.advance("c", &members(), 1, 2), Step::Wait, "b's birth is not known");
 
-        a.on_birth(MemberId(2), 22);
+        a.on_birth(MemberId(2), 22, None);
         let Step::Hold(genesis) = a.advance("c", &members(), 1, 2) else { panic!("must hold") };
         assert_eq!(genesis.members[1].birth, 22);
         assert_eq!(a.say().holds, None, "not durable yet");
@@ -174,9 +184,21 @@ mod tests {
     }
 
     #[test]
+    fn a_founder_writes_no_genesis_beside_one_that_another_holds() {
+        let theirs = cluster_id("c", [(MemberId(1), 11), (MemberId(2), 22)].into_iter());
+        let step_of = |birth| {
+            let mut a = Founding::new(MemberId(1), birth, None, false);
+            a.on_birth(MemberId(2), 22, Some(theirs));
+            a.advance("c", &members(), 1, 2)
+        };
+        assert!(matches!(step_of(11), Step::Hold(_)));
+        assert_eq!(step_of(12), Step::Wait, "its directory was wiped");
+    }
+
+    #[test]
     fn a_birth_that_changes_after_the_agreement_splits() {
         let mut a = Founding::new(MemberId(1), 11, None, false);
-        a.on_birth(MemberId(2), 22);
+        a.on_birth(MemberId(2), 22, None);
         assert!(matches!(a.advance("c", &members(), 1, 2), Step::Hold(_)));
         let other = ClusterId(5);
         let b = Said { births: Vec::new(), holds: Some(other), founded: false };

@@ -214,7 +214,7 @@ impl Node {
                     self.note_boot(who.member);
                 }
                 if who.member.is_founder() && self.me.is_founder() {
-                    self.founding.on_birth(who.member, who.birth);
+                    self.founding.on_birth(who.member, who.birth, who.cluster);
                     if self.genesis.is_none() {
                         self.boots.insert(who.member, who.boot);
                     }
