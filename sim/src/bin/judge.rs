@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use sim::check::{self, Checker, Outcomes, Tally, Verdict};
+use sim::check::{self, Checker, Linearizable, Outcomes, Tally, Verdict};
 use sim::history::History;
 
 /// Judges a history of what clients saw.
@@ -19,6 +19,9 @@ struct Arguments {
     /// Most operations in a thousand that may have an unknown outcome.
     #[arg(long, default_value_t = Outcomes::default().info_permille_max)]
     info_permille_max: u64,
+    /// Most steps of one search for a linearizable order.
+    #[arg(long, default_value_t = Linearizable::default().budget)]
+    steps: u64,
 }
 
 fn main() -> ExitCode {
@@ -55,5 +58,5 @@ fn judge(arguments: &Arguments) -> Result<u8, Box<dyn std::error::Error>> {
 
 fn checkers(arguments: &Arguments) -> Vec<Box<dyn Checker>> {
     let bounds = Outcomes { info_permille_max: arguments.info_permille_max, ..Outcomes::default() };
-    check::all(bounds)
+    check::all(bounds, Linearizable { budget: arguments.steps })
 }

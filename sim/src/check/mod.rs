@@ -103,10 +103,10 @@ impl fmt::Display for Violation {
 
 /// Every checker of the workload `kv`; `bounds` says how operations may end.
 #[must_use]
-pub fn all(bounds: Outcomes) -> Vec<Box<dyn Checker>> {
+pub fn all(bounds: Outcomes, linearizable: Linearizable) -> Vec<Box<dyn Checker>> {
     vec![
         Box::new(Answers),
-        Box::new(Linearizable::default()),
+        Box::new(linearizable),
         Box::new(SecondOpinion::default()),
         Box::new(Sessions),
         Box::new(LocalReads),
@@ -123,14 +123,14 @@ mod tests {
     use std::time::Instant;
 
     use super::testing::random::{self, Shape};
-    use super::{Outcomes, all};
+    use super::{Linearizable, Outcomes, all};
 
     /// No checker raises a false alarm on whole runs of a model, and each judges them.
     #[test]
     fn good_runs_pass_every_checker() {
         for seed in 0..10 {
             let history = random::history(seed, Shape::full());
-            for checker in all(Outcomes::default()) {
+            for checker in all(Outcomes::default(), Linearizable::default()) {
                 let begin = Instant::now();
                 let verdict = checker.check(&history);
                 eprintln!("{}: {:?}", checker.name(), begin.elapsed());
