@@ -257,6 +257,7 @@ async def main():
     async with one() as node:
         signal.setitimer(signal.ITIMER_REAL, 0.3)
         async for change in node.partition("users").watch(): pass
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
 signal.signal(signal.SIGALRM, lambda *_: os.kill(os.getpid(), signal.SIGINT))
 try:
     asyncio.run(main())
