@@ -16,6 +16,7 @@
 
 mod access;
 mod carry;
+mod client_ids;
 pub(crate) mod counters;
 pub(crate) mod link;
 mod outlet;
@@ -43,6 +44,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 pub(crate) use self::carry::{receive, scope_of, transmit};
+use self::client_ids::Binding;
+pub(crate) use self::client_ids::ClientIds;
 pub use self::counters::Connections;
 use self::link::End;
 pub(crate) use self::link::Link;
@@ -407,6 +410,7 @@ async fn read(
 ) -> End {
     let mut decoder = if peer.dialled { Decoder::dialled() } else { Decoder::accepted() };
     let mut known = false;
+    let mut binding = Binding::new(shared, link.conn());
     // What came since messages were last handed over: a long one comes in many reads.
     let mut bytes = 0;
     loop {
@@ -434,6 +438,9 @@ async fn read(
                     if peer.must_be_member && is_client(&message) {
                         shared.no_descriptor_for(&peer.address);
                         return refuse(link, Refusal::Full).await;
+                    }
+                    if !binding.admits(peer, &message) {
+                        return refuse(link, Refusal::Certificate).await;
                     }
                     if let Message::Refuse(reason) = &message
                         && peer.dialled

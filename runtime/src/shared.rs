@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::events::Publisher;
 use crate::inbox::Inbox;
 use crate::logger::Logger;
+use crate::net::ClientIds;
 use crate::net::counters::Counters;
 use crate::net::udp::Datagrams;
 use crate::options::Options;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     right: AtomicUsize,
     /// The distinct certificates of each member's last handshakes, the latest last.
     pub(crate) introduced: Mutex<BTreeMap<MemberId, Vec<Proof>>>,
+    pub(crate) client_ids: ClientIds,
     pub(crate) logger: Logger,
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
@@ -69,6 +71,7 @@ impl Shared {
             keys: options.keys.clone().map(watch::Sender::new),
             right: index_of(options.keys.as_ref().map_or(Right::Admin, Keys::right)).into(),
             introduced: Mutex::default(),
+            client_ids: ClientIds::default(),
             options,
             clock,
             counters: Counters::default(),

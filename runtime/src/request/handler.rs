@@ -14,6 +14,7 @@ use ring_core::request::message::Fault;
 use ring_core::request::{
     self as core, HandleId, NAME_BYTES_MAX, RequestName, Side, StreamId, Target, Way,
 };
+use ring_core::rights::Right;
 use tokio::runtime;
 use tokio::sync::Notify;
 
@@ -440,7 +441,9 @@ impl Routes {
 
     pub(super) fn of(&self, route: &str) -> Option<Handler> {
         let table = self.table.read();
-        table.by_route.get(route).or(table.rest.as_ref()).cloned()
+        // A reader may call the monitoring routes, also after their handlers were removed.
+        let rest = || table.rest.as_ref().filter(|_| Right::of_route(route) > Right::Read);
+        table.by_route.get(route).or_else(rest).cloned()
     }
 
     /// Drops all handlers, and what they hold.

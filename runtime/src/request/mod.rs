@@ -304,6 +304,7 @@ impl Node {
     }
 
     /// From now on this handler answers the requests for all routes that have none of their own.
+    /// It never gets the three built-in `monitoring/…` routes.
     ///
     /// # Errors
     /// [`HandleError::Taken`]: there is one already.
