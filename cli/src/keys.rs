@@ -204,7 +204,7 @@ fn make_aside(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
     let params = authority_params(&key, cluster)?;
     let issuer = CertifiedIssuer::self_signed(params, key).map_err(|e| failed(&e))?;
     let datagram = datagram::new_file().map_err(|e| failed(&e))?;
-    make_dir(dir)?;
+    make_new_dir(dir)?;
     write(&dir.join(CLUSTER_FILE), cluster)?;
     write(&dir.join(CA_FILE), &issuer.pem())?;
     write(&dir.join(CA_KEY_FILE), &issuer.key().serialize_pem())?;
@@ -391,6 +391,13 @@ fn make_dir(path: &Path) -> Result<(), Stop> {
         .mode(0o700)
         .create(path)
         .map_err(|e| Stop::io(path.display().to_string(), &e))
+}
+
+/// As [`make_dir`], but refuses a directory that exists: it may be another user's.
+fn make_new_dir(path: &Path) -> Result<(), Stop> {
+    path.parent().map_or(Ok(()), make_dir)?;
+    let made = DirBuilder::new().mode(0o700).create(path);
+    made.map_err(|e| Stop::io(path.display().to_string(), &e))
 }
 
 /// A new file, for its owner only.

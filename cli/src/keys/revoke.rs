@@ -54,7 +54,7 @@ pub(super) fn run(common: &Common, args: &Revoke) -> Result<(), Stop> {
     let path = args.dir.join(REVOKED_FILE);
     let copies: Vec<PathBuf> = places(&args.dir)?.iter().map(|it| it.join(REVOKED_FILE)).collect();
 
-    let mut list = read_list(&path, &copies, &ca)?;
+    let (mut list, others) = read_list(&path, &copies, &ca)?;
     let before = list.len();
     for Certificate { subject, pem, .. } in chosen {
         let own =
@@ -63,7 +63,7 @@ pub(super) fn run(common: &Common, args: &Revoke) -> Result<(), Stop> {
         list.entry(own.ok_or_else(foreign)?.raw_serial().to_vec()).or_insert_with(ASN1Time::now);
     }
     let text = sign(&authority, &list).and_then(|text| match parse(&text, &ca) {
-        Some(_) => Ok(text),
+        Some(_) => Ok(text + &others),
         None => Err(bad(&args.dir.join(CA_FILE), "this authority cannot sign a revocation list")),
     })?;
     // The own one first: a command that was cut short has lost nothing, and can be repeated.
@@ -99,15 +99,34 @@ fn choose(authority: &mut Authority, args: &Revoke) -> Result<Vec<Certificate>, 
 }
 
 /// All that is revoked so far. Good copies count too: the list may have been lost, or restored.
-fn read_list(path: &Path, copies: &[PathBuf], ca: &X509Certificate<'_>) -> Result<List, Stop> {
+///
+/// Also returns the other PEM blocks of the authority's file, such as the lists of other CAs. They
+/// stay in the file: without them, a node that starts would admit what they revoke.
+fn read_list(
+    path: &Path,
+    copies: &[PathBuf],
+    ca: &X509Certificate<'_>,
+) -> Result<(List, String), Stop> {
     let problem = "it is no revocation list of this authority: bring back a member's copy";
-    let mut list = match read_if_there(path)? {
-        Some(text) => parse(&text, ca).ok_or_else(|| bad(path, problem))?,
-        None => List::new(),
-    };
-    let copies = copies.iter().filter_map(|copy| parse(&fs::read_to_string(copy).ok()?, ca));
-    list.extend(copies.flatten());
-    Ok(list)
+    let (mut list, mut others) = (List::new(), String::new());
+    if let Some(text) = read_if_there(path)? {
+        let (own, rest): (Vec<_>, Vec<_>) = blocks(&text).partition(|it| parse(it, ca).is_some());
+        if own.is_empty() || rest.iter().any(|block| parse_x509_pem(block.as_bytes()).is_err()) {
+            return Err(bad(path, problem));
+        }
+        list.extend(own.iter().filter_map(|block| parse(block, ca)).flatten());
+        others = rest.concat();
+    }
+    for text in copies.iter().filter_map(|copy| fs::read_to_string(copy).ok()) {
+        list.extend(blocks(&text).filter_map(|block| parse(&block, ca)).flatten());
+    }
+    Ok((list, others))
+}
+
+/// Splits a text into its PEM blocks.
+fn blocks(text: &str) -> impl Iterator<Item = String> {
+    const BEGIN: &str = "-----BEGIN ";
+    text.split(BEGIN).skip(1).map(|rest| format!("{BEGIN}{}\n", rest.trim_end()))
 }
 
 /// None: the text is no list of this authority.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ring_core::rights::Right;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -27,7 +29,7 @@ use super::tls::{Failed, Proof, Secured, Tls, client_verifier, provider};
 /// | `certificate.pem` | the node's certificate, and what leads from it to the authority, if anything does |
 /// | `key.pem` | the private key to it |
 /// | `datagram.keys` | the keys of datagrams; a member has them, a client does not |
-/// | `revoked.pem` | the authority's revocation list, if it has revoked anything |
+/// | `revoked.pem` | the revocation list of each CA that has revoked anything |
 ///
 /// A value never changes. A node whose keys were read from a directory takes new files from there
 /// within a second.
@@ -51,13 +53,22 @@ struct Inner {
 
 /// A node's certificate, with its key and its authority.
 struct Own {
-    roots: RootCertStore,
+    authority: Authority,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     subject: Subject,
     right: Right,
     /// In seconds since 1970.
     expires: u64,
+    /// False for a member's certificate that the dialling side of a connection refuses.
+    fits_role: bool,
+}
+
+/// The certificates of `ca.pem`.
+#[derive(Clone)]
+struct Authority {
+    certificates: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
 }
 
 /// Keys cannot be used. Says nothing of what is in them.
@@ -79,7 +90,8 @@ impl Keys {
         let dir = dir.as_ref();
         let Files { authority, certificate, key, datagram, revoked } = Files::read(dir);
         warn_if_open(&key.path);
-        let own = Own::parse(dir, authority.needed()?, certificate.needed()?, key.needed()?)?;
+        let authority = Authority::parse(dir, authority.needed()?)?;
+        let own = Own::parse(dir, authority, certificate.needed()?, key.needed()?)?;
         let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
         let revoked = own.parse_list(dir, revoked.optional()?)?;
         Self::new(dir, Some(absolute), own, revoked, datagram.optional()?)?.unless_revoked()
@@ -96,7 +108,7 @@ impl Keys {
         datagram: Option<&str>,
     ) -> Result<Self, KeysError> {
         let place = Path::new("");
-        let own = Own::parse(place, authority, certificate, key)?;
+        let own = Own::parse(place, Authority::parse(place, authority)?, certificate, key)?;
         Self::new(place, None, own, Revoked::default(), datagram.map(str::as_bytes))
     }
 
@@ -174,12 +186,14 @@ impl Keys {
         }
     }
 
-    /// What to say if the certificate is revoked, or not valid for long.
+    /// What to say if the certificate is revoked, not valid for long, or unfit for a member.
     pub(crate) fn notice(&self) -> Option<String> {
+        let own = &self.inner.own;
         let problem = if self.is_revoked() {
             "was revoked".into()
         } else {
-            expiring(self.inner.own.expires, UnixTime::now().as_secs())?
+            expiring(own.expires, UnixTime::now().as_secs())
+                .or_else(|| (!own.fits_role).then(|| NO_SERVER.into()))?
         };
         let then = if self.dir().is_some() { "put it there" } else { "restart this node" };
         Some(format!(
@@ -188,9 +202,9 @@ impl Keys {
         ))
     }
 
-    /// Whether a peer's certificate is revoked.
+    /// Whether a certificate of a peer's chain is revoked.
     pub(crate) fn revokes(&self, proof: &Proof) -> bool {
-        self.revoked().contains(&proof.certificate)
+        self.revoked().breaks(&proof.chain)
     }
 
     pub(crate) async fn accept<S>(&self, socket: S) -> Result<Secured<S>, Failed<S>>
@@ -238,24 +252,35 @@ impl Keys {
         Ok(Self { inner: Arc::new(Inner { datagram, ..Inner::clone(&self.inner) }) })
     }
 
-    /// With another certificate of the same subject and authority; none: it is the one in use.
+    /// Fails if the contents of `ca.pem` are not the authority in use.
+    pub(super) fn check_authority(&self, pem: &[u8]) -> Result<(), KeysError> {
+        let new = Authority::parse(&self.inner.place, pem)?.roots.roots;
+        let old = &self.inner.own.authority.roots.roots;
+        if new.iter().all(|root| old.contains(root)) && old.iter().all(|root| new.contains(root)) {
+            return Ok(());
+        }
+        Err(self.wrong(CA_FILE, "it adds or removes an authority, which needs a restart"))
+    }
+
+    /// With another certificate of the same subject, under the authority in use. None: it is the
+    /// certificate in use.
     pub(super) fn renewed(
         &self,
-        authority: &[u8],
         certificate: &[u8],
         key: &[u8],
     ) -> Result<Option<Self>, KeysError> {
         let old = &self.inner.own;
-        let new = Own::parse(&self.inner.place, authority, certificate, key)?;
-        if new.roots.roots != old.roots.roots {
-            return Err(self.wrong(CA_FILE, "it holds another authority, which needs a restart"));
-        }
+        let new = Own::parse(&self.inner.place, old.authority.clone(), certificate, key)?;
         if new.subject != old.subject {
             let problem = format!("it is for {}, and this node is {}", new.subject, old.subject);
             return Err(self.wrong(CERTIFICATE_FILE, &problem));
         }
         if new.chain == old.chain && new.key == old.key {
             return Ok(None);
+        }
+        // A member that only dials can start with such a certificate, and must be able to renew it.
+        if old.fits_role && !new.fits_role {
+            return Err(self.wrong(CERTIFICATE_FILE, &format!("it {NO_SERVER}: make a new one")));
         }
         self.with(Arc::new(new), Arc::clone(&self.inner.revoked))?.unless_revoked().map(Some)
     }
@@ -274,12 +299,12 @@ impl Keys {
     }
 
     fn unless_revoked(self) -> Result<Self, KeysError> {
-        let problem = "it was revoked: make a new one (`ring keys renew`)";
+        let problem = "it was revoked, or a CA above it was: make a new one (`ring keys renew`)";
         if self.is_revoked() { Err(self.wrong(CERTIFICATE_FILE, problem)) } else { Ok(self) }
     }
 
     fn is_revoked(&self) -> bool {
-        self.revoked().contains(&self.inner.own.chain[0])
+        self.revoked().breaks(&self.inner.own.chain)
     }
 
     fn wrong(&self, file: &str, problem: &str) -> KeysError {
@@ -290,16 +315,12 @@ impl Keys {
 impl Own {
     fn parse(
         dir: &Path,
-        authority: &[u8],
+        authority: Authority,
         certificate: &[u8],
         key: &[u8],
     ) -> Result<Self, KeysError> {
         let wrong = |file: &str, problem: String| KeysError::new(dir.join(file), problem);
-        let mut roots = RootCertStore::empty();
-        for root in certificates(authority).map_err(|problem| wrong(CA_FILE, problem))? {
-            let bad = |error: Error| wrong(CA_FILE, format!("not an authority: {error}"));
-            roots.add(root).map_err(bad)?;
-        }
+        let roots = &authority.roots;
         let chain = certificates(certificate).map_err(|p| wrong(CERTIFICATE_FILE, p))?;
         // The parser's error could quote what it read.
         let key = PrivateKeyDer::from_pem_slice(key)
@@ -307,23 +328,35 @@ impl Own {
         let (subject, right) = Subject::with_right(&chain[0])
             .map_err(|error| wrong(CERTIFICATE_FILE, error.to_string()))?;
         let now = UnixTime::now();
-        check_own(&roots, &chain, now).map_err(|problem| wrong(CERTIFICATE_FILE, problem))?;
-        let expires = expiry(&roots, &chain).map_err(|e| wrong(CERTIFICATE_FILE, e.to_string()))?;
-        Ok(Self { roots, chain, key, subject, right, expires })
+        check_own(roots, &chain, now).map_err(|problem| wrong(CERTIFICATE_FILE, problem))?;
+        let expires = expiry(roots, &chain).map_err(|e| wrong(CERTIFICATE_FILE, e.to_string()))?;
+        let fits_role = subject.role == Role::Client || is_server(roots, &chain, now);
+        Ok(Self { authority, chain, key, subject, right, expires, fits_role })
     }
 
     fn parse_list(&self, dir: &Path, pem: Option<&[u8]>) -> Result<Revoked, KeysError> {
         let Some(pem) = pem else { return Ok(Revoked::default()) };
-        let at = UnixTime::since_unix_epoch(Duration::from_secs(self.expires));
-        Revoked::parse(pem, &self.roots, &self.chain, at)
-            .map_err(|problem| KeysError::new(dir.join(REVOKED_FILE), problem.into()))
+        Revoked::parse(pem, &self.authority.certificates, &self.chain[1..])
+            .map_err(|problem| KeysError::new(dir.join(REVOKED_FILE), problem))
     }
 
     fn tls(&self, dir: &Path, revoked: &Arc<Revoked>) -> Result<Tls, KeysError> {
-        Tls::new(&self.roots, &self.chain, &self.key, &self.subject.cluster, revoked).map_err(|e| {
+        let roots = &self.authority.roots;
+        Tls::new(roots, &self.chain, &self.key, &self.subject.cluster, revoked).map_err(|e| {
             let problem = format!("it and {CERTIFICATE_FILE} cannot be used together: {e}");
             KeysError::new(dir.join(KEY_FILE), problem)
         })
+    }
+}
+
+impl Authority {
+    fn parse(dir: &Path, pem: &[u8]) -> Result<Self, KeysError> {
+        let wrong = |problem| KeysError::new(dir.join(CA_FILE), problem);
+        let (certificates, mut roots) = (certificates(pem).map_err(wrong)?, RootCertStore::empty());
+        for root in &certificates {
+            roots.add(root.clone()).map_err(|error| wrong(format!("not an authority: {error}")))?;
+        }
+        Ok(Self { certificates, roots })
     }
 }
 
@@ -376,10 +409,20 @@ fn check_own(
         } else if fault == Fault::NotYetValid {
             NOT_YET_VALID.into()
         } else if fault == Fault::Foreign {
-            format!("it is not of the authority in {CA_FILE}: use files of one set")
+            format!(
+                "it is not of the authority in {CA_FILE} at this node's start: use files of one set"
+            )
         } else {
             fault.to_string()
         }
+    })
+}
+
+/// Whether the dialling side of a connection accepts this chain at that time.
+fn is_server(roots: &RootCertStore, chain: &[CertificateDer<'static>], at: UnixTime) -> bool {
+    let algorithms = provider().signature_verification_algorithms.all;
+    ParsedCertificate::try_from(&chain[0]).is_ok_and(|own| {
+        verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], at, algorithms).is_ok()
     })
 }
 
@@ -421,6 +464,8 @@ fn warn_if_open(_: &Path) {}
 
 /// The only problem of a file that passes with time.
 pub(super) const NOT_YET_VALID: &str = "it is not valid yet: correct this machine's clock";
+const NO_SERVER: &str =
+    "lacks the extended key usage serverAuth in its chain, so no node can dial this member";
 /// A certificate that expires within this is told of.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
 /// How often a warning about keys is repeated.

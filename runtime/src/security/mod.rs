@@ -21,8 +21,8 @@
 //! No part of a key appears in a log, in an error, or in `Debug`.
 //!
 //! A node takes new files from the directory of its keys while it runs (`reload`). A connection
-//! ends when its peer's certificate is revoked, and carries only what the peer's [`Right`] allows
-//! (`net/access.rs`).
+//! ends when a certificate of its peer's chain is revoked, and carries only what the peer's
+//! [`Right`] allows (`net/access.rs`).
 //!
 //! # Limits
 //!
@@ -33,6 +33,7 @@
 pub mod datagram;
 mod fault;
 pub mod files;
+mod issuer;
 mod keys;
 mod notices;
 mod reload;

@@ -3,7 +3,7 @@
 //! 1. Files count once two looks in a row have shown the same: a copy may be under way. The look
 //!    at a node's start counts at once: its keys may have been read long before.
 //! 2. The revocation list, the certificate with its key, and the keys of datagrams are taken each
-//!    by itself. A bad certificate does not hold up a revocation.
+//!    by itself. A bad certificate does not hold up a revocation, nor a new `ca.pem` a renewal.
 //! 3. A file that cannot be used changes nothing. It is tried again when a file changes. A
 //!    certificate that is not valid yet is tried at each look.
 //! 4. Revocations only add up, so an older list brings no certificate back.
@@ -78,14 +78,15 @@ impl Follower {
         loop {
             let before = news.len();
             self.problems.clear();
+            self.problems.extend(self.check_authority(files).err());
             for take in [Self::take_list, Self::take_certificate, Self::take_datagram] {
                 match take(self, files) {
                     Ok(taken) => news.extend(taken),
                     Err(problem) => self.problems.push(problem),
                 }
             }
-            // A list may be signed by the issuer of the certificate that was just taken.
-            if self.problems.is_empty() || news.len() == before {
+            // A new certificate changes which issuers of lists are known.
+            if news.len() == before {
                 return news;
             }
         }
@@ -101,6 +102,10 @@ impl Follower {
         let new = all.iter().filter(|text| !self.said.contains(text)).cloned().collect();
         self.said = all;
         new
+    }
+
+    fn check_authority(&self, files: &Files) -> Result<(), KeysError> {
+        self.keys.check_authority(files.authority.needed()?)
     }
 
     fn take_list(&mut self, files: &Files) -> Result<Option<String>, KeysError> {
@@ -120,8 +125,8 @@ impl Follower {
     }
 
     fn take_certificate(&mut self, files: &Files) -> Result<Option<String>, KeysError> {
-        let Files { authority, certificate, key, .. } = files;
-        let renewed = self.keys.renewed(authority.needed()?, certificate.needed()?, key.needed()?);
+        let Files { certificate, key, .. } = files;
+        let renewed = self.keys.renewed(certificate.needed()?, key.needed()?);
         let Some(keys) = renewed? else { return Ok(None) };
         self.keys = keys;
         Ok(Some(format!("took the new certificate {}", certificate.path.display())))

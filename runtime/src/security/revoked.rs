@@ -1,67 +1,124 @@
-//! Certificates that the authority has revoked.
+//! Certificates that a CA has revoked.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
-use rustls::server::WebPkiClientVerifier;
-use rustls::{CertificateError, Error, RootCertStore};
+use rustls::{CertificateError, Error};
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
-use webpki::{BorrowedCertRevocationList, CertRevocationList, EndEntityCert};
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
+use webpki::BorrowedCertRevocationList;
 
-use super::tls::provider;
+use super::issuer::{Issuer, Signed};
 
-/// Revoked certificates, by issuer and serial number.
+/// What the revocation lists of any number of CAs say. A list affects only the certificates that
+/// its own key has signed, and those below them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Revoked(BTreeSet<(Vec<u8>, Vec<u8>)>);
+pub(super) struct Revoked {
+    /// The CAs that have revoked each serial number.
+    serials: BTreeMap<Vec<u8>, BTreeSet<Issuer>>,
+    /// Revoked intermediates of `ca.pem`. A peer need not send these, so its chain may lack them.
+    anchors: BTreeSet<Issuer>,
+}
 
 impl Revoked {
-    /// Reads a revocation list (RFC 5280, section 5) in PEM. It must be signed by the issuer of
-    /// `own`, a chain that is valid at the time `at`. The list's own dates do not count.
+    /// Reads revocation lists (RFC 5280, section 5) in PEM. Their dates do not count.
+    ///
+    /// Each must be signed by one of `anchors`, or by an intermediate below them whose certificate
+    /// is in the node's `own` chain or in `pem`.
     pub(super) fn parse(
         pem: &[u8],
-        roots: &RootCertStore,
+        anchors: &[CertificateDer<'static>],
         own: &[CertificateDer<'static>],
-        at: UnixTime,
-    ) -> Result<Self, &'static str> {
-        let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
-        let [Ok(der)] = &*lists else { return Err(DAMAGED) };
-        let list = BorrowedCertRevocationList::from_der(der).map_err(|_| DAMAGED)?;
-        // webpki checks a list's signature only while it checks a certificate.
-        let roots = Arc::new(roots.clone());
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
-            .with_crls([der.clone()])
-            .only_check_end_entity_revocation()
-            .build()
-            .map_err(|_| DAMAGED)?;
-        match verifier.verify_client_cert(&own[0], &own[1..], at) {
-            Ok(_) | Err(Error::InvalidCertificate(CertificateError::Revoked)) => {}
-            Err(_) => return Err(FOREIGN),
+    ) -> Result<Self, String> {
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
+        let lists = lists.ok().filter(|lists| !lists.is_empty()).ok_or(DAMAGED)?;
+        let enclosed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+        let enclosed = enclosed.map_err(|_| DAMAGED)?;
+        let roots = anchors.iter().filter_map(Issuer::of).collect();
+        let issuers = with_descendants(roots, &[own, &enclosed].concat());
+
+        let mut revoked = Self::default();
+        for (number, list) in (1..).zip(&lists) {
+            let added = revoked.add(list, &issuers);
+            added.map_err(|problem| format!("list {number} of {} {problem}", lists.len()))?;
         }
-        let serials = list.into_iter().map(|entry| entry.map(|e| e.serial_number.to_vec()));
-        let serials = serials.collect::<Result<Vec<_>, _>>().map_err(|_| DAMAGED)?;
-        let issuer = CertRevocationList::from(list).issuer().to_vec();
-        Ok(Self(serials.into_iter().map(|serial| (issuer.clone(), serial)).collect()))
+        let listed = anchors.iter().filter(|anchor| revoked.contains(anchor));
+        revoked.anchors = with_descendants(listed.filter_map(Issuer::of).collect(), anchors);
+        Ok(revoked)
     }
 
     pub(super) fn union(&self, other: &Self) -> Self {
-        Self(&self.0 | &other.0)
+        let mut serials = self.serials.clone();
+        for (serial, issuers) in &other.serials {
+            serials.entry(serial.clone()).or_default().extend(issuers.iter().cloned());
+        }
+        Self { serials, anchors: &self.anchors | &other.anchors }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.serials.values().map(BTreeSet::len).sum()
     }
 
-    pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
-        EndEntityCert::try_from(certificate)
-            .is_ok_and(|it| self.0.contains(&(it.issuer().to_vec(), it.serial().to_vec())))
+    /// Whether any certificate of a chain is revoked (RFC 5280, section 6.1.3).
+    pub(super) fn breaks(&self, chain: &[CertificateDer<'_>]) -> bool {
+        chain.iter().any(|certificate| self.contains(certificate))
     }
 
     /// For a handshake, whose alert then says why it failed.
-    pub(super) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        if self.contains(certificate) { Err(CertificateError::Revoked.into()) } else { Ok(()) }
+    pub(super) fn check(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<(), Error> {
+        let is_revoked = self.contains(certificate) || self.breaks(intermediates);
+        if is_revoked { Err(CertificateError::Revoked.into()) } else { Ok(()) }
+    }
+
+    fn add(&mut self, der: &[u8], issuers: &BTreeSet<Issuer>) -> Result<(), String> {
+        let signed = Signed::parse(der).ok_or("is damaged: copy it from the CA again")?;
+        if signed.number.is_none() {
+            return Err(format!("has version 1, and only version 2 is supported: {REISSUE}"));
+        }
+        let unsupported =
+            |error| format!("is not a full list of version 2 with extensions ({error}): {REISSUE}");
+        let list = BorrowedCertRevocationList::from_der(der).map_err(unsupported)?;
+        let issuer = issuers.iter().find(|issuer| issuer.has_signed(&signed)).ok_or(FOREIGN)?;
+        for entry in &list {
+            let serial = entry.map_err(unsupported)?.serial_number.to_vec();
+            self.serials.entry(serial).or_default().insert(issuer.clone());
+        }
+        Ok(())
+    }
+
+    fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        let Some(signed) = Signed::parse(certificate) else { return false };
+        let listed = signed.number.and_then(|serial| self.serials.get(serial));
+        let mut issuers = listed.into_iter().flatten().chain(&self.anchors);
+        // A root does not revoke itself: its serial number may also be that of a certificate below.
+        issuers.any(|issuer| {
+            issuer.has_signed(&signed) && Issuer::of(certificate).as_ref() != Some(issuer)
+        })
     }
 }
 
-const DAMAGED: &str = "it is not one whole revocation list in PEM: copy the authority's again";
-const FOREIGN: &str = "it is not signed by this node's authority: use files of one set";
+/// Adds the subjects of all `certificates` that descend from one of the `issuers`.
+fn with_descendants(
+    mut issuers: BTreeSet<Issuer>,
+    certificates: &[CertificateDer<'_>],
+) -> BTreeSet<Issuer> {
+    let mut unvisited: Vec<Issuer> = issuers.iter().cloned().collect();
+    while let Some(parent) = unvisited.pop() {
+        let children = certificates.iter().filter(|certificate| {
+            Signed::parse(certificate).is_some_and(|signed| parent.has_signed(&signed))
+        });
+        let children = children.filter_map(Issuer::of);
+        unvisited.extend(children.filter(|child| issuers.insert(child.clone())));
+    }
+    issuers
+}
+
+const DAMAGED: &str = "it is cut off, or holds no revocation list in PEM: copy the CA's again";
+const FOREIGN: &str = "is not signed by a CA that this node knows, and no node starts with such a \
+                       list: append the certificate of the intermediate that signed it to this \
+                       file, or use files of one set";
+const REISSUE: &str =
+    "issue it again (`openssl ca -gencrl` needs `crlnumber` in its configuration)";

@@ -1,3 +1,5 @@
+mod chains;
+
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
@@ -178,6 +180,12 @@ impl Wire {
         self.secured.stream.flush().await.unwrap();
     }
 
+    async fn until_closed(&mut self) {
+        let mut rest = Vec::new();
+        // The member closes without TLS's own notice, which is an error here.
+        let _: std::io::Result<usize> = self.secured.stream.read_to_end(&mut rest).await;
+    }
+
     async fn next(&mut self) -> Message {
         loop {
             if let Some(message) = self.decoder.next().unwrap() {
@@ -205,7 +213,7 @@ fn bad_files_never_replace_good_ones() {
         authority.logs(follower, &[problem]);
     }
     authority.write(CA_FILE, &other.issuer.pem());
-    authority.logs(follower, &["another authority, which needs a restart"]);
+    authority.logs(follower, &["an authority, which needs a restart"]);
     fs::remove_file(authority.path(CA_FILE)).unwrap();
     authority.write(DATAGRAM_FILE, "seal 1 ab");
     authority.write(REVOKED_FILE, &authority.list(&[7]));
@@ -229,7 +237,7 @@ fn no_file_brings_a_revoked_certificate_back() {
     authority.logs(follower, &["2 revoked"]);
     for (text, problem, starts) in [
         (&*authority.list(&[7]), "older than a list before", true),
-        (&list[..150], "not one whole", false),
+        (&list[..150], "cut off", false),
         (&Authority::new().list(&[8]), "not signed by", false),
     ] {
         authority.write(REVOKED_FILE, text);
@@ -405,6 +413,60 @@ async fn a_refused_copy_of_a_member_is_not_heard() {
     let mut copy = Wire::say_hello(&member, &authority.keys("member/a"), member.whoami()).await;
     assert_eq!(copy.next().await, Message::Refuse(crate::Refusal::Twin));
     assert!(member.inner.shared.introduced.lock().is_empty());
+}
+
+#[tokio::test]
+async fn a_connected_client_keeps_its_id_from_other_names() {
+    let (authority, id) = (Authority::new(), MemberId::client(5));
+    let member = authority.member().await;
+    let mut events = member.events();
+    let mut first = Wire::greet(&member, &authority.keys("client/x/write"), id).await;
+    for other in ["client/y/read", "client/y/write"] {
+        let mut other = Wire::say_hello(&member, &authority.keys(other), id).await;
+        assert_eq!(other.next().await, Message::Refuse(crate::Refusal::Certificate));
+    }
+    first.send(&Message::Ping).await;
+    while first.next().await != Message::Pong {}
+    let what = loop {
+        if let Event::PeerFault { what, .. } = events.next().await.unwrap() {
+            break what;
+        }
+    };
+    assert_eq!(what, "uses the id of another client");
+
+    // The same name reconnects while its old connection is up, also with a lowered right.
+    Wire::greet(&member, &authority.keys("client/x/read"), id).await;
+}
+
+#[tokio::test]
+async fn an_id_is_free_after_its_connection_and_no_reader_keeps_it_from_a_writer() {
+    let (authority, id) = (Authority::new(), MemberId::client(5));
+    let member = authority.member().await;
+    let mut first = Wire::greet(&member, &authority.keys("client/x"), id).await;
+    first.secured.stream.shutdown().await.unwrap();
+    first.until_closed().await;
+
+    let keys = authority.keys("client/y/read");
+    let mut reader = Wire::greet(&member, &keys, id).await;
+    let _writer = Wire::greet(&member, &authority.keys("client/z/write"), id).await;
+    reader.until_closed().await;
+    let mut again = Wire::say_hello(&member, &keys, id).await;
+    assert_eq!(again.next().await, Message::Refuse(crate::Refusal::Certificate));
+}
+
+#[tokio::test]
+async fn no_reader_reaches_the_catch_all_handler_through_a_monitoring_route() {
+    let authority = Authority::new();
+    let member = authority.member().await;
+    member.handle_rest(|_| async { Ok("rest") }).unwrap();
+    let reader = client(&member, authority.keys("client/x/read")).await;
+    for route in ["monitoring/info", "monitoring/memory", "monitoring/trace"] {
+        assert!(member.unhandle(Some(route)));
+        let error = reader.request_to(member.whoami(), Request::new(route)).await.unwrap_err();
+        assert_eq!(error, Error::Request(crate::RequestFailure::NoRoute), "{route}");
+    }
+    let other = member.request_to(member.whoami(), Request::new("monitoring/other")).await;
+    assert_eq!(other.unwrap().body, "rest");
 }
 
 #[test]

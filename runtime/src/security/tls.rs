@@ -42,7 +42,8 @@ pub(crate) struct Secured<S> {
 pub(crate) struct Proof {
     pub(crate) subject: Subject,
     pub(crate) right: Right,
-    pub(super) certificate: CertificateDer<'static>,
+    /// The certificate, then the intermediates that came with it.
+    pub(super) chain: Vec<CertificateDer<'static>>,
 }
 
 /// A handshake that failed, with the socket: the alert that tells the other side why may not have
@@ -143,7 +144,7 @@ fn finish<S>(
             let proof = match certificates.first() {
                 None => Err(Fault::NoCertificate),
                 Some(first) => Subject::with_right(first)
-                    .map(|(subject, right)| Proof { subject, right, certificate: first.clone() })
+                    .map(|(subject, right)| Proof { subject, right, chain: certificates.to_vec() })
                     .map_err(Fault::of_subject),
             };
             match proof {
@@ -256,7 +257,7 @@ impl ServerCertVerifier for MembersOnly {
         if subject.role == Role::Client {
             return Err(Fault::NotAMember { certificate: subject }.into_certificate_error());
         }
-        self.revoked.check(certificate)?;
+        self.revoked.check(certificate, intermediates)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -307,7 +308,7 @@ impl ClientCertVerifier for Callers {
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chain.verify_client_cert(certificate, intermediates, now)?;
         subject(certificate, &self.cluster)?;
-        self.revoked.check(certificate)?;
+        self.revoked.check(certificate, intermediates)?;
         Ok(verified)
     }
 

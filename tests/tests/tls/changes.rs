@@ -152,6 +152,34 @@ fn the_authority_forgets_no_certificate_and_no_revocation() {
     user.run("keys revoke k --member a").refused(7, &["revoked.pem", "a member's copy"]);
 }
 
+/// While a root is replaced, `ca.pem` holds two authorities and `revoked.pem` the lists of both.
+#[test]
+fn a_revocation_keeps_the_lists_of_other_authorities() {
+    let user = User::new();
+    for dir in ["old", "new"] {
+        user.run(&format!("keys new {dir} --member a --client x --client y")).ok();
+        user.run(&format!("keys revoke {dir} --client x")).ok();
+    }
+    let read = |path: &str| fs::read_to_string(user.path(path)).expect("it was made");
+    let write = |path, text| fs::write(user.path(path), text).expect("the directory is ours");
+    write("new/revoked.pem", read("old/revoked.pem") + &read("new/revoked.pem"));
+    assert!(user.run("keys revoke new --client y").ok().starts_with("1 revoked, 2 in all"));
+
+    let (both, lists) =
+        (read("old/ca.pem") + &read("new/ca.pem"), read("new/members/a/revoked.pem"));
+    for (place, is_revoked) in
+        [("old/clients/x", true), ("old/clients/y", false), ("new/clients/y", true)]
+    {
+        for (file, text) in [("ca.pem", &both), ("revoked.pem", &lists)] {
+            fs::write(user.path(place).join(file), text).expect("the directory is ours");
+        }
+        let problem = Keys::read(user.path(place)).err().map(|error| error.problem);
+        assert_eq!(problem.map(|it| it.contains("it was revoked")), is_revoked.then_some(true));
+    }
+    write("new/revoked.pem", lists[..lists.len() - 50].to_owned());
+    user.run("keys revoke new --member a").refused(7, &["revoked.pem", "a member's copy"]);
+}
+
 #[test]
 fn the_certificate_in_its_place_is_the_newest() {
     let user = User::new();
