@@ -14,8 +14,9 @@ mod unfinished;
 
 pub(crate) use unfinished::Unfinished;
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -35,7 +36,7 @@ pub(crate) struct Directory {
 impl Directory {
     /// Opens a directory, or makes one. Nothing is written into a directory that is not ours.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
-        fs::create_dir_all(path).map_err(OpenError::directory(path, "create"))?;
+        create_private(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
         let marked = path.join(MARKER).try_exists();
         let marked = marked.map_err(OpenError::directory(&path.join(MARKER), "look for"))?;
@@ -54,7 +55,7 @@ impl Directory {
             write_marker(&path)?;
         }
         let log = path.join(LOG);
-        fs::create_dir_all(&log).map_err(OpenError::directory(&log, "create"))?;
+        create_private(&log).map_err(OpenError::directory(&log, "create"))?;
         check_access(&log).map_err(OpenError::directory(&log, "write to"))?;
         sync_directory(&path).map_err(OpenError::directory(&path, "sync"))?;
         Ok(Self { path, lock })
@@ -100,6 +101,15 @@ impl Drop for Directory {
             tracing::debug!(dir = %self.path.display(), %error, "cannot unlock the data directory");
         }
     }
+}
+
+/// Creates a directory that only its owner may enter, and any missing parents with the default
+/// mode. A directory that exists keeps its mode.
+pub(crate) fn create_private(path: &Path) -> io::Result<()> {
+    if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {
+        fs::create_dir_all(parent)?;
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 /// Fails if this process may not create and remove files in a directory. Checks on Linux only.

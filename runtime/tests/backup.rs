@@ -6,6 +6,7 @@ mod common;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -205,6 +206,48 @@ async fn no_failure_costs_a_file_or_leaves_a_directory_that_starts() {
     assert!(matches!(restore("file", "new").await, Err(BackupError::Exists(_))));
     assert!(files_of(&at("new")) == before);
     assert_eq!(libring::inspect_directory(&at("new")).problems, []);
+}
+
+fn mode(path: &Path) -> u32 {
+    path.metadata().unwrap().permissions().mode() & 0o777
+}
+
+#[tokio::test]
+async fn a_leftover_passes_neither_its_mode_nor_its_links_on_to_a_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let (at, node) = (|name| dir.path().join(name), Node::open(in_memory()).await.unwrap());
+    node.backup(at("older"), Control::default()).await.unwrap();
+    let older = fs::read(at("older")).unwrap();
+    fs::set_permissions(at("older"), fs::Permissions::from_mode(0o666)).unwrap();
+    fs::hard_link(at("older"), at("file.part")).unwrap();
+
+    fill(&node, &["a"], 1).await;
+    node.backup(at("file"), Control::default()).await.unwrap();
+    assert!(fs::read(at("older")).unwrap() == older && !at("file.part").exists());
+    assert_eq!(mode(&at("file")), 0o600);
+    backup::check(at("file"), Control::default()).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_data_of_a_start_a_restore_and_a_recovery_is_private() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
+    fs::create_dir(at("given")).unwrap();
+    let usual = mode(&at("given"));
+    let node = Node::open(alone(&at("above/started"))).await.unwrap();
+    node.backup(at("file"), Control::default()).await.unwrap();
+    node.close().await.unwrap();
+    for name in ["restored", "given"] {
+        backup::restore(at("file"), NewMember::at(at(name)), Control::default()).await.unwrap();
+    }
+    let member = NewMember::at(at("recovered"));
+    backup::recover([at("above/started")], member, Control::default()).await.unwrap();
+
+    let modes = |name| ["", "log", "store"].map(|part| mode(&at(name).join(part)));
+    for name in ["above/started", "restored", "recovered"] {
+        assert_eq!(modes(name), [0o700; 3], "{name}");
+    }
+    assert_eq!((modes("given"), mode(&at("above"))), ([usual, 0o700, 0o700], usual));
 }
 
 #[tokio::test]

@@ -74,6 +74,11 @@ impl fmt::Display for BackupError {
                     f.write_str("check the file's name")
                 } else if source.kind() == BrokenPipe {
                     f.write_str("its reader has ended, and has no whole backup")
+                } else if *attempt == SYNC_DIRECTORY {
+                    f.write_str(
+                        "a backup needs a directory that this user may read and whose file system \
+                         can sync it: choose another one, or write the backup to a stream",
+                    )
                 } else {
                     f.write_str(&advice(attempt, path, source))
                 }
@@ -149,3 +154,6 @@ impl From<OpenError> for BackupError {
         Self::Open(error)
     }
 }
+
+/// The attempt that tests the directory of a backup before the backup begins.
+pub(super) const SYNC_DIRECTORY: &str = "sync the directory";

@@ -17,7 +17,7 @@ use super::take::draw;
 use super::{BackupError, Control, Source};
 use crate::clock::Clock;
 use crate::closed;
-use crate::directory::{Unfinished, sync_directory};
+use crate::directory::{Unfinished, create_private, sync_directory};
 use crate::error::OpenError;
 use crate::store::{Loader, store_error};
 
@@ -104,7 +104,7 @@ impl Site {
         let (dir, mut bytes) = (self.directory.log(), Vec::new());
         encode_batch(&log, &mut bytes);
         let write = || -> io::Result<()> {
-            std::fs::create_dir(&dir)?;
+            create_private(&dir)?;
             let mut file = File::create(dir.join(segment_name(log.segment)))?;
             file.write_all(&bytes)?;
             file.sync_all()?;

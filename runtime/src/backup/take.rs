@@ -24,7 +24,8 @@ impl Node {
     /// most of the time.
     ///
     /// # Errors
-    /// See [`BackupError`]. An earlier backup in the same file is as it was.
+    /// See [`BackupError`]. An earlier backup in the same file is as it was, unless the error says
+    /// that the new one is complete: only the last sync of its directory has failed then.
     pub async fn backup(
         &self,
         to: impl Into<Target>,

@@ -1,12 +1,13 @@
 //! Where a backup is written. A file appears under its name only when it is whole and durable.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use ring_core::backup::FileError;
 
+use super::error::SYNC_DIRECTORY;
 use super::read::Input;
 use super::{BackupError, Source};
 use crate::directory::sync_directory;
@@ -68,7 +69,7 @@ impl Output {
 
     pub(super) fn finish(mut self) -> Result<(), BackupError> {
         match &mut self {
-            Self::File(part) => part.finish().map_err(BackupError::io(&part.path, "write")),
+            Self::File(part) => part.finish(),
             Self::Stream(path, to) => to.flush().map_err(BackupError::io(path, "write")),
         }
     }
@@ -79,22 +80,21 @@ impl Part {
         let path = place.with_added_extension("part");
         check_replaceable(&place)?;
         check_replaceable(&path)?;
-        let take = || -> Result<File, TryLockError> {
-            let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
-            let file = file.map_err(TryLockError::Error)?;
-            file.try_lock()?;
-            // Its last owner may have renamed it in between.
-            let number = |found: io::Result<fs::Metadata>| found.ok().map(|found| found.ino());
-            if number(file.metadata()) != number(path.metadata()) {
-                return Err(TryLockError::WouldBlock);
-            }
-            file.set_len(0).map(|()| file).map_err(TryLockError::Error)
+        let failed = |attempt, error| match error {
+            TryLockError::WouldBlock => BackupError::Busy(place.clone()),
+            TryLockError::Error(error) => BackupError::io(&path, attempt)(error),
         };
-        match take() {
-            Ok(file) => Ok(Self { file, path, place: Some(place), cached: 0 }),
-            Err(TryLockError::WouldBlock) => Err(BackupError::Busy(place)),
-            Err(TryLockError::Error(error)) => Err(BackupError::io(&path, "create")(error)),
-        }
+        remove_leftover(&path).map_err(|error| failed("replace", error))?;
+        let file = create(&path).map_err(|error| failed("create", error))?;
+        let part = Self { file, path, place: Some(place), cached: 0 };
+        // If the directory cannot be synced, fail now and not after the earlier backup is replaced.
+        let dir = part.directory();
+        sync_directory(dir).map_err(BackupError::io(dir, SYNC_DIRECTORY))?;
+        Ok(part)
+    }
+
+    fn directory(&self) -> &Path {
+        self.path.parent().expect("the path of a file is absolute")
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -109,11 +109,13 @@ impl Part {
         self.file.write_all(bytes)
     }
 
-    fn finish(&mut self) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.path, self.place.as_ref().expect("it is finished once"))?;
+    fn finish(&mut self) -> Result<(), BackupError> {
+        self.file.sync_all().map_err(BackupError::io(&self.path, "write"))?;
+        let place = self.place.clone().expect("it is finished once");
+        fs::rename(&self.path, &place).map_err(BackupError::io(&place, "replace"))?;
         self.place = None;
-        self.path.parent().map_or(Ok(()), sync_directory)
+        sync_directory(self.directory())
+            .map_err(BackupError::io(&place, "sync the name of the complete backup"))
     }
 }
 
@@ -125,6 +127,34 @@ impl Drop for Part {
             tracing::warn!(file = %self.path.display(), %error, "cannot remove an unfinished backup");
         }
     }
+}
+
+/// Removes the file of a backup that was killed. It is never reused: its owner, its mode and its
+/// other links would become those of the new backup.
+fn remove_leftover(path: &Path) -> Result<(), TryLockError> {
+    // NFS grants an exclusive lock only on a file that is open for writing.
+    let file = match OpenOptions::new().append(true).open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        opened => opened.map_err(TryLockError::Error)?,
+    };
+    lock(&file, path)?;
+    fs::remove_file(path).map_err(TryLockError::Error)
+}
+
+fn create(path: &Path) -> Result<File, TryLockError> {
+    let file = match OpenOptions::new().create_new(true).append(true).mode(0o600).open(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(TryLockError::WouldBlock),
+        created => created.map_err(TryLockError::Error),
+    }?;
+    lock(&file, path).map(|()| file)
+}
+
+/// Locks a file, and checks that no other backup has renamed or removed it since it was opened.
+fn lock(file: &File, path: &Path) -> Result<(), TryLockError> {
+    file.try_lock()?;
+    let inode = |found: io::Result<fs::Metadata>| found.ok().map(|found| found.ino());
+    let is_there = inode(file.metadata()) == inode(path.metadata());
+    if is_there { Ok(()) } else { Err(TryLockError::WouldBlock) }
 }
 
 /// Only a backup, or the beginning of one, is ever written over.

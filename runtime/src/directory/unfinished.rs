@@ -6,7 +6,8 @@ use std::ops::Deref;
 use std::path::Path;
 
 use super::{
-    Directory, MARKER, foreign_entry, sync_above, sync_directory, take_lock, write_marker,
+    Directory, MARKER, create_private, foreign_entry, sync_above, sync_directory, take_lock,
+    write_marker,
 };
 use crate::error::OpenError;
 
@@ -17,7 +18,7 @@ pub(crate) struct Unfinished(Directory);
 impl Unfinished {
     /// Takes a directory that is new, empty or unfinished. None: it holds something else.
     pub(crate) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
-        fs::create_dir_all(path).map_err(OpenError::directory(path, "create"))?;
+        create_private(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
         let is_ours = path.join(MARKER).exists() || path.join(UNFINISHED).is_file();
         if !is_ours && foreign_entry(&path)?.is_some() {

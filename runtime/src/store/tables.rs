@@ -25,7 +25,7 @@ use super::list::{self, List, MARKER, MARKER_TEXT, Problem, TABLES, What};
 use super::long;
 use super::version::Version;
 use crate::descriptors::Shares;
-use crate::directory::{check_access, sync_directory};
+use crate::directory::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
 use crate::panics::panic_text;
 use crate::scarce::{Patience, RAISE, Scarce};
@@ -52,7 +52,7 @@ pub(super) struct Tables {
 impl Tables {
     /// Makes an empty set of tables, durably.
     pub(super) fn make(dir: &Path) -> Result<(), OpenError> {
-        fs::create_dir_all(dir).map_err(OpenError::directory(dir, "create"))?;
+        create_private(dir).map_err(OpenError::directory(dir, "create"))?;
         let made = config(dir, &Merging::default(), false).0.open().map(drop);
         made.map_err(|e| not_opened(dir, "create", e))?;
         let marker = dir.join(MARKER);
