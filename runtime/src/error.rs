@@ -332,7 +332,9 @@ impl fmt::Display for OpenError {
             ),
             Self::InUse { dir } => write!(
                 f,
-                "the data directory {} is in use by another member; give each member its own",
+                "the data directory {} is in use by another member; if this is one of several \
+                 workers of a server, run one member and open each worker with `client` and \
+                 `join`; otherwise give each member its own directory",
                 dir.display()
             ),
             Self::Foreign { dir, found } => write!(
