@@ -177,8 +177,13 @@ fn text(report: &Report, directory: &DirectoryReport) -> String {
     ));
     if report.damage.is_none() {
         let is_empty = report.segments.iter().all(|segment| segment.counted == 0);
-        text.push_str(if is_empty { "\nthe log is empty\n" } else { "\nthe log is sound\n" });
+        text.push_str(match (is_empty, directory.warnings.is_empty()) {
+            (true, _) => "\nthe log is empty\n",
+            (false, true) => "\nthe log is sound\n",
+            (false, false) => "\nthe log is sound up to its last valid batch\n",
+        });
     }
+    text.extend(directory.warnings.iter().map(|warning| format!("warning: {warning}\n")));
     text.push_str(&store_text(directory));
     text
 }
@@ -228,6 +233,7 @@ fn json(report: &Report, directory: &DirectoryReport, first: Option<&String>) ->
         "damage": report.damage.as_ref().map(ToString::to_string).or(first.cloned()),
         "tables": tables.collect::<Vec<_>>(),
         "problems": problems.collect::<Vec<_>>(),
+        "warnings": directory.warnings,
     })
 }
 

@@ -14,6 +14,7 @@
 
 mod blocks;
 mod direct;
+pub(crate) mod torn_end;
 pub(crate) mod warm;
 
 use std::fs::{self, OpenOptions};

@@ -181,6 +181,7 @@ impl Threads {
             Worker::new(store, &self.shared.options.limits).map_err(store_error(&path))?;
         fits(&log, &states).map_err(torn)?;
         let root = directory.path().to_path_buf();
+        log::torn_end::warn(&root, &log.tail)?;
         let closed =
             closed::take(&root, &log.tail).map_err(OpenError::directory(&root, "write"))?;
         let forgotten = forgotten::read(&root).map_err(OpenError::directory(&root, "read"))?;

@@ -163,6 +163,71 @@ fn rot_in_the_store_is_named_and_nothing_old_is_served() {
     one.goes_on();
 }
 
+/// Damage to the end of the WAL looks like a torn write, so the member starts, but not in silence.
+#[test]
+fn a_damaged_end_of_the_wal_is_mentioned_by_a_check_and_a_start() {
+    const BYTES: &str = "non-zero bytes follow the end of the WAL";
+    const MARK: &str = "does not end where the last clean shutdown recorded";
+    for (is_killed, filler, sign) in [(true, 0xEE, BYTES), (false, 0, MARK)] {
+        let one = One::new();
+        let member = one.start();
+        one.kv(&["put", "k", "v"]).ok();
+        if is_killed {
+            member.kill();
+            drop(member.wait_exit());
+        } else {
+            one.stop(&member);
+            assert!(!one.fsck(&[]).ok().contains("warning"));
+        }
+        let segment = files(&one.data().join("log")).into_iter().max().expect("it has a WAL");
+        let mut bytes = fs::read(&segment).expect("it is there");
+        let end = bytes.iter().rposition(|&byte| byte != 0).expect("it has a batch");
+        bytes[end - 8..=end].fill(filler);
+        fs::write(&segment, bytes).expect("the directory is ours");
+
+        let checked = one.fsck(&[]);
+        assert!(checked.ok().contains(sign), "{checked:?}");
+        let told: Value = serde_json::from_str(one.fsck(&["--json"]).ok()).expect("it is JSON");
+        assert!(told["warnings"].to_string().contains(sign) && told["damage"].is_null(), "{told}");
+        let mut serve = one.serve();
+        serve.env("RING_LOG", "warn");
+        let member = Program::spawn(serve);
+        drop((member.wait_line(sign), member.wait_line(" is up: ")));
+        one.stop(&member);
+        assert!(!one.fsck(&[]).ok().contains("warning"), "the WAL has a new end");
+    }
+}
+
+/// A directory that cannot be synced is found before the earlier backup is replaced.
+#[test]
+fn a_backup_into_a_directory_that_cannot_be_read_changes_nothing() {
+    let one = One::new();
+    let (member, drop_box) = (one.start(), one.dir.path().join("drop"));
+    fs::create_dir(&drop_box).expect("the directory is ours");
+    let (file, binary) = (drop_box.join("file"), one.dir.path().join("ring"));
+    // Root reads any directory, so it runs the command as another user, who must reach the binary.
+    fs::copy(ring().get_program(), &binary).expect("there is room");
+    let is_root = chown(one.dir.path(), Some(65534), None).is_ok();
+    let backup = |mode| {
+        fs::set_permissions(&drop_box, fs::Permissions::from_mode(mode)).expect("it is ours");
+        let mut command = Command::new(&binary);
+        command.args(["--connect", &one.ports.address(0), "backup"]).arg(&file);
+        command.env("RING_LOG", "off").current_dir(one.dir.path());
+        if is_root {
+            command.uid(65534);
+        }
+        Program::spawn(command).wait_exit()
+    };
+    backup(0o777).ok();
+    let earlier = fs::read(&file).expect("it was written");
+    one.kv(&["put", "k", "v"]).ok();
+    let exit = backup(0o333);
+    fs::set_permissions(&drop_box, fs::Permissions::from_mode(0o700)).expect("it is ours");
+    exit.refused(7, &[&format!("cannot sync the directory {}:", drop_box.display()), "may read"]);
+    assert!(fs::read(&file).is_ok_and(|now| now == earlier) && files(&drop_box) == [file]);
+    one.stop(&member);
+}
+
 #[test]
 fn a_guest_among_the_tables_is_to_be_removed() {
     let one = One::with_tables();

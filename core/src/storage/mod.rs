@@ -37,8 +37,9 @@
 //! # Limits
 //!
 //! - Rot of batches that no later batch knew to be durable cannot be told from a torn tail. These
-//!   are the last batch and what was in flight with it. If the only opening left rots, the
-//!   directory looks empty; peers notice that.
+//!   are the last batch and what was in flight with it. Rot that also destroys the later batches
+//!   looks the same: that of the last 4 KiB block can take some 30 small writes. If the only
+//!   opening left rots, the directory looks empty; peers notice that.
 //! - After a failed sync the kernel may show bytes that are not on the disk, and mark them clean. The
 //!   member halts. Started again on the same running system, recovery believes what it reads. So the
 //!   world must rewrite and sync what no batch knew to be durable ([`unsure_from`]).

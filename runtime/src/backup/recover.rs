@@ -15,6 +15,7 @@ use super::restore::Site;
 use super::{BackupError, Control, NewMember};
 use crate::directory::{Segments, lock_to_read};
 use crate::error::OpenError;
+use crate::log::torn_end;
 use crate::store::{Untouched, store_error};
 use crate::{closed, forgotten};
 
@@ -142,6 +143,7 @@ fn read(dir: &Path) -> Result<Remains<Untouched>, BackupError> {
     if !log.founded {
         return Err(BackupError::NoMember(dir.into()));
     }
+    torn_end::warn(dir, &log.tail)?;
     Ok(Remains { log, store: Untouched::open(&dir.join("store"))? })
 }
 

@@ -14,6 +14,9 @@
 //! each byte of a sector old or new. No sector has to be atomic, and sectors may land in any order.
 //! An append through the page cache rests on the same: the system writes its last page again.
 //!
+//! A disk that garbles the last block loses all its batches, some 30 small writes, with those that
+//! prove them durable. Recovery takes that for a torn end, and [`super::torn_end`] warns of it.
+//!
 //! Zeros are no batch. Recovery ends at them as at any torn end ([`ring_core::storage`]).
 
 use std::io;

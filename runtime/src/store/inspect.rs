@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ring_core::config::Limits;
 use ring_core::shard::Worker;
+use ring_core::storage::Recovered;
 
 use super::list::{self, List, Problem, TABLES, WAY_OUT, What};
 use super::store_error;
@@ -12,6 +13,7 @@ use crate::advice::advice;
 use crate::checks::{fits, has_store};
 use crate::directory::{Segments, check_marker};
 use crate::error::{COMPLETE, OpenError};
+use crate::log::torn_end;
 
 /// The state of a member's data directory, without its log.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -24,6 +26,8 @@ pub struct DirectoryReport {
     pub problems: Vec<DirectoryProblem>,
     /// Set when the check that store and log belong together could not run: the reason.
     pub unchecked: Option<String>,
+    /// Signs that the WAL has lost its end. A member starts in spite of them, and logs them.
+    pub warnings: Vec<String>,
 }
 
 /// One table of a store.
@@ -60,8 +64,12 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
     report.refuse(dir, check_marker(&dir.join("LIBRING")));
     let list = if store.is_dir() { report.look(&store) } else { None };
     if report.problems.is_empty() {
+        let log = report.read_log(dir);
         match list.map(|list| Aside::of(&store, &list)).transpose() {
-            Ok(aside) => report.refuse(dir, check_halves(dir, &store, aside)),
+            Ok(aside) => {
+                let checked = log.map_or(Ok(()), |log| check_halves(dir, &log, &store, aside));
+                report.refuse(dir, checked);
+            }
             Err(error) => report.unchecked = Some(error.to_string()),
         }
     }
@@ -81,6 +89,16 @@ impl DirectoryReport {
             self.tables.push(TableReport { path: store.join(TABLES).join(id.to_string()), bytes });
         }
         Some(list)
+    }
+
+    /// Recovers the WAL and records its warnings. None: it is unreadable, or damaged, which has its
+    /// own report.
+    fn read_log(&mut self, dir: &Path) -> Option<Recovered> {
+        let segments = Segments::of(&dir.join("log"));
+        let log = segments.map_err(|error| self.refuse(dir, Err(error))).ok()?.recover().ok()?;
+        let warned = torn_end::warnings(dir, &log.tail).map(|warnings| self.warnings = warnings);
+        self.refuse(dir, warned);
+        Some(log)
     }
 
     /// Unwraps a result, and records its problem.
@@ -115,14 +133,18 @@ impl DirectoryReport {
     }
 }
 
-/// Checks that store and log belong together. Ignores damage of the log, which has its own report.
-fn check_halves(dir: &Path, store: &Path, aside: Option<Aside>) -> Result<(), OpenError> {
-    let Ok(log) = Segments::of(&dir.join("log"))?.recover() else { return Ok(()) };
+/// Checks that store and log belong together.
+fn check_halves(
+    dir: &Path,
+    log: &Recovered,
+    store: &Path,
+    aside: Option<Aside>,
+) -> Result<(), OpenError> {
     let states = match aside {
         Some(aside) => {
             Worker::new(aside.open()?, &Limits::default()).map_err(store_error(store))?.1
         }
-        None => return has_store(&log, dir, store),
+        None => return has_store(log, dir, store),
     };
-    fits(&log, &states).map_err(|problem| OpenError::Torn { dir: dir.into(), problem })
+    fits(log, &states).map_err(|problem| OpenError::Torn { dir: dir.into(), problem })
 }
