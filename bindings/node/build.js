@@ -189,6 +189,7 @@ function build() {
 }
 
 exports.ADDON = ADDON;
+exports.SOURCES = SOURCES;
 exports.build = build;
 
 if (require.main === module && !(process.argv.includes('--if-needed') && isFresh())) {

@@ -4,7 +4,7 @@
 // package.
 
 const fs = require('node:fs');
-const { ADDON, build } = require('../build.js');
+const { ADDON, SOURCES, build } = require('../build.js');
 
 /**
  * A completion queue of the addon.
@@ -13,9 +13,9 @@ const { ADDON, build } = require('../build.js');
 /**
  * What src/addon.c exports; each function is explained there.
  * @typedef {object} Addon
- * @property {(onMessage: (kind: number, number: number, ...line: any[]) => void) =>
- *   [slate: ArrayBuffer, records: ArrayBuffer, asked: number]} start
- * @property {(change: number) => void} hold
+ * @property {(onMessage: (kind: number, number: number, ...line: any[]) => void,
+ *   resource: object) => [slate: ArrayBuffer, records: ArrayBuffer, asked: number]} start
+ * @property {(change: number) => number} hold
  * @property {(number: number, numbers: Float64Array, texts: string[],
  *   members: string[], join: string[], tags: string[]) =>
  *   Handle | [status: number, text: string]} openNode
@@ -44,11 +44,22 @@ const { ADDON, build } = require('../build.js');
  * @property {string} version
  */
 
+const BUNDLED =
+  `libring: the native addon is not at ${ADDON}. A bundler has probably moved the package's ` +
+  'code: mark libring as external (esbuild: --external:libring; webpack: externals), and install ' +
+  'it beside the bundle';
+
 /** @returns {Addon} */
 function load() {
-  if (!fs.existsSync(ADDON)) build();
-  /** @type {Addon} */
-  const addon = require(ADDON);
+  if (!fs.existsSync(ADDON)) {
+    if (!fs.existsSync(`${SOURCES}/addon.h`)) throw new Error(BUNDLED);
+    build();
+  }
+  // jest and hot reloaders evaluate this package again, but `require` would return the same addon.
+  // Each `dlopen` makes an instance with its own state.
+  const instance = { exports: /** @type {Addon} */ ({}) };
+  process.dlopen(instance, ADDON);
+  const addon = instance.exports;
   if (addon.abi !== addon.constants.RING_ABI) {
     throw new Error(
       `libring: the addon was built for ABI ${addon.constants.RING_ABI}, and the C library has ${addon.abi}: ` +

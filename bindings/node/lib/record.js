@@ -6,7 +6,9 @@ const addon = require('./addon.js');
 
 /** @type {(kind: number, number: number, ...line: any[]) => void} */
 let listener = () => {};
-const [slate, records, asked] = addon.start((...message) => listener(...message));
+/** Tools that look for open handles with async_hooks, such as jest, call `hasRef`. */
+const resource = { hasRef: () => addon.hold(0) > 0 };
+const [slate, records, asked] = addon.start((...message) => listener(...message), resource);
 
 /**
  * Sets who is told that a queue has events, and of lines of logs.

@@ -1,7 +1,8 @@
 /* What the files of the addon share.
  *
- * Each Node.js environment (the main thread, a Worker) is a host. It has one thread-safe function,
- * through which the library's threads tell it that events wait, and any number of queues.
+ * Each load of the addon, on the main thread or in a Worker, has its own Node-API environment and
+ * is a host. It has one thread-safe function, through which the library's threads tell it that
+ * events wait, and any number of queues.
  * Everything here runs on the thread of its environment but for three things, which take the host's
  * lock: `post`, the opening of a node, and the end of an environment that meets a node which still
  * opens.

@@ -117,13 +117,20 @@ static void on_data_end(napi_env env, void *host, void *hint) {
   host_forget(host);
 }
 
-/* (callback) => [slate, records, bytes before the record of `ask`]: memory that both sides use. */
+/* (callback, async resource) => [slate, records, bytes before the record of `ask`]: memory that
+ * both sides use. A second call would replace the host of open nodes, and throws. */
 napi_value host_start(napi_env env, napi_callback_info info) {
-  size_t argc = 1;
-  napi_value callback, name, buffer, shared;
-  host_t *host = calloc(1, sizeof *host);
+  size_t argc = 2;
+  napi_value args[2], name, buffer, shared;
+  host_t *host = NULL;
   napi_ref kept;
-  if (!host || napi_get_cb_info(env, info, &argc, &callback, NULL, NULL) != napi_ok) {
+  napi_get_instance_data(env, (void **)&host);
+  if (host) {
+    napi_throw_error(env, NULL, "libring: this instance of the addon has been started already");
+    return NULL;
+  }
+  host = calloc(1, sizeof *host);
+  if (!host || napi_get_cb_info(env, info, &argc, args, NULL, NULL) != napi_ok) {
     free(host);
     return NULL;
   }
@@ -139,7 +146,7 @@ napi_value host_start(napi_env env, napi_callback_info info) {
   napi_set_element(env, shared, 2, make_number(env, RECORDS_SIZE));
   napi_create_reference(env, shared, 1, &kept); /* ends with the environment */
   name = make_text(env, "libring", 7);
-  napi_create_threadsafe_function(env, callback, NULL, name, 0, 1, NULL, NULL, host, on_message,
+  napi_create_threadsafe_function(env, args[0], args[1], name, 0, 1, NULL, NULL, host, on_message,
                                   &host->wakes);
   napi_unref_threadsafe_function(env, host->wakes);
   /* Hooks run in reverse order: this one before the function and the host are gone. */
@@ -147,7 +154,7 @@ napi_value host_start(napi_env env, napi_callback_info info) {
   return shared;
 }
 
-/* (change): so many things more, or fewer, that the process must live for. */
+/* (change) => the new number of things that keep the process alive. */
 napi_value host_hold_more(napi_env env, napi_callback_info info) {
   size_t argc = 1;
   napi_value arg;
@@ -156,5 +163,5 @@ napi_value host_hold_more(napi_env env, napi_callback_info info) {
   napi_get_cb_info(env, info, &argc, &arg, NULL, NULL);
   napi_get_instance_data(env, (void **)&host);
   if (host && napi_get_value_int32(env, arg, &change) == napi_ok) host_hold(host, change);
-  return NULL;
+  return make_number(env, host ? host->pending : 0);
 }
