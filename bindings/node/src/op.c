@@ -132,10 +132,13 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
 }
 
 /* ring_submit() says no more than that an operation is invalid. ring_call() refuses it too, and
- * says why. Operations that need a queue are left out: it would refuse them for that. */
-static napi_value reason(napi_env env, node_t *node, ring_op_t *op) {
+ * says why. Operations that need a queue are left out: it would refuse them for that. The operation
+ * must not be changed for the second call, or it may become valid and run. */
+static napi_value reason(napi_env env, node_t *node, const ring_op_t *op) {
   ring_event_t event;
   ring_error_t error = {.size = sizeof error};
+  if (op->n_streams != 0 || (op->op == RING_OP_REQUEST && (op->flags & RING_STREAMS)))
+    return make_number(env, RING_INVALID);
   switch (op->op) {
     case RING_OP_GET:
     case RING_OP_PUT:
@@ -154,9 +157,6 @@ static napi_value reason(napi_env env, node_t *node, ring_op_t *op) {
     case RING_OP_HOLDERS:
     case RING_OP_SET_REPLICATION:
     case RING_OP_COMMIT ... RING_OP_WAIT_FOR_PROCS: /* these are read before a queue is missed */
-      op->n_streams = 0;
-      op->flags &= (uint16_t)~RING_STREAMS;
-      op->timeout_ns = 1;
       ring_call(node->handle, op, &event, &error);
       ring_events_release(&event, 1);
       if (error.code == RING_INVALID) return make_text(env, error.text, NAPI_AUTO_LENGTH);
