@@ -10,9 +10,9 @@ export interface Progress {
 
 export interface BackupOptions {
   /** Cancels the call, which rejects when it has cleaned up. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** Called ten times a second at most. If it throws, the call ends with that error. */
-  onProgress?: (progress: Progress) => void;
+  onProgress?: ((progress: Progress) => void) | undefined;
 }
 
 /** The first member of a new cluster. Open it with the same `data`, `name` and `cluster`. */
@@ -20,18 +20,18 @@ export interface RestoreOptions extends BackupOptions {
   /** A new or empty directory. */
   data: Path;
   /** Default: `one`. */
-  name?: string;
+  name?: string | undefined;
   /** Default: the name of the old cluster. */
-  cluster?: string;
+  cluster?: string | undefined;
   /** Replicas of each shard. Default: as in the old cluster. */
-  replication?: number;
+  replication?: number | undefined;
 }
 
 export interface PartitionRestoreOptions extends BackupOptions {
   /** The partition's name in the backup. Default: the same. */
-  source?: string;
+  source?: string | undefined;
   /** The partition may hold keys. Those that the backup lacks are removed. */
-  replace?: boolean;
+  replace?: boolean | undefined;
 }
 
 /** Where a backup comes from, and how much it holds. */
@@ -89,4 +89,4 @@ export function listBackup(file: Path, options?: BackupOptions): Promise<BackupL
 /** Founds a cluster of one member from a backup. */
 export function restore(file: Path, options: RestoreOptions): Promise<BackupSummary>;
 /** Founds one from the directories of stopped members, which do not change. */
-export function recover(dirs: Path[], options: RestoreOptions): Promise<Recovered>;
+export function recover(dirs: readonly Path[], options: RestoreOptions): Promise<Recovered>;

@@ -11,7 +11,7 @@ export * from './topics.js';
 
 /** A key or a value: bytes, or a text as UTF-8. */
 export type Bytes = string | Uint8Array | ArrayBuffer | ArrayBufferView;
-/** A member's id: a random 64-bit number. */
+/** A member's id: a 64-bit number. `JSON.stringify` writes those in results as strings. */
 export type MemberId = bigint;
 /** The number of a change in a shard. It counts up from 1. */
 export type Revision = number;
@@ -24,77 +24,82 @@ export type LogLevel = 'error' | 'warn' | 'info' | 'debug' | 'trace';
  */
 export interface Options {
   /** This member's own name, one of `members`. Default: `one`. */
-  name?: string;
+  name?: string | undefined;
   /** The cluster's name. Default: `ring`. */
-  cluster?: string;
+  cluster?: string | undefined;
   /** A client joins, routes and calls, and owns nothing. */
-  client?: boolean;
+  client?: boolean | undefined;
   /** Name and address of every member, this one included; the same on all. */
-  members?: { [name: string]: string };
+  members?: { [name: string]: string } | undefined;
   /** Addresses of members to begin with, of a client or of a member that joins a cluster. */
-  join?: string[];
+  join?: string[] | undefined;
   /** How many members found the cluster, where `members` does not say it. */
-  expect?: number;
+  expect?: number | undefined;
   /** Where others reach this member. */
-  advertise?: string;
+  advertise?: string | undefined;
   /** This member's share of keys and shards beside the others', 1 to 65,535. Default: 1. */
-  weight?: number;
+  weight?: number | undefined;
   /** The application's own data about this member. */
-  tags?: { [name: string]: string };
+  tags?: { [name: string]: string } | undefined;
   /** Whether members find out by gossip who is alive. Default: true. */
-  gossip?: boolean;
+  gossip?: boolean | undefined;
   /** Where to listen, `host:port` or `unix:/path`. */
-  listen?: string;
+  listen?: string | undefined;
   /** Where to serve metrics to Prometheus, `host:port`. */
-  metrics?: string;
+  metrics?: string | undefined;
   /** The directory for the data. Default: `ring-data`. */
-  data?: string;
+  data?: string | undefined;
   /** Keeps the data in memory alone. */
-  memory?: boolean;
+  memory?: boolean | undefined;
   /** The directory with this node's keys, as `ring keys` makes it. */
-  keys?: string;
+  keys?: string | undefined;
   /** Allows listening beyond this machine without keys. */
-  insecure?: boolean;
+  insecure?: boolean | undefined;
   /** Turns requests without a handler away until `serve()` is called. */
-  holdRequests?: boolean;
+  holdRequests?: boolean | undefined;
   /** Number of shards. Default: 0, which means what the cluster has, and 16 for a new one. */
-  shards?: number;
+  shards?: number | undefined;
   /** Replicas of each shard of a new cluster. Default: 3. */
-  replication?: number;
+  replication?: number | undefined;
   /** Most calls under way. Default: 65,536. */
-  maxInflight?: number;
+  maxInflight?: number | undefined;
   /** How long a call may take that does not say. Default: 10,000. */
-  timeout?: number;
+  timeout?: number | undefined;
   /** How long opening may take. Default: a member waits without end, a client for `timeout`. */
-  openTimeout?: number;
+  openTimeout?: number | undefined;
   /** What a member holds moves elsewhere when it was away for this long. Default: 300,000. */
-  replaceAfter?: number;
+  replaceAfter?: number | undefined;
   /** Gossip: time between two probes. Default: 1,000. */
-  probeInterval?: number;
+  probeInterval?: number | undefined;
   /** Gossip: time for the answer to a probe. Default: three quarters of `probeInterval`. */
-  probeTimeout?: number;
+  probeTimeout?: number | undefined;
   /** Gossip: time between two full exchanges. Default: 30,000. */
-  syncInterval?: number;
+  syncInterval?: number | undefined;
   /** Gossip: probe intervals until a suspect is dead that several members suspect. Default: 5. */
-  suspicionMin?: number;
+  suspicionMin?: number | undefined;
   /** Gossip: factor on that while a single member suspects it. Default: 6. */
-  suspicionMax?: number;
+  suspicionMax?: number | undefined;
   /** Told each line of the log; or a level, up to which lines are written to stderr. */
-  log?: LogLevel | ((level: LogLevel, line: string) => void);
+  log?: LogLevel | ((level: LogLevel, line: string) => void) | undefined;
   /** The last level that a `log` function is told. Default: `info`. */
-  logLevel?: LogLevel;
+  logLevel?: LogLevel | undefined;
   /** Told who is here while members that found a cluster wait for each other. */
-  onGathering?: (event: { found: string[]; expect: number }) => void;
+  onGathering?: ((event: { found: string[]; expect: number }) => void) | undefined;
   /** Gives up waiting for the node. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
+}
+
+/** What `open` takes: `join` may also be one address, or a readonly array. */
+export interface OpenOptions extends Omit<Options, 'join'> {
+  join?: string | readonly string[] | undefined;
 }
 
 /** Options of every call. */
 export interface CallOptions {
   /** Milliseconds. Default: the node's. */
-  timeout?: number;
+  timeout?: number | undefined;
   /** Cancels the call. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
 }
 
 export interface Found {
@@ -114,12 +119,12 @@ export interface Item extends Found {
 
 export interface PutOptions extends CallOptions {
   /** The key ends after so many milliseconds, unless it is written again. Up to ten years. */
-  ttl?: number;
+  ttl?: number | undefined;
   /**
    * The key lives as long as this node: it is removed when the node is closed, or was dead or cut
    * off for ten seconds. The event `leaseLost` without a name says that it is to be put again.
    */
-  whileUp?: boolean;
+  whileUp?: boolean | undefined;
 }
 export type Expect = { revision: Revision } | { value: Bytes } | { absent: true };
 export type Change = { type: 'put'; key: Bytes; value: Bytes } | { type: 'delete'; key: Bytes };
@@ -131,21 +136,21 @@ export type Changed =
  * Which keys: all that begin with `prefix`, or those from `from` (inclusive) to `to` (exclusive).
  */
 export interface RangeOptions extends CallOptions {
-  prefix?: Bytes;
-  from?: Bytes;
-  to?: Bytes;
+  prefix?: Bytes | undefined;
+  from?: Bytes | undefined;
+  to?: Bytes | undefined;
 }
 export interface ScanOptions extends RangeOptions {
-  reverse?: boolean;
-  /** Most keys. Default: all. */
-  limit?: number;
+  reverse?: boolean | undefined;
+  /** Most keys, 1 or more. Default: all. */
+  limit?: number | undefined;
   /** Reads some replica: may be stale, needs no majority. */
-  local?: boolean;
+  local?: boolean | undefined;
 }
 export type TransactionScanOptions = Omit<ScanOptions, 'local' | keyof CallOptions>;
 export interface WatchOptions extends RangeOptions {
   /** Tells what changed after this revision. Default: from now on. */
-  after?: Revision;
+  after?: Revision | undefined;
 }
 
 export interface Scan extends AsyncIterableIterator<Item, undefined> {
@@ -178,11 +183,11 @@ export interface HoldOptions {
    * Milliseconds for which it is held without being renewed, 100 to 86,400,000. So long others wait
    * when the holder dies. Default: 10,000.
    */
-  lease?: number;
+  lease?: number | undefined;
   /** Milliseconds to wait. Default: the node's `timeout`; in an election: without end. */
-  wait?: number;
+  wait?: number | undefined;
   /** Gives up waiting, and the place in the queue. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
 }
 /** What a holder has that renews it by itself. */
 export interface Holding {
@@ -215,26 +220,29 @@ export interface Observer extends AsyncIterableIterator<Leader | null, undefined
 }
 
 /** Bytes, text, a stream or any JSON value. */
-export type Body = Bytes | AsyncIterable<Uint8Array | string> | JsonValue | undefined;
+export type Body = Bytes | AsyncIterable<Uint8Array | string> | JsonValue | object | undefined;
 export type JsonValue =
   string | number | boolean | null | readonly JsonValue[] | { readonly [name: string]: unknown };
-export type Headers = { [name: string]: Bytes } | [name: string, value: Bytes][];
+export type Headers =
+  | { [name: string]: Bytes }
+  | [name: string, value: Bytes][]
+  | ReadonlyMap<string, Bytes>;
 /** From the caller to the handler, the other way, or both. */
 export type Ways = 'up' | 'down' | 'both';
 
 export interface RequestOptions extends CallOptions {
-  headers?: Headers;
+  headers?: Headers | undefined;
   /** Handled once at most: it is not sent again when a member is lost. */
-  once?: boolean;
+  once?: boolean | undefined;
   /**
    * The body of the response comes while it is written, and is read from the response as from a
    * stream.
    */
-  stream?: boolean;
+  stream?: boolean | undefined;
   /** Streams to open beside the request. */
-  streams?: { [name: string]: Ways };
+  streams?: { [name: string]: Ways } | undefined;
   /** Takes streams that the response adds. */
-  takeStreams?: boolean;
+  takeStreams?: boolean | undefined;
 }
 
 /** What requests and responses have in common. */
@@ -378,9 +386,12 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   members(options: { clients: boolean }): (Member | ConnectedClient)[];
   status(member?: MemberId, options?: CallOptions): Promise<MemberStatus>;
   metrics(options?: CallOptions): Promise<string>;
-  join(addresses: string | string[], options?: CallOptions): Promise<void>;
+  join(addresses: string | readonly string[], options?: CallOptions): Promise<void>;
   leave(): Promise<void>;
-  tellToLeave(member: MemberId, options?: CallOptions & { force?: boolean }): Promise<MemberStatus>;
+  tellToLeave(
+    member: MemberId,
+    options?: CallOptions & { force?: boolean | undefined },
+  ): Promise<MemberStatus>;
   /** Asks the cluster how many replicas each shard is to have. */
   replication(options?: CallOptions): Promise<number>;
   /** Sets how many replicas each shard is to have, 1 to 9. They move afterwards. */
@@ -390,16 +401,16 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   slot(key: Bytes): number;
   owner(key: Bytes): MemberId | undefined;
   owners(key: Bytes, count: number): MemberId[];
-  next(key: Bytes, skip?: MemberId[]): MemberId | undefined;
+  next(key: Bytes, skip?: readonly MemberId[]): MemberId | undefined;
   isMine(key: Bytes): boolean;
   track(
     key: Bytes,
     options?: {
-      signal?: AbortSignal;
-      onNext?: (next: MemberId, before: MemberId | undefined) => void;
+      signal?: AbortSignal | undefined;
+      onNext?: ((next: MemberId, before: MemberId | undefined) => void) | undefined;
     },
   ): Promise<MemberId | undefined>;
-  replica(key: Bytes, options?: { signal?: AbortSignal }): Promise<void>;
+  replica(key: Bytes, options?: { signal?: AbortSignal | undefined }): Promise<void>;
   partition(name: string): Partition;
   /** Begins a transaction that the caller commits. The options hold for each of its calls. */
   transaction(options?: CallOptions): Transaction;
@@ -421,17 +432,24 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   gc(options: PruneOptions): Promise<number>;
   findProc(name: string, options?: CallOptions): Promise<Proc>;
   /** Claims from any of these procs. Those that have logs take turns. */
-  available(procs: Proc[], options?: ClaimOptions): Promise<Claim | undefined>;
+  available(procs: readonly Proc[], options?: ClaimOptions): Promise<Claim | undefined>;
   ack(token: string, options?: CallOptions): Promise<void>;
-  ackCommit(token: string, logs: NewLog | NewLog[], options?: CallOptions): Promise<LogId[]>;
+  ackCommit(
+    token: string,
+    logs: NewLog | readonly NewLog[],
+    options?: CallOptions,
+  ): Promise<LogId[]>;
   reclaim(token: string, options?: CallOptions): Promise<void>;
   giveBack(token: string, options?: CallOptions): Promise<void>;
   /** Until these procs (default: all) have acked all logs. Without `timeout` there is no limit. */
-  waitForProcs(names?: string | string[], options?: CallOptions): Promise<void>;
+  waitForProcs(names?: string | readonly string[], options?: CallOptions): Promise<void>;
   /** Given the path or URL of a module, its default export runs on worker threads. */
   processor(
     name: string,
-    options: ProcessorOptions,
+    options: Omit<ProcessorOptions, 'from' | 'to'> & {
+      from: string | readonly string[];
+      to?: string | readonly string[] | undefined;
+    },
     handler: ProcessorHandler | string | URL,
   ): Promise<Processor>;
   /** Without a number of permits the semaphore must exist. */
@@ -451,7 +469,7 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
     key: Bytes,
     route: string,
     body?: Body,
-    options?: CallOptions & { headers?: Headers },
+    options?: CallOptions & { headers?: Headers | undefined },
   ): Promise<void>;
   handle(route: string, handler: Handler): this;
   handle(pattern: Pattern, handler: Handler): this;
@@ -460,12 +478,14 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   serve(): void;
   ref(): this;
   unref(): this;
-  close(options?: { timeout?: number }): Promise<void>;
+  close(options?: { timeout?: number | undefined }): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
 // @ts-ignore: any where abstract-level is not installed, which only this call needs
-type Level = import('abstract-level').AbstractLevel<string | Buffer | Uint8Array, string, string>;
+type Level<K, V> = import('abstract-level').AbstractLevel<string | Buffer | Uint8Array, K, V>;
+
+type LevelOptions = { keyEncoding?: string | undefined; valueEncoding?: string | undefined };
 
 /** A named, ordered map of bytes to bytes, replicated. `node.partition(name)` makes it. */
 export class Partition {
@@ -481,14 +501,16 @@ export class Partition {
     value?: Bytes,
     options?: CallOptions,
   ): Promise<{ swapped: boolean; revision: Revision }>;
-  batch(changes: Change[], options?: CallOptions): Promise<Revision>;
+  batch(changes: readonly Change[], options?: CallOptions): Promise<Revision>;
   scan(options?: ScanOptions): Scan;
   watch(options?: WatchOptions): Watch;
   info(options?: CallOptions): Promise<PartitionInfo>;
   /** Writes a backup's keys into this partition, with new revisions. Says how many they are. */
   restore(file: Path, options?: PartitionRestoreOptions): Promise<number>;
   request(route: string, body?: Body, options?: RequestOptions): PendingResponse;
-  level(options?: { keyEncoding?: string; valueEncoding?: string }): Level;
+  level<K = string, V = string>(options?: LevelOptions): Level<K, V>;
+  // Last, so that `ReturnType<Partition['level']>` has strings.
+  level(options?: LevelOptions): Level<string, string>;
 }
 
 /**
@@ -536,13 +558,13 @@ export class Semaphore extends Queue {
   destroy(options?: CallOptions): Promise<void>;
   /**
    * Takes a permit for a holder that renews it by itself, also from another process. One that asks
-   * again gets what it has; when that fails, it has nothing.
+   * again gets what it has.
    */
   acquireAs(holder: string, options?: HoldOptions): Promise<Holding>;
   renew(
     holder: string,
     token: number,
-    options?: CallOptions & { lease?: number },
+    options?: CallOptions & { lease?: number | undefined },
   ): Promise<Holding>;
   /** False: the holder had nothing there any more. */
   release(holder: string, token: number, options?: CallOptions): Promise<boolean>;
@@ -561,7 +583,7 @@ export class Election {
   readonly name: string;
   /** Resolves when this node leads. All can read `value`. To resign, release the lease. */
   elect(value: Bytes, options?: HoldOptions): Promise<Lease>;
-  observe(options?: { signal?: AbortSignal }): Observer;
+  observe(options?: { signal?: AbortSignal | undefined }): Observer;
   read(options?: CallOptions): Promise<Holders | undefined>;
 }
 
@@ -585,11 +607,50 @@ export class Lease implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+/** The names of the failures in ring.h. */
+export type ErrorCode =
+  | 'RING_AGAIN'
+  | 'RING_CLOSED'
+  | 'RING_CANCELLED'
+  | 'RING_TIMEOUT'
+  | 'RING_INVALID'
+  | 'RING_MISUSE'
+  | 'RING_NOT_LEADER'
+  | 'RING_CONFLICT'
+  | 'RING_OUTCOME_UNKNOWN'
+  | 'RING_IO'
+  | 'RING_FORKED'
+  | 'RING_PANICKED'
+  | 'RING_TOO_SMALL'
+  | 'RING_NOT_FOUND'
+  | 'RING_HALTED'
+  | 'RING_INTERRUPTED'
+  | 'RING_HANDLER_ERROR'
+  | 'RING_NO_HANDLER'
+  | 'RING_COMPACTED'
+  | 'RING_RESET'
+  | 'RING_UNSUPPORTED'
+  | 'RING_TAKEN'
+  | 'RING_FENCED'
+  | 'RING_NOT_HELD'
+  | 'RING_OLD_CLUSTER'
+  | 'RING_LOCKED'
+  | 'RING_NO_TOPIC'
+  | 'RING_NO_PROC'
+  | 'RING_NAME_TAKEN'
+  | 'RING_DISABLED'
+  | 'RING_ACKED'
+  | 'RING_NO_CLAIM'
+  | 'RING_COLLECTED'
+  | 'RING_DENIED'
+  | 'RING_BAD_BACKUP'
+  | 'RING_EXISTS';
+
 /** A call failed. */
 export class RingError extends Error {
   private constructor();
   /** The name of the status in ring.h: `RING_TIMEOUT`. */
-  readonly code: string;
+  readonly code: ErrorCode;
   /** It may have happened, or may still happen. False: it did not, and never will. */
   readonly outcomeUnknown: boolean;
   /** RING_HANDLER_ERROR: the handler's code. */
@@ -613,6 +674,6 @@ export class HandlerError extends Error {
 }
 
 /** Opens a node and waits until it is up. */
-export function open(options?: Options): Promise<RingNode>;
+export function open(options?: OpenOptions): Promise<RingNode>;
 /** The version of the C library. */
 export const version: string;

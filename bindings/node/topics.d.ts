@@ -15,57 +15,57 @@ export interface NewLog {
 
 export interface LogRangeOptions extends CallOptions {
   /** The older end, also of `revrange`. */
-  start?: Position;
+  start?: Position | undefined;
   /** The newer end. */
-  end?: Position;
+  end?: Position | undefined;
   /** Leaves out the logs at both ends, or at one. */
-  exclusive?: boolean | 'start' | 'end';
-  limit?: number;
+  exclusive?: boolean | 'start' | 'end' | undefined;
+  limit?: number | undefined;
 }
 /** Which logs are removed: those that pass any limit, unless a proc has yet to ack them. */
 export interface PruneOptions extends CallOptions {
   /** Logs of at least this age, in milliseconds. */
-  age?: number;
+  age?: number | undefined;
   /** The oldest logs, until the bodies of the others have this size at most. */
-  bytes?: number;
+  bytes?: number | undefined;
   /** All but this number of the newest logs. */
-  count?: number;
+  count?: number | undefined;
 }
 export interface ProcOptions {
   /** Default: `>`. */
-  offset?: Offset;
+  offset?: Offset | undefined;
   /** After how many failed claims in a row `onMaxReclaims` or `deadLetter` applies. Default: 10. */
-  maxReclaims?: number;
+  maxReclaims?: number | undefined;
   /** Milliseconds after which a claim fails by itself, 100 to Infinity. Default: 10,000. */
-  reclaimTimeout?: number;
+  reclaimTimeout?: number | undefined;
   /** Default: `disable`; of a subscription `continue`. */
-  onMaxReclaims?: 'disable' | 'continue';
+  onMaxReclaims?: 'disable' | 'continue' | undefined;
   /** In place of `onMaxReclaims`: a log that always fails moves to this topic. */
-  deadLetter?: string;
+  deadLetter?: string | undefined;
 }
 export interface ClaimOptions extends CallOptions {
   /** Most logs. Default: 1. */
-  count?: number;
+  count?: number | undefined;
   /** Milliseconds to wait for logs; `timeout` counts on top. Default: 0. */
-  wait?: number;
+  wait?: number | undefined;
 }
 export interface SubscribeOptions extends ProcOptions, CallOptions {
   /** Most logs in a claim. Default: 1. */
-  count?: number;
+  count?: number | undefined;
 }
 export interface ProcessorOptions extends ProcOptions {
   /** With several topics each has a proc `{name}__{topic}`. */
   from: string | string[];
   /** Each of these topics gets all of the output. */
-  to?: string | string[];
+  to?: string | string[] | undefined;
   /** Most logs in one run. Default: 1. */
-  count?: number;
+  count?: number | undefined;
   /** Most runs at once on this node. A proc has one at a time. Default: no other limit. */
-  concurrency?: number;
+  concurrency?: number | undefined;
   /** The number of runs after which a worker thread is replaced. Default: never. */
-  restartAfter?: number;
+  restartAfter?: number | undefined;
   /** Gets each failure. Default: it is written to stderr. */
-  onError?: (error: unknown, claim: Claim | undefined) => void;
+  onError?: ((error: unknown, claim: Claim | undefined) => void) | undefined;
 }
 
 export interface TopicInfo {
@@ -121,7 +121,7 @@ export interface Batch extends Pick<Claim, 'logs' | 'topic' | 'token' | 'reclaim
   /** Aborted when the claim's time is over, or the node closes. */
   readonly signal: AbortSignal;
 }
-/** Returns nothing, one body, or an array of bodies. */
+/** Returns nothing, one body, or an array of bodies or of promises; or yields bodies. */
 export type ProcessorHandler = (batch: Batch) => unknown;
 export interface Processor extends AsyncDisposable {
   /** In the order of `from`. */
@@ -155,14 +155,14 @@ export class Topic {
   /** The same logs as `range` with the same bounds, the newest first. */
   revrange(options?: LogRangeOptions): Logs;
   /** All logs from an offset on, also those to come. It keeps no log from being removed. */
-  tail(options?: CallOptions & { offset?: Offset; limit?: number }): Tail;
+  tail(options?: CallOptions & { offset?: Offset | undefined; limit?: number | undefined }): Tail;
   length(options?: CallOptions): Promise<number>;
   info(options?: CallOptions): Promise<TopicInfo>;
   /** Removes logs once, and says how many. */
   gc(options: PruneOptions): Promise<number>;
   /** Removes logs from now on, each within `interval` (default: 30,000). No limit: no rule. */
-  retain(options?: PruneOptions & { interval?: number }): Promise<void>;
-  /** Its first claim makes the proc with these options, if it does not exist. */
+  retain(options?: PruneOptions & { interval?: number | undefined }): Promise<void>;
+  /** Its first claim creates the proc. An existing one takes these options and keeps the rest. */
   proc(name: string, options?: ProcOptions): Proc;
   existingProc(name: string): Proc;
   procs(options?: CallOptions): Promise<ProcInfo[]>;
@@ -174,7 +174,7 @@ export class Proc {
   private constructor();
   readonly topic: string;
   readonly name: string;
-  /** Makes it now. One that exists keeps its place, and takes the other options. */
+  /** Makes it now. One that exists keeps its place, and all of its other options are replaced. */
   create(options?: CallOptions): Promise<void>;
   /** Undefined: there are no logs, or another claim is open. */
   claim(options?: ClaimOptions): Promise<Claim | undefined>;
