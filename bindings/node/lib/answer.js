@@ -5,7 +5,7 @@ const { Writable, pipeline } = require('node:stream');
 const addon = require('./addon.js');
 const { Call } = require('./calls.js');
 const check = require('./check.js');
-const { toBody, toHeaders, toWays } = require('./message.js');
+const { checkStreams, toBody, toHeaders, toWays } = require('./message.js');
 const { RingStream } = require('./stream.js');
 
 const { RING_OP_RESPOND, RING_ERROR } = addon.constants;
@@ -62,9 +62,10 @@ class Answer extends Writable {
    */
   addStream(name, ways) {
     if (this.sent) throw check.invalid(`streams.${name}: the answer was sent`);
+    checkStreams(this.#added.size + (this.#added.has(name) ? 0 : 1));
     const added = {
       ways: toWays(name, ways),
-      stream: new RingStream(this.#calls, toWays(name, ways), false),
+      stream: new RingStream(this.#calls, name, toWays(name, ways), false),
     };
     this.#added.set(check.name('name', name), added);
     return added.stream;
@@ -83,6 +84,7 @@ class Answer extends Writable {
     const text = error instanceof Error ? error.message : String(error);
     const isOwn = typeof code === 'number' && Number.isInteger(code) && code >= 0 && code < CODES;
     this.#respond(RING_ERROR, text, { code: isOwn ? code : 0 }, () => {});
+    for (const { stream } of this.#added.values()) stream.destroy();
     this.destroy();
   }
 
@@ -163,18 +165,18 @@ class Answer extends Writable {
   #respond(flags, value, more, done) {
     this.sent = true;
     this.#onSent();
-    const call = new Call(() => done(), done, {
-      op: RING_OP_RESPOND,
-      flags,
-      read: () => undefined,
-    });
+    const operation = { op: RING_OP_RESPOND, flags, read: () => undefined };
+    const call = new Call(() => done(), done, operation, false);
     try {
       return this.#calls.begin(call, undefined, undefined, undefined, value, {
         target: this.#id,
         ...more,
       });
     } catch (error) {
-      done(/** @type {Error} */ (error)); // the node is closing, and has answered
+      const { code, message } = /** @type {import('./error.js').RingError} */ (error);
+      // The request is still open after an invalid response. A node that closes has answered it.
+      if (code === 'RING_INVALID' && flags === 0) this.#respond(RING_ERROR, message, {}, () => {});
+      done(/** @type {Error} */ (error));
       return 0n;
     }
   }

@@ -7,8 +7,9 @@ const abort = require('./abort.js');
 const addon = require('./addon.js');
 const check = require('./check.js');
 const { addReader, drain, removeReader } = require('./dispatch.js');
-const { RingError } = require('./error.js');
+const { RingError, cancelled } = require('./error.js');
 const { toCamel } = require('./json.js');
+const { attach, capture } = require('./origin.js');
 
 const { RING_OK, RING_IO, RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_EV_DONE } = addon.constants;
 const { RING_BACKUP_TAKE, RING_BACKUP_CHECK, RING_BACKUP_LIST, RING_REPLACE } = addon.constants;
@@ -25,6 +26,14 @@ const { RING_BACKUP_RESTORE, RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_RECOVER 
  */
 
 const COMMON = ['signal', 'onProgress'];
+const CALLS = {
+  [RING_BACKUP_TAKE]: 'backup to',
+  [RING_BACKUP_CHECK]: 'check of',
+  [RING_BACKUP_LIST]: 'listing of',
+  [RING_BACKUP_RESTORE]: 'restore of',
+  [RING_BACKUP_RESTORE_PARTITION]: 'restore of',
+  [RING_BACKUP_RECOVER]: 'recovery into',
+};
 
 /** @param {Handle} node @param {Path} file @param {BackupOptions} [options] */
 async function backup(node, file, options) {
@@ -93,20 +102,20 @@ function path(field, value) {
  */
 async function run(job, { signal, onProgress }) {
   if (onProgress !== undefined) check.callable('onProgress', onProgress);
-  if (signal !== undefined && check.signal('signal', signal).aborted) {
-    throw new RingError(RING_CANCELLED).causedBy(signal);
-  }
+  const call = `${CALLS[job.kind]} "${job.file ?? job.data}"`;
+  if (signal !== undefined && check.signal('signal', signal).aborted) throw cancelled(call, signal);
+  const origin = capture();
   const reader = { onWake() {} };
   const number = addReader(reader);
   const queue = addon.openQueue(undefined, number);
   let cancel = () => {};
   try {
-    if (!queue) throw new RingError(RING_IO);
+    if (!queue) throw new RingError(RING_IO, undefined, call);
     const id = start(queue, job);
     cancel = () => addon.cancelJob(queue, id);
     if (signal) abort.listen(signal, cancel);
     return await new Promise((resolve, reject) => {
-      const onEvent = listener({ signal, onProgress }, cancel, resolve, reject);
+      const onEvent = listener({ signal, onProgress }, origin, cancel, resolve, reject);
       reader.onWake = () => void drain(queue, onEvent);
     });
   } finally {
@@ -127,12 +136,13 @@ function start(queue, { kind, node, flags = 0, replication = 0, dirs = [], ...jo
 /**
  * Takes the events of a job. An error of `onProgress` cancels the job, and is its result.
  * @param {BackupOptions} options
+ * @param {import('./origin.js').Origin} origin
  * @param {() => void} cancel
  * @param {(result: unknown) => void} resolve
  * @param {(error: unknown) => void} reject
  * @returns {(record: import('./record.js').Record) => void}
  */
-function listener({ signal, onProgress }, cancel, resolve, reject) {
+function listener({ signal, onProgress }, origin, cancel, resolve, reject) {
   /** @type {{ error: unknown } | undefined} */
   let thrown;
   return (record) => {
@@ -151,7 +161,7 @@ function listener({ signal, onProgress }, cancel, resolve, reject) {
     } else {
       const error = new RingError(status, record.text());
       const isAborted = status === RING_CANCELLED || status === RING_OUTCOME_UNKNOWN;
-      reject(isAborted && signal?.aborted ? error.causedBy(signal) : error);
+      reject(attach(isAborted && signal?.aborted ? error.causedBy(signal) : error, origin));
     }
   };
 }

@@ -5,8 +5,10 @@
 const abort = require('./abort.js');
 const addon = require('./addon.js');
 const check = require('./check.js');
-const { RingError } = require('./error.js');
+const { describe, isNamed, nameOf } = require('./describe.js');
+const { RingError, cancelled } = require('./error.js');
 const { addReader, drain, removeReader } = require('./dispatch.js');
+const { attach, rejectAwaited, sample } = require('./origin.js');
 const { Record, numbers, ASKED } = require('./record.js');
 
 const { RING_OK, RING_CANCELLED, RING_INVALID, RING_OUTCOME_UNKNOWN, RING_HANDLER_ERROR } =
@@ -21,6 +23,8 @@ const {
   RING_EV_WRITABLE,
 } = addon.constants;
 const { words, floats, ids } = numbers;
+
+const OPTIONS = ['timeout', 'signal'];
 
 /** @typedef {import('./addon.js').Handle} Handle */
 /** @typedef {import('./stream.js').RingStream} RingStream */
@@ -38,6 +42,7 @@ const { words, floats, ids } = numbers;
  * @property {number} flags
  * @property {(record: Record) => any} read
  * @property {number} [answer]
+ * @property {string[]} [options] the names of its options, if it has more than `CallOptions`
  */
 /**
  * What most operations do without.
@@ -66,8 +71,10 @@ class Call {
    * @param {(value: any) => void} resolve
    * @param {(error: Error) => void} reject
    * @param {Operation} operation
+   * @param {boolean} [isAwaited] whether `resolve` and `reject` are those of a promise
    */
-  constructor(resolve, reject, operation) {
+  constructor(resolve, reject, operation, isAwaited = true) {
+    this.isAwaited = isAwaited;
     this.resolve = resolve;
     this.reject = reject;
     this.operation = operation;
@@ -79,6 +86,8 @@ class Call {
     this.cause = undefined;
     /** Told of events before the end. @type {((record: Record) => void) | undefined} */
     this.onEvent = undefined;
+    /** @type {import('./origin.js').Origin | undefined} */
+    this.origin = undefined;
   }
 
   /** @param {Record} record */
@@ -92,22 +101,26 @@ class Call {
     const error = errorOf(record);
     if (this.cause) error.cause = this.cause;
     const isAborted = status === RING_CANCELLED || status === RING_OUTCOME_UNKNOWN;
-    this.reject(isAborted && this.signal?.aborted ? error.causedBy(this.signal) : error);
+    if (isAborted && this.signal?.aborted) error.causedBy(this.signal);
+    if (this.isAwaited && !this.origin) this.resolve(rejectAwaited(error));
+    else this.reject(attach(error, this.origin));
   }
 }
 
 /**
  * What a failed operation came to.
  * @param {Record} record
+ * @param {string} [call] the call and its subject, for an event that has no text
  * @returns {RingError}
  */
-function errorOf(record) {
+function errorOf(record, call) {
   const status = record.status;
-  const error = new RingError(status, status === RING_INTERRUPTED ? undefined : record.text());
-  if (status === RING_HANDLER_ERROR) error.handlerCode = record.a;
-  if (status === RING_INTERRUPTED) error.resume = record.bytes();
-  if (status === RING_COMPACTED) error.first = record.b;
-  if (status === RING_CONFLICT) error.permits = record.a || undefined;
+  if (status === RING_INTERRUPTED)
+    return Object.assign(new RingError(status, undefined, call), { resume: record.bytes() });
+  const error = new RingError(status, record.text());
+  if (status === RING_HANDLER_ERROR) Object.assign(error, { handlerCode: record.a });
+  if (status === RING_COMPACTED) Object.assign(error, { first: record.b });
+  if (status === RING_CONFLICT && record.a !== 0) Object.assign(error, { permits: record.a });
   return error;
 }
 
@@ -162,7 +175,9 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
     );
   }
   if (status === RING_OK) return undefined;
-  return typeof status === 'string' ? new RingError(RING_INVALID, status) : new RingError(status);
+  const call = describe(operation.op, partition, key, more);
+  if (typeof status !== 'string') return new RingError(status, undefined, call);
+  return new RingError(RING_INVALID, status, isNamed(status) ? undefined : call);
 }
 
 class Calls {
@@ -203,7 +218,7 @@ class Calls {
   /** The node has ended, and no event comes any more. */
   forget() {
     removeReader(this.number);
-    for (const stream of this.#streams.values()) stream.destroy(new RingError(RING_CLOSED));
+    for (const stream of this.#streams.values()) stream.fail(RING_CLOSED);
   }
 
   /** The node is closing, or has halted: it renews nothing any more. */
@@ -257,7 +272,7 @@ class Calls {
   begin(call, options, partition, key, value, more) {
     const signal = options?.signal;
     if (signal !== undefined && check.signal('signal', signal).aborted) {
-      throw new RingError(RING_CANCELLED).causedBy(signal);
+      throw cancelled(describe(call.operation.op, partition, key, more), signal);
     }
     const timeout = options?.timeout;
     if (timeout !== undefined) check.milliseconds('timeout', timeout);
@@ -270,6 +285,7 @@ class Calls {
       throw error;
     }
     const id = ids[6];
+    if (call.isAwaited) call.origin ??= sample(this.begin);
     if (signal !== undefined) {
       call.signal = signal;
       call.onAbort = () => void addon.cancel(this.queue, id);
@@ -290,6 +306,8 @@ class Calls {
    */
   run(operation, options, partition, key, value, more) {
     return new Promise((resolve, reject) => {
+      if (options !== undefined)
+        check.lenientOptions(nameOf(operation.op), options, operation.options ?? OPTIONS);
       this.begin(new Call(resolve, reject, operation), options, partition, key, value, more);
     });
   }
@@ -310,7 +328,7 @@ class Calls {
     floats[3] = limit;
     const record = new Record();
     const status = addon.ask(this.queue, key, record.bodies);
-    if (status !== RING_OK) throw new RingError(status);
+    if (status !== RING_OK) throw new RingError(status, undefined, nameOf(operation.op));
     record.at = ASKED;
     return operation.read(record);
   }

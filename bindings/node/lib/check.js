@@ -4,6 +4,16 @@
 // the field.
 
 const { isUint8Array, isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
+const { warnOnce } = require('./warn.js');
+
+const NO_TTL = 'only `partition.put(key, value, { ttl })` sets a TTL';
+/** Options that change what a write means, so they are never ignored; each with its remedy. */
+const UNSUPPORTED = new Map([
+  ['ttl', NO_TTL],
+  ['EX', `${NO_TTL}, in milliseconds`],
+  ['PX', NO_TTL],
+  ['delay', 'no call can be delayed, and a record is delivered at once'],
+]);
 
 /**
  * @param {unknown} value
@@ -11,10 +21,15 @@ const { isUint8Array, isArrayBufferView, isAnyArrayBuffer } = require('node:util
  */
 function kindOf(value) {
   if (value === null) return 'null';
-  if (typeof value === 'object') return value.constructor?.name ?? 'an object';
+  if (typeof value === 'object') return value.constructor?.name || tagOf(value);
   return typeof value === 'function'
     ? 'a function'
     : `${typeof value} ${String(value).slice(0, 40)}`;
+}
+
+/** The name of a built-in type, or `Object`. @param {object} value */
+function tagOf(value) {
+  return Object.prototype.toString.call(value).slice('[object '.length, -1);
 }
 
 /**
@@ -99,7 +114,8 @@ function count(field, value, most = Number.MAX_SAFE_INTEGER) {
  * @returns {number}
  */
 function positive(field, value, most = 0xffffffff) {
-  if (value !== 0) return count(field, value, most);
+  if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= most)
+    return value;
   throw wrong(field, `an integer from 1 to ${most}`, value);
 }
 
@@ -123,7 +139,16 @@ function pairs(field, value) {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
     throw wrong(field, 'an object of strings', value);
   }
-  return Object.entries(value).map(([key, element]) => [key, text(`${field}.${key}`, element)]);
+  return entries(value).map(([key, element]) => [key, text(`${field}.${key}`, element)]);
+}
+
+/**
+ * The entries of an object, or the pairs of an iterable such as a `Map`.
+ * @param {any} value
+ * @returns {[name: string, value: any][]}
+ */
+function entries(value) {
+  return Symbol.iterator in Object(value) ? Array.from(value) : Object.entries(value);
 }
 
 /**
@@ -197,6 +222,7 @@ function expectation(value) {
   if (typeof value !== 'object' || value === null) throw wrong('expect', 'an object', value);
   if (!('revision' in value || 'value' in value || ('absent' in value && value.absent === true)))
     throw invalid('expect: { revision }, { value } or { absent: true } is wanted');
+  fields('a condition', 'expect', value, ['revision', 'value', 'absent']);
   return {
     expect: 'revision' in value ? count('expect.revision', value.revision) : 0,
     compare: 'value' in value ? bytes('expect.value', value.value) : undefined,
@@ -220,16 +246,63 @@ function options(value, known) {
   return value;
 }
 
+/**
+ * Options of a call that ignores unknown names with a warning.
+ * @param {string} call
+ * @param {unknown} value
+ * @param {readonly string[]} known
+ */
+function lenientOptions(call, value, known) {
+  if (value === undefined || value === null) return;
+  if (typeof value !== 'object' || Array.isArray(value)) throw wrong('options', 'an object', value);
+  if (tagOf(value) !== 'Object' || value instanceof AbortSignal)
+    warnOnce(`${call}: options should be a plain object; ${kindOf(value)} is ignored`);
+  fields(call, 'options', value, known);
+}
+
+/**
+ * Surplus arguments of a call without options. As a callback it gets values that are no options:
+ * an index from `map`, or a signal's name from `process.on`.
+ * @param {string} call
+ * @param {unknown[]} surplus
+ */
+function noOptions(call, [value]) {
+  if (typeof value === 'object' && value !== null && tagOf(value) === 'Object')
+    fields(call, 'options', value, []);
+}
+
+/**
+ * Rejects the unsupported fields of an object, and warns once of each other unknown one.
+ * @param {string} call
+ * @param {string} field
+ * @param {any} value
+ * @param {readonly string[]} known
+ */
+function fields(call, field, value, known) {
+  for (const key of Object.keys(value)) {
+    if (known.includes(key) || value[key] === undefined) continue;
+    const remedy = UNSUPPORTED.get(key);
+    if (remedy) throw invalid(`${field}.${key}: not supported by ${call}; ${remedy}`);
+    const others = known.length > 0 ? `known are ${known.join(', ')}` : 'the call has no options';
+    warnOnce(`${call}: ${field.replace(/\d+/, '')}.${key} is unknown and ignored; ${others}`);
+  }
+}
+
 exports.bytes = bytes;
 exports.callable = callable;
 exports.count = count;
+exports.entries = entries;
 exports.expectation = expectation;
+exports.fields = fields;
 exports.filled = filled;
 exports.flag = flag;
 exports.invalid = invalid;
+exports.kindOf = kindOf;
+exports.lenientOptions = lenientOptions;
 exports.member = member;
 exports.milliseconds = milliseconds;
 exports.name = name;
+exports.noOptions = noOptions;
 exports.options = options;
 exports.pairs = pairs;
 exports.positive = positive;

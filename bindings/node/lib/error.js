@@ -3,7 +3,7 @@
 
 const addon = require('./addon.js');
 
-const { RING_OUTCOME_UNKNOWN, RING_PANICKED } = addon.constants;
+const { RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_PANICKED } = addon.constants;
 
 /**
  * What a status means when the library gives no text with it.
@@ -14,7 +14,7 @@ const MEANINGS = {
   RING_CLOSED: 'the node is closed; nothing happened',
   RING_CANCELLED: 'cancelled; it did not happen',
   RING_TIMEOUT: 'the time was up; it did not happen',
-  RING_INVALID: 'an argument cannot be used; nothing happened',
+  RING_INVALID: 'an argument is malformed or exceeds a limit; nothing happened',
   RING_MISUSE: 'the request was answered before',
   RING_CONFLICT: 'the route has a handler on this node',
   RING_IO: 'the system refused a file, a socket or a thread',
@@ -24,30 +24,23 @@ const MEANINGS = {
   RING_NOT_HELD: 'the lease was released, or it is lost',
 };
 
-/** A call failed. `code` is the name of the status in ring.h. */
+/**
+ * A call failed. `code` is the name of the status in ring.h. The further fields of index.d.ts are
+ * assigned only to errors that have them.
+ */
 class RingError extends Error {
   /**
    * @param {number} status
    * @param {string} [text]
+   * @param {string} [call] the call and its subject, unless the text is the library's
    */
-  constructor(status, text) {
+  constructor(status, text, call) {
     const code = addon.statusName(status);
-    super(text || (MEANINGS[code] ?? code));
+    const cause = text || (MEANINGS[code] ?? code);
+    super(call ? `${call}: ${cause}` : cause);
     this.code = code;
     /** It may have happened, or may still happen. */
     this.outcomeUnknown = status === RING_OUTCOME_UNKNOWN || status === RING_PANICKED;
-    /** RING_HANDLER_ERROR: the handler's code. @type {number | undefined} */
-    this.handlerCode = undefined;
-    /** RING_INTERRUPTED: the key to scan again from (in reverse: to). @type {Buffer | undefined} */
-    this.resume = undefined;
-    /** RING_COMPACTED: changes before this revision are forgotten. @type {number | undefined} */
-    this.first = undefined;
-    /** RING_CONFLICT: how many permits the semaphore has. @type {number | undefined} */
-    this.permits = undefined;
-    /** RING_CONFLICT of a transaction: where. @type {string | undefined} */
-    this.partition = undefined;
-    /** Its key, or the first key of its range. @type {Buffer | undefined} */
-    this.key = undefined;
   }
 
   /**
@@ -61,6 +54,15 @@ class RingError extends Error {
   }
 }
 RingError.prototype.name = 'RingError';
+
+/**
+ * The error of a call that its signal ended before it had any effect.
+ * @param {string} call
+ * @param {AbortSignal} signal
+ */
+function cancelled(call, signal) {
+  return new RingError(RING_CANCELLED, undefined, call).causedBy(signal);
+}
 
 /** An error that a handler answers with: its code and its text reach the caller. */
 class HandlerError extends Error {
@@ -77,3 +79,4 @@ HandlerError.prototype.name = 'HandlerError';
 
 exports.RingError = RingError;
 exports.HandlerError = HandlerError;
+exports.cancelled = cancelled;

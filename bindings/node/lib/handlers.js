@@ -96,7 +96,7 @@ class Handlers {
     check.callable('handler', handler);
     if (what === undefined) {
       if (this.#rest)
-        throw new RingError(RING_CONFLICT, 'all other routes have a handler on this node');
+        throw new RingError(RING_CONFLICT, 'this node has one', 'handler of all other routes');
       this.#begin('');
       this.#rest = handler;
       return;
@@ -137,7 +137,7 @@ class Handlers {
     // It ends when it is cancelled, or with the node.
     const forget = () => {};
     const flags = route === '' ? RING_REST : 0;
-    const call = new Call(forget, forget, { op: RING_OP_HANDLE, flags, read: forget });
+    const call = new Call(forget, forget, { op: RING_OP_HANDLE, flags, read: forget }, false);
     this.#routes.set(
       route,
       this.#calls.begin(call, undefined, undefined, undefined, undefined, { route }),
@@ -195,6 +195,7 @@ class Handlers {
     try {
       const returned = handler(request, response);
       const value = await returned;
+      if (value === response) return; // from `source.pipe(response)`
       // A plain function that takes the response may still write to it, and so may who writes
       // already.
       const isLeft = response.isUsed || (returned === undefined && handler.length > 1);

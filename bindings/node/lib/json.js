@@ -35,5 +35,32 @@ function toCamel(json) {
   });
 }
 
+/**
+ * Lets `JSON.stringify` write the bigints of a result, as decimal strings. The method is not
+ * enumerable, so the result still prints and compares as plain data.
+ * @template T
+ * @param {T} result
+ * @returns {T}
+ */
+function withJson(result) {
+  if (typeof result !== 'object' || result === null) return result;
+  const values = Object.values(result);
+  values.forEach(withJson);
+  if (!values.some((value) => typeof value === 'bigint')) return result;
+  return Object.defineProperty(result, 'toJSON', {
+    value: toJSON,
+    configurable: true,
+    writable: true,
+  });
+}
+
+/** @this {object} */
+function toJSON() {
+  const plain = (/** @type {unknown} */ value) => (typeof value === 'bigint' ? `${value}` : value);
+  if (Array.isArray(this)) return this.map(plain);
+  return Object.fromEntries(Object.entries(this).map(([name, value]) => [name, plain(value)]));
+}
+
 exports.toCamel = toCamel;
 exports.toIds = toIds;
+exports.withJson = withJson;

@@ -6,10 +6,13 @@
 const { randomBytes } = require('node:crypto');
 const addon = require('./addon.js');
 const check = require('./check.js');
-const { RingError } = require('./error.js');
+const { describe } = require('./describe.js');
+const { RingError, cancelled } = require('./error.js');
+const { attach, sample } = require('./origin.js');
+const { checkWork, warnIfUnfinished } = require('./result.js');
 
-const { RING_OK, RING_CANCELLED, RING_TAKEN, RING_FENCED, RING_NOT_HELD } = addon.constants;
-const { RING_OP_ACQUIRE, RING_OP_RELEASE, RING_TRY } = addon.constants;
+const { RING_OK, RING_TAKEN, RING_FENCED, RING_NOT_HELD } = addon.constants;
+const { RING_OP_ACQUIRE, RING_OP_RELEASE, RING_TRY, RING_BY_HAND } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -25,6 +28,12 @@ const { RING_OP_ACQUIRE, RING_OP_RELEASE, RING_TRY } = addon.constants;
 
 const nothing = () => {};
 
+/**
+ * For the release of a lease that the caller no longer uses. `close()` waits for every call, and
+ * the library keeps trying a release after a short timeout.
+ */
+const BRIEFLY = { timeout: 500 };
+
 /** What the names of this process's holders have in common, and no others. */
 const START = randomBytes(8).toString('hex');
 let last = 0;
@@ -38,7 +47,7 @@ function newHolder(calls) {
 }
 
 /**
- * Waits for the turn of a holder. After an error that holder has nothing there.
+ * Waits for the turn of a holder. After an error the library releases what this call has taken.
  * @param {Calls} calls
  * @param {string} name
  * @param {string} holder
@@ -57,18 +66,21 @@ async function hold(calls, name, holder, { flags, permits, value }, options, rea
     answer: flags & RING_TRY ? RING_TAKEN : undefined,
     read: (/** @type {Record} */ record) => (record.status === RING_OK ? read(record) : undefined),
   };
-  const isLate = signal?.aborted;
-  try {
-    const more = { limit: permits, lease };
-    const held = await calls.run(operation, { timeout: wait, signal }, name, holder, value, more);
-    if (!signal?.aborted) return held;
-  } catch (error) {
-    if (isLate || !signal?.aborted) throw error;
+  const more = { limit: permits, lease };
+  const held = await calls
+    .run(operation, { timeout: wait, signal }, name, holder, value, more)
+    .catch((error) => {
+      if (!signal?.aborted || !(error instanceof RingError) || error.name === 'AbortError')
+        throw error;
+    });
+  // A named holder may have had its permit before this call, so only its caller may release it.
+  if (!signal?.aborted || (held && flags & RING_BY_HAND)) return held;
+  if (held) {
+    // The signal was aborted while the grant was on its way.
+    calls.leases.delete(holder);
+    giveBack(calls, name, holder, held.token, BRIEFLY).catch(nothing);
   }
-  // Nobody waits any more, perhaps since the moment in which its turn came: the next one has it.
-  calls.leases.delete(holder);
-  giveBack(calls, name, holder, 0).catch(nothing);
-  throw new RingError(RING_CANCELLED).causedBy(signal);
+  throw cancelled(describe(RING_OP_ACQUIRE, name), signal);
 }
 
 /**
@@ -81,8 +93,9 @@ async function hold(calls, name, holder, { flags, permits, value }, options, rea
  */
 function acquire(calls, name, want, options) {
   const holder = newHolder(calls);
+  const origin = sample(acquire);
   return hold(calls, name, holder, want, options, (record) => {
-    const lease = new Lease(calls, name, holder, record.a);
+    const lease = new Lease(calls, name, holder, record.a, origin);
     // Now: that it is lost may be the next event.
     calls.leases.set(holder, lease);
     return lease;
@@ -101,7 +114,7 @@ const RELEASE = {
  * @param {Calls} calls
  * @param {string} name
  * @param {string} holder
- * @param {number} token 0: whatever it has
+ * @param {number} token
  * @param {CallOptions} [options]
  * @returns {Promise<boolean>} false: it had nothing there
  */
@@ -112,6 +125,7 @@ function giveBack(calls, name, holder, token, options) {
 /** A permit, a lock or a leadership that this node holds and renews until it is released. */
 class Lease {
   #calls;
+  #origin;
   #lost = new AbortController();
   /** @type {Promise<boolean> | undefined} */
   #released = undefined;
@@ -121,9 +135,11 @@ class Lease {
    * @param {string} name
    * @param {string} holder
    * @param {number} token
+   * @param {import('./origin.js').Origin | undefined} origin where it was acquired
    */
-  constructor(calls, name, holder, token) {
+  constructor(calls, name, holder, token, origin) {
     this.#calls = calls;
+    this.#origin = origin;
     /** What is held. */
     this.name = name;
     /** The name that this node gave to its holder. */
@@ -148,17 +164,20 @@ class Lease {
 
   /**
    * Gives it back. To release it twice is to release it once.
+   * @param {unknown[]} surplus
    * @returns {Promise<boolean>} false: it was lost before
    */
-  release() {
+  release(...surplus) {
+    check.noOptions('lease.release', surplus);
     this.#released ??= this.#release();
     return this.#released;
   }
 
-  async #release() {
+  /** @param {CallOptions} [options] */
+  async #release(options) {
     this.#calls.leases.delete(this.holder);
     try {
-      return await giveBack(this.#calls, this.name, this.holder, this.token);
+      return await giveBack(this.#calls, this.name, this.holder, this.token, options);
     } catch (error) {
       if (/** @type {RingError} */ (error).code === addon.statusName(RING_FENCED)) return false;
       throw error;
@@ -174,10 +193,12 @@ class Lease {
    * Runs a function under it, and gives it back. Rejects as soon as it is lost.
    * @template T
    * @param {(lease: Lease) => T | Promise<T>} work
+   * @param {unknown[]} surplus
    * @returns {Promise<T>}
    */
-  async run(work) {
-    check.callable('work', work);
+  async run(work, ...surplus) {
+    checkWork(work);
+    check.noOptions('lease.run', surplus);
     this.#mustBeHeld();
     const { signal } = this;
     const lost = new Promise((_, reject) => {
@@ -190,9 +211,11 @@ class Lease {
       const result = await Promise.race([begin(), lost]);
       // The event that tells the loss may still wait. Work may also have released it by itself.
       if (!this.#released) this.#mustBeHeld();
+      warnIfUnfinished('run under a lease', result);
       return result;
     } finally {
       addon.hold(-1);
+      if (signal.aborted) this.#released ??= this.#release(BRIEFLY);
       const released = this.release().catch(nothing);
       if (!signal.aborted) await released;
     }
@@ -201,7 +224,7 @@ class Lease {
   #mustBeHeld() {
     if (this.isHeld) return;
     if (!this.#released) this.lose();
-    throw this.signal.reason ?? new RingError(RING_NOT_HELD);
+    throw this.signal.reason ?? new RingError(RING_NOT_HELD, undefined, `lease of "${this.name}"`);
   }
 
   /** A transaction has given it back. That is no loss. */
@@ -213,7 +236,9 @@ class Lease {
   /** Another can have it soon, or has it. */
   lose() {
     this.#calls.leases.delete(this.holder);
-    this.#lost.abort(new RingError(RING_NOT_HELD, 'the lease is lost: another can have it now'));
+    const text = 'the lease is lost: another can have it now';
+    const error = new RingError(RING_NOT_HELD, text, `lease of "${this.name}"`);
+    this.#lost.abort(attach(error, this.#origin));
   }
 }
 

@@ -86,6 +86,16 @@ function rangeOf({ gte, gt, lte, lt }) {
 }
 
 /**
+ * The options of a scan. It has no limit of 0, and takes an empty end for that of the partition.
+ * @param {Range} range
+ * @param {number | undefined} limit
+ */
+function toScan({ from, to }, limit) {
+  const isEmpty = limit === 0 || (to !== undefined && Buffer.compare(from, to) >= 0);
+  return isEmpty ? { from: FIRST, to: FIRST } : { from, to, limit };
+}
+
+/**
  * @param {Range} range
  * @param {Buffer} key
  * @returns {boolean}
@@ -140,16 +150,8 @@ function define() {
     #begin() {
       if (!this.#scan) {
         const { reverse, limit, signal } = this.#options;
-        const { from, to } = this.#scanned;
-        // An end that is empty would be the partition's.
-        const isEmpty = to !== undefined && Buffer.compare(from, to) >= 0;
-        const range = isEmpty ? { from: FIRST, to: FIRST } : { from, to };
-        this.#scan = this.#partition.scan({
-          ...range,
-          reverse,
-          signal,
-          limit: limit < 0 ? 0 : limit - this.count,
-        });
+        const left = limit < 0 ? undefined : limit - this.count;
+        this.#scan = this.#partition.scan({ ...toScan(this.#scanned, left), reverse, signal });
         this.#scan.begin();
       }
       return this.#scan;
@@ -335,11 +337,8 @@ function define() {
     _clear(options) {
       const { reverse, limit } = options;
       return this.#write(async () => {
-        const scan = this.#partition.scan({
-          ...rangeOf(options),
-          reverse,
-          limit: Math.max(limit, 0),
-        });
+        const range = toScan(rangeOf(options), limit < 0 ? undefined : limit);
+        const scan = this.#partition.scan({ ...range, reverse });
         /** @type {import('./partition.js').Change[]} */
         let changes = [];
         for await (const { key } of scan) {

@@ -4,6 +4,7 @@
 
 const { isArrayBufferView, isAnyArrayBuffer } = require('node:util/types');
 const check = require('./check.js');
+const { toJson } = require('./encode.js');
 
 /** One entry of a topic. */
 class Log {
@@ -37,23 +38,7 @@ function toBody(body) {
   if (typeof body === 'string' || isArrayBufferView(body) || isAnyArrayBuffer(body))
     return check.bytes('body', body);
   if (body instanceof Log) return body.body;
-  let json;
-  try {
-    json = body instanceof Promise ? undefined : JSON.stringify(body);
-  } catch (error) {
-    throw check.invalid(`body: ${error}`);
-  }
-  if (json === undefined) throw check.wrong('body', 'bytes, a string or a JSON value', body);
-  return json;
-}
-
-/**
- * What a processor's handler has returned: nothing, one body, or an array of them.
- * @param {unknown} output
- */
-function toBodies(output) {
-  if (output === undefined || output === null) return [];
-  return Array.isArray(output) ? Array.from(output, toBody) : [toBody(output)];
+  return toJson(body);
 }
 
 /**
@@ -63,6 +48,7 @@ function toBodies(output) {
 function flattenLogs(logs) {
   return [logs].flat().flatMap((/** @type {any} */ log) => {
     if (typeof log !== 'object' || log === null) throw check.wrong('logs', '{ topic, body }', log);
+    check.fields('commit', 'logs', log, ['topic', 'body']);
     return [check.name('topic', log.topic), toBody(log.body)];
   });
 }
@@ -79,5 +65,4 @@ function idsOf(record) {
 exports.Log = Log;
 exports.flattenLogs = flattenLogs;
 exports.idsOf = idsOf;
-exports.toBodies = toBodies;
 exports.toBody = toBody;

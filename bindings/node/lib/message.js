@@ -3,8 +3,10 @@
 // What requests and responses have in common: headers, a body, named streams.
 
 const { Readable } = require('node:stream');
+const { isAnyArrayBuffer, isGeneratorObject } = require('node:util/types');
 const addon = require('./addon.js');
 const check = require('./check.js');
+const { toJson } = require('./encode.js');
 const { RingStream } = require('./stream.js');
 
 const { RING_UP, RING_DOWN } = addon.constants;
@@ -16,6 +18,9 @@ const { RING_FIELD_HEADER, RING_FIELD_STREAM } = addon.constants;
 
 /** The name of the stream that carries a body which is not sent whole. */
 const BODY = 'body';
+
+/** The most streams of one request or response. */
+const STREAMS_MAX = 64;
 
 /** Numbers of events are in the byte order of the machine. */
 const IS_LITTLE = new Uint8Array(new Uint32Array([1]).buffer)[0] === 1;
@@ -80,9 +85,10 @@ class Message {
         const name = 4 + readNumber(value, 0);
         this.rawHeaders.push([value.toString('utf8', 4, name), value.subarray(name)]);
       } else if (kind === RING_FIELD_STREAM) {
-        const stream = new RingStream(calls, readNumber(value, 8), isCaller);
+        const name = value.toString('utf8', 12);
+        const stream = new RingStream(calls, name, readNumber(value, 8), isCaller);
         stream.open(readId(value, 0));
-        this.streams[value.toString('utf8', 12)] = stream;
+        this.streams[name] = stream;
       } else {
         onField?.(kind, value);
       }
@@ -131,8 +137,8 @@ class Message {
 }
 
 /**
- * A body to send: text and bytes as they are, a stream as a stream, nothing as nothing, all else as
- * JSON.
+ * A body to send: text and bytes as they are, a stream or a generator as a stream, nothing as
+ * nothing, all else as JSON.
  * @param {unknown} value
  * @returns {{ whole?: string | Uint8Array, source?: AsyncIterable<any> }}
  */
@@ -140,13 +146,17 @@ function toBody(value) {
   if (value === undefined || value === null) return {};
   if (typeof value === 'string') return { whole: value };
   if (typeof value === 'object') {
-    if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer)
+    if (ArrayBuffer.isView(value) || isAnyArrayBuffer(value))
       return { whole: check.bytes('body', value) };
     if (Symbol.asyncIterator in value) return { source: /** @type {AsyncIterable<any>} */ (value) };
+    if (isGeneratorObject(value)) return { source: toAsync(value) };
   }
-  const json = JSON.stringify(value);
-  if (json === undefined) throw check.wrong('body', 'bytes, text, a stream or a JSON value', value);
-  return { whole: json };
+  return { whole: toJson(value) };
+}
+
+/** @param {Iterable<unknown>} chunks */
+async function* toAsync(chunks) {
+  yield* chunks;
 }
 
 /**
@@ -158,8 +168,7 @@ function toHeaders(headers) {
   if (headers === undefined) return undefined;
   if (typeof headers !== 'object' || headers === null)
     throw check.wrong('headers', 'an object', headers);
-  const pairs = Array.isArray(headers) ? headers : Object.entries(headers);
-  return pairs.flatMap(([name, value]) => [
+  return check.entries(headers).flatMap(([name, value]) => [
     check.text('headers', name),
     check.bytes(`headers.${name}`, value),
   ]);
@@ -179,8 +188,15 @@ function toWays(name, ways) {
   return known;
 }
 
+/** @param {number} count the streams of a request or a response */
+function checkStreams(count) {
+  if (count > STREAMS_MAX)
+    throw check.invalid(`streams: a message has at most ${STREAMS_MAX}, not ${count}`);
+}
+
 exports.BODY = BODY;
 exports.Message = Message;
+exports.checkStreams = checkStreams;
 exports.readFields = readFields;
 exports.readId = readId;
 exports.toBody = toBody;

@@ -6,18 +6,19 @@ const { backup } = require('./backup.js');
 const { Call, Calls } = require('./calls.js');
 const check = require('./check.js');
 const { safely } = require('./dispatch.js');
-const { RingError } = require('./error.js');
+const { RingError, cancelled } = require('./error.js');
 const { toEvent } = require('./events.js');
 const { Handlers } = require('./handlers.js');
-const { toIds } = require('./json.js');
+const { toIds, withJson } = require('./json.js');
 const { LEVELS, read: readOptions } = require('./options.js');
+const { attach, capture } = require('./origin.js');
 const { Partition } = require('./partition.js');
 const { fire, request } = require('./requests.js');
 const { CONTENDED, Election, Lock, Semaphore } = require('./semaphore.js');
 const { Topics } = require('./topics.js');
 const { Transaction } = require('./transaction.js');
 
-const { RING_OK, RING_CANCELLED, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
+const { RING_OK, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
 const {
   RING_OP_OWNERS,
   RING_OP_MEMBERS,
@@ -77,16 +78,15 @@ const SET_REPLICATION = { op: RING_OP_SET_REPLICATION, flags: 0, read: nothing }
 
 /** @param {Record} record */
 function readMembers(record) {
-  return JSON.parse(toIds(record.text())).map((/** @type {any} */ member) => ({
-    ...member,
-    id: BigInt(member.id),
-  }));
+  return JSON.parse(toIds(record.text())).map((/** @type {any} */ member) =>
+    withJson({ ...member, id: BigInt(member.id) }),
+  );
 }
 
 /** @param {Record} record */
 function readStatus(record) {
   const { log_bytes: logBytes, uptime, groups, ...status } = JSON.parse(toIds(record.text()));
-  return {
+  return withJson({
     ...status,
     member: BigInt(status.member),
     boot: BigInt(status.boot),
@@ -99,7 +99,7 @@ function readStatus(record) {
       replica: BigInt(group.replica),
       leader: group.leader === null ? undefined : BigInt(group.leader),
     })),
-  };
+  });
 }
 
 /**
@@ -108,10 +108,11 @@ function readStatus(record) {
  * @returns {Promise<RingNode>}
  */
 function open(given) {
+  const origin = capture();
   return new Promise((resolve, reject) => {
     const options = readOptions(given);
     const signal = options.signal;
-    if (signal?.aborted) throw new RingError(RING_CANCELLED).causedBy(signal);
+    if (signal?.aborted) throw cancelled('open', signal);
     const calls = new Calls(options.name, options.timeout);
     const node = new RingNode(calls, options.onGathering);
     const { numbers, texts, members, join, tags, log } = options;
@@ -127,7 +128,7 @@ function open(given) {
       addon.abandonNode(queue);
       calls.forget();
       addon.hold(-1);
-      reject(new RingError(RING_CANCELLED).causedBy(/** @type {AbortSignal} */ (signal)));
+      reject(attach(cancelled('open', /** @type {AbortSignal} */ (signal)), origin));
     };
     signal?.addEventListener('abort', onAbort, { once: true });
     calls.reader.onLine = (level, line, lost) => {
@@ -150,7 +151,8 @@ function open(given) {
         calls.forget();
         addon.hold(-1);
         const [status, text] = failure;
-        reject(status === RING_INVALID ? check.invalid(text) : new RingError(status, text));
+        const error = status === RING_INVALID ? check.invalid(text) : new RingError(status, text);
+        reject(attach(error, origin));
       };
       addon.freeNode(queue);
     };
@@ -238,14 +240,17 @@ class RingNode extends Topics {
   /**
    * Leaves the cluster: what this member holds moves to others first. Resolves when it holds
    * nothing.
+   * @param {unknown[]} surplus
    */
-  async leave() {
+  async leave(...surplus) {
+    check.noOptions('node.leave', surplus);
+    const origin = capture();
     addon.hold(1);
     try {
       const left = new Promise((resolve, reject) => this.#leaving.push({ resolve, reject }));
       left.catch(nothing); // the request to leave may fail first
       await this.#tellToLeave(0n, 0, undefined);
-      await left;
+      await left.catch((error) => Promise.reject(attach(error, origin)));
     } finally {
       addon.hold(-1);
     }
@@ -316,7 +321,7 @@ class RingNode extends Topics {
    * @returns {bigint | undefined}
    */
   owner(key) {
-    return this.owners(key, 1)[0];
+    return this.#calls.ask(OWNERS, check.bytes('key', key), 1)[0];
   }
 
   /**
@@ -326,7 +331,8 @@ class RingNode extends Topics {
    * @returns {bigint[]}
    */
   owners(key, count) {
-    return this.#calls.ask(OWNERS, check.bytes('key', key), check.positive('count', count));
+    const all = this.#calls.ask(OWNERS, check.bytes('key', key), check.positive('count', count));
+    return withJson(all);
   }
 
   /**
@@ -386,8 +392,9 @@ class RingNode extends Topics {
     );
   }
 
-  /** @param {string} name */
-  partition(name) {
+  /** @param {string} name @param {unknown[]} surplus */
+  partition(name, ...surplus) {
+    check.noOptions('node.partition', surplus);
     return new Partition(this.#calls, name);
   }
 
@@ -415,18 +422,22 @@ class RingNode extends Topics {
    * A semaphore. With a number of permits it is made when it is first used.
    * @param {string} name one that begins with `{partition}` lives beside that partition
    * @param {number} [permits]
+   * @param {unknown[]} surplus
    */
-  semaphore(name, permits) {
+  semaphore(name, permits, ...surplus) {
+    check.noOptions('node.semaphore', surplus);
     return new Semaphore(this.#calls, name, permits);
   }
 
-  /** @param {string} name */
-  lock(name) {
+  /** @param {string} name @param {unknown[]} surplus */
+  lock(name, ...surplus) {
+    check.noOptions('node.lock', surplus);
     return new Lock(this.#calls, name);
   }
 
-  /** @param {string} name */
-  election(name) {
+  /** @param {string} name @param {unknown[]} surplus */
+  election(name, ...surplus) {
+    check.noOptions('node.election', surplus);
     return new Election(this.#calls, name);
   }
 
@@ -475,9 +486,11 @@ class RingNode extends Topics {
    * Adds a handler: for a route, for requests whose fields match a pattern, or for the rest.
    * @param {string | Pattern | Handler} what
    * @param {Handler} [handler]
+   * @param {unknown[]} surplus
    * @returns {this}
    */
-  handle(what, handler) {
+  handle(what, handler, ...surplus) {
+    check.noOptions('node.handle', typeof what === 'function' ? [handler] : surplus);
     if (typeof what === 'function') this.#handlers.add(undefined, /** @type {Handler} */ (what));
     else this.#handlers.add(what, /** @type {Handler} */ (handler));
     return this;
@@ -517,25 +530,30 @@ class RingNode extends Topics {
    * @returns {Promise<void>}
    */
   close(options) {
-    this.#closed ??= this.#close(options);
-    return this.#closed;
+    if (this.#closed) return this.#closed;
+    try {
+      // A wrong option must not become the result of every later call.
+      const { timeout = -1 } = check.options(options, ['timeout']);
+      if (timeout !== -1) check.milliseconds('timeout', timeout);
+      return (this.#closed = this.#close(timeout));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   [Symbol.asyncDispose]() {
     return this.close();
   }
 
-  /** @param {{ timeout?: number }} [options] */
-  async #close(options) {
+  /** @param {number} timeout -1: none */
+  async #close(timeout) {
     const calls = this.#calls;
-    const { timeout = -1 } = check.options(options, ['timeout']);
-    if (timeout !== -1) check.milliseconds('timeout', timeout);
     const closed = new Promise((resolve) => (this.#onClosed = resolve));
     for (const end of calls.consumers) end(GIVE_BACK_TIME);
     const status = addon.closeNode(calls.queue, timeout);
     if (status !== RING_OK) {
       this.#closed = undefined;
-      throw new RingError(status);
+      throw new RingError(status, undefined, 'close');
     }
     this.unref();
     addon.hold(1);
@@ -548,10 +566,10 @@ class RingNode extends Topics {
     });
     calls.forget();
     addon.hold(-1);
-    for (const { reject } of this.#leaving) reject(new RingError(RING_CLOSED));
+    for (const { reject } of this.#leaving) reject(new RingError(RING_CLOSED, undefined, 'leave'));
     safely(() => this.emit('close'));
     if (how !== RING_OK)
-      throw new RingError(how, 'a disk does not answer: its directory stays locked');
+      throw new RingError(how, 'a disk does not answer: its directory stays locked', 'close');
   }
 
   /** The node is up and about to be handed out: its events wait until that has been done. */
@@ -571,7 +589,7 @@ class RingNode extends Topics {
     }
     const told = toEvent(record);
     if (!told) return;
-    const [name, event] = told;
+    const [name, event] = withJson(told);
     if (name === 'gathering') safely(() => this.#onGathering?.(/** @type {object} */ (event)));
     if (name === 'halt') this.#calls.loseLeases();
     if (name === 'leaseLost') {
@@ -581,7 +599,8 @@ class RingNode extends Topics {
     if (name === 'left') this.#leaving.splice(0).forEach(({ resolve }) => resolve());
     if (name === 'stays') {
       const { reason } = /** @type {{ reason: string }} */ (event);
-      this.#leaving.splice(0).forEach(({ reject }) => reject(new RingError(RING_INVALID, reason)));
+      for (const { reject } of this.#leaving.splice(0))
+        reject(new RingError(RING_INVALID, reason, 'leave'));
     }
     if (this.#early) this.#early.push(told);
     else safely(() => this.emit(name, event));

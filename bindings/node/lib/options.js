@@ -21,6 +21,14 @@ function level(field, value) {
   throw check.wrong(field, `one of ${LEVELS.join(', ')}`, value);
 }
 
+/**
+ * @param {string} field
+ * @param {unknown} value one address, or an array of them
+ */
+function addresses(field, value) {
+  return typeof value === 'string' ? [check.filled(field, value)] : check.texts(field, value);
+}
+
 const upTo65535 = (/** @type {string} */ field, /** @type {unknown} */ value) =>
   check.positive(field, value, 0xffff);
 
@@ -115,7 +123,7 @@ function read(given) {
     members: (of('members', check.pairs) ?? []).map((/** @type {string[]} */ pair) =>
       pair.join('='),
     ),
-    join: /** @type {string[]} */ (of('join', check.texts) ?? []),
+    join: /** @type {string[]} */ (of('join', addresses) ?? []),
     tags: /** @type {string[]} */ ((of('tags', check.pairs) ?? []).flat()),
     log: log.write,
     signal: /** @type {AbortSignal | undefined} */ (of('signal', check.signal)),

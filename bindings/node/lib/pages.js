@@ -7,11 +7,13 @@
 const abort = require('./abort.js');
 const addon = require('./addon.js');
 const check = require('./check.js');
-const { errorOf } = require('./calls.js');
+const { errorOf, submit } = require('./calls.js');
+const { describe } = require('./describe.js');
 const { addReader, drain, removeReader, EVENTS } = require('./dispatch.js');
-const { RingError } = require('./error.js');
+const { RingError, cancelled } = require('./error.js');
+const { attach, capture } = require('./origin.js');
 
-const { RING_OK, RING_IO, RING_CANCELLED, RING_EV_DONE } = addon.constants;
+const { RING_OK, RING_IO, RING_EV_DONE } = addon.constants;
 const { RING_EV_ITEM, RING_EV_STALENESS, RING_EV_WATCHING, RING_EV_CHANGED, RING_EV_REMOVED } =
   addon.constants;
 const { RING_EV_ELECTED } = addon.constants;
@@ -19,7 +21,10 @@ const { RING_EV_ELECTED } = addon.constants;
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./record.js').Record} Record */
 /** @typedef {import('./addon.js').Handle} Handle */
-/** @typedef {(queue: Handle) => RingError | undefined} Submit */
+/**
+ * An operation that has not begun. `call` names it and its subject in errors.
+ * @typedef {{ call: string, submit: (queue: Handle) => RingError | undefined }} Source
+ */
 
 /** Milliseconds. A scan's state is let go when no page of it was asked for in 30 s. */
 const AHEAD = 10_000;
@@ -29,7 +34,8 @@ const AHEAD = 10_000;
  * @template T
  */
 class Pages {
-  #submit;
+  #source;
+  #origin = capture(this.constructor);
   #signal;
   #number = 0;
   /** @type {Handle | undefined} */
@@ -58,12 +64,12 @@ class Pages {
   /**
    * @param {Calls} calls
    * @param {AbortSignal | undefined} signal
-   * @param {Submit} submit
+   * @param {Source} source
    */
-  constructor(calls, signal, submit) {
+  constructor(calls, signal, source) {
     this.calls = calls;
     this.#signal = signal === undefined ? undefined : check.signal('signal', signal);
-    this.#submit = submit;
+    this.#source = source;
   }
 
   /**
@@ -86,7 +92,8 @@ class Pages {
     }
     this.#number = addReader({ onWake: () => this.#onWake() });
     this.#queue = addon.openQueue(this.calls.queue, this.#number);
-    const error = this.#queue ? this.#submit(this.#queue) : new RingError(RING_IO);
+    const { call, submit } = this.#source;
+    const error = this.#queue ? submit(this.#queue) : new RingError(RING_IO, undefined, call);
     if (error) this.#end(error);
     else if (signal) abort.listen(signal, this.#onAbort);
   }
@@ -177,7 +184,7 @@ class Pages {
    * @returns {Error | undefined} why it failed
    */
   onEnd(record) {
-    return record.status === RING_OK ? undefined : errorOf(record);
+    return record.status === RING_OK ? undefined : errorOf(record, this.#source.call);
   }
 
   #onWake() {
@@ -201,14 +208,14 @@ class Pages {
 
   #onAbort = () => {
     this.#items = [];
-    this.#end(new RingError(RING_CANCELLED).causedBy(/** @type {AbortSignal} */ (this.#signal)));
+    this.#end(cancelled(this.#source.call, /** @type {AbortSignal} */ (this.#signal)));
   };
 
   /** @param {Error | undefined} error */
   #end(error) {
     if (this.#state === 'ended') return;
     this.#state = 'ended';
-    this.#error = error;
+    this.#error = error && attach(error, this.#origin);
     if (this.#signal) abort.forget(this.#signal, this.#onAbort);
     clearInterval(this.#timer);
     if (this.#queue) addon.freeQueue(this.#queue);
@@ -217,6 +224,22 @@ class Pages {
     this.#onBegun();
     this.#wake();
   }
+}
+
+/**
+ * @param {import('./calls.js').Operation} operation
+ * @param {number | undefined} timeout
+ * @param {string} name of the partition, topic or election
+ * @param {string | Uint8Array} [key]
+ * @param {string | Uint8Array} [value]
+ * @param {import('./calls.js').More} [more]
+ * @returns {Source}
+ */
+function sourceOf(operation, timeout, name, key, value, more) {
+  return {
+    call: describe(operation.op, name),
+    submit: (queue) => submit(queue, operation, 0, timeout, name, key, value, more),
+  };
 }
 
 /** @typedef {{ key: Buffer, value: Buffer, revision: number }} Item */
@@ -319,4 +342,5 @@ exports.Observer = Observer;
 exports.Pages = Pages;
 exports.Scan = Scan;
 exports.Watch = Watch;
+exports.sourceOf = sourceOf;
 exports.stalenessOf = stalenessOf;

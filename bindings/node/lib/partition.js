@@ -4,9 +4,8 @@
 const addon = require('./addon.js');
 const { restorePartition } = require('./backup.js');
 const check = require('./check.js');
-const { submit } = require('./calls.js');
-const { Scan, Watch, stalenessOf } = require('./pages.js');
-const { toIds } = require('./json.js');
+const { Scan, Watch, sourceOf, stalenessOf } = require('./pages.js');
+const { toIds, withJson } = require('./json.js');
 const { request } = require('./requests.js');
 
 const { RING_NOT_FOUND, RING_CONFLICT, RING_OK } = addon.constants;
@@ -47,7 +46,12 @@ const GET_LOCAL = {
   read: (record) => ({ ...GET.read(record), staleness: stalenessOf(record.bId) }),
 };
 /** @type {Operation} */
-const PUT = { op: RING_OP_PUT, flags: 0, read: revisionOf };
+const PUT = {
+  op: RING_OP_PUT,
+  flags: 0,
+  read: revisionOf,
+  options: ['ttl', 'whileUp', 'timeout', 'signal'],
+};
 const PUT_WHILE_UP = { ...PUT, flags: RING_WHILE_UP << 16 };
 /** @type {Operation} */
 const DELETE = { op: RING_OP_DELETE, flags: 0, read: (record) => record.b === 1 };
@@ -64,14 +68,15 @@ const INFO = {
       replicas,
       ...info
     } = JSON.parse(toIds(record.text()));
-    return {
+    return withJson({
       ...info,
       appliedTerm,
       replicas: replicas.map(BigInt),
       leader: leader === null ? undefined : BigInt(leader),
-    };
+    });
   },
 };
+const CHANGE = ['type', 'key', 'value'];
 const compared = (/** @type {Record} */ record) => ({
   swapped: record.status === RING_OK,
   revision: record.a,
@@ -167,6 +172,7 @@ class Partition {
     const flat = changes.flatMap((change, place) => {
       const field = `changes[${place}]`;
       const key = check.bytes(`${field}.key`, change?.key);
+      check.fields('batch', field, change, CHANGE);
       if (change.type === 'put') return [key, check.bytes(`${field}.value`, change.value)];
       if (change.type === 'delete') return [key, undefined];
       throw check.wrong(`${field}.type`, "'put' or 'delete'", /** @type {any} */ (change).type);
@@ -180,15 +186,12 @@ class Partition {
    */
   scan(options) {
     const known = ['timeout', 'signal', 'prefix', 'from', 'to', 'reverse', 'limit', 'local'];
-    const { reverse = false, limit = 0, local = false, ...range } = check.options(options, known);
+    const { reverse = false, limit, local = false, ...range } = check.options(options, known);
+    if (limit !== undefined) check.positive('limit', limit, Number.MAX_SAFE_INTEGER);
     const flags =
       (check.flag('reverse', reverse) ? RING_REVERSE : 0) |
       (check.flag('local', local) ? RING_LOCAL : 0);
-    return new Scan(
-      this.#calls,
-      range.signal,
-      this.#ranged(RING_OP_SCAN, flags, range, { limit: check.count('limit', limit) }),
-    );
+    return new Scan(this.#calls, range.signal, this.#ranged(RING_OP_SCAN, flags, range, { limit }));
   }
 
   /**
@@ -214,7 +217,7 @@ class Partition {
    * @param {number} flags
    * @param {RangeOptions} range
    * @param {import('./calls.js').More} more
-   * @returns {import('./pages.js').Submit}
+   * @returns {import('./pages.js').Source}
    */
   #ranged(op, flags, { prefix, from = '', to = '', timeout }, more) {
     if (prefix !== undefined && (from !== '' || to !== '')) {
@@ -227,7 +230,7 @@ class Partition {
       flags: flags | (prefix === undefined ? 0 : RING_PREFIX),
       read: () => undefined,
     };
-    return (queue) => submit(queue, operation, 0, timeout, this.name, key, end, more);
+    return sourceOf(operation, timeout, this.name, key, end, more);
   }
 
   /**
@@ -262,6 +265,8 @@ class Partition {
    * @param {object} [options] as abstract-level has them
    */
   level(options) {
+    // The names are those of abstract-level and its plugins.
+    check.options(options, Object.keys(options ?? {}));
     return require('./level.js').open(this, options);
   }
 }

@@ -4,13 +4,15 @@
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
-const { RingError } = require('./error.js');
+const { describe } = require('./describe.js');
+const { RingError, cancelled } = require('./error.js');
 const { toCamel } = require('./json.js');
 const { Log, flattenLogs, idsOf } = require('./log.js');
 const { readId } = require('./message.js');
+const { OFFSET, flattenProc, merge } = require('./rules.js');
+const { warnOnce } = require('./warn.js');
 
-const { RING_OK, RING_CANCELLED, RING_NOT_FOUND, RING_OP_CLAIM, RING_SKIP_DISABLED } = constants;
-const { RING_PROC_EXISTING, RING_PROC_CONTINUE } = constants;
+const { RING_OK, RING_NOT_FOUND, RING_OP_CLAIM, RING_SKIP_DISABLED } = constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -32,7 +34,6 @@ const DESTROY = { op: constants.RING_OP_PROC_DESTROY, flags: 0, read: nothing };
 const PROCS = { op: constants.RING_OP_PROCS, flags: 0, read: infoOf };
 const WAIT = { op: constants.RING_OP_WAIT_FOR_PROCS, flags: 0, read: nothing };
 
-const PROC_OPTIONS = ['offset', 'maxReclaims', 'reclaimTimeout', 'onMaxReclaims', 'deadLetter'];
 /** Codes of errors that come of an outage or of load. */
 const PASSING = ['RING_AGAIN', 'RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN', 'RING_LOCKED'];
 /** Bytes of a number in a claim. */
@@ -43,6 +44,10 @@ const WITHOUT_END = (1n << 64n) - 1n;
 class Proc {
   #calls;
   #fields;
+  /** @type {ProcOptions} */
+  #given;
+  /** Whether the stored proc may still lack some of the given options. */
+  #isPending;
 
   /**
    * @param {Calls} calls
@@ -53,6 +58,8 @@ class Proc {
   constructor(calls, topic, name, options) {
     this.#calls = calls;
     this.#fields = flattenProc(topic, check.name('name', name), options);
+    this.#given = { ...options };
+    this.#isPending = Object.values(this.#given).some((value) => value !== undefined);
     this.topic = topic;
     this.name = name;
   }
@@ -66,8 +73,15 @@ class Proc {
   static async available(calls, procs, options) {
     if (!Array.isArray(procs) || !procs.every((proc) => proc instanceof Proc))
       throw check.wrong('procs', 'an array of Procs', procs);
-    const fields = procs.flatMap((proc) => proc.#fields);
-    return claim(calls, fields, RING_SKIP_DISABLED, options);
+    return Proc.#claim(calls, procs, RING_SKIP_DISABLED, options);
+  }
+
+  /**
+   * Creates a processor's proc. One that exists takes the given options and keeps the others.
+   * @param {Proc} proc
+   */
+  static async ensure(proc) {
+    if (!(await proc.#update(undefined))) await proc.#create(proc.#fields, undefined);
   }
 
   /**
@@ -75,13 +89,15 @@ class Proc {
    * @param {CallOptions} [options]
    */
   async create(options) {
-    const more = { procs: this.#fields };
-    await this.#calls.run(CREATE, options, undefined, undefined, undefined, more);
+    await this.#create(this.#fields, options);
+    this.#isPending = false;
+    // Only for the warning, so its failure is not that of the call.
+    if (this.#given.offset) await this.#stored(options).catch(nothing);
   }
 
   /** Claims the next logs; undefined: there were none in time. @param {ClaimOptions} [options] */
   claim(options) {
-    return claim(this.#calls, this.#fields, 0, options);
+    return Proc.#claim(this.#calls, [this], 0, options);
   }
 
   /** @param {CallOptions} [options] */
@@ -102,6 +118,80 @@ class Proc {
   /** @param {CallOptions} [options] */
   destroy(options) {
     return this.#calls.run(DESTROY, options, this.topic, this.name);
+  }
+
+  /**
+   * @param {Calls} calls
+   * @param {Proc[]} all
+   * @param {number} flags
+   * @param {ClaimOptions | undefined} options
+   * @returns {Promise<Claim | undefined>}
+   */
+  static async #claim(calls, all, flags, options) {
+    const known = ['count', 'wait', 'timeout', 'signal'];
+    const { count = 1, wait = 0, ...rest } = check.options(options, known);
+    const procs = all.flatMap((proc) => proc.#fields);
+    const more = { procs, limit: check.positive('count', count), wait: check.time('wait', wait) };
+    const pending = all.filter((proc) => proc.#isPending);
+    const call = () => describe(RING_OP_CLAIM, undefined, undefined, more);
+    if (pending.length > 0) {
+      await Promise.all(pending.map((proc) => proc.#update(rest)));
+      // A node that closes cancels the claims that have begun.
+      if (calls.isClosing) throw new RingError(constants.RING_CANCELLED, undefined, call());
+    }
+    const read = (/** @type {Record} */ record) =>
+      record.status === RING_OK ? new Claim(calls, record) : undefined;
+    const operation = { op: RING_OP_CLAIM, flags: flags << 16, answer: RING_NOT_FOUND, read };
+    const claimed = await calls.run(operation, rest, undefined, undefined, undefined, more);
+    if (!rest.signal?.aborted) return claimed;
+    // It was in the queue when its caller gave up.
+    await claimed?.giveBack().catch(nothing);
+    throw cancelled(call(), rest.signal);
+  }
+
+  /**
+   * Applies the given options to the stored proc, which keeps its others.
+   * @param {CallOptions | undefined} options
+   * @returns {Promise<boolean>} false: the proc does not exist
+   */
+  async #update(options) {
+    const stored = await this.#stored(options);
+    if (!stored) return false;
+    const merged = merge(stored, this.#given);
+    if (merged) await this.#create(flattenProc(this.topic, this.name, merged), options);
+    this.#isPending = false;
+    return true;
+  }
+
+  /**
+   * The stored proc, if there is one. Warns if it was created with another offset.
+   * @param {CallOptions | undefined} options
+   * @returns {Promise<import('../index.js').ProcInfo | undefined>}
+   */
+  async #stored(options) {
+    const stored = await this.inspect(options).catch((error) => {
+      if (error.code !== 'RING_NO_PROC') throw error;
+    });
+    const { offset } = this.#given;
+    // The library checks an offset only in a create or a claim.
+    if (offset && !OFFSET.test(offset)) {
+      const text = 'offset: write >, $>, MS-SEQ, MS or :SEQ';
+      throw new RingError(constants.RING_INVALID, text, `proc "${this.name}"`);
+    }
+    if (stored && offset && offset !== stored.offset)
+      warnOnce(
+        `proc "${this.name}": offset "${offset}" is ignored, because the proc exists with offset ` +
+          `"${stored.offset}" and keeps its position; destroy it to start elsewhere`,
+      );
+    return stored;
+  }
+
+  /**
+   * @param {(string | Uint8Array)[]} procs
+   * @param {CallOptions | undefined} options
+   */
+  #create(procs, options) {
+    return this.#calls.run(CREATE, options, undefined, undefined, undefined, { procs });
   }
 }
 
@@ -164,27 +254,6 @@ class Claim {
 
 /**
  * @param {Calls} calls
- * @param {(string | Uint8Array)[]} procs
- * @param {number} flags
- * @param {ClaimOptions | undefined} options
- * @returns {Promise<Claim | undefined>}
- */
-async function claim(calls, procs, flags, options) {
-  const known = ['count', 'wait', 'timeout', 'signal'];
-  const { count = 1, wait = 0, ...rest } = check.options(options, known);
-  const more = { procs, limit: check.positive('count', count), wait: check.time('wait', wait) };
-  const read = (/** @type {Record} */ record) =>
-    record.status === RING_OK ? new Claim(calls, record) : undefined;
-  const operation = { op: RING_OP_CLAIM, flags: flags << 16, answer: RING_NOT_FOUND, read };
-  const claimed = await calls.run(operation, rest, undefined, undefined, undefined, more);
-  if (!rest.signal?.aborted) return claimed;
-  // It was in the queue when its caller gave up.
-  await claimed?.giveBack().catch(nothing);
-  throw new RingError(RING_CANCELLED).causedBy(rest.signal);
-}
-
-/**
- * @param {Calls} calls
  * @param {string} token
  * @param {unknown} logs
  * @param {CallOptions | undefined} options
@@ -215,29 +284,6 @@ async function waitForProcs(calls, names, options) {
   await calls.run(WAIT, options, undefined, undefined, undefined, { procs });
 }
 
-/**
- * A proc as `read_procs` of src/op.c takes it.
- * @param {string} topic
- * @param {string} name
- * @param {ProcOptions} [options] without them it must exist
- */
-function flattenProc(topic, name, options) {
-  const given = check.options(options, PROC_OPTIONS);
-  const { offset = '', maxReclaims, reclaimTimeout, onMaxReclaims, deadLetter } = given;
-  if (![undefined, 'disable', 'continue'].includes(onMaxReclaims))
-    throw check.wrong('onMaxReclaims', "'disable' or 'continue'", onMaxReclaims);
-  if (onMaxReclaims && deadLetter !== undefined)
-    throw check.invalid('deadLetter: it stands in place of `onMaxReclaims`');
-  if (reclaimTimeout !== undefined) check.milliseconds('reclaimTimeout', reclaimTimeout);
-  const numbers = Float64Array.of(
-    (options ? 0 : RING_PROC_EXISTING) | (onMaxReclaims === 'continue' ? RING_PROC_CONTINUE : 0),
-    maxReclaims === undefined ? 0 : check.positive('maxReclaims', maxReclaims),
-    reclaimTimeout === Infinity ? -1 : (reclaimTimeout ?? 0),
-  );
-  const dead = deadLetter === undefined ? '' : check.name('deadLetter', deadLetter);
-  return [Buffer.from(numbers.buffer), topic, name, check.text('offset', offset), dead];
-}
-
 /** Whether the same call may succeed later. @param {unknown} error */
 function mayPass(error) {
   return error instanceof RingError && PASSING.includes(error.code);
@@ -246,11 +292,9 @@ function mayPass(error) {
 exports.Claim = Claim;
 exports.GIVE_BACK = GIVE_BACK;
 exports.PROCS = PROCS;
-exports.PROC_OPTIONS = PROC_OPTIONS;
 exports.Proc = Proc;
 exports.RECLAIM = RECLAIM;
 exports.ackCommit = ackCommit;
 exports.findProc = findProc;
-exports.flattenProc = flattenProc;
 exports.mayPass = mayPass;
 exports.waitForProcs = waitForProcs;

@@ -6,9 +6,11 @@ const { setMaxListeners } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');
 const check = require('./check.js');
 const { safely } = require('./dispatch.js');
-const { PROCS, PROC_OPTIONS, Proc, mayPass } = require('./proc.js');
+const { PROCS, Proc, mayPass } = require('./proc.js');
+const { PROC_OPTIONS } = require('./rules.js');
 const { runnerOf } = require('./runner.js');
 const { nextClaim } = require('./subscription.js');
+const { warnOnce } = require('./warn.js');
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./proc.js').Claim} Claim */
@@ -54,8 +56,12 @@ class Processor {
     });
   }
 
-  /** Claims no more logs, and waits for the runs under way. Its procs stay. */
-  async stop() {
+  /**
+   * Claims no more logs, and waits for the runs under way. Its procs stay.
+   * @param {unknown[]} surplus
+   */
+  async stop(...surplus) {
+    check.noOptions('processor.stop', surplus);
     this.#stop.abort();
     await this.ended;
   }
@@ -118,7 +124,8 @@ class Processor {
    */
   async #process(claim, runner) {
     const run = new AbortController();
-    const late = () => run.abort(new Error('the handler took longer than reclaimTimeout'));
+    const late = () =>
+      run.abort(new Error(`proc "${claim.proc}": the handler took longer than reclaimTimeout`));
     const timer = after(claim.left, late);
     this.#runs.set(claim, run);
     try {
@@ -188,6 +195,11 @@ async function processor(calls, name, options, handler) {
     onError: check.callable('onError', onError ?? warn),
   };
   const most = check.positive('concurrency', concurrency ?? sources.length);
+  if (most > sources.length)
+    warnOnce(
+      `processor "${name}": concurrency is ${most}, but a proc has one run at a time, and this ` +
+        `processor has ${sources.length}; raise count, or spread the records over more topics`,
+    );
   const length = Math.min(sources.length, most);
   const procs = [];
   const runners = Array.from({ length }, () => runnerOf(handler, work.to.length > 0, restartAfter));
@@ -195,7 +207,7 @@ async function processor(calls, name, options, handler) {
     await Promise.all(runners.map((runner) => runner.start(new AbortController().signal)));
     for (const topic of sources) {
       const own = await procName(calls, name, topic, sources.length > 1);
-      await new Proc(calls, topic, own, rules).create();
+      await Proc.ensure(new Proc(calls, topic, own, rules));
       procs.push(new Proc(calls, topic, own));
     }
   } catch (error) {

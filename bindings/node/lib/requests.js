@@ -7,7 +7,7 @@ const addon = require('./addon.js');
 const { Call } = require('./calls.js');
 const check = require('./check.js');
 const { RingError } = require('./error.js');
-const { BODY, Message, toBody, toHeaders, toWays } = require('./message.js');
+const { BODY, Message, checkStreams, toBody, toHeaders, toWays } = require('./message.js');
 const { RingStream } = require('./stream.js');
 
 const { RING_OP_REQUEST, RING_TO_MEMBER, RING_TO_LEADER, RING_ONE_WAY, RING_ONCE, RING_STREAMS } =
@@ -45,12 +45,12 @@ function request(calls, target, route, body, given) {
     const options = check.options(given, OPTIONS);
     const { whole, source } = toBody(body);
     /** @type {[name: string, ways: number][]} */
-    const opened = Object.entries(options.streams ?? {}).map(([name, ways]) => [
-      name,
-      toWays(name, ways),
-    ]);
+    const opened = check
+      .entries(options.streams ?? {})
+      .map(([name, ways]) => [name, toWays(name, ways)]);
     const way = (source ? RING_UP : 0) | (options.stream ? RING_DOWN : 0);
     if (way) opened.push([BODY, way]);
+    checkStreams(opened.length);
     const flags = (options.once ? RING_ONCE : 0) | (options.takeStreams ? RING_STREAMS : 0);
     const call = new Call(resolve, reject, {
       op: RING_OP_REQUEST,
@@ -63,7 +63,7 @@ function request(calls, target, route, body, given) {
     });
     const id = begin(calls, call, target, route, whole, options, opened);
     for (const [place, [name, ways]] of opened.entries()) {
-      streams[name] = new RingStream(calls, ways, true);
+      streams[name] = new RingStream(calls, name, ways, true);
       streams[name].open(id + BigInt(place + 1));
     }
     if (!source) return;

@@ -6,7 +6,8 @@ const { pathToFileURL } = require('node:url');
 const { Worker } = require('node:worker_threads');
 const abort = require('./abort.js');
 const check = require('./check.js');
-const { toBodies } = require('./log.js');
+const children = require('./children.js');
+const { outputOf } = require('./result.js');
 
 /** @typedef {import('./proc.js').Claim} Claim */
 /**
@@ -27,6 +28,8 @@ class Thread {
   #runs = 0;
   /** @type {Worker | undefined} */
   #worker = undefined;
+  /** The worker's directory in /proc. @type {string | undefined} */
+  #task = undefined;
   /** Gets the worker's next answer. @type {(answer: { error?: unknown, bodies?: any }) => void} */
   #settle = () => {};
 
@@ -52,8 +55,8 @@ class Thread {
     worker.on('message', (answer) => this.#worker === worker && this.#settle(answer));
     worker.on('error', onEnd);
     worker.on('exit', (code) => onEnd(new Error(`the worker has exited with code ${code}`)));
-    [this.#worker, this.#runs] = [worker, 0];
-    await this.#answer(signal);
+    [this.#worker, this.#task, this.#runs] = [worker, undefined, 0];
+    this.#task = (await this.#answer(signal)).task;
   }
 
   /**
@@ -64,7 +67,7 @@ class Thread {
     await this.start(signal); // it may have died while it was idle
     this.#runs++;
     this.#worker?.postMessage({ logs, topic, token, reclaims });
-    return this.#answer(signal);
+    return (await this.#answer(signal)).bodies;
   }
 
   close() {
@@ -76,11 +79,14 @@ class Thread {
   async #answer(signal) {
     const next = new Promise((resolve) => (this.#settle = resolve));
     const answer = await unlessAborted(next, signal).catch((error) => {
+      // The next attempt must not run beside the programs of this one.
+      const started = this.#worker && this.#task ? children.descendantsOf(this.#task) : [];
       this.close();
+      children.kill(started);
       throw error;
     });
     if ('error' in answer) throw answer.error;
-    return answer.bodies;
+    return answer;
   }
 }
 
@@ -104,8 +110,7 @@ function runnerOf(handler, hasOutput, restartAfter) {
     async start() {},
     async run({ logs, topic, token, reclaims }, signal) {
       const batch = { logs: [...logs], topic, token, reclaims, signal };
-      const output = await unlessAborted(Promise.resolve(handler(batch)), signal);
-      return hasOutput ? toBodies(output) : [];
+      return unlessAborted(outputOf(handler(batch), hasOutput, signal), signal);
     },
     close() {},
   };

@@ -4,9 +4,9 @@
 
 const addon = require('./addon.js');
 const check = require('./check.js');
-const { submit } = require('./calls.js');
 const { acquire, giveBack, hold } = require('./lease.js');
-const { Observer } = require('./pages.js');
+const { Observer, sourceOf } = require('./pages.js');
+const { checkWork } = require('./result.js');
 
 const { RING_OK, RING_NOT_FOUND } = addon.constants;
 const { RING_OP_RENEW, RING_OP_CREATE, RING_OP_DESTROY, RING_OP_HOLDERS, RING_OP_OBSERVE } =
@@ -101,7 +101,7 @@ class Queue {
    * @returns {Promise<T>}
    */
   async run(work, options) {
-    check.callable('work', work);
+    checkWork(work);
     const lease = await this.acquire(options);
     return lease.run(work);
   }
@@ -243,9 +243,7 @@ class Election {
    */
   observe(options) {
     const { signal } = check.options(options, ['signal']);
-    return new Observer(this.#calls, signal, (queue) =>
-      submit(queue, OBSERVE, 0, undefined, this.name, undefined, undefined, undefined),
-    );
+    return new Observer(this.#calls, signal, sourceOf(OBSERVE, undefined, this.name));
   }
 
   /**

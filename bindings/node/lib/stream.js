@@ -22,6 +22,7 @@ const HIGH_WATER_MARK = 64 << 10;
 class RingStream extends Duplex {
   /** @type {Calls} */
   #calls;
+  #name;
   /** @type {bigint | undefined} */
   #id;
   /** The ways in which this end reads and writes, 0 when that is over. */
@@ -37,10 +38,11 @@ class RingStream extends Duplex {
 
   /**
    * @param {Calls} calls
+   * @param {string} name
    * @param {number} ways RING_UP, RING_DOWN or both
    * @param {boolean} isCaller whether this end writes upwards
    */
-  constructor(calls, ways, isCaller) {
+  constructor(calls, name, ways, isCaller) {
     const [reads, writes] = isCaller
       ? [ways & RING_DOWN, ways & RING_UP]
       : [ways & RING_UP, ways & RING_DOWN];
@@ -53,6 +55,7 @@ class RingStream extends Duplex {
     // Else `for await` would end the way out together with the way in.
     super({ ...options, autoDestroy: false });
     this.#calls = calls;
+    this.#name = name;
     this.#reads = reads;
     this.#writes = writes;
     /** Whether bytes come here, or came. */
@@ -89,7 +92,7 @@ class RingStream extends Duplex {
   onBody(record) {
     if (record.status !== RING_OK) {
       this.#reads = 0;
-      this.destroy(new RingError(record.status, record.text()));
+      this.fail(record.status, record.text());
       return;
     }
     this.#allowed -= record.length;
@@ -128,7 +131,7 @@ class RingStream extends Duplex {
     if (status === RING_CLOSED) return; // it broke: an event is on its way, and says why
     if (status !== RING_OK) {
       this.#writes = 0;
-      this.destroy(new RingError(status));
+      this.fail(status);
       return;
     }
     this.#rest = undefined;
@@ -144,7 +147,15 @@ class RingStream extends Duplex {
       return;
     }
     this.#writes = 0;
-    this.destroy(new RingError(record.status, record.text()));
+    this.fail(record.status, record.text());
+  }
+
+  /**
+   * @param {number} status
+   * @param {string} [text]
+   */
+  fail(status, text) {
+    this.destroy(new RingError(status, text, `stream "${this.#name}"`));
   }
 
   /**

@@ -6,8 +6,9 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const abort = require('./abort.js');
 const { constants } = require('./addon.js');
 const check = require('./check.js');
-const { RingError } = require('./error.js');
-const { PROC_OPTIONS, Proc, flattenProc, mayPass } = require('./proc.js');
+const { cancelled } = require('./error.js');
+const { Proc, mayPass } = require('./proc.js');
+const { PROC_OPTIONS, flattenProc } = require('./rules.js');
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./proc.js').Claim} Claim */
@@ -55,12 +56,14 @@ class Subscription {
       this.#drop(); // `for await` does not call `return` after an error
       throw error;
     }
-    if (this.#signal?.aborted) throw new RingError(constants.RING_CANCELLED).causedBy(this.#signal);
+    if (this.#signal?.aborted)
+      throw cancelled(`subscription to "${this.proc.topic}"`, this.#signal);
     return { done: true, value: undefined };
   }
 
   /** Removes it. @param {import('./calls.js').CallOptions} [options] */
-  cancel(options) {
+  async cancel(options) {
+    check.lenientOptions('subscription.cancel', options, ['timeout', 'signal']);
     this.#end.abort();
     this.#calls.consumers.delete(this.#drop);
     if (this.#signal) abort.forget(this.#signal, this.#drop);

@@ -4,10 +4,9 @@
 
 const { constants } = require('./addon.js');
 const check = require('./check.js');
-const { submit } = require('./calls.js');
 const { toCamel } = require('./json.js');
 const { Log, flattenLogs, idsOf, toBody } = require('./log.js');
-const { Pages } = require('./pages.js');
+const { Pages, sourceOf } = require('./pages.js');
 const { PROCS, Proc } = require('./proc.js');
 const { subscribe } = require('./subscription.js');
 
@@ -130,7 +129,7 @@ class Topic {
   }
 
   /**
-   * A proc of this topic. Its first claim makes it with these options, if it does not exist.
+   * A proc of this topic. Its first claim creates it, or applies these options to it.
    * @param {string} name
    * @param {import('../index.js').ProcOptions} [options]
    */
@@ -138,8 +137,13 @@ class Topic {
     return new Proc(this.#calls, this.name, name, options ?? {});
   }
 
-  /** A proc of this topic that no claim makes. @param {string} name */
-  existingProc(name) {
+  /**
+   * A proc of this topic that no claim makes.
+   * @param {string} name
+   * @param {unknown[]} surplus
+   */
+  existingProc(name, ...surplus) {
+    check.noOptions('topic.existingProc', surplus);
     return new Proc(this.#calls, this.name, name);
   }
 
@@ -172,12 +176,12 @@ class Topic {
    * @param {string} start
    * @param {string} end
    * @param {{ limit?: number, timeout?: number }} options
-   * @returns {import('./pages.js').Submit}
+   * @returns {import('./pages.js').Source}
    */
   #reader(operation, start, end, { limit, timeout }) {
     if (limit !== undefined) check.positive('limit', limit, Number.MAX_SAFE_INTEGER);
     if (timeout !== undefined) check.milliseconds('timeout', timeout);
-    return (queue) => submit(queue, operation, 0, timeout, this.name, start, end, { limit });
+    return sourceOf(operation, timeout, this.name, start, end, { limit });
   }
 }
 

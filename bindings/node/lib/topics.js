@@ -20,8 +20,12 @@ class Topics extends EventEmitter {
     this.#calls = calls;
   }
 
-  /** @param {string} name one that begins with `{partition}` lives beside that partition */
-  topic(name) {
+  /**
+   * @param {string} name one that begins with `{partition}` lives beside that partition
+   * @param {unknown[]} surplus
+   */
+  topic(name, ...surplus) {
+    check.noOptions('node.topic', surplus);
     return new Topic(this.#calls, name);
   }
 

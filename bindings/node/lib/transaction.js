@@ -5,16 +5,18 @@
 const { setTimeout: sleep } = require('node:timers/promises');
 const addon = require('./addon.js');
 const check = require('./check.js');
-const { RingError } = require('./error.js');
+const { describe } = require('./describe.js');
+const { RingError, cancelled } = require('./error.js');
 const { Lease } = require('./lease.js');
 const { idsOf, toBody } = require('./log.js');
 const { Partition } = require('./partition.js');
+const { all, checkWork, hasPromises, warnIfUnfinished } = require('./result.js');
 
-const { RING_OK, RING_CANCELLED, RING_CONFLICT, RING_INVALID, RING_MISUSE } = addon.constants;
+const { RING_OK, RING_CONFLICT, RING_INVALID, RING_MISUSE } = addon.constants;
 const { RING_NOT_HELD, RING_OP_TRANSACT, RING_IF_VALUE, RING_STEP_EXPECT } = addon.constants;
 const { RING_STEP_EXPECT_RANGE, RING_STEP_PUT, RING_STEP_DELETE, RING_STEP_RELEASE } =
   addon.constants;
-const { RING_STEP_APPEND, RING_STEP_ACK } = addon.constants;
+const { RING_STEP_APPEND, RING_STEP_ACK, RING_OP_SCAN } = addon.constants;
 
 /** @typedef {import('./calls.js').Calls} Calls */
 /** @typedef {import('./calls.js').CallOptions} CallOptions */
@@ -36,6 +38,8 @@ const { RING_STEP_APPEND, RING_STEP_ACK } = addon.constants;
 const RANGE_KEYS_MAX = 4096;
 /** Milliseconds. The longest pause after a conflict doubles from the first to the second. */
 const [PAUSE_FIRST, PAUSE_MAX] = [2, 250];
+
+const CALL = 'transaction';
 
 const nothing = () => undefined;
 
@@ -79,16 +83,19 @@ class Transaction {
    * @returns {Promise<T>}
    */
   static async run(calls, work, options) {
-    check.callable('work', work);
+    checkWork(work);
     const begun = performance.now();
     for (let longest = PAUSE_FIRST; ; longest = Math.min(PAUSE_MAX, longest * 2)) {
       const transaction = new Transaction(calls, options);
       const { timeout, signal } = transaction.#options;
-      if (signal?.aborted) throw new RingError(RING_CANCELLED).causedBy(signal);
+      if (signal?.aborted) throw cancelled(CALL, signal);
       transaction.#isLent = true;
       let result, stale;
       try {
         result = await work(transaction);
+        // As from `keys.map(async …)`: the commit would lack their changes.
+        if (hasPromises(result)) await all(result);
+        else warnIfUnfinished('transact', result);
       } catch (error) {
         // An error may come of reads that show a state which never was.
         stale = await transaction.#checkReads();
@@ -106,9 +113,11 @@ class Transaction {
    * The value of a key. The transaction commits only if nobody else has changed the key since.
    * @param {string} partition
    * @param {Bytes} key
+   * @param {unknown[]} surplus
    * @returns {Promise<Buffer | undefined>}
    */
-  async get(partition, key) {
+  async get(partition, key, ...surplus) {
+    check.noOptions('transaction.get', surplus);
     const step = this.#step(RING_STEP_EXPECT, partition, key);
     const place = placeOf(step);
     if (this.#changes.has(place)) return copyOf(this.#changes.get(place)?.value);
@@ -148,8 +157,10 @@ class Transaction {
     } finally {
       this.#reading--;
     }
-    if (items.length > RANGE_KEYS_MAX)
-      throw new RingError(RING_INVALID, `a transaction scans at most ${RANGE_KEYS_MAX} keys`);
+    if (items.length > RANGE_KEYS_MAX) {
+      const text = `a transaction scans at most ${RANGE_KEYS_MAX} keys`;
+      throw new RingError(RING_INVALID, text, describe(RING_OP_SCAN, partition));
+    }
     // A scan that its limit has cut has seen nothing beyond its last key.
     const last = items.at(wanted - 1)?.key;
     if (last && reverse) step.key = Buffer.from(last);
@@ -170,8 +181,10 @@ class Transaction {
    * @param {string} partition
    * @param {Bytes} key
    * @param {Bytes} value
+   * @param {unknown} [options] there are none
    */
-  put(partition, key, value) {
+  put(partition, key, value, options) {
+    check.lenientOptions('transaction.put', options, []);
     const step = this.#step(RING_STEP_PUT, partition, key);
     step.value = owned('value', value);
     this.#changes.set(placeOf(step), step);
@@ -180,8 +193,10 @@ class Transaction {
   /**
    * @param {string} partition
    * @param {Bytes} key
+   * @param {unknown[]} surplus
    */
-  delete(partition, key) {
+  delete(partition, key, ...surplus) {
+    check.noOptions('transaction.delete', surplus);
     const step = this.#step(RING_STEP_DELETE, partition, key);
     this.#changes.set(placeOf(step), step);
   }
@@ -225,8 +240,10 @@ class Transaction {
    * Adds a log to a topic with the commit.
    * @param {string} topic
    * @param {unknown} body
+   * @param {unknown} [options] there are none
    */
-  append(topic, body) {
+  append(topic, body, options) {
+    check.lenientOptions('transaction.append', options, []);
     const step = this.#step(RING_STEP_APPEND, check.name('topic', topic), '');
     this.#stated.push({ ...step, value: Buffer.from(toBody(body)) });
   }
@@ -241,9 +258,13 @@ class Transaction {
     this.#stated.push({ kind: RING_STEP_ACK, partition: '', key });
   }
 
-  /** Makes all changes or none, and ends the transaction. Resolves with the ids of its logs. */
-  async commit() {
-    if (this.#isLent) throw new RingError(RING_MISUSE, '`transact` commits its transaction itself');
+  /**
+   * Makes all changes or none, and ends the transaction. Resolves with the ids of its logs.
+   * @param {unknown[]} surplus
+   */
+  async commit(...surplus) {
+    check.noOptions('transaction.commit', surplus);
+    if (this.#isLent) throw misuse('`transact` commits its transaction itself');
     const stale = await this.#commit();
     if (stale) throw stale;
     return this.#ids;
@@ -261,7 +282,7 @@ class Transaction {
   }
 
   #mustBeOpen() {
-    if (this.#isOver) throw new RingError(RING_MISUSE, 'the transaction has ended: begin another');
+    if (this.#isOver) throw misuse('it has ended; begin another');
   }
 
   #commit() {
@@ -269,7 +290,7 @@ class Transaction {
     this.#isOver = true;
     // The changes that follow such a read would be missing.
     if (this.#reading > 0)
-      throw new RingError(RING_MISUSE, 'a read was not awaited before the commit; nothing changed');
+      throw misuse('a read was not awaited before the commit; nothing changed');
     return this.#send([...this.#stated, ...this.#changes.values()]);
   }
 
@@ -310,12 +331,19 @@ class Transaction {
       });
     if (!conflict) return undefined;
     const { kind, partition, key } = steps[conflict.place];
-    if (kind === RING_STEP_RELEASE)
-      throw new RingError(RING_NOT_HELD, `the lease of "${partition}" had ended; nothing changed`);
+    if (kind === RING_STEP_RELEASE) {
+      const text = `the lease of "${partition}" had ended; nothing changed`;
+      throw new RingError(RING_NOT_HELD, text, CALL);
+    }
     const error = Object.assign(new RingError(RING_CONFLICT, conflict.text), { partition, key });
     if (conflict.place < reads.length) return error;
     throw error;
   }
+}
+
+/** @param {string} text */
+function misuse(text) {
+  return new RingError(RING_MISUSE, text, CALL);
 }
 
 /**

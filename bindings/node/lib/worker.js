@@ -4,7 +4,9 @@
 
 const { inspect } = require('node:util');
 const { parentPort, workerData } = require('node:worker_threads');
-const { Log, toBodies } = require('./log.js');
+const { ownTask } = require('./children.js');
+const { Log } = require('./log.js');
+const { outputOf } = require('./result.js');
 
 const port = /** @type {import('node:worker_threads').MessagePort} */ (parentPort);
 
@@ -30,13 +32,13 @@ async function main() {
     try {
       // A run that is late ends with its thread, so this signal is never aborted.
       const { signal } = new AbortController();
-      const output = await handler({ ...batch, logs: batch.logs.map(revive), signal });
-      await answer({ bodies: workerData.hasOutput ? toBodies(output) : [] });
+      const returned = handler({ ...batch, logs: batch.logs.map(revive), signal });
+      await answer({ bodies: await outputOf(returned, workerData.hasOutput, signal) });
     } catch (error) {
       await answer({ error }).catch(() => answer({ error: new Error(inspect(error)) }));
     }
   });
-  await answer({});
+  await answer({ task: ownTask() });
 }
 
 main().catch((error) =>

@@ -16,7 +16,7 @@ test('a wrong option is a TypeError that names the field', async () => {
     cluster: '',
     client: 'yes',
     members: ['nowhere'],
-    join: 'nowhere',
+    join: 4701,
     expect: 1.5,
     weight: 0,
     tags: { role: 1 },

@@ -109,6 +109,20 @@ async function runAlone(program, env = {}) {
   return out;
 }
 
+/**
+ * Collects the package's warnings during a test.
+ * @param {TestContext} t
+ * @returns {() => string[]} those since it was last called
+ */
+function warnings(t) {
+  const { mock } = t.mock.method(process, 'emitWarning', () => {});
+  return () => {
+    const texts = mock.calls.map((call) => String(call.arguments[0]));
+    mock.resetCalls();
+    return texts;
+  };
+}
+
 exports.findBuilt = findBuilt;
 exports.makeFolder = makeFolder;
 exports.neighbours = neighbours;
@@ -116,3 +130,4 @@ exports.lonely = lonely;
 exports.openOne = openOne;
 exports.openTwo = openTwo;
 exports.runAlone = runAlone;
+exports.warnings = warnings;

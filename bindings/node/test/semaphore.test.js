@@ -98,7 +98,6 @@ test('a name is one thing, and an error says which', async (t) => {
   await assert.rejects(node.lock('jobs').acquire(), {
     code: 'RING_CONFLICT',
     message: /semaphore/,
-    permits: undefined,
   });
   const unknown = node.semaphore('unknown');
   await assert.rejects(unknown.acquire(), { code: 'RING_NOT_FOUND' });

@@ -1,0 +1,87 @@
+// @ts-check
+'use strict';
+// Names calls and their subjects as the library does, for the errors that have no text of its own.
+
+const { constants } = require('./addon.js');
+
+/** By operation: its name, and the words before its subject. */
+const WORDS = {
+  GET: ['get', 'in'],
+  PUT: ['put', 'in'],
+  DELETE: ['delete', 'in'],
+  CAS: ['compare-and-set', 'in'],
+  BATCH: ['batch', 'in'],
+  SCAN: ['scan', 'of'],
+  WATCH: ['watch', 'of'],
+  INFO: ['info', 'of'],
+  STATUS: ['status'],
+  OWNERS: ['owners'],
+  MEMBERS: ['list of members'],
+  LEAVE: ['leave'],
+  REQUEST: ['request', 'to route'],
+  HANDLE: ['handler', 'of route'],
+  RESPOND: ['response to a request'],
+  TRACK: ['track', 'of key'],
+  REPLICA: ['replica', 'of key'],
+  METRICS: ['metrics'],
+  JOIN: ['join'],
+  SERVE: ['serve'],
+  ACQUIRE: ['acquire', 'of'],
+  RENEW: ['renew', 'of a lease on'],
+  RELEASE: ['release', 'of a lease on'],
+  CREATE: ['create', 'of semaphore'],
+  DESTROY: ['destroy', 'of semaphore'],
+  HOLDERS: ['read of the holders', 'of'],
+  OBSERVE: ['observe', 'of election'],
+  TRANSACT: ['transaction', 'on'],
+  REPLICATION: ['read of the number of replicas'],
+  SET_REPLICATION: ['change of the number of replicas'],
+  COMMIT: ['commit', 'to topic'],
+  RANGE: ['range', 'of topic'],
+  TAIL: ['tail', 'of topic'],
+  TOPICS: ['info', 'of topic'],
+  GC: ['gc', 'of topic'],
+  RETAIN: ['retain', 'of topic'],
+  PROC_CREATE: ['create', 'of proc'],
+  SUBSCRIBE: ['subscribe', 'to topic'],
+  CLAIM: ['claim', 'from proc'],
+  ACK: ['ack', 'of claim'],
+  RECLAIM: ['reclaim', 'of claim'],
+  GIVE_BACK: ['return', 'of claim'],
+  PROC_INSPECT: ['inspect', 'of proc'],
+  PROC_DISABLE: ['disable', 'of proc'],
+  PROC_RESUME: ['resume', 'of proc'],
+  PROC_DESTROY: ['destroy', 'of proc'],
+  PROCS: ['list of procs', 'of topic'],
+  WAIT_FOR_PROCS: ['wait', 'for proc'],
+};
+const BY_OP = new Map(Object.entries(WORDS).map(([op, all]) => [constants[`RING_OP_${op}`], all]));
+
+/** @param {number} op */
+function nameOf(op) {
+  return BY_OP.get(op)?.[0] ?? 'call';
+}
+
+/**
+ * A call and its subject, as `put in "users"`, from the arguments of the operation.
+ * @param {number} op
+ * @param {string} [partition]
+ * @param {string | Uint8Array} [key]
+ * @param {import('./calls.js').More} [more]
+ */
+function describe(op, partition, key, more) {
+  const link = BY_OP.get(op)?.[1];
+  const named = more?.route || more?.procs?.[2] || more?.procs?.[1] || more?.steps?.[1];
+  const subject = named || (link === 'of proc' ? key : partition || key) || more?.logs?.[0];
+  if (!link || !subject) return nameOf(op);
+  return `${nameOf(op)} ${link} ${JSON.stringify(String(Buffer.from(subject)).slice(0, 255))}`;
+}
+
+/** Whether a text of the library begins with a call and its subject. @param {string} text */
+function isNamed(text) {
+  return /^[a-z -]+ ".*"( and others)?: /.test(text);
+}
+
+exports.describe = describe;
+exports.isNamed = isNamed;
+exports.nameOf = nameOf;

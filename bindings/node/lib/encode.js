@@ -1,0 +1,95 @@
+// @ts-check
+'use strict';
+// Encodes bodies as JSON, and rejects values whose content `JSON.stringify` would drop. Worker
+// threads load this file, so it does not use the addon.
+
+const { Stream } = require('node:stream');
+const types = require('node:util/types');
+const check = require('./check.js');
+
+/** Further built-in types that keep their content outside of enumerable properties. */
+const OPAQUE = new Set(
+  'Blob DataView DOMException File RegExp Request Response WeakMap WeakRef WeakSet'
+    .split(' ')
+    .map((name) => `[object ${name}]`),
+);
+
+/**
+ * @param {unknown} value
+ * @returns {string}
+ */
+function toJson(value) {
+  const top = remedyFor(value);
+  if (top) throw unencodable('body', value, top);
+  let json;
+  try {
+    json = JSON.stringify(value);
+  } catch (error) {
+    throw check.invalid(`body: ${error}`);
+  }
+  if (json === undefined || (typeof value === 'number' && !Number.isFinite(value)))
+    throw check.wrong('body', 'bytes, a string or a JSON value', value);
+  // `JSON.stringify` has rejected cycles, so the search ends.
+  const found = findInside(value);
+  if (found) throw unencodable(`body${found.path}`, found.value, found.remedy);
+  return json;
+}
+
+/**
+ * The first value inside an object or array that JSON cannot represent.
+ * @param {any} parent
+ * @returns {{ path: string, value: unknown, remedy: string } | undefined}
+ */
+function findInside(parent) {
+  if (!isEncodedByKeys(parent) || types.isTypedArray(parent)) return undefined;
+  for (const key of Array.isArray(parent) ? parent.keys() : Object.keys(parent)) {
+    const value = parent[key];
+    const remedy = remedyFor(value);
+    const found = remedy ? { path: '', value, remedy } : findInside(value);
+    if (!found) continue;
+    return { ...found, path: `${typeof key === 'number' ? `[${key}]` : `.${key}`}${found.path}` };
+  }
+  return undefined;
+}
+
+/**
+ * How to make a value encodable; undefined if it is. No test uses `instanceof` with a global
+ * class, because test runners such as jest give each test its own globals.
+ * @param {any} value
+ * @returns {string | undefined}
+ */
+function remedyFor(value) {
+  if (!isEncodedByKeys(value) || Array.isArray(value)) return undefined;
+  if (typeof value.then === 'function') return 'await it';
+  if (Symbol.asyncIterator in value) return 'read it first';
+  if (Object.getPrototypeOf(value) === Object.prototype && !(Symbol.iterator in value))
+    return undefined;
+  if (types.isNativeError(value)) return 'use its message';
+  if (types.isMap(value)) return 'convert it with Object.fromEntries()';
+  if (types.isTypedArray(value) || types.isBoxedPrimitive(value)) return undefined;
+  const isBare = () => typeof value.next === 'function' || Object.keys(value).length === 0;
+  if (types.isSet(value) || (Symbol.iterator in value && isBare()))
+    return 'convert it with Array.from()';
+  const isOpaque =
+    value instanceof Stream ||
+    types.isAnyArrayBuffer(value) ||
+    OPAQUE.has(Object.prototype.toString.call(value));
+  return isOpaque ? 'convert it to bytes, a string or plain data' : undefined;
+}
+
+/** @param {any} value */
+function isEncodedByKeys(value) {
+  return typeof value === 'object' && value !== null && typeof value.toJSON !== 'function';
+}
+
+/**
+ * @param {string} field
+ * @param {unknown} value
+ * @param {string} remedy
+ */
+function unencodable(field, value, remedy) {
+  const kind = check.kindOf(value);
+  return check.invalid(`${field}: JSON would lose the content of this ${kind}; ${remedy}`);
+}
+
+exports.toJson = toJson;

@@ -1,0 +1,73 @@
+// @ts-check
+'use strict';
+// Gives errors the stack of the code that made the call. An error is created when its event
+// arrives, and no frame of the caller is on the stack then.
+//
+// Capturing a stack costs as much as a whole put, so only a bounded number of calls per second do.
+// Any other call that fails gets the frames of the async functions that await it, which V8 finds
+// without any cost to calls that succeed.
+
+/** @typedef {{ stack?: string }} Origin */
+
+/** At most `CAPTURES_MAX` calls capture their stack in each `PERIOD` of milliseconds. */
+const [CAPTURES_MAX, PERIOD] = [200, 100];
+
+let left = 0;
+let periodEnd = 0;
+
+/**
+ * The current stack.
+ * @param {Function} [below] this function and all that it has called are omitted
+ * @returns {Origin}
+ */
+function capture(below = capture) {
+  const origin = {};
+  Error.captureStackTrace(origin, below);
+  return origin;
+}
+
+/**
+ * The current stack, unless calls are too frequent.
+ * @param {Function} below
+ */
+function sample(below) {
+  if (left === 0) {
+    const now = performance.now();
+    if (now < periodEnd) return undefined;
+    [left, periodEnd] = [CAPTURES_MAX, now + PERIOD];
+  }
+  left--;
+  return capture(below);
+}
+
+/**
+ * Replaces the frames of an error.
+ * @template {Error} E
+ * @param {E} error
+ * @param {Origin | undefined} origin
+ * @returns {E}
+ */
+function attach(error, origin) {
+  // `Error.prepareStackTrace` may have made it anything.
+  const frames = typeof origin?.stack === 'string' && /\n.*/s.exec(origin.stack);
+  if (frames) error.stack = `${error.name}: ${error.message}${frames[0]}`;
+  return error;
+}
+
+/**
+ * Rejects with an error that has the frames of the async functions that await the result.
+ * @param {Error} error
+ * @returns {Promise<never>}
+ */
+async function rejectAwaited(error) {
+  // The call's promise takes one microtask to follow this one, and V8 needs that link.
+  await undefined;
+  await undefined;
+  Error.captureStackTrace(error);
+  throw error;
+}
+
+exports.attach = attach;
+exports.capture = capture;
+exports.rejectAwaited = rejectAwaited;
+exports.sample = sample;

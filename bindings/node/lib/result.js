@@ -1,0 +1,140 @@
+// @ts-check
+'use strict';
+// Results of the application's functions that stand for unfinished work: generators, streams, and
+// promises inside arrays. Worker threads load this file, so it does not use the addon.
+
+const { Stream, finished } = require('node:stream');
+const { isGeneratorFunction, isGeneratorObject, isPromise } = require('node:util/types');
+const check = require('./check.js');
+const { toBody } = require('./log.js');
+const { warnOnce } = require('./warn.js');
+
+/**
+ * Completes the work that a processor's handler has returned, and resolves with its output.
+ * @param {unknown} returned
+ * @param {boolean} hasOutput whether the processor has output topics
+ * @param {AbortSignal} signal stops an iteration
+ * @returns {Promise<(string | Uint8Array)[]>}
+ */
+async function outputOf(returned, hasOutput, signal) {
+  /** @type {any} */
+  const result = await returned;
+  if (!hasOutput) return complete(result, signal).then(() => []);
+  if (result === undefined || result === null) return [];
+  if (Array.isArray(result))
+    return Array.from(result.some(isThenable) ? await all(result) : result, toBody);
+  // The chunks of a byte stream have arbitrary boundaries, so `toBody` rejects it.
+  if (!isIterator(result) && !result.readableObjectMode) return [toBody(result)];
+  const bodies = [];
+  for await (const item of result) {
+    signal.throwIfAborted();
+    const body = toBody(item);
+    // A generator may reuse its buffer for the next item.
+    bodies.push(typeof body === 'string' ? body : Buffer.from(body));
+  }
+  return bodies;
+}
+
+/**
+ * Waits for the work that a value stands for, and discards its results.
+ * @param {any} value
+ * @param {AbortSignal} signal
+ * @param {Set<unknown>} [seen] the arrays visited so far
+ * @returns {Promise<void>}
+ */
+async function complete(value, signal, seen = new Set()) {
+  if (typeof value !== 'object' || value === null || seen.has(value)) return;
+  if (isThenable(value)) return complete(await value, signal, seen);
+  if (Array.isArray(value)) {
+    seen.add(value);
+    await all(value.map((element) => complete(element, signal, seen)));
+  } else if (value instanceof Stream && 'write' in value) {
+    await written(value, signal);
+  } else if (isIterator(value) || Symbol.asyncIterator in value) {
+    for await (const item of value) {
+      signal.throwIfAborted();
+      await complete(item, signal);
+    }
+  }
+}
+
+/**
+ * Waits for a writable stream that is ending, or that is the target of `pipe()`. Others may never
+ * end: loggers and sockets return themselves from many methods.
+ * @param {any} stream
+ * @param {AbortSignal} signal
+ * @returns {Promise<void> | undefined}
+ */
+function written(stream, signal) {
+  const isPiped = stream.listenerCount('unpipe') > 0;
+  if (!isPiped && !stream.writableEnded) return undefined;
+  // A transform at the end of a pipe stalls unless it is read.
+  if (isPiped && stream._transform && stream.readableFlowing === null) stream.resume();
+  return new Promise((resolve, reject) => {
+    const end = (/** @type {unknown} */ error) => {
+      cleanUp();
+      stream.off('unpipe', onUnpipe);
+      if (error) reject(error);
+      else resolve();
+    };
+    // A pipe to stdout, or one with `end: false`, leaves its target open.
+    const onUnpipe = (/** @type {import('node:stream').Readable} */ source) => {
+      if (source.readableEnded && !stream.writableEnded) end(undefined);
+    };
+    const cleanUp = finished(stream, { readable: false, signal }, end);
+    stream.on('unpipe', onUnpipe);
+  });
+}
+
+/**
+ * Like `Promise.all`, but rejects only after all have settled, so that a retry overlaps none.
+ * @param {unknown[]} values
+ */
+async function all(values) {
+  await Promise.allSettled(values);
+  return Promise.all(values);
+}
+
+/**
+ * Checks a function that runs in a transaction or under a lease.
+ * @param {unknown} work
+ */
+function checkWork(work) {
+  if (!isGeneratorFunction(check.callable('work', work))) return;
+  throw check.invalid('work: a generator would run only after the call; use an async function');
+}
+
+/**
+ * Warns if such a function has returned unfinished work. The result belongs to the caller, which
+ * may have meant to continue later.
+ * @param {string} call
+ * @param {unknown} result
+ */
+function warnIfUnfinished(call, result) {
+  if (isGeneratorObject(result))
+    warnOnce(`${call}: work returned a generator, which runs only after the call; iterate it`);
+  else if (hasPromises(result))
+    warnOnce(`${call}: the array of promises that work returned is not awaited; use Promise.all`);
+}
+
+/** @param {unknown} value @returns {value is unknown[]} */
+function hasPromises(value) {
+  return Array.isArray(value) && value.some(isPromise);
+}
+
+/** @param {any} value */
+function isThenable(value) {
+  return typeof value?.then === 'function';
+}
+
+/** @param {any} value */
+function isIterator(value) {
+  if (typeof value?.next !== 'function') return false;
+  return Symbol.iterator in value || Symbol.asyncIterator in value;
+}
+
+exports.all = all;
+exports.checkWork = checkWork;
+exports.hasPromises = hasPromises;
+exports.outputOf = outputOf;
+exports.warnIfUnfinished = warnIfUnfinished;

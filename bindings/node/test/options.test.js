@@ -1,0 +1,143 @@
+// @ts-check
+'use strict';
+// No option is ignored silently.
+
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { open } = require('../index.js');
+const { neighbours, openOne, warnings } = require('./nodes.js');
+
+test('every call rejects `ttl`, `delay`, `EX`, `PX`, and options that are no object', async (t) => {
+  /** @type {any} */
+  const node = await openOne(t);
+  const [p, topic, jobs] = [node.partition('p'), node.topic('t'), node.semaphore('jobs', 1)];
+  await topic.commit('x');
+  const proc = topic.proc('work');
+  const [claim, subscription] = [await proc.claim(), await topic.subscribe()];
+  const [key, log, transaction] = ['key', { topic: 't', body: 'x' }, node.transaction()];
+  /** @param {any} self @param {string} names @param {unknown[]} args */
+  const each = (self, names, args = []) => names.split(' ').map((name) => ({ self, name, args }));
+  const calls = [
+    each(p, 'get getLocal delete', [key]),
+    each(p, 'compareAndSet', [key, { absent: true }, 'v']),
+    each(p, 'batch', [[{ type: 'put', key, value: 'v' }]]),
+    each(p, 'info scan watch'),
+    each(topic, 'commit commitAll', [['x']]),
+    each(topic, 'length info procs range tail retain gc subscribe'),
+    each(proc, 'create claim inspect disable resume destroy'),
+    each(claim, 'ack reclaim giveBack'),
+    each(claim, 'ackCommit', [log]),
+    each(subscription, 'cancel'),
+    each(jobs, 'create destroy read acquire tryAcquire'),
+    each(jobs, 'renew release', ['me', 1]),
+    each(node, 'metrics replication contended topics procs members close transaction'),
+    each(node, 'ack reclaim giveBack', [claim.token]),
+    each(node, 'findProc waitForProcs', ['work']),
+    each(node, 'commit', [log]),
+    each(node, 'status', [undefined]),
+    each(node, 'setReplication', [1]),
+    each(transaction, 'put', ['p', key, 'v']),
+    each(transaction, 'append', ['t', 'x']),
+  ].flat();
+  const wrong = [{ ttl: 1 }, { delay: 1 }, { EX: 1 }, { PX: 1 }, 'EX', 10, () => {}];
+  const refused = { name: 'TypeError', code: 'RING_INVALID', message: /^options/ };
+  for (const { self, name, args } of calls)
+    for (const options of wrong)
+      await assert.rejects(async () => self[name](...args, options), refused, name);
+  for (const options of wrong.slice(1)) await assert.rejects(p.put(key, 'v', options), refused);
+  assert.throws(() => node.lock('door', { ttl: 1 }), refused);
+  await assert.rejects(transaction.commit({ ttl: 1 }), refused);
+  await assert.rejects(p.batch([{ type: 'put', key, value: 'v', ttl: 1 }]), /changes\[0\]\.ttl/);
+  await assert.rejects(p.compareAndSet(key, { absent: true, PX: 1 }, 'v'), /expect\.PX/);
+  await assert.rejects(node.commit({ ...log, delay: 1 }), /logs\.delay/);
+  await transaction.commit();
+  assert.deepEqual([await p.get(key), await topic.length()], [undefined, 1]);
+});
+
+test('another unknown option warns once, and the call works', async (t) => {
+  /** @type {any} */
+  const node = await openOne(t);
+  const seen = warnings(t);
+  const p = node.partition('p');
+  await p.put('k', 'v', { ttl: 60_000, timeout: 60_000, delay: undefined });
+  await p.get('k', null);
+  ['a', 'b'].map(node.topic, node);
+  assert.deepEqual(seen(), []);
+  for (let round = 0; round < 2; round++) {
+    assert.equal(String((await p.get('k', { valueEncoding: 'json' })).value), 'v');
+    await p.get('k', new AbortController().signal);
+    node.lock('door', { lease: 1000 });
+  }
+  const expected = /^get: .*valueEncoding.*\nget: .*AbortSignal.*\nnode.lock: options.lease.*$/;
+  assert.match(seen().join('\n'), expected);
+  await assert.rejects(node.lock('door').acquire({ leese: 1 }), TypeError);
+});
+
+test('an empty range is never the whole partition', async (t) => {
+  const p = (await openOne(t)).partition('p');
+  await p.put('k', 'v');
+  assert.throws(() => p.scan({ limit: 0 }), /^TypeError: limit: an integer from 1/);
+  const db = p.level();
+  assert.deepEqual(await db.keys({ limit: 0 }).all(), []);
+  await db.clear({ limit: 0 });
+  await db.clear({ lt: '' });
+  assert.deepEqual(await db.keys().all(), ['k']);
+});
+
+test('claims and processors apply the given options of a proc, and keep the others', async (t) => {
+  const node = await openOne(t);
+  const topic = node.topic('t');
+  const rules = async () => {
+    const info = await topic.existingProc('p').inspect();
+    return [info.maxReclaims, info.reclaimTimeout, info.onMaxReclaims, info.deadLetter];
+  };
+  const start = async (/** @type {object} */ options) =>
+    (await node.processor('p', { from: 't', ...options }, () => {})).stop();
+  await topic.proc('p', { maxReclaims: 3, reclaimTimeout: Infinity, deadLetter: 'dead' }).create();
+  await start({});
+  await topic.proc('p').claim();
+  assert.deepEqual(await rules(), [3, undefined, 'dead_letter', 'dead']);
+  await start({ maxReclaims: 4 });
+  assert.deepEqual(await rules(), [4, undefined, 'dead_letter', 'dead']);
+  await node.available([topic.proc('p', { onMaxReclaims: 'continue' })]);
+  assert.deepEqual(await rules(), [4, undefined, 'continue', undefined]);
+  await topic.commit('x');
+  const claim = await topic.proc('p', { reclaimTimeout: 600_000 }).claim();
+  assert.ok(claim && claim.left > 500_000 && claim.left <= 600_000);
+  assert.deepEqual(await rules(), [4, 600_000, 'continue', undefined]);
+  await topic.proc('p', { maxReclaims: 5 }).create();
+  assert.deepEqual(await rules(), [5, 10_000, 'disable', undefined]);
+});
+
+test('an offset or a concurrency without effect warns', async (t) => {
+  const node = await openOne(t);
+  const seen = warnings(t);
+  const topic = node.topic('t');
+  await topic.proc('p', { offset: '$>' }).create();
+  await topic.proc('p', { offset: '$>' }).claim();
+  await node.processor('q', { from: ['a', 'b'], concurrency: 2 }, () => {});
+  assert.deepEqual(seen(), []);
+  await topic.proc('p', { offset: ':1' }).claim();
+  await topic.proc('p', { offset: ':2' }).create();
+  await node.processor('p', { from: 't', offset: ':3', concurrency: 10 }, () => {});
+  const expected = /^.*":1" is ignored.*\n.*":2" is.*\n.*concurrency is 10.*\n.*":3" is.*$/;
+  assert.match(seen().join('\n'), expected);
+  await assert.rejects(node.processor('p', { from: 't', offset: '?' }, () => {}), /offset/);
+});
+
+test('`join` may be a string, headers a Map, and results are JSON', async (t) => {
+  const options = neighbours(t)('one');
+  const member = await openOne(t, options);
+  const client = await open({ client: true, join: options.listen });
+  t.after(() => client.close());
+  member.handle('headers', (request) => request.headers);
+  const response = await client.request('key', 'headers', '', { headers: new Map([['a', 'b']]) });
+  assert.deepEqual(await response.json(), { a: 'b' });
+
+  const [status, info] = [await member.status(), await member.partition('p').info()];
+  const all = [member.members({ clients: true }), status, info, member.owners('key', 1)];
+  const json = JSON.parse(JSON.stringify(all));
+  const ids = [json[0][0].id, json[1].member, json[2].replicas[0], json[3][0]];
+  assert.deepEqual(ids, Array(4).fill(String(member.whoami())));
+  assert.ok(!Object.keys(status).includes('toJSON'));
+});
