@@ -713,9 +713,13 @@ impl Node {
         result: Result<crate::shard::command::Answer, AskError>,
     ) {
         let (genesis, router) = (&self.genesis, &self.router);
-        let known: BTreeMap<GroupId, (Vec<MemberId>, Option<MemberId>)> = match &result {
-            Ok(crate::shard::command::Answer::Info(info)) => {
-                let id = info.group;
+        let described = match &result {
+            Ok(crate::shard::command::Answer::Info(info)) => Some(info.group),
+            Ok(crate::shard::command::Answer::Compacted { .. }) => router.group_of_ask(call),
+            Ok(_) | Err(_) => None,
+        };
+        let known: BTreeMap<GroupId, (Vec<MemberId>, Option<MemberId>)> = match described {
+            Some(id) => {
                 let local = self.groups.get(&id).and_then(|group| group.raft.leader());
                 let leader = local.map(|leader| leader.member).or_else(|| router.leader(id));
                 let assigned = self.table.as_ref().and_then(|table| table.group(id));
@@ -725,7 +729,7 @@ impl Node {
                 replicas.sort_unstable();
                 BTreeMap::from([(id, (replicas, leader))])
             }
-            Ok(_) | Err(_) => BTreeMap::new(),
+            None => BTreeMap::new(),
         };
         let describe = |group| known.get(&group).cloned().unwrap_or_default();
         self.router.on_answer(now, from, call, result, &mut self.outputs.0, describe);

@@ -158,9 +158,30 @@ impl Node {
             self.send(read.asker, Message::Answer { call: read.call, result });
         }
         // Its asker asks again, of a replica that shows anew that it is not behind.
-        let waiting = self.reads.iter_mut().filter(|(_, read)| {
-            read.waits && read.stage == ReadStage::Stored && now.since(read.since) >= WATCH_WAIT
-        });
+        self.close_waits(|read| now.since(read.since) >= WATCH_WAIT);
+    }
+
+    /// Answers the queries that wait for a change with the present state. Call it before a clean
+    /// shutdown, and run turns while [`Node::is_ending_waits`]. Watches then know the shard's last
+    /// revision, and can resume at a restarted replica, whose history begins there.
+    pub fn end_waits(&mut self) {
+        if !self.halted {
+            self.close_waits(|_| true);
+        }
+    }
+
+    /// Whether the store has yet to answer a query that [`Node::end_waits`] has ended.
+    #[must_use]
+    pub fn is_ending_waits(&self) -> bool {
+        let mut reads = self.reads.iter();
+        reads.any(|(_, read)| read.is_watch && !read.waits && read.stage == ReadStage::Stored)
+    }
+
+    fn close_waits(&mut self, is_due: impl Fn(&PendingRead) -> bool) {
+        let waiting = self
+            .reads
+            .iter_mut()
+            .filter(|(_, read)| read.waits && read.stage == ReadStage::Stored && is_due(read));
         for (&id, read) in waiting {
             read.waits = false;
             let task = StoreTask::CloseWatch { read: id, group: read.group };

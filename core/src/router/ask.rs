@@ -25,6 +25,8 @@ pub(super) struct Ask {
     pub(super) hint: Option<MemberId>,
     pub(super) begun: Instant,
     pub(super) due: Instant,
+    /// How often a replica has answered a watch with `Compacted`.
+    pub(super) compacted: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -116,7 +118,16 @@ impl Router {
         let id = self.next_ask;
         self.next_ask += 1;
         self.add_call(request, deadline, 64, At::Ask(id));
-        let ask = Ask { request, what, turn: 0, target: None, hint: None, begun: now, due: now };
+        let ask = Ask {
+            request,
+            what,
+            turn: 0,
+            target: None,
+            hint: None,
+            begun: now,
+            due: now,
+            compacted: 0,
+        };
         self.asks.insert(id, ask);
         self.ask_due.insert((now, id));
     }
@@ -197,6 +208,12 @@ impl Router {
         self.ask_due.insert((ask.due, id));
     }
 
+    /// The group that a query under way is for.
+    pub(crate) fn group_of_ask(&self, id: u64) -> Option<GroupId> {
+        let What::Query { group, .. } = self.asks.get(&id)?.what else { return None };
+        Some(group)
+    }
+
     /// An answer to a question.
     pub(crate) fn on_answer(
         &mut self,
@@ -210,7 +227,15 @@ impl Router {
         let Some(ask) = self.asks.get_mut(&id) else { return };
         let is_backup = matches!(ask.what, What::Query { query: Query::Backup { .. }, .. });
         let lacks_snapshot = is_backup && matches!(result, Ok(Answer::NoCursor));
-        let result = if lacks_snapshot { Err(AskError::NotReplica) } else { result };
+        let mut result = if lacks_snapshot { Err(AskError::NotReplica) } else { result };
+        // Each replica has its own history: one that has restarted lacks what another still has.
+        if let (Ok(Answer::Compacted { .. }), What::Query { group, .. }) = (&result, &ask.what) {
+            let (replicas, _) = describe(*group);
+            ask.compacted += 1;
+            if replicas.len() > 1 && ask.compacted <= replicas.len() {
+                result = Err(AskError::NotReplica);
+            }
+        }
         let Ok(answer) = result else {
             // Another replica, a little later; an answer of one that is not asked any more changes nothing.
             if ask.target == Some(from) && matches!(ask.what, What::Query { .. }) {
