@@ -485,7 +485,7 @@ impl core::error::Error for Refused {}
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Deadline => "the deadline came first; it did not happen",
+            Self::Deadline => "timed out; it did not happen",
             Self::OutcomeUnknown => "no answer: it may or may not have happened",
             Self::Interrupted => "the scan's snapshot is gone: scan again from the last key seen",
             Self::Older => {

@@ -72,6 +72,8 @@ impl LogThread {
                     | Item::Call { .. }
                     | Item::Join { .. }
                     | Item::Look(_)
+                    | Item::Log(_)
+                    | Item::EndWaits(_)
                     | Item::Talk(_) => {}
                 }
             }

@@ -1,7 +1,9 @@
 //! Calls in flight: each ends once, with an answer, at its deadline, or with the node.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -10,15 +12,17 @@ use ring_core::config::Limits;
 use ring_core::ids::{RequestId, len_u64};
 use ring_core::io::{Action, Call, Failure, Refused, Reply, SemaphoreAction, TopicAction};
 use ring_core::shard::command::show_name;
-use ring_core::shard::topic::command::ProcOp;
+use ring_core::shard::topic::command::{ProcOp, TopicOutcome};
 use ring_core::shard::topic::id::ClaimToken;
 use ring_core::time::Instant;
 use tokio::sync::oneshot;
 
 use crate::clock::Clock;
-use crate::error::Error;
+use crate::coop::on_any_executor;
+use crate::error::{Error, SemaphoreError};
 use crate::inbox::{Inbox, Item};
 use crate::mailbox::Closed;
+use crate::operation::Operation;
 
 /// The calls of one node on partitions, and the way of new ones to core.
 pub(crate) struct Calls {
@@ -31,6 +35,8 @@ pub(crate) struct Calls {
     table: Mutex<Table>,
     /// Whether a call was made with which the node may hold something that others wait for.
     holds: AtomicBool,
+    /// Counts the turns that have answered calls. Written under the lock of `table`.
+    rounds: AtomicU64,
 }
 
 /// A call's end.
@@ -58,6 +64,7 @@ struct Table {
 struct Waiting {
     /// None: nobody waits any more, but core still works on it, and its place stays taken.
     answer: Option<Completion>,
+    operation: Operation,
     write: bool,
     claims: bool,
     quick: bool,
@@ -98,6 +105,7 @@ impl Calls {
             bytes_max,
             table: Mutex::default(),
             holds: AtomicBool::new(false),
+            rounds: AtomicU64::new(0),
         }
     }
 
@@ -121,7 +129,8 @@ impl Calls {
         action: Action,
         deadline: Duration,
     ) -> Result<Reply, Error> {
-        let (done, answer) = completion();
+        let (done, mut answer) = completion();
+        let rounds = self.rounds.load(Ordering::Relaxed);
         let deferred = match self.enter(partition, action, deadline, done)? {
             // The callers that one turn has answered call again together.
             (_, item, Company::Quick) => self.inbox.put_deferred(item, 0).ok(),
@@ -130,10 +139,21 @@ impl Calls {
                 None
             }
         };
-        if let Some(deferred) = deferred {
-            deferred.turn().await;
-        }
-        answer.await.unwrap_or(Err(Refused::Halted.into()))
+        // A task that blocks on this future is not woken by the yield in `Deferred::turn`. It relies
+        // on the turn that answers the other call, and is woken by its own answer. If that turn may
+        // be over already, `deferred` is dropped, which wakes core's thread.
+        let deferred = deferred.filter(|_| self.rounds.load(Ordering::Relaxed) == rounds);
+        let mut is_deferred = deferred.is_some();
+        let mut turn = pin!(async {
+            if let Some(deferred) = deferred {
+                deferred.turn().await;
+            }
+        });
+        let answer = poll_fn(|cx| {
+            is_deferred = is_deferred && turn.as_mut().poll(cx).is_pending();
+            Pin::new(&mut answer).poll(cx)
+        });
+        on_any_executor(answer).await.unwrap_or(Err(Refused::Halted.into()))
     }
 
     /// As `call`, for an answer that is told to `answer`, exactly once. After an error it is never
@@ -182,6 +202,7 @@ impl Calls {
         if bytes > self.bytes_max {
             bytes = 0; // Core refuses it and says which part of it is too long.
         }
+        let operation = Operation::of(partition, &action);
         let mut table = self.table.lock();
         if let Some(error) = &table.ended {
             return Err(error.clone());
@@ -205,7 +226,9 @@ impl Calls {
             _ => Company::Quick,
         };
         table.quick += usize::from(quick);
-        table.waiting.insert(request, Waiting { answer, write, claims, quick, bytes, guard });
+        table
+            .waiting
+            .insert(request, Waiting { answer, operation, write, claims, quick, bytes, guard });
         drop(table);
         let call = Call { deadline, partition: partition.to_owned(), action };
         Ok((request, Item::Call { request, call }, company))
@@ -264,12 +287,14 @@ impl Calls {
         drop(self.begin(topic, Action::Topic(action), TELL, Box::new(|_, _| ())));
     }
 
-    /// Answers calls, and leaves `answers` empty.
-    pub(crate) fn answer(&self, answers: &mut Vec<(RequestId, Answer)>) {
+    /// Answers calls, and leaves `answers` empty. Returns the failures that are to be logged.
+    pub(crate) fn answer(&self, answers: &mut Vec<(RequestId, Answer)>) -> Vec<(Operation, Error)> {
+        let mut failures = Vec::new();
         if answers.is_empty() {
-            return;
+            return failures;
         }
         let mut table = self.table.lock();
+        self.rounds.fetch_add(1, Ordering::Relaxed);
         let mut ready = Vec::with_capacity(answers.len());
         for (request, answer) in answers.drain(..) {
             if let Some(waiting) = table.waiting.remove(&request) {
@@ -278,6 +303,9 @@ impl Calls {
                 match &answer {
                     Ok(_) => table.answered += 1,
                     Err(_) => table.failed += 1,
+                }
+                if let Some(error) = error_in(&answer).filter(|_| waiting.answer.is_some()) {
+                    failures.push((waiting.operation, error));
                 }
                 ready.push((waiting.answer, request, answer));
             }
@@ -289,6 +317,7 @@ impl Calls {
                 None => self.on_unheard(&answer),
             }
         }
+        failures
     }
 
     pub(crate) fn counts(&self) -> CallCounts {
@@ -339,6 +368,18 @@ impl Calls {
             }
         }
     }
+}
+
+/// The error that an answer is to its caller, if that is logged.
+fn error_in(answer: &Answer) -> Option<Error> {
+    let error = match answer {
+        Err(error) => error.clone(),
+        Ok(Reply::Topic(TopicOutcome::Refused(error))) => Error::Topic(*error),
+        Ok(Reply::Semaphore(outcome)) => Error::Semaphore(SemaphoreError::of(outcome)?),
+        Ok(Reply::Conflict(conflict)) => Error::Conflict(conflict.clone()),
+        Ok(_) => return None,
+    };
+    error.is_logged().then_some(error)
 }
 
 /// A completion that tells a receiver.

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
 
 use ring_core::Node;
 use ring_core::ids::{ConnId, RequestId, SegmentId};
@@ -44,6 +44,8 @@ pub(crate) struct Engine {
     wakeup: Option<Instant>,
     /// Until when core's thread waits for something to do.
     alarm: Option<Instant>,
+    /// See [`Item::EndWaits`].
+    ending_waits: Option<mpsc::Sender<()>>,
 }
 
 /// Where a member's promises go.
@@ -109,6 +111,7 @@ impl Engine {
             unjudged: Vec::new(),
             wakeup: None,
             alarm: None,
+            ending_waits: None,
         }
     }
 
@@ -178,6 +181,11 @@ impl Engine {
                     drop(answer.send(self.node.join(now, &addresses)));
                 }
                 Item::Look(look) => look(self.node.view(), now.instant),
+                Item::Log(line) => self.world.log(line),
+                Item::EndWaits(done) => {
+                    self.node.end_waits();
+                    self.ending_waits = Some(done);
+                }
                 Item::Call { request, call } => {
                     if let Err(denied) =
                         self.world.shared.check_right(Right::of_action(&call.action))
@@ -193,6 +201,7 @@ impl Engine {
         self.introduce_peers();
         carry_out(&mut self.outbox, &mut self.world);
         self.world.end_turn();
+        self.ending_waits.take_if(|_| !self.node.is_ending_waits());
         self.wakeup = self.node.wakeup().map(|wakeup| wakeup.at);
         if cfg!(debug_assertions) {
             self.node.check();
@@ -426,7 +435,9 @@ impl Host {
         for link in self.written.drain(..) {
             link.flush(is_idle);
         }
-        self.shared.calls.answer(&mut self.answers);
+        for (operation, error) in self.shared.calls.answer(&mut self.answers) {
+            self.shared.log_failure(&operation, &error);
+        }
     }
 
     /// The node has ended: its threads are told, then those who wait for it.

@@ -12,10 +12,11 @@ use ring_core::node::StartError;
 use ring_core::request;
 use ring_core::rights::Denied;
 use ring_core::ring::TrackError;
-use ring_core::shard::semaphore::command::Kind;
+use ring_core::shard::semaphore::command::{Kind, SemaphoreOutcome};
 use ring_core::shard::topic::command::TopicError;
 use ring_core::storage::RecoveryError;
 use ring_core::wire::message::Refusal;
+use tracing::level_filters::LevelFilter;
 
 use crate::advice::advice;
 
@@ -68,10 +69,32 @@ pub enum SemaphoreError {
     Lost,
 }
 
+impl SemaphoreError {
+    /// The error that an outcome stands for, if any.
+    pub(crate) fn of(outcome: &SemaphoreOutcome) -> Option<Self> {
+        Some(match outcome {
+            SemaphoreOutcome::Taken => Self::Taken,
+            SemaphoreOutcome::Exists { permits } => Self::Exists { permits: *permits },
+            SemaphoreOutcome::NotFound => Self::NotFound,
+            SemaphoreOutcome::OtherKind(kind) => Self::OtherKind(*kind),
+            SemaphoreOutcome::Upgrade => Self::Upgrade,
+            SemaphoreOutcome::Fenced => Self::Fenced,
+            SemaphoreOutcome::NotHeld => Self::NotHeld,
+            SemaphoreOutcome::Full => Self::Full,
+            SemaphoreOutcome::Created
+            | SemaphoreOutcome::Destroyed
+            | SemaphoreOutcome::Held { .. }
+            | SemaphoreOutcome::Queued { .. }
+            | SemaphoreOutcome::Kept { .. }
+            | SemaphoreOutcome::Released => return None,
+        })
+    }
+}
+
 impl fmt::Display for SemaphoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Taken => "others held it for as long as the caller would wait",
+            Self::Taken => "timed out waiting for other holders to release it",
             Self::Exists { permits } => {
                 return write!(
                     f,
@@ -90,7 +113,7 @@ impl fmt::Display for SemaphoreError {
             }
             Self::Fenced => "the lease had ended, and another holder has had its turn since",
             Self::NotHeld => "the holder has nothing there",
-            Self::Full => "too many hold or await it",
+            Self::Full => "too many holders and waiters",
             Self::Lost => "the lease was lost: what ran under it was cancelled",
         })
     }
@@ -127,6 +150,33 @@ impl Error {
     #[must_use]
     pub fn certainly_not(&self) -> bool {
         !self.is_outcome_unknown()
+    }
+
+    /// Whether it is logged at level `warn`: the cluster did not serve the call. An ordinary answer,
+    /// such as a conflict or a lock that is taken, is logged at level `debug`.
+    pub(crate) fn is_warning(&self) -> bool {
+        matches!(
+            self,
+            Self::Denied(_)
+                | Self::Failed(
+                    Failure::Deadline
+                        | Failure::OutcomeUnknown
+                        | Failure::Older
+                        | Failure::Locked
+                        | Failure::Malformed
+                )
+                | Self::Request(
+                    request::Failure::Deadline { .. }
+                        | request::Failure::OutcomeUnknown
+                        | request::Failure::NoRoute
+                )
+        )
+    }
+
+    /// False if no subscriber of the process could want it, so that it need not be formatted.
+    pub(crate) fn is_logged(&self) -> bool {
+        LevelFilter::current()
+            >= if self.is_warning() { LevelFilter::WARN } else { LevelFilter::DEBUG }
     }
 }
 

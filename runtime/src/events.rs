@@ -14,6 +14,7 @@ use ring_core::io::{Event, Halt, Peer};
 use ring_core::ring::Placement;
 use tokio::sync::{broadcast, watch};
 
+use crate::coop::on_any_executor;
 use crate::error::explain;
 use crate::held;
 use crate::logger::log_event;
@@ -272,7 +273,7 @@ impl Events {
     /// The next event; none when the node has ended.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
-            match self.receiver.as_mut()?.recv().await {
+            match on_any_executor(self.receiver.as_mut()?.recv()).await {
                 Ok(event) => return Some(event),
                 Err(broadcast::error::RecvError::Lagged(missed)) => self.missed += missed,
                 Err(broadcast::error::RecvError::Closed) => self.receiver = None,

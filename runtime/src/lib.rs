@@ -68,6 +68,8 @@
 //! |---|---|
 //! | `scarce`, `descriptors` | file descriptors: waiting for one, and who gets the last |
 //! | `advice`, `error` | what can go wrong, and the way out |
+//! | `operation`, `rejections` | the name of a call for messages; connections that were rejected |
+//! | `coop` | awaiting tokio's channels on any executor |
 //! | `address`, `transport`, [`security`], `options` | what a node is told at its start |
 //! | `clock`, `logger`, `mailbox`, `own`, `panics` | what its threads are made of |
 //! | `directory`, `closed`, `forgotten` | the data directory, and two notes that stand in it |
@@ -83,6 +85,7 @@
 //! | `request` | requests, their handlers and streams |
 //! | `engine`, `threads` | core at work, and how a node's threads start and stop |
 //! | `node`, `view`, `submit` | the node: its handle, what it sees, what bindings call |
+//! | `diagnostics` | the cause of a failed call, and whether a stream retries it |
 //! | `replication` | the number of replicas |
 //! | `partition`, `scan`, `watch` | replicated maps |
 //! | `semaphore` | semaphores, locks and elections |
@@ -102,7 +105,9 @@ mod calls;
 mod checks;
 mod clock;
 mod closed;
+mod coop;
 mod descriptors;
+mod diagnostics;
 mod directory;
 mod engine;
 mod error;
@@ -117,10 +122,12 @@ mod mailbox;
 mod metrics;
 mod net;
 mod node;
+mod operation;
 mod options;
 mod own;
 mod panics;
 mod partition;
+mod rejections;
 mod replication;
 mod request;
 mod ring;
@@ -142,12 +149,14 @@ pub use address::{AddressError, parse_address};
 pub use bytes::Bytes;
 pub use calls::CallCounts;
 pub use descriptors::raise_descriptor_limit;
+pub use diagnostics::Diagnostics;
 pub use error::{Error, OpenError, ScanError, SemaphoreError, explain};
 pub use events::Events;
 pub use listening::Listening;
 pub use metrics::Metrics;
 pub use net::{Connections, DatagramCounts};
 pub use node::Node;
+pub use operation::Operation;
 pub use options::{Data, Options};
 pub use partition::{Compared, Info, Local, Partition, Value};
 pub use request::{

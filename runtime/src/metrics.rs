@@ -23,6 +23,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::calls::CallCounts;
+use crate::coop::on_any_executor;
 use crate::descriptors::{Room, Shares};
 use crate::error::Error;
 use crate::inbox::Item;
@@ -97,7 +98,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
     let closed = || Error::from(Failure::Closed { maybe: false });
     let look = move |view: View<'_>, now| drop(answer.send(Measured::of(view, now)));
     shared.inbox.put(Item::Look(Box::new(look)), 0).map_err(|_| closed())?;
-    let measured: Measured = answered.await.map_err(|_| closed())?;
+    let measured: Measured = on_any_executor(answered).await.map_err(|_| closed())?;
     let Measured {
         status,
         registered,

@@ -380,6 +380,7 @@ impl Shared {
         counter.fetch_add(1, Ordering::Relaxed);
         if peer.dialled {
             self.events.refused(&format!("{}: {fault}", peer.address));
+            self.rejections.record(std::time::Instant::now(), &peer.address, fault.into());
         }
         let Some(before) = self.events.notice(peer.whom(), fault.what()) else {
             return;
@@ -395,6 +396,7 @@ impl Shared {
             return self.events.met_itself(&format!("{address}: {why}"));
         }
         self.events.refused(&format!("{address}: {why}"));
+        self.rejections.record(std::time::Instant::now(), address, reason.into());
         if self.events.notice(Whom::At(address.to_owned()), why.clone()).is_some() {
             tracing::warn!(address, "refused: {why}");
         }

@@ -13,6 +13,7 @@ use tokio::runtime::{self, RuntimeFlavor};
 use tokio::sync::{oneshot, watch};
 
 use crate::calls::wrong;
+use crate::coop::on_any_executor;
 use crate::error::{Error, OpenError};
 use crate::events::{Events, Listener, Phase};
 use crate::inbox::Item;
@@ -79,8 +80,8 @@ impl Node {
             let _: Result<(), Result<Node, OpenError>> = done.send(started);
         };
         thread.spawn(start).map_err(OpenError::System)?;
-        let node = started.await.map_err(|_| OpenError::Closed)??;
-        node.wait_until_up().await?;
+        let node = on_any_executor(started).await.map_err(|_| OpenError::Closed)??;
+        on_any_executor(node.wait_until_up()).await?;
         Ok(node)
     }
 
@@ -125,7 +126,7 @@ impl Node {
         let closed = || Error::from(Failure::Closed { maybe: false });
         let item = Item::Join { addresses, answer };
         self.inner.shared.inbox.put(item, bytes).map_err(|_| closed())?;
-        answered.await.map_err(|_| closed())?.map_err(Error::Refused)
+        on_any_executor(answered).await.map_err(|_| closed())?.map_err(Error::Refused)
     }
 
     /// Leaves the cluster: what this member holds moves to others first, which takes as long as the data needs; until
@@ -255,7 +256,7 @@ impl Node {
                 let _: Result<(), bool> = done.send(gone);
             });
             // An error means that there was no thread to wait on: what could be stopped is stopped.
-            if !stopped.await.unwrap_or(true) {
+            if !on_any_executor(stopped).await.unwrap_or(true) {
                 return Err(Failure::OutcomeUnknown.into());
             }
         }
@@ -336,7 +337,7 @@ impl Inner {
             });
         }
         async {
-            let _: Result<(), oneshot::error::RecvError> = rung.await;
+            let _: Result<(), oneshot::error::RecvError> = on_any_executor(rung).await;
         }
     }
 }

@@ -107,6 +107,10 @@ impl Partition {
         self.node.shared()
     }
 
+    pub(crate) fn node(&self) -> &Inner {
+        &self.node
+    }
+
     pub(crate) fn requests(&self) -> &Requests {
         &self.node.requests
     }

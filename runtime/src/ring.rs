@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 pub use self::tracks::Tracked;
 use self::tracks::{Queue, Tracking};
+use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::inbox::Item;
 use crate::node::{Inner, Node};
@@ -92,7 +93,7 @@ impl Node {
         };
         let shared = self.inner.shared();
         shared.inbox.put(Item::Track(tracking), key.len()).map_err(|_| closed())?;
-        let id = answered.await.map_err(|_| closed())?.map_err(Error::Track)?;
+        let id = on_any_executor(answered).await.map_err(|_| closed())?.map_err(Error::Track)?;
         Ok(Track { id, awaited, queue, inner: Arc::clone(&self.inner), over: false })
     }
 }

@@ -9,6 +9,7 @@ use ring_core::io::{Action, Consistency, Failure, Reply};
 use tokio::sync::oneshot;
 
 use crate::calls::{Answer, wrong};
+use crate::coop::on_any_executor;
 use crate::error::{Error, ScanError};
 use crate::partition::Partition;
 
@@ -176,7 +177,8 @@ impl Scan {
             self.waiting = Some(self.ask().map_err(ScanError::Call)?);
         }
         let waiting = self.waiting.as_mut().expect("set above");
-        let answer = waiting.await.unwrap_or(Err(Failure::Closed { maybe: false }.into()));
+        let answer =
+            on_any_executor(waiting).await.unwrap_or(Err(Failure::Closed { maybe: false }.into()));
         self.waiting = None;
         match answer {
             Ok(Reply::Page { page, cursor, age }) => {

@@ -8,12 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::ids::Token;
 use ring_core::io::{Action, Failure, Refused, Reply, SemaphoreAction};
+use ring_core::shard::command::WATCH_WAIT;
 use ring_core::shard::semaphore::command::{
     Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
 };
 use tokio::sync::oneshot;
 
 use crate::calls::wrong;
+use crate::coop::on_any_executor;
 use crate::error::{Error, SemaphoreError};
 use crate::held::Held;
 use crate::node::{Inner, Node};
@@ -134,7 +136,7 @@ impl Node {
         }
         let mut all = Vec::new();
         for answer in asked {
-            let reply = answer.await.unwrap_or(Err(Refused::Halted.into()))?;
+            let reply = on_any_executor(answer).await.unwrap_or(Err(Refused::Halted.into()))?;
             let Reply::SemaphoreAnswer(answer) = reply else { return wrong(&reply) };
             let SemaphoreAnswer::Busiest(busiest) = *answer else {
                 return Err(Failure::Malformed.into());
@@ -371,16 +373,21 @@ impl Election {
 
 impl Observer {
     /// Who leads, or none, as soon as that is another than the last answer said. Leaders in between
-    /// may be left out.
+    /// may be left out. It waits through an outage of any length, and the future may be dropped.
     ///
     /// # Errors
-    /// See [`Semaphore`]; the next call goes on.
+    /// The node has ended, the call is not allowed, or the cluster was replaced by another.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         loop {
             let action = SemaphoreAction::Leader { known: self.known };
-            let shared = &self.place.node.shared;
-            let deadline = shared.options.deadline.max(WATCH);
-            let reply = self.place.call_within(action, deadline).await?;
+            let deadline = self.place.node.shared.options.deadline.saturating_add(WATCH_WAIT);
+            let reply = match self.place.call_within(action, deadline).await {
+                Ok(reply) => reply,
+                Err(error) => {
+                    self.place.node.before_retry(error).await?;
+                    continue;
+                }
+            };
             let Reply::SemaphoreAnswer(answer) = reply else { return refused(&reply) };
             let SemaphoreAnswer::Leader(leader) = *answer else {
                 return Err(Failure::Malformed.into());
@@ -439,7 +446,7 @@ impl Lease {
     pub async fn release(mut self) -> Result<(), Error> {
         let (answer, answered) = oneshot::channel();
         self.give_back(move |result| drop(answer.send(result)))?;
-        let reply = answered.await.unwrap_or(Err(Refused::Halted.into()))?;
+        let reply = on_any_executor(answered).await.unwrap_or(Err(Refused::Halted.into()))?;
         is(&reply, &SemaphoreOutcome::Released)
     }
 
@@ -560,7 +567,7 @@ impl Place {
         let deadline = wait.max(shared.options.deadline);
         shared.calls.begin(&self.name, action, deadline, Box::new(done))?;
         let mut leaver = Leaver { place: self, holder, waits: true };
-        let lease = answered.await.unwrap_or(Err(Refused::Halted.into()));
+        let lease = on_any_executor(answered).await.unwrap_or(Err(Refused::Halted.into()));
         leaver.waits = false;
         lease
     }
@@ -606,29 +613,12 @@ fn is(reply: &Reply, hoped: &SemaphoreOutcome) -> Result<(), Error> {
 /// What a semaphore says no with.
 fn refused<T>(reply: &Reply) -> Result<T, Error> {
     let Reply::Semaphore(outcome) = reply else { return wrong(reply) };
-    Err(Error::Semaphore(match outcome {
-        SemaphoreOutcome::Taken => SemaphoreError::Taken,
-        SemaphoreOutcome::Exists { permits } => SemaphoreError::Exists { permits: *permits },
-        SemaphoreOutcome::NotFound => SemaphoreError::NotFound,
-        SemaphoreOutcome::OtherKind(kind) => SemaphoreError::OtherKind(*kind),
-        SemaphoreOutcome::Upgrade => SemaphoreError::Upgrade,
-        SemaphoreOutcome::Fenced => SemaphoreError::Fenced,
-        SemaphoreOutcome::NotHeld => SemaphoreError::NotHeld,
-        SemaphoreOutcome::Full => SemaphoreError::Full,
-        SemaphoreOutcome::Created
-        | SemaphoreOutcome::Destroyed
-        | SemaphoreOutcome::Held { .. }
-        | SemaphoreOutcome::Queued { .. }
-        | SemaphoreOutcome::Kept { .. }
-        | SemaphoreOutcome::Released => return wrong(reply),
-    }))
+    SemaphoreError::of(outcome).map_or_else(|| wrong(reply), |error| Err(error.into()))
 }
 
 /// How long a lease lasts when nothing else is said.
 const LEASE: Duration = Duration::from_secs(10);
 /// How long one stands for election who does not say it.
 const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-/// A question who leads is answered after some seconds, also when nothing has changed.
-const WATCH: Duration = Duration::from_secs(10);
 /// Bytes of the node's name in that of its holders.
 const NAME_SHOWN: usize = 200;

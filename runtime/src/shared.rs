@@ -21,7 +21,8 @@ use crate::net::ClientIds;
 use crate::net::counters::Counters;
 use crate::net::udp::Datagrams;
 use crate::options::Options;
-use crate::security::{Keys, Proof, Right};
+use crate::rejections::Rejections;
+use crate::security::{Keys, Notices, Proof, Right};
 
 /// What the threads of one node share.
 pub(crate) struct Shared {
@@ -45,6 +46,10 @@ pub(crate) struct Shared {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) calls: Calls,
     pub(crate) events: Publisher,
+    pub(crate) rejections: Rejections,
+    /// Rate limits for the log output about failed calls: at level `warn`, and at level `debug`.
+    pub(crate) call_warnings: Notices,
+    pub(crate) call_details: Notices,
     /// A number that was drawn at this start.
     pub(crate) start: u32,
     /// Set when nothing may be written to the data directory any more.
@@ -72,6 +77,9 @@ impl Shared {
             right: index_of(options.keys.as_ref().map_or(Right::Admin, Keys::right)).into(),
             introduced: Mutex::default(),
             client_ids: ClientIds::default(),
+            rejections: Rejections::new(options.timers.redial_max),
+            call_warnings: Notices::default(),
+            call_details: Notices::default(),
             options,
             clock,
             counters: Counters::default(),

@@ -290,7 +290,8 @@ impl Threads {
 
     /// Stops in good order, on a thread of its own; then says whether all are gone.
     pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
-        if !self.shared.calls.may_hold() {
+        // A member has watches to answer first.
+        if self.shared.options.client && !self.shared.calls.may_hold() {
             self.shared.inbox.close();
         }
         let thread = std::thread::Builder::new().name("ring-stop".into());
@@ -344,6 +345,7 @@ impl Threads {
             // Before others can have it, nobody here may count on it any more.
             self.shared.events.held.lose_all();
             self.shared.calls.give_back();
+            self.shared.inbox.end_waits();
         } else {
             self.shared.seal();
         }

@@ -16,6 +16,7 @@ use ring_core::shard::transaction::command::{Op, OpenTransactions, RANGE_KEYS_MA
 use tokio::sync::oneshot;
 
 use crate::calls::wrong;
+use crate::coop::on_any_executor;
 use crate::error::{Error, ScanError, SemaphoreError};
 use crate::node::Node;
 use crate::partition::{Partition, Value};
@@ -139,7 +140,7 @@ impl Node {
         };
         let mut all = Vec::new();
         for answer in shared.shards().map(ask).collect::<Result<Vec<_>, Error>>()? {
-            match answer.await.unwrap_or(Err(Refused::Halted.into())) {
+            match on_any_executor(answer).await.unwrap_or(Err(Refused::Halted.into())) {
                 Ok(Reply::Transactions(open)) => all.push(*open),
                 Ok(other) => return wrong(&other),
                 Err(Error::Failed(Failure::Deadline)) => {}
@@ -288,7 +289,9 @@ impl Transaction {
         let (answer, answered) = oneshot::channel();
         let done = move |_, result| drop(answer.send(result));
         self.node.submit_transaction(ops, Some(self.deadline), done)?;
-        let reply = answered.await.unwrap_or(Err(Failure::Closed { maybe: true }.into()))?;
+        let reply = on_any_executor(answered)
+            .await
+            .unwrap_or(Err(Failure::Closed { maybe: true }.into()))?;
         let reply = accepted(reply)?;
         if reply.is_committed() {
             return Ok(logs.ids(if let Reply::Appended(firsts) = &reply {

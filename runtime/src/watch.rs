@@ -6,10 +6,11 @@ use std::fmt;
 use bytes::Bytes;
 use ring_core::ids::Revision;
 use ring_core::io::{Action, Failure, Reply};
-use ring_core::shard::command::Changed;
+use ring_core::shard::command::{Changed, WATCH_WAIT};
 use tokio::sync::oneshot;
 
 use crate::calls::{Answer, wrong};
+use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::partition::Partition;
 
@@ -20,6 +21,8 @@ use crate::partition::Partition;
 /// [`crate::Limits::history_bytes`]), and forgets them when it is started anew. A watch that has fallen behind, or that
 /// goes on at a replica which does not remember far enough, ends with [`WatchError::Compacted`]: scan the range, and
 /// watch after the scan's revision.
+///
+/// A watch waits through an outage of any length, and resumes where it was.
 #[derive(Debug)]
 pub struct Watch {
     partition: Partition,
@@ -43,7 +46,7 @@ pub enum WatchError {
         /// The first revision that the asked replica remembers.
         first: Revision,
     },
-    /// Nobody could be asked. [`Watch::next`] tries again, and nothing is lost.
+    /// The node has ended, the call is not allowed, or the cluster was replaced by another.
     Call(Error),
 }
 
@@ -94,7 +97,12 @@ impl Watch {
                 }
                 return Ok(changed);
             }
-            self.fetch(Some(self.fetched)).await?;
+            match self.fetch(Some(self.fetched)).await {
+                Err(WatchError::Call(error)) => {
+                    self.partition.node().before_retry(error).await.map_err(WatchError::Call)?;
+                }
+                fetched => fetched?,
+            }
         }
     }
 
@@ -112,10 +120,15 @@ impl Watch {
         if self.waiting.is_none() {
             let (from, to) = (self.from.clone(), self.to.clone());
             let action = Action::Watch { from, to, after, limit: PAGE };
-            self.waiting = Some(self.partition.ask(action).map_err(WatchError::Call)?);
+            // A replica holds the query for up to `WATCH_WAIT` while nothing changes.
+            let wait = WATCH_WAIT * u32::from(after.is_some());
+            let partition =
+                self.partition.with_deadline(self.partition.deadline().saturating_add(wait));
+            self.waiting = Some(partition.ask(action).map_err(WatchError::Call)?);
         }
         let waiting = self.waiting.as_mut().expect("set above");
-        let answer = waiting.await.unwrap_or(Err(Failure::Closed { maybe: false }.into()));
+        let answer =
+            on_any_executor(waiting).await.unwrap_or(Err(Failure::Closed { maybe: false }.into()));
         self.waiting = None;
         match answer {
             Ok(Reply::Changes { changes, upto }) => {

@@ -3,84 +3,12 @@
 
 mod common;
 
-use std::fmt::{Debug, Write as _};
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
 
+use common::heard::{Heard, put};
 use common::quick;
-use libring::{Action, Bytes, Data, Dispatch, Node, Options};
-use tracing::field::{Field, Visit};
-use tracing::span::{Attributes, Id, Record};
-use tracing::{Metadata, Subscriber};
-
-/// Keeps what it hears of the library.
-#[derive(Clone, Default)]
-struct Heard {
-    lines: Arc<(Mutex<Vec<String>>, Condvar)>,
-    /// Called whenever something is heard.
-    calls: Arc<Mutex<Option<Node>>>,
-}
-
-impl Heard {
-    fn dispatch(&self) -> Dispatch {
-        Dispatch::new(self.clone())
-    }
-
-    fn lines(&self, of: &str) -> Vec<String> {
-        let lines = self.lines.0.lock().unwrap();
-        lines.iter().filter(|line| line.starts_with(of)).cloned().collect()
-    }
-
-    /// Waits for a line that begins so.
-    fn wait(&self, of: &str) {
-        let (lines, came) = &*self.lines;
-        let is_there = |lines: &mut Vec<String>| !lines.iter().any(|line| line.starts_with(of));
-        let limit = Duration::from_secs(30);
-        let (lines, late) =
-            came.wait_timeout_while(lines.lock().unwrap(), limit, is_there).unwrap();
-        assert!(!late.timed_out(), "{of} is not in {lines:#?}");
-    }
-}
-
-impl Subscriber for Heard {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target().starts_with("libring")
-    }
-    fn new_span(&self, _: &Attributes<'_>) -> Id {
-        Id::from_u64(1)
-    }
-    fn record(&self, _: &Id, _: &Record<'_>) {}
-    fn record_follows_from(&self, _: &Id, _: &Id) {}
-    fn event(&self, event: &tracing::Event<'_>) {
-        let mut line = Line::default();
-        event.record(&mut line);
-        self.lines.0.lock().unwrap().push(line.message + &line.fields);
-        self.lines.1.notify_all();
-        if let Some(node) = &*self.calls.lock().unwrap() {
-            node.submit("p", put(), None, |_, _| {}).unwrap();
-        }
-    }
-    fn enter(&self, _: &Id) {}
-    fn exit(&self, _: &Id) {}
-}
-
-#[derive(Default)]
-struct Line {
-    message: String,
-    fields: String,
-}
-
-impl Visit for Line {
-    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        if field.name() == "message" {
-            write!(self.message, "{value:?}").unwrap();
-        } else {
-            write!(self.fields, " {}={value:?}", field.name()).unwrap();
-        }
-    }
-}
+use libring::{Data, Dispatch, Node, Options};
 
 fn options(name: &str, logger: Option<Dispatch>) -> Options {
     Options { name: name.into(), data: Data::Memory, logger, ..quick() }
@@ -133,8 +61,4 @@ fn each_node_is_heard_where_it_was_told_to_log() {
     }
     assert_eq!(caller.lines(""), [""; 0]);
     assert_eq!(global.lines("refused"), [""; 0]);
-}
-
-fn put() -> Action {
-    Action::Put { key: Bytes::from("k"), value: Bytes::from("v") }
 }

@@ -100,7 +100,7 @@ fn nothing_runs_while_another_holds_the_lock() {
     let path = file.to_str().expect("a plain name");
     for wait in ["0", "200ms"] {
         let late = members.run(&["lock", "l", "--wait", wait, "--", "touch", path]);
-        late.refused(1, &["lock \"l\"", "others held it"]);
+        late.refused(1, &["lock \"l\"", "timed out waiting"]);
     }
     members.run(&["lock", "l", "--shared", "--wait", "0", "--", "touch", path]).refused(1, &[]);
     members.run(&["lock", "l", "--permits", "2", "--", "touch", path]).refused(5, &["a lock"]);
@@ -155,7 +155,7 @@ fn a_killed_holder_takes_its_command_along_and_its_permit_is_free_after_the_leas
     let holder = start(&members, &words);
     drop(holder.wait_line("started"));
     holder.kill();
-    members.run(&["sem", "acquire", "s", "--wait", "0"]).refused(1, &["others held it"]);
+    members.run(&["sem", "acquire", "s", "--wait", "0"]).refused(1, &["timed out waiting"]);
     assert_eq!(holder.wait_exit().code, None, "the command and its child have ended");
     members.run(&["sem", "acquire", "s", "--wait", "1m"]).ok();
 }
@@ -220,7 +220,7 @@ fn everybody_sees_who_leads() {
     let words = ["elect", "boss", "second", "--", "sh", "-c", "echo leading; exec sleep 1000"];
     let second = start(&members, &words);
     ask_until(&members, &["sem", "read", "boss"], |info| info["waiting"] == 1);
-    members.run(&["elect", "boss", "third", "--wait", "0"]).refused(1, &["others held it"]);
+    members.run(&["elect", "boss", "third", "--wait", "0"]).refused(1, &["timed out waiting"]);
     first.terminate();
     first.wait_exit().ok();
     drop(second.wait_line("leading"));

@@ -369,7 +369,7 @@ impl fmt::Display for Failure {
             }
             Self::Deadline { waited } => write!(
                 f,
-                "the deadline came first; it was not handled: {}",
+                "timed out; it was not handled: {}",
                 match waited {
                     Waited::Owner => "no member is known to be responsible",
                     Waited::Connection => "no member that is responsible could be reached",

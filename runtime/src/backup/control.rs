@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::BackupError;
+use crate::coop::on_any_executor;
 use crate::error::OpenError;
 
 /// Follows and cancels a long call. Its clones control the same call.
@@ -52,7 +53,7 @@ impl Control {
             drop(done.send(outcome));
         });
         let thread = thread.map_err(OpenError::System)?;
-        let outcome = outcome.await;
+        let outcome = on_any_executor(outcome).await;
         // It is at its very end.
         match thread.join() {
             Ok(()) => outcome.unwrap_or(Err(BackupError::Cancelled)),

@@ -28,10 +28,12 @@ pub(crate) use self::monitoring::add as add_monitoring;
 use self::stream::Open;
 pub use self::stream::{StreamReader, StreamWriter};
 use self::talk::{Asking, Talk};
+use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::inbox::{Inbox, Item};
 use crate::mailbox::PushError;
 use crate::node::{Inner, Node};
+use crate::operation::Operation;
 use crate::partition::Partition;
 use crate::shared::Shared;
 
@@ -157,7 +159,8 @@ impl<T: Into<Bytes>> From<T> for Response {
 /// A request under way. Dropped before it is answered, it is given up.
 pub struct Call {
     request: RequestId,
-    inbox: Arc<Inbox>,
+    operation: Operation,
+    shared: Arc<Shared>,
     answer: Option<oneshot::Receiver<Result<Response, Error>>>,
     streams: Open,
 }
@@ -176,7 +179,7 @@ impl Call {
     /// What gives the request up while somebody else waits for its answer.
     #[must_use]
     pub fn canceller(&self) -> Canceller {
-        Canceller { request: self.request, inbox: Arc::clone(&self.inbox) }
+        Canceller { request: self.request, inbox: Arc::clone(&self.shared.inbox) }
     }
 
     /// Waits for the answer. Streams that were not taken go over to the response.
@@ -187,9 +190,10 @@ impl Call {
         let answer = self.answer.as_mut().expect("taken only at the end");
         // A sender that is gone without a word never reached the core: the node has ended.
         let closed = Err(Failure::Closed { maybe: false }.into());
-        let result = answer.await.unwrap_or(closed);
+        let result = on_any_executor(answer).await.unwrap_or(closed);
         self.answer = None;
-        let mut response = result?;
+        let mut response =
+            result.inspect_err(|error| self.shared.log_failure(&self.operation, error))?;
         response.streams.extend(std::mem::take(&mut self.streams));
         Ok(response)
     }
@@ -198,7 +202,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if self.answer.is_some() {
-            self.inbox.talk(Talk::Cancel(self.request));
+            self.shared.inbox.talk(Talk::Cancel(self.request));
         }
     }
 }
@@ -397,6 +401,7 @@ impl Requests {
     fn call_handler(&self, target: Target, request: Request) -> Result<Call, Error> {
         let inbox = &self.shared.inbox;
         let Request { route, headers, body, streams, kind, deadline } = request;
+        let operation = Operation::on("request to route", &route);
         let number = RequestId(self.next.fetch_add(1, Ordering::Relaxed));
         let mut open = Open::default();
         let mut ends = Vec::with_capacity(streams.len());
@@ -424,8 +429,8 @@ impl Requests {
                 PushError::Closed => Failure::Closed { maybe: false }.into(),
             });
         }
-        let inbox = Arc::clone(inbox);
-        Ok(Call { request: number, inbox, answer: Some(receiver), streams: open })
+        let shared = Arc::clone(&self.shared);
+        Ok(Call { request: number, operation, shared, answer: Some(receiver), streams: open })
     }
 }
 

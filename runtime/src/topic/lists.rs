@@ -9,8 +9,10 @@ use ring_core::io::{Action, Refused, TopicAction};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::query::{LISTED_MAX, ProcInfo, TopicAnswer, TopicInfo, TopicQuery};
+use ring_core::time::Instant;
 
 use super::{Proc, Prune, Topic, answer_in, wrong_answer};
+use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::node::Node;
 
@@ -64,12 +66,23 @@ impl Node {
 
     /// Waits for a moment at which each of these procs has acked the last log of its topic, so also
     /// the logs that they give to each other. Without names it waits for all procs. One that is
-    /// disabled or does not exist counts as done.
+    /// disabled or does not exist counts as done. It waits through an outage.
     ///
     /// # Errors
     /// [`Failure::Deadline`](crate::Failure::Deadline) after `within`; see [`Topic`].
     pub async fn wait_for_procs(&self, names: &[&str], within: Duration) -> Result<(), Error> {
         let end = self.inner.shared.clock.instant() + within;
+        loop {
+            match self.wait_for_procs_until(names, end).await {
+                Err(error) if !self.time_until(end).is_zero() => {
+                    self.inner.before_retry(error).await?
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn wait_for_procs_until(&self, names: &[&str], end: Instant) -> Result<(), Error> {
         let mut procs = self.procs_named(names).await?;
         let mut before = None;
         // Two rounds that find all done, and at the same places, have such a moment between them.
@@ -123,7 +136,7 @@ impl Node {
             .map(|shard| ask(shard, b"", first.clone()))
             .collect::<Result<_, _>>()?;
         while let Some((shard, answer)) = asked.pop_front() {
-            let reply = answer.await.unwrap_or(Err(Refused::Halted.into()))?;
+            let reply = on_any_executor(answer).await.unwrap_or(Err(Refused::Halted.into()))?;
             if let Some((topic, query)) = take(answer_in(reply)?)? {
                 asked.push_back(ask(shard, &topic, query)?);
             }

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::{Topic, answer_in, wrong_answer};
 use crate::calls::Answer;
+use crate::coop::on_any_executor;
 use crate::error::Error;
 
 /// Logs of one topic, each once and in order. It holds one page at a time. A future of
@@ -22,6 +23,8 @@ pub struct Logs {
     topic: Topic,
     rest: Rest,
     reverse: bool,
+    /// Whether a fetch is repeated after a transient error.
+    resumes: bool,
     /// How many may still be given out.
     left: u64,
     page: VecDeque<Log>,
@@ -51,7 +54,8 @@ impl Topic {
     }
 
     /// All logs from an offset on, also those to come. The topic need not exist yet. A tail keeps
-    /// no log from being removed, as a proc does.
+    /// no log from being removed, as a proc does. Once this call has returned, the tail waits
+    /// through an outage of any length, and resumes where it was.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -75,7 +79,7 @@ impl Topic {
             }
             Offset::Live | Offset::After(_) => kept.end,
         };
-        Ok(self.logs(Rest::Tail(from, offset)))
+        Ok(Logs { resumes: true, ..self.logs(Rest::Tail(from, offset)) })
     }
 
     /// The `ms` of the first log which is kept.
@@ -85,7 +89,7 @@ impl Topic {
 
     fn logs(&self, rest: Rest) -> Logs {
         let (topic, page) = (self.clone(), VecDeque::new());
-        Logs { topic, rest, reverse: false, left: u64::MAX, page, waiting: None }
+        Logs { topic, rest, reverse: false, resumes: false, left: u64::MAX, page, waiting: None }
     }
 }
 
@@ -93,6 +97,12 @@ impl Logs {
     /// The same, which ends after so many logs.
     pub fn limit(self, left: u64) -> Self {
         Self { left, ..self }
+    }
+
+    /// The same, which reports an outage as an error once the topic's deadline has passed, as a
+    /// range does. A tail otherwise waits through it.
+    pub fn without_retry(self) -> Self {
+        Self { resumes: false, ..self }
     }
 
     /// The next log; none at the end. A tail waits for it.
@@ -108,7 +118,10 @@ impl Logs {
                 return Ok(Some(log));
             }
             let Some(query) = self.query() else { break };
-            self.fetch(query).await?;
+            match self.fetch(query).await {
+                Err(error) if self.resumes => self.topic.node.inner.before_retry(error).await?,
+                fetched => fetched?,
+            }
         }
         Ok(None)
     }
@@ -152,7 +165,7 @@ impl Logs {
                 node.inner.shared.calls.call(name, action, deadline)?
             }
         };
-        let reply = self.waiting.insert(waiting).await;
+        let reply = on_any_executor(self.waiting.insert(waiting)).await;
         self.waiting = None;
         let answer = answer_in(reply.unwrap_or(Err(Refused::Halted.into()))?)?;
         if answer == TopicAnswer::Again {

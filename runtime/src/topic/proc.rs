@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, oneshot};
 
 use super::{Topic, accepted, nanos, wrong_answer};
 use crate::calls::{Answer, wrong};
+use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::node::Node;
 
@@ -213,7 +214,9 @@ impl Node {
 
 impl Claiming {
     async fn answer(&mut self) -> Result<Option<Claim>, Error> {
-        let reply = accepted((&mut self.answer).await.unwrap_or(Err(Refused::Halted.into()))?)?;
+        let reply = accepted(
+            on_any_executor(&mut self.answer).await.unwrap_or(Err(Refused::Halted.into()))?,
+        )?;
         let Reply::Claimed(claimed) = reply else { return wrong(&reply) };
         Ok(claimed.map(|claimed| {
             let Claimed { token, logs, reclaims, until } = *claimed;
@@ -339,13 +342,24 @@ impl Claim {
 
 impl Subscription {
     /// Waits for the next logs. They come once the last claim has ended. The future may be dropped
-    /// without loss.
+    /// without loss. It waits through an outage.
     ///
     /// # Errors
-    /// [`TopicError::NoProc`] when the subscription has ended. After others it can go on.
+    /// [`TopicError::NoProc`] when the subscription has ended; otherwise as [`Logs::next`] of a tail.
+    ///
+    /// [`Logs::next`]: crate::Logs::next
     pub async fn next(&self) -> Result<Claim, Error> {
+        loop {
+            match self.claim().await {
+                Ok(claim) => return Ok(claim),
+                Err(error) => self.proc.topic.node.inner.before_retry(error).await?,
+            }
+        }
+    }
+
+    async fn claim(&self) -> Result<Claim, Error> {
         let (Proc { topic, source }, count) = (&self.proc, self.count);
-        let mut claiming = self.claiming.lock().await;
+        let mut claiming = on_any_executor(self.claiming.lock()).await;
         loop {
             let call = claiming.take().map(Ok).unwrap_or_else(|| {
                 let procs = vec![source.clone()];
@@ -412,5 +426,5 @@ impl From<ProcOptions> for ProcRules<Bytes> {
     }
 }
 
-/// How long one call waits where logs are awaited without end. An outage shows after that.
+/// How long one call waits where logs are awaited without end.
 pub(super) const LONG_WAIT: Duration = Duration::from_secs(30);

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 #![allow(dead_code, reason = "each test file uses its part")]
 
+pub(crate) mod heard;
 pub(crate) mod keys;
 #[allow(unreachable_pub, reason = "the package of whole programs uses it, too")]
 #[path = "../../../tests/src/ports.rs"]

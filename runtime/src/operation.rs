@@ -1,0 +1,263 @@
+//! The name of a call and of its subject, for error messages and log output.
+
+use std::fmt::{self, Write as _};
+
+use bytes::Bytes;
+use ring_core::io::{Action, SemaphoreAction, TopicAction, TransactionAction};
+use ring_core::shard::semaphore::command::Want;
+use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicOp};
+use ring_core::shard::topic::query::TopicQuery;
+use ring_core::shard::transaction::command::Op;
+
+/// A call and its subject, displayed as `put in "users"`. For a binding or a command, which puts it
+/// before the text of an error.
+///
+/// Names are escaped, and truncated after 48 bytes. A value is made for every call, so it does not
+/// allocate and is formatted only when the call fails.
+#[derive(Clone, Copy, Debug)]
+pub struct Operation {
+    call: &'static str,
+    subject: Option<Name>,
+    /// Whether the call has further subjects, as a transaction may.
+    has_others: bool,
+}
+
+/// The start of a name.
+#[derive(Clone, Copy, Debug)]
+struct Name {
+    bytes: [u8; NAME_BYTES_MAX],
+    /// The length of the whole name.
+    len: usize,
+}
+
+impl Operation {
+    /// A call with a subject: `Operation::on("put in", "users")`.
+    #[must_use]
+    pub fn on(call: &'static str, subject: impl AsRef<[u8]>) -> Self {
+        Self { subject: Some(Name::new(subject.as_ref())), ..Self::new(call) }
+    }
+
+    /// A call without a subject.
+    #[must_use]
+    pub fn new(call: &'static str) -> Self {
+        Self { call, subject: None, has_others: false }
+    }
+
+    /// A call with several subjects. It is named after the first.
+    #[must_use]
+    pub fn on_all<'a>(call: &'static str, subjects: impl IntoIterator<Item = &'a Bytes>) -> Self {
+        let mut subjects = subjects.into_iter();
+        let Some(first) = subjects.next() else { return Self::new(call) };
+        Self { has_others: subjects.any(|other| other != first), ..Self::on(call, first) }
+    }
+
+    /// The call that [`Node::submit`](crate::Node::submit) makes with these arguments.
+    #[must_use]
+    pub fn of(partition: &str, action: &Action) -> Self {
+        let call = match action {
+            Action::Put { .. } | Action::PutLiving { .. } => "put in",
+            Action::Delete { .. } => "delete in",
+            Action::CompareAndSet { .. } => "compare-and-set in",
+            Action::Batch { .. } => "batch in",
+            Action::Get { .. } => "get in",
+            Action::Scan { .. } | Action::ScanNext { .. } | Action::ScanClose { .. } => "scan of",
+            Action::Watch { .. } => "watch of",
+            Action::Info => "info of",
+            Action::Semaphore(action) => return Self::of_semaphore(partition, action),
+            Action::Topic(action) => return Self::of_topic(partition, action),
+            Action::Transaction(TransactionAction::Commit { ops }) => return Self::of_commit(ops),
+            Action::Transaction(TransactionAction::Open { .. }) => {
+                return Self::new("list of open transactions");
+            }
+            Action::Backup { .. } => return Self::new("backup"),
+            Action::Status { member } => return Self::on("status of member", member.to_string()),
+            Action::Leave { member, .. } => return Self::on("leave of member", member.to_string()),
+            Action::Replication => return Self::new("read of the number of replicas"),
+            Action::SetReplication { .. } => return Self::new("change of the number of replicas"),
+        };
+        Self::on(call, partition)
+    }
+
+    /// A request for a permit, a lock or a leadership.
+    #[must_use]
+    pub fn acquire(name: &str, want: Want) -> Self {
+        let call = match want {
+            Want::Permit { .. } => "acquire of semaphore",
+            Want::Shared | Want::Exclusive => "acquire of lock",
+            Want::Lead => "elect in election",
+            Want::Life => "acquire of",
+        };
+        Self::on(call, name)
+    }
+
+    fn of_semaphore(name: &str, action: &SemaphoreAction) -> Self {
+        let call = match action {
+            SemaphoreAction::Acquire { want, .. } => return Self::acquire(name, *want),
+            SemaphoreAction::Create { .. } => "create of semaphore",
+            SemaphoreAction::Destroy => "destroy of semaphore",
+            SemaphoreAction::Read => "read of the holders of",
+            SemaphoreAction::Renew { .. } => "renew of a lease on",
+            SemaphoreAction::Release { .. } => "release of a lease on",
+            SemaphoreAction::Leader { .. } => "observe of election",
+            SemaphoreAction::ReleaseAll => return Self::new("release of all leases"),
+            SemaphoreAction::Busiest { .. } => return Self::new("list of semaphores"),
+        };
+        Self::on(call, name)
+    }
+
+    fn of_topic(topic: &str, action: &TopicAction) -> Self {
+        match action {
+            TopicAction::Write(TopicCommand::Commit { .. }) => Self::on("commit to topic", topic),
+            TopicAction::Write(TopicCommand::Collect(_)) => Self::on("gc of topic", topic),
+            TopicAction::Write(TopicCommand::Retain(_)) => Self::on("retain of topic", topic),
+            TopicAction::Ask { query, shard } => match query {
+                TopicQuery::Range { .. } => Self::on("range of topic", topic),
+                TopicQuery::Tail { .. } => Self::on("tail of topic", topic),
+                TopicQuery::Info => Self::on("info of topic", topic),
+                TopicQuery::Next { name, .. } => Self::on("claim from proc", name),
+                TopicQuery::Proc { name, waits: true } => Self::on("wait for proc", name),
+                TopicQuery::Proc { name, waits: false } => Self::on("inspect of proc", name),
+                TopicQuery::Find => Self::on("lookup of proc", topic),
+                TopicQuery::Topics => Self::new("list of topics"),
+                TopicQuery::Procs { .. } if shard.is_some() => Self::new("list of procs"),
+                TopicQuery::Procs { .. } => Self::on("list of procs of topic", topic),
+            },
+            TopicAction::Proc { name, op } => Self::of_proc(name, op),
+            TopicAction::Claim(wish) => {
+                Self::on_all("claim from proc", wish.procs.iter().map(|proc| &proc.name))
+            }
+            TopicAction::Cancel(_) | TopicAction::Close => Self::new("cancel of claims"),
+        }
+    }
+
+    fn of_proc(name: &[u8], op: &ProcOp<Bytes>) -> Self {
+        let call = match op {
+            ProcOp::Create { .. } => "create of proc",
+            ProcOp::Destroy => "destroy of proc",
+            ProcOp::Disable => "disable of proc",
+            ProcOp::Resume => "resume of proc",
+            ProcOp::Keep => "renew of proc",
+            ProcOp::Claim { .. } => "claim from proc",
+            ProcOp::Ack(_) => "ack for proc",
+            ProcOp::Reclaim(_) | ProcOp::Bury(_) => "reclaim for proc",
+            ProcOp::Return { .. } => "return of a claim to proc",
+        };
+        Self::on(call, name)
+    }
+
+    /// Acks, and commits to several topics, are transactions, but callers know them by those names.
+    fn of_commit(ops: &[Op<Bytes>]) -> Self {
+        let subjects = ops.iter().map(|op| match op {
+            Op::Expect { partition, .. }
+            | Op::ExpectRange { partition, .. }
+            | Op::Put { partition, .. }
+            | Op::Delete { partition, .. } => partition,
+            Op::Release { name, .. } => name,
+            Op::Topic { topic, .. } => topic,
+        });
+        match ops.split_first() {
+            None => Self::new("transaction"),
+            Some((Op::Topic { op: TopicOp::Proc { name, op }, .. }, rest))
+                if rest.iter().all(Op::is_append) =>
+            {
+                Self::of_proc(name, op)
+            }
+            Some(_) if ops.iter().all(Op::is_append) => Self::on_all("commit to topic", subjects),
+            Some(_) => Self::on_all("transaction on", subjects),
+        }
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.call)?;
+        let Some(subject) = &self.subject else { return Ok(()) };
+        write!(f, " \"{subject}\"{}", if self.has_others { " and others" } else { "" })
+    }
+}
+
+impl Name {
+    fn new(name: &[u8]) -> Self {
+        let mut bytes = [0; NAME_BYTES_MAX];
+        let kept = name.len().min(NAME_BYTES_MAX);
+        bytes[..kept].copy_from_slice(&name[..kept]);
+        Self { bytes, len: name.len() }
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_truncated = self.len > NAME_BYTES_MAX;
+        let mut pieces = Vec::new();
+        for chunk in self.bytes[..self.len.min(NAME_BYTES_MAX)].utf8_chunks() {
+            pieces.extend(chunk.valid().chars().map(|char| match char {
+                '\'' => char.to_string(),
+                _ => char.escape_debug().to_string(),
+            }));
+            pieces.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
+        }
+        // Escapes make a name longer, so the limit applies to the output as well.
+        let mut written = 0;
+        for piece in pieces {
+            written += piece.len();
+            if written > NAME_BYTES_MAX {
+                return f.write_char('…');
+            }
+            f.write_str(&piece)?;
+        }
+        if is_truncated { f.write_char('…') } else { Ok(()) }
+    }
+}
+
+/// Leaves room for the cause and the outcome in the 240 bytes of a `ring_error_t`.
+const NAME_BYTES_MAX: usize = 48;
+
+#[cfg(test)]
+mod tests {
+    use ring_core::shard::topic::id::{ClaimId, ClaimToken};
+
+    use super::*;
+
+    fn shown(name: impl AsRef<[u8]>) -> String {
+        Operation::on("put in", name).to_string()
+    }
+
+    #[test]
+    fn names_are_escaped() {
+        assert_eq!(shown("ada's café"), "put in \"ada's café\"");
+        assert_eq!(shown("a\"\\\n\0\x1b\u{202e}"), r#"put in "a\"\\\n\0\u{1b}\u{202e}""#);
+        assert_eq!(shown(b"a\xffb"), r#"put in "a\xffb""#);
+    }
+
+    #[test]
+    fn names_are_truncated_between_characters() {
+        let full = "a".repeat(48);
+        assert_eq!(shown(&full), format!("put in \"{full}\""));
+        assert_eq!(shown("a".repeat(49)), format!("put in \"{full}…\""));
+        assert_eq!(shown(format!("{}é", &full[1..])), format!("put in \"{}…\"", &full[1..]));
+        assert_eq!(shown([0x1b; 9]), format!("put in \"{}…\"", "\\u{1b}".repeat(8)));
+    }
+
+    #[test]
+    fn a_transaction_is_named_after_what_it_does() {
+        let shown = |ops| {
+            Operation::of("", &Action::Transaction(TransactionAction::Commit { ops })).to_string()
+        };
+        let delete = |name: &'static str| Op::Delete { partition: name.into(), key: Bytes::new() };
+        let append = |name: &'static str| Op::Topic {
+            topic: name.into(),
+            op: TopicOp::Append { ms: None, bodies: Vec::new() },
+        };
+        let ack = |ClaimToken { topic, name, id }| Op::Topic {
+            topic,
+            op: TopicOp::Proc { name, op: ProcOp::Ack(id) },
+        };
+        let token =
+            ClaimToken { topic: "t".into(), name: "p".into(), id: ClaimId { proc: 1, number: 1 } };
+        assert_eq!(shown(Vec::new()), "transaction");
+        assert_eq!(shown(vec![delete("a"), delete("a")]), "transaction on \"a\"");
+        assert_eq!(shown(vec![delete("a"), append("t")]), "transaction on \"a\" and others");
+        assert_eq!(shown(vec![append("t"), append("u")]), "commit to topic \"t\" and others");
+        assert_eq!(shown(vec![ack(token), append("u")]), "ack for proc \"p\"");
+    }
+}

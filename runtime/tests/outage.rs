@@ -1,0 +1,238 @@
+//! Streams resume after an outage, and the calls that fail in it say why.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod common;
+
+use std::time::Duration;
+
+use common::heard::Heard;
+use common::{client, members, open_all};
+use libring::{
+    Action, Error, Failure, Limits, Node, Offset, Options, ProcOptions, Range, Refused, Request,
+    Revision, WatchError,
+};
+use tokio::time::timeout;
+
+const SHORT: Duration = Duration::from_millis(200);
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// A client with this default deadline, and its log output. Opening has that deadline, too.
+async fn open_client(members: &[Options], deadline: Duration) -> (Node, Heard) {
+    let heard = Heard::default();
+    let options = Options { deadline, logger: Some(heard.dispatch()), ..client(members) };
+    (persist(async || Node::open(options.clone()).await).await, heard)
+}
+
+/// Repeats a call whose short deadline may pass on a loaded machine.
+async fn persist<T, E>(call: impl AsyncFn() -> Result<T, E>) -> T {
+    let succeeded = async {
+        loop {
+            if let Ok(value) = call().await {
+                return value;
+            }
+        }
+    };
+    timeout(MINUTE, succeeded).await.unwrap()
+}
+
+async fn close_all(nodes: Vec<Node>) {
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+}
+
+/// Repeats a get until its error is explained with this text: the node needs a moment to notice.
+async fn await_cause(node: &Node, cause: &str) -> String {
+    let explained = async {
+        loop {
+            let Err(error) = node.partition("users").with_deadline(SHORT).get("k").await else {
+                continue;
+            };
+            assert_eq!(error, Error::Failed(Failure::Deadline));
+            let text = node.diagnostics().explain(&error);
+            if text.starts_with(cause) {
+                return text;
+            }
+        }
+    };
+    timeout(MINUTE, explained).await.expect(cause)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_and_waits_resume_after_all_members_have_restarted() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = members(3, Some(dir.path()));
+    let nodes = open_all(&options).await;
+    let (node, heard) = open_client(&options, SHORT).await;
+    let (p, t) = (nodes[0].partition("p"), nodes[0].topic("t"));
+    let revision = p.put("first", "").await.unwrap();
+    t.proc("worker", ProcOptions::default()).create().await.unwrap();
+    t.commit("first").await.unwrap();
+
+    let before = Revision(revision.0 - 1);
+    let mut watch = node.partition("p").watch_after(Range::all(), before).unwrap();
+    let mut tail = persist(async || node.topic("t").tail(Offset::All).await).await;
+    let mut observer = node.election("e").observe();
+    assert_eq!(watch.next().await.unwrap().key, "first");
+    assert_eq!(tail.next().await.unwrap().unwrap().body, "first");
+    assert_eq!(observer.next().await.unwrap(), None);
+
+    close_all(nodes).await;
+    let waiter = node.clone();
+    let waits = tokio::spawn(async move {
+        let (lock, other) = (waiter.lock("l").with_wait(MINUTE), waiter.election("other"));
+        let procs = waiter.wait_for_procs(&["worker"], MINUTE);
+        let (change, log, leader, procs, lock, lead) = tokio::join!(
+            watch.next(),
+            tail.next(),
+            observer.next(),
+            procs,
+            lock.exclusive(),
+            other.elect("")
+        );
+        assert_eq!(change.unwrap().key, "second");
+        assert_eq!(log.unwrap().unwrap().body, "second");
+        assert_eq!(leader.unwrap().unwrap().value, "boss");
+        assert_eq!((procs, lock.err(), lead.err()), (Ok(()), None, None));
+    });
+    for call in [
+        "watch of \"p\"",
+        "tail of topic \"t\"",
+        "observe of election \"e\"",
+        "lookup of proc \"worker\"",
+    ] {
+        heard.wait(&format!("{call}: no member is reachable; it did not happen"));
+    }
+    assert_eq!(heard.lines("lookup of proc \"worker\": no member").len(), 1, "rate-limited");
+
+    let nodes = open_all(&options).await;
+    nodes[0].partition("p").put("second", "").await.unwrap();
+    nodes[0].topic("t").commit("second").await.unwrap();
+    nodes[0].topic("t").existing_proc("worker").destroy().await.unwrap();
+    let _lease = nodes[0].election("e").elect("boss").await.unwrap();
+    timeout(MINUTE, waits).await.unwrap().unwrap();
+}
+
+/// The shard's revision moves on while the watch waits, and the restart empties the history.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_that_missed_nothing_survives_a_restart_after_writes_to_other_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = members(1, Some(dir.path()));
+    let nodes = open_all(&options).await;
+    let (node, _) = open_client(&options, MINUTE).await;
+    let p = node.partition("p");
+    let mut watch = p.watch(Range::prefix("watched")).await.unwrap();
+    timeout(Duration::ZERO, watch.next()).await.unwrap_err();
+    p.put("other", "").await.unwrap();
+
+    close_all(nodes).await;
+    let nodes = open_all(&options).await;
+    nodes[0].partition("p").put("watched", "").await.unwrap();
+    assert_eq!(watch.next().await.unwrap().key, "watched");
+
+    // A change that is in no history is still reported as a gap.
+    p.put("watched", "missed").await.unwrap();
+    close_all(nodes).await;
+    let _nodes = open_all(&options).await;
+    assert!(matches!(watch.next().await, Err(WatchError::Compacted { .. })));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_turns_to_a_replica_that_still_has_the_history() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = members(3, Some(dir.path()));
+    let mut nodes = open_all(&options).await;
+    let revision = nodes[2].partition("p").put("k", "").await.unwrap();
+    nodes[2].partition("p").get("k").await.unwrap().unwrap(); // Its own replica has applied it.
+    nodes.pop().unwrap().close().await.unwrap();
+
+    let restarted = open_all(&options[2..]).await;
+    let before = Revision(revision.0 - 1);
+    let mut watch = restarted[0].partition("p").watch_after(Range::all(), before).unwrap();
+    assert_eq!(watch.next().await.unwrap().revision, revision);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_wait_while_the_table_of_calls_is_full() {
+    let limits = Limits { calls: 8, ..Limits::default() };
+    let node = open_all(&[Options { limits, ..members(1, None).remove(0) }]).await.remove(0);
+    let (p, t) = (node.partition("p"), node.topic("t"));
+    let mut watch = p.watch(Range::all()).await.unwrap();
+    let mut tail = t.tail(Offset::All).await.unwrap();
+    let subscription = t.subscribe(Offset::All, 1).await.unwrap();
+    let mut observer = node.election("e").observe();
+    p.put("k", "").await.unwrap();
+    t.commit("log").await.unwrap();
+
+    // No such member answers, so each of these calls takes a place until its deadline.
+    let absent = Action::Status { member: libring::MemberId(77) };
+    let hold = || node.submit("", absent.clone(), Some(Duration::from_secs(1)), |_, _| ());
+    let full = std::iter::repeat_with(hold).find_map(Result::err).unwrap();
+    assert!(matches!(full, Error::Refused(Refused::Full { .. })), "{full}");
+    let (change, log, claim, leader) =
+        tokio::join!(watch.next(), tail.next(), subscription.next(), observer.next());
+    assert_eq!(change.unwrap().key, "k");
+    assert_eq!(log.unwrap().unwrap().body, "log");
+    assert_eq!(claim.unwrap().logs[0].body, "log");
+    assert_eq!(leader.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_end_when_their_node_closes_during_an_outage() {
+    let options = members(1, None);
+    let nodes = open_all(&options).await;
+    let (node, _) = open_client(&options, MINUTE).await;
+    let mut watch = node.partition("p").watch(Range::all()).await.unwrap();
+    let mut tail = node.topic("t").tail(Offset::All).await.unwrap();
+    let mut observer = node.election("e").observe();
+    close_all(nodes).await;
+
+    let (change, log, leader, _) =
+        tokio::join!(watch.next(), tail.next(), observer.next(), node.close());
+    let closed = Error::Failed(Failure::Closed { maybe: false });
+    assert_eq!(change, Err(WatchError::Call(closed.clone())));
+    assert_eq!((log, leader), (Err(closed.clone()), Err(closed)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_of_a_replaced_cluster_says_so_and_ends_its_streams() {
+    let options = members(1, None);
+    let nodes = open_all(&options).await;
+    let (node, heard) = open_client(&options, SHORT).await;
+    let mut watch = node.partition("p").watch_after(Range::all(), Revision(0)).unwrap();
+    close_all(nodes).await;
+
+    let _other = open_all(&options).await;
+    let ended = timeout(MINUTE, watch.next()).await.unwrap();
+    assert_eq!(ended, Err(WatchError::Call(Failure::Deadline.into())));
+    let text = await_cause(&node, "refused by the cluster; it did not happen (127.").await;
+    assert!(text.ends_with("open a new client)"), "{text}");
+    heard.wait("watch of \"p\": refused by the cluster");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cause_of_a_timeout_follows_the_members_that_are_left() {
+    let options: Vec<_> =
+        members(3, None).into_iter().map(|o| Options { replication: 1, ..o }).collect();
+    let mut nodes = open_all(&options).await;
+    let (node, heard) = open_client(&options, MINUTE).await;
+    let holder = node.partition("users").info().await.unwrap().replicas[0];
+    node.topic("none").info().await.unwrap_err();
+    heard.wait("info of topic \"none\": there is no such topic");
+
+    let place = nodes.iter().position(|node| node.whoami() == holder).unwrap();
+    nodes.remove(place).close().await.unwrap();
+    let absent = format!("(not connected to member \"{}\")", options[place].name);
+    await_cause(&node, &format!("timed out; it did not happen {absent}")).await;
+
+    nodes.pop().unwrap().close().await.unwrap();
+    for node in [&node, &nodes[0]] {
+        await_cause(node, "no majority is connected; it did not happen").await;
+    }
+    heard.wait("get in \"users\": no majority is connected; it did not happen");
+
+    close_all(nodes).await;
+    await_cause(&node, "no member is reachable; it did not happen").await;
+    node.request("k", Request::new("resize").deadline(SHORT)).await.unwrap_err();
+    heard.wait("request to route \"resize\": no member is reachable; it was not handled");
+}
