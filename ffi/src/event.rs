@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Error, Event as NodeEvent, Failure, Halt, MemberChange, MemberId, Reply, Revision, RingEvent,
+    Error, Event as NodeEvent, Failure, Halt, MemberChange, MemberId, Operation, Reply, Revision,
+    RingEvent,
 };
 use ring_core::ids::len_u64;
 use serde_json::{Value, json};
@@ -33,6 +34,20 @@ pub(crate) fn failed(tag: u64, id: u64, fault: &Fault) -> Event {
         Cow::Owned(text) => Bytes::copy_from_slice(text.as_bytes()),
     };
     Event { tag, id, kind: RING_EV_DONE, status: fault.code, data, ..Event::default() }
+}
+
+impl Event {
+    /// Puts the call and its subject before the text of a failure. Other data stays: a handler's
+    /// own text, and the key at which a scan resumes.
+    pub(crate) fn name_failure(&mut self, operation: &Operation) {
+        let has_text = !matches!(
+            self.status,
+            status::RING_OK | status::RING_HANDLER_ERROR | status::RING_INTERRUPTED
+        );
+        if has_text && !self.data.is_empty() {
+            self.data = format!("{operation}: {}", String::from_utf8_lossy(&self.data)).into();
+        }
+    }
 }
 
 /// The end of an operation that is no scan.

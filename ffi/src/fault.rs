@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use libring::{
-    ConfigError, Error, Failure, HandleError, OpenError, Refused, RequestFailure, SemaphoreError,
-    TopicError, TrackError,
+    ConfigError, Error, Failure, HandleError, OpenError, Operation, Refused, RequestFailure,
+    SemaphoreError, TopicError, TrackError,
 };
 
 use crate::status::{self, ring_status_t};
@@ -34,6 +34,11 @@ impl Fault {
         Self::new(status::RING_PANICKED, format!("a defect of libring: {what}"))
     }
 
+    /// The same, with the call and its subject before the text.
+    pub(crate) fn of(self, operation: &Operation) -> Self {
+        Self::new(self.code, format!("{operation}: {}", self.text))
+    }
+
     pub(crate) fn closed() -> Self {
         Self::new(status::RING_CLOSED, "it is closed; nothing happened")
     }
@@ -41,19 +46,22 @@ impl Fault {
 
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
-        let code = match &error {
-            Error::Refused(refused) => code_of_refused(refused),
-            Error::Failed(failure) => code_of_failure(failure),
-            Error::Request(failure) => code_of_request(failure),
-            Error::Leave(_) => status::RING_INVALID,
-            Error::Track(TrackError::NotMine(_) | TrackError::Mine) => status::RING_CONFLICT,
-            Error::Track(TrackError::Full) => status::RING_AGAIN,
-            Error::Semaphore(error) => code_of_semaphore(*error),
-            Error::Topic(error) => code_of_topic(*error),
-            Error::Denied(_) => status::RING_DENIED,
-            Error::Conflict(_) => status::RING_CONFLICT,
-        };
-        Self::new(code, error.to_string())
+        Self::new(code_of(&error), error.to_string())
+    }
+}
+
+pub(crate) fn code_of(error: &Error) -> ring_status_t {
+    match error {
+        Error::Refused(refused) => code_of_refused(refused),
+        Error::Failed(failure) => code_of_failure(failure),
+        Error::Request(failure) => code_of_request(failure),
+        Error::Leave(_) => status::RING_INVALID,
+        Error::Track(TrackError::NotMine(_) | TrackError::Mine) => status::RING_CONFLICT,
+        Error::Track(TrackError::Full) => status::RING_AGAIN,
+        Error::Semaphore(error) => code_of_semaphore(*error),
+        Error::Topic(error) => code_of_topic(*error),
+        Error::Denied(_) => status::RING_DENIED,
+        Error::Conflict(_) => status::RING_CONFLICT,
     }
 }
 

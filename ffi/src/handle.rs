@@ -25,15 +25,16 @@ use tracing::dispatcher::with_default;
 
 use crate::backup::Jobs;
 use crate::event::{done, event_from, failed};
-use crate::fault::Fault;
+use crate::fault::{Fault, code_of};
 use crate::guard;
 use crate::op::{Listed, Op, There, What, answered};
 use crate::own::{OWN, Own};
 use crate::pager::Pager;
 use crate::queue::{Event, Queue, User};
 use crate::serve::Route;
+use crate::sink::{OneEvent, Sink, Target};
 use crate::status;
-use crate::sync::{lock, wait, wait_until};
+use crate::sync::{lock, wait_until};
 use crate::types::{RING_EV_CLOSED, RING_EV_DONE};
 
 /// A node and all that it owes.
@@ -75,53 +76,6 @@ impl Audience {
             return;
         }
         event_from(event).into_iter().for_each(|event| self.queue.push(event));
-    }
-}
-
-/// Where an operation's end goes.
-#[derive(Clone)]
-pub(crate) enum Sink {
-    Queue(Arc<Queue>),
-    /// To a thread that waits for this one.
-    Call(Arc<OneEvent>),
-}
-
-/// An event that a thread waits for.
-#[derive(Default)]
-pub(crate) struct OneEvent {
-    event: Mutex<Option<Event>>,
-    came: Condvar,
-}
-
-impl OneEvent {
-    fn wait(&self) -> Event {
-        let mut event = lock(&self.event);
-        loop {
-            if let Some(event) = event.take() {
-                return event;
-            }
-            event = wait(&self.came, event);
-        }
-    }
-}
-
-impl Sink {
-    /// The queue, for what is told by many events.
-    pub(crate) fn into_queue(self) -> Result<Arc<Queue>, Fault> {
-        match self {
-            Self::Queue(queue) => Ok(queue),
-            Self::Call(_) => Err(Fault::invalid("it needs a queue: ring_submit()")),
-        }
-    }
-
-    pub(crate) fn push(&self, event: Event) {
-        match self {
-            Self::Queue(queue) => queue.push(event),
-            Self::Call(one) => {
-                *lock(&one.event) = Some(event);
-                one.came.notify_one();
-            }
-        }
     }
 }
 
@@ -196,20 +150,31 @@ impl Handle {
     }
 
     /// Begins an operation.
-    pub(crate) fn submit(self: &Arc<Self>, op: Op<'_>, sink: Sink) -> Result<u64, Fault> {
-        self.begin_one()?;
-        let begun = self.begin(op, sink);
-        if begun.is_err() {
-            self.end_one();
-        }
-        begun
+    pub(crate) fn submit(self: &Arc<Self>, op: Op<'_>, target: Target) -> Result<u64, Fault> {
+        let operation = op.operation();
+        let begun = self.begin_one().and_then(|()| {
+            self.begin(op, Sink { target, operation }).inspect_err(|_| self.end_one())
+        });
+        begun.map_err(|fault| fault.of(&operation))
     }
 
-    /// Makes an operation and waits for its end.
-    pub(crate) fn call(self: &Arc<Self>, op: Op<'_>) -> Result<Event, Fault> {
-        let one = Arc::new(OneEvent::default());
-        self.submit(op, Sink::Call(Arc::clone(&one)))?;
-        Ok(one.wait())
+    /// Makes an operation and waits for its end. Returns the event, and the failure in it.
+    pub(crate) fn call(self: &Arc<Self>, op: Op<'_>) -> Result<(Event, Option<Fault>), Fault> {
+        let (one, operation) = (Arc::new(OneEvent::default()), op.operation());
+        self.submit(op, Target::Call(Arc::clone(&one)))?;
+        let event = one.wait();
+        let fault = match (event.status, &*event.data) {
+            (status::RING_OK, _) => None,
+            // The events of a get and of a compare-and-set have no text.
+            (code @ status::RING_NOT_FOUND, []) => {
+                Some(Fault::new(code, "there is no such key").of(&operation))
+            }
+            (code @ status::RING_CONFLICT, []) => {
+                Some(Fault::new(code, "the key is not as expected").of(&operation))
+            }
+            (code, text) => Some(Fault::new(code, String::from_utf8_lossy(text).into_owned())),
+        };
+        Ok((event, fault))
     }
 
     /// Ends an operation for its submitter.
@@ -324,7 +289,8 @@ impl Handle {
 
     /// What `error` is for a host that must know of defects.
     pub(crate) fn fault(&self, error: Error) -> Fault {
-        let fault = Fault::from(error);
+        let text = self.node.diagnostics().explain(&error);
+        let fault = Fault::new(code_of(&error), text);
         if fault.code != status::RING_CLOSED
             && fault.code != status::RING_HALTED
             && fault.code != status::RING_OUTCOME_UNKNOWN
@@ -365,7 +331,7 @@ impl Handle {
 
     fn begin(self: &Arc<Self>, op: Op<'_>, sink: Sink) -> Result<u64, Fault> {
         let (partition, tag, timeout) = (op.partition, op.tag, op.timeout);
-        if let (Sink::Queue(queue), true) = (&sink, op.what.outlives_its_submission()) {
+        if let (Target::Queue(queue), true) = (&sink.target, op.what.outlives_its_submission()) {
             let this: Weak<Self> = Arc::downgrade(self);
             let this: Weak<dyn User> = this;
             queue.join(&this);
@@ -399,15 +365,12 @@ impl Handle {
                 return Ok(0);
             }
             What::Pages(pages) => {
-                let queue = sink.into_queue()?;
-                return Pager::begin(self, queue, (tag, partition, timeout), pages);
+                return Pager::begin(self, sink, (tag, partition, timeout), pages);
             }
             What::Request(ask) => return self.begin_request((tag, partition, timeout), *ask, sink),
             What::Respond(reply) => return self.begin_respond(tag, *reply, sink),
-            What::Handle(wish) => return Route::begin(self, tag, wish, sink.into_queue()?),
-            What::Track(key, awaited) => {
-                return self.begin_track(tag, key, awaited, sink.into_queue()?);
-            }
+            What::Handle(wish) => return Route::begin(self, tag, wish, sink),
+            What::Track(key, awaited) => return self.begin_track(tag, key, awaited, sink),
             What::Join(address) => return self.begin_join((tag, timeout), address, sink),
             What::Metrics => return self.begin_metrics((tag, timeout), sink),
             What::Serve => {

@@ -18,6 +18,7 @@
 //! | [`queue`] | a completion queue, in safe code |
 //! | [`wake`] | the descriptor that an event loop watches |
 //! | [`handle`] | a node, in safe code: its life, its operations |
+//! | [`sink`] | where the end of an operation goes |
 //! | [`own`] | what a node owes its host beside core's calls |
 //! | [`request`] | requests of a node, tracked keys |
 //! | [`serve`] | handlers of a node, and the requests that its host holds |
@@ -68,6 +69,7 @@ mod sans;
 mod scan;
 mod semaphore;
 mod serve;
+mod sink;
 mod status;
 mod stream;
 mod sync;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Action, Error, Event as NodeEvent, Failure, Halt, MemberId, MemberState, Refused, Registered,
-    Reply,
+    Action, Error, Event as NodeEvent, Failure, Halt, MemberId, MemberState, Operation, Refused,
+    Registered, Reply,
 };
 use ring_core::ids::{ConnId, LogSeq, RequestId, SegmentId};
 use ring_core::io::{Call, Dial};
@@ -67,6 +67,7 @@ struct Pending {
     tag: u64,
     /// The operation's id: that of its first call.
     id: u64,
+    operation: Operation,
     scan: Option<ScanOf>,
     ending: Ending,
 }
@@ -74,7 +75,8 @@ struct Pending {
 struct ScanOf {
     pages: Paging,
     partition: String,
-    timeout: Duration,
+    /// The host's timeout. Without one, a watch or an observer waits through any outage.
+    timeout: Option<Duration>,
 }
 
 /// Writes down what the node asks of its world.
@@ -163,10 +165,15 @@ impl Machine {
     /// Begins an operation; says its id.
     pub(crate) fn submit(&mut self, now: u64, op: Op<'_>) -> Result<u64, Fault> {
         self.advance(now);
+        let operation = op.operation();
+        self.begin(op, operation).map_err(|fault| fault.of(&operation))
+    }
+
+    fn begin(&mut self, op: Op<'_>, operation: Operation) -> Result<u64, Fault> {
         let mut timeout = op.timeout.unwrap_or(TIMEOUT);
         let (action, scan) = match op.what {
             What::Call(action) => (action, None),
-            What::Topic(call) => return self.begin_topic(op.tag, *call, timeout),
+            What::Topic(call) => return self.begin_topic((op.tag, operation), *call, timeout),
             What::Job(_) => {
                 let text = "a sans-IO member reads logs by claims, and lists nothing: open a node";
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
@@ -215,7 +222,8 @@ impl Machine {
             }
             What::Pages(pages) => {
                 let partition = op.partition.to_owned();
-                (pages.ask(), Some(ScanOf { pages, partition, timeout }))
+                timeout = pages.timeout(op.timeout, TIMEOUT);
+                (pages.ask(), Some(ScanOf { pages, timeout: op.timeout, partition }))
             }
             #[cfg(feature = "test-ops")]
             What::Echo(_) | What::PanicThere => {
@@ -226,8 +234,10 @@ impl Machine {
             What::PanicHere => panic!("asked for, in a call"),
         };
         let request = self.call(op.partition, action, timeout).map_err(refused)?;
-        self.ops
-            .insert(request, Pending { tag: op.tag, id: request.0, scan, ending: Ending::Plain });
+        self.ops.insert(
+            request,
+            Pending { tag: op.tag, id: request.0, operation, scan, ending: Ending::Plain },
+        );
         Ok(request.0)
     }
 
@@ -277,13 +287,16 @@ impl Machine {
 
     fn begin_topic(
         &mut self,
-        tag: u64,
+        (tag, operation): (u64, Operation),
         call: topic::Call,
         timeout: Duration,
     ) -> Result<u64, Fault> {
         let timeout = timeout.saturating_add(call.wait().unwrap_or_default());
         let request = self.call(&call.topic, call.action, timeout).map_err(refused)?;
-        self.ops.insert(request, Pending { tag, id: request.0, scan: None, ending: call.ending });
+        self.ops.insert(
+            request,
+            Pending { tag, id: request.0, operation, scan: None, ending: call.ending },
+        );
         Ok(request.0)
     }
 
@@ -382,34 +395,43 @@ impl Machine {
 
     fn on_reply(&mut self, request: RequestId, result: Result<Reply, Error>) {
         // Unknown: a scan's snapshot was let go of.
-        let Some(Pending { tag, id, scan, ending }) = self.ops.remove(&request) else { return };
+        let Some(Pending { tag, id, operation, scan, ending }) = self.ops.remove(&request) else {
+            return;
+        };
         if let Ok(Reply::Claimed(Some(claim))) = &result {
             let event = Event { tag, id, kind: RING_EV_DONE, ..Event::default() };
             return self.desk.event(answers::claimed(event, claim, |until| until.since(self.now)));
         }
         let Some(mut scan) = scan else {
-            self.desk.event(done(tag, id, ending.apply(result)));
+            let mut event = done(tag, id, ending.apply(result));
+            event.name_failure(&operation);
+            self.desk.event(event);
             return;
         };
         let mut events = Vec::new();
-        let more = scan.pages.on_answer(tag, id, result, &mut events);
-        for event in events {
+        let resumes = scan.timeout.is_none() && scan.pages.can_resume();
+        let more = (resumes && result == Err(Failure::Deadline.into()))
+            || scan.pages.on_answer(tag, id, result, &mut events);
+        let timeout = scan.pages.timeout(scan.timeout, TIMEOUT);
+        for mut event in events {
+            event.name_failure(&operation);
             self.desk.event(event);
         }
         if more {
             let partition = scan.partition.clone();
-            match self.call(&partition, scan.pages.ask(), scan.timeout) {
+            match self.call(&partition, scan.pages.ask(), timeout) {
                 Ok(next) => {
-                    self.ops.insert(next, Pending { tag, id, scan: Some(scan), ending });
+                    self.ops.insert(next, Pending { tag, id, operation, scan: Some(scan), ending });
                 }
                 Err(refused) => {
-                    let done = failed(tag, id, &Error::Refused(refused).into());
+                    let fault = Fault::from(Error::Refused(refused)).of(&operation);
+                    let done = failed(tag, id, &fault);
                     self.desk.event(scan.pages.ended(done));
                 }
             }
         } else if let Some(close) = scan.pages.close() {
             // Nobody waits for it: if it fails the snapshot goes when it has idled for long enough.
-            let _: Result<RequestId, Refused> = self.call(&scan.partition, close, scan.timeout);
+            let _: Result<RequestId, Refused> = self.call(&scan.partition, close, timeout);
         }
     }
 }

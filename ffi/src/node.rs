@@ -13,10 +13,11 @@ use ring_core::ids::len_usize;
 use crate::cq::{self, lend, ring_cq_t};
 use crate::fault::Fault;
 use crate::guard;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
 use crate::log::{Free, Log, Say};
 use crate::op::{Op, nanos};
 use crate::raw;
+use crate::sink::Target;
 use crate::status::{self, ring_status_t};
 use crate::types::{
     RING_CLIENT, RING_DOWN, RING_HOLD, RING_INSECURE, RING_MEMORY, RING_NO_GOSSIP, RING_UP,
@@ -232,7 +233,7 @@ pub unsafe extern "C" fn ring_submit(
         let queue = Arc::clone(unsafe { cq::queue(cq)? });
         // SAFETY: the caller's struct, as long as it says, and its views.
         let op = unsafe { Op::read(op)? };
-        let begun = handle.submit(op, Sink::Queue(queue))?;
+        let begun = handle.submit(op, Target::Queue(queue))?;
         // SAFETY: the caller's place, or NULL.
         unsafe { raw::offer(id, begun) };
         Ok(())
@@ -299,16 +300,10 @@ pub unsafe extern "C" fn ring_call(
         let op = unsafe { Op::read(op)? };
         // Held on its own: another thread may free the node meanwhile.
         let handle = Arc::clone(handle);
-        let mut event = handle.call(op)?;
-        let code = event.status;
-        let text = if code == status::RING_OK {
-            String::new()
-        } else {
-            String::from_utf8_lossy(&event.data).into_owned()
-        };
+        let (mut event, fault) = handle.call(op)?;
         // SAFETY: as above; an empty event owns nothing.
         unsafe { raw::write(out, lend(&mut event), "out")? };
-        if code == status::RING_OK { Ok(()) } else { Err(Fault::new(code, text)) }
+        fault.map_or(Ok(()), Err)
     };
     // SAFETY: the caller's handle.
     unsafe { on_node(n, err, call) }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Action, Consistency, HandlerError, KeyLife, MemberId, MemberState, Placement, Range, Revision,
-    Standing, Way, slot_of,
+    Action, Consistency, HandlerError, KeyLife, MemberId, MemberState, Operation, Placement, Range,
+    Revision, Standing, Way, slot_of,
 };
 use ring_core::ids::len_u64;
 use ring_core::request::{HEADERS_MAX, STREAMS_MAX};
@@ -184,6 +184,38 @@ impl Listed {
 }
 
 impl Op<'_> {
+    /// Its name for error messages.
+    pub(crate) fn operation(&self) -> Operation {
+        match &self.what {
+            What::Call(action) => Operation::of(self.partition, action),
+            What::Topic(call) => Operation::of(&call.topic, &call.action),
+            What::Job(job) => job.operation(self.partition),
+            What::Hold(hold) => Operation::acquire(self.partition, hold.want),
+            What::Contended => Operation::new("list of semaphores"),
+            &What::Status(Some(member)) => Operation::of("", &Action::Status { member }),
+            What::Status(None) => Operation::new("status of this member"),
+            &What::Leave { member: Some(member), force } => {
+                Operation::of("", &Action::Leave { member, force })
+            }
+            What::Leave { member: None, .. } => Operation::new("leave of this member"),
+            What::Pages(pages) => Operation::of(self.partition, &pages.ask()),
+            What::Ask(Question::Owners { key, .. }) => Operation::on("owners of key", key),
+            What::Ask(Question::Members { .. }) => Operation::new("list of members"),
+            What::Request(ask) => Operation::on("request to route", &ask.route),
+            What::Respond(_) => Operation::new("response to a request"),
+            What::Handle(Wish { route: Some(route), .. }) => {
+                Operation::on("handler of route", route)
+            }
+            What::Handle(Wish { route: None, .. }) => Operation::new("handler of all other routes"),
+            What::Track(key, _) => Operation::on("track of key", key),
+            What::Join(address) => Operation::on("join of", address),
+            What::Metrics => Operation::new("metrics"),
+            What::Serve => Operation::new("serve"),
+            #[cfg(feature = "test-ops")]
+            What::Echo(_) | What::PanicHere | What::PanicThere => Operation::new("test"),
+        }
+    }
+
     /// Reads an operation.
     ///
     /// # Safety
@@ -221,7 +253,7 @@ impl Op<'_> {
         let mut timeout = nanos(op.timeout_ns);
         if let What::Pages(Paging::Watch(_) | Paging::Election(_)) = &what {
             // An answer that says nothing takes half as long.
-            timeout = Some(timeout.unwrap_or_default().max(WATCH_PAGE_MIN));
+            timeout = timeout.map(|timeout| timeout.max(WATCH_PAGE_MIN));
         }
         Ok(Op { tag: op.tag, partition, timeout, what })
     }

@@ -18,11 +18,12 @@ use tokio::sync::oneshot;
 
 use crate::event::failed;
 use crate::fault::Fault;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
 use crate::pager::Pager;
 use crate::queue::{Event, Queue, User};
 use crate::semaphore::Waiting;
 use crate::serve::{Route, Session};
+use crate::sink::{Sink, Target};
 use crate::status;
 use crate::stream::Stream;
 use crate::sync::lock;
@@ -356,9 +357,9 @@ impl User for Handle {
             .filter(|(_, pager)| is_it(&pager.queue))
             .map(|(&id, _)| id)
             .collect();
-        let ops = self.own.ops_that(|entry| match &entry.sink {
-            Sink::Queue(other) => is_it(other),
-            Sink::Call(_) => false,
+        let ops = self.own.ops_that(|entry| match &entry.sink.target {
+            Target::Queue(other) => is_it(other),
+            Target::Call(_) => false,
         });
         for id in pagers.into_iter().chain(ops) {
             self.cancel_own(id);

@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use libring::{Action, Error, Reply, RequestId};
+use libring::{Action, Diagnostics, Error, Operation, Reply, RequestId};
 
 use crate::event::failed;
 use crate::fault::Fault;
 use crate::handle::Handle;
 use crate::queue::{Added, Event, Queue, Taken};
 use crate::scan::Paging;
+use crate::sink::Sink;
 use crate::status;
 use crate::sync::lock;
 
@@ -23,6 +24,8 @@ pub(crate) struct Pager {
     tag: u64,
     id: u64,
     partition: Box<str>,
+    operation: Operation,
+    /// The host's timeout. Without one, a watch or an observer waits through any outage.
     timeout: Option<Duration>,
     /// None when it has ended.
     pages: Mutex<Option<Paging>>,
@@ -31,14 +34,15 @@ pub(crate) struct Pager {
 impl Pager {
     pub(crate) fn begin(
         handle: &Arc<Handle>,
-        queue: Arc<Queue>,
+        sink: Sink,
         (tag, partition, timeout): (u64, &str, Option<Duration>),
         pages: Paging,
     ) -> Result<u64, Fault> {
         let id = handle.own.new_op(0);
         let pager = Arc::new(Self {
             handle: Arc::downgrade(handle),
-            queue,
+            queue: sink.queue()?,
+            operation: sink.operation,
             tag,
             id,
             partition: partition.into(),
@@ -46,7 +50,7 @@ impl Pager {
             pages: Mutex::new(Some(pages)),
         });
         lock(&handle.own.pagers).insert(id, Arc::clone(&pager));
-        let begun = pager.ask(handle);
+        let begun = pager.ask(handle).map_err(|error| handle.fault(error));
         // Unless it was cancelled meanwhile: then its end is told, and it did begin.
         if let Err(fault) = begun
             && lock(&pager.pages).take().is_some()
@@ -60,9 +64,10 @@ impl Pager {
         Ok(id)
     }
 
-    fn ask(self: &Arc<Self>, handle: &Handle) -> Result<(), Fault> {
-        let action = lock(&self.pages).as_ref().map(Paging::ask);
-        let Some(action) = action else {
+    fn ask(self: &Arc<Self>, handle: &Handle) -> Result<(), Error> {
+        let next = |pages: &Paging| (pages.ask(), pages.timeout(self.timeout, handle.deadline));
+        let next = lock(&self.pages).as_ref().map(next);
+        let Some((action, timeout)) = next else {
             return Ok(()); // It was cancelled.
         };
         let this = Arc::clone(self);
@@ -71,13 +76,35 @@ impl Pager {
                 this.on_answer(&handle, answer);
             }
         };
-        let begun = handle.node.submit(&self.partition, action, self.timeout, told);
-        begun.map(drop).map_err(|error| handle.fault(error))
+        handle.node.submit(&self.partition, action, Some(timeout), told).map(drop)
+    }
+
+    /// A page could not be fetched: asks again after a pause, or ends the operation.
+    fn on_error(self: &Arc<Self>, handle: &Arc<Handle>, error: Error) {
+        let can_resume = lock(&self.pages).as_ref().is_some_and(Paging::can_resume);
+        if can_resume && self.timeout.is_none() && handle.node.diagnostics().is_transient(&error) {
+            let this = Arc::clone(self);
+            // If the node halts meanwhile, the next call ends the operation. If it closes, the task
+            // is dropped, and the operation has been cancelled.
+            return handle.spawn(async move {
+                tokio::time::sleep(Diagnostics::RETRY_PAUSE).await;
+                this.on_taken();
+            });
+        }
+        let pages = lock(&self.pages).take();
+        if let Some(pages) = pages {
+            self.end(handle, pages.ended(failed(self.tag, self.id, &handle.fault(error))));
+        }
     }
 
     /// Never unwinds: the thread is the node's.
-    fn on_answer(self: &Arc<Self>, handle: &Handle, answer: Result<Reply, Error>) {
-        let work = || self.take_page(handle, answer);
+    fn on_answer(self: &Arc<Self>, handle: &Arc<Handle>, answer: Result<Reply, Error>) {
+        let work = || match answer {
+            Err(error) if error != Error::Failed(libring::Failure::Interrupted) => {
+                self.on_error(handle, error)
+            }
+            answer => self.take_page(handle, answer),
+        };
         if let Err(panic) = catch_unwind(AssertUnwindSafe(work)) {
             let event = handle.event_of_panic(self.tag, self.id, panic);
             if lock(&self.pages).take().is_some() {
@@ -96,16 +123,6 @@ impl Pager {
                 self.let_go(handle, Action::ScanClose { cursor });
             }
             return;
-        };
-        let answer = match answer {
-            Err(error) if !matches!(error, Error::Failed(libring::Failure::Interrupted)) => {
-                let event = pages.ended(failed(self.tag, self.id, &handle.fault(error)));
-                state.take();
-                drop(state);
-                self.end(handle, event);
-                return;
-            }
-            answer => answer,
         };
         let more = pages.on_answer(self.tag, self.id, answer, &mut events);
         if more {
@@ -131,6 +148,7 @@ impl Pager {
         if let Some(close) = close {
             self.let_go(handle, close);
         }
+        events.iter_mut().for_each(|event| event.name_failure(&self.operation));
         self.queue.push_all(events);
         self.forget(handle);
     }
@@ -148,7 +166,8 @@ impl Pager {
         true
     }
 
-    fn end(&self, handle: &Handle, event: Event) {
+    fn end(&self, handle: &Handle, mut event: Event) {
+        event.name_failure(&self.operation);
         self.queue.push(event);
         self.forget(handle);
     }
@@ -170,11 +189,8 @@ impl Taken for Pager {
         let Some(handle) = self.handle.upgrade() else {
             return;
         };
-        if let Err(fault) = self.ask(&handle) {
-            let pages = lock(&self.pages).take();
-            if let Some(pages) = pages {
-                self.end(&handle, pages.ended(failed(self.tag, self.id, &fault)));
-            }
+        if let Err(error) = self.ask(&handle) {
+            self.on_error(&handle, error);
         }
     }
 }

@@ -14,10 +14,11 @@ use tokio::sync::oneshot;
 
 use crate::event::failed;
 use crate::fault::Fault;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
 use crate::message::Fields;
 use crate::own::{Does, Entry};
 use crate::queue::{Event, Queue, Taken};
+use crate::sink::{Sink, Target};
 use crate::status;
 use crate::stream::{End, Stream};
 use crate::sync::lock;
@@ -112,10 +113,10 @@ impl Handle {
     ) -> Result<u64, Fault> {
         let Ask { to, route, parts, once, one_way, takes_streams } = ask;
         let Parts { headers, body, streams } = parts;
-        let queue = match &sink {
-            Sink::Queue(queue) => Some(Arc::clone(queue)),
-            Sink::Call(_) if streams.is_empty() && !takes_streams => None,
-            Sink::Call(_) => {
+        let queue = match &sink.target {
+            Target::Queue(queue) => Some(Arc::clone(queue)),
+            Target::Call(_) if streams.is_empty() && !takes_streams => None,
+            Target::Call(_) => {
                 return Err(Fault::invalid("streams need a queue: ring_submit()"));
             }
         };
@@ -181,7 +182,7 @@ impl Handle {
 
     fn on_response(self: &Arc<Self>, id: u64, result: Result<Response, Error>) {
         let Some(Entry { tag, sink, does }) = self.own.take_op(id) else { return };
-        let takers = if let Does::Request(_, true) = does { Some(&sink) } else { None };
+        let takers = if let Does::Request(_, true) = does { Some(&sink.target) } else { None };
         let mut opened = Vec::new();
         let make = || match result {
             Ok(response) => self.response(tag, id, response, takers, &mut opened),
@@ -204,7 +205,7 @@ impl Handle {
         tag: u64,
         id: u64,
         mut response: Response,
-        takers: Option<&Sink>,
+        takers: Option<&Target>,
         opened: &mut Vec<Arc<Stream>>,
     ) -> Event {
         let mut fields = Fields::default();
@@ -212,7 +213,7 @@ impl Handle {
             fields.header(name, value);
         }
         // Streams that nobody takes are given up: who answers may add as many as he likes.
-        if let Some(Sink::Queue(queue)) = takers {
+        if let Some(Target::Queue(queue)) = takers {
             for (name, reader, writer) in response.ends() {
                 let stream = self.own.new_stream();
                 let down = if reader.is_some() { RING_DOWN } else { 0 };
@@ -292,12 +293,12 @@ impl Handle {
         tag: u64,
         key: Bytes,
         awaited: Awaited,
-        queue: Arc<Queue>,
+        sink: Sink,
     ) -> Result<u64, Fault> {
+        let queue = sink.queue()?;
         self.own.check_lasting()?;
         let id = self.own.new_op(0);
         let (stop, stopped) = oneshot::channel();
-        let sink = Sink::Queue(Arc::clone(&queue));
         self.own.add_op(id, Entry { tag, sink, does: Does::Track(stop) });
         let owed = Owed::new(self, id);
         let node = self.node.clone();

@@ -1,8 +1,13 @@
 //! The pages of a scan and of a watch: what to ask for next, and what came.
 
+use std::time::Duration;
+
 use bytes::{BufMut, Bytes, BytesMut};
-use libring::{Action, Changed, Consistency, CursorId, Error, Failure, Reply, Revision};
+use libring::{
+    Action, Changed, Consistency, CursorId, Error, Failure, Reply, Revision, WatchError,
+};
 use ring_core::ids::len_u64;
+use ring_core::shard::command::WATCH_WAIT;
 
 use crate::event::{failed, staleness};
 use crate::fault::Fault;
@@ -29,6 +34,27 @@ impl Paging {
             Self::Scan(pages) => pages.ask(),
             Self::Watch(changes) => changes.ask(),
             Self::Election(following) => following.ask(),
+        }
+    }
+
+    /// The timeout for one page. `limit` is the host's, `default` the node's.
+    pub(crate) fn timeout(&self, limit: Option<Duration>, default: Duration) -> Duration {
+        limit.unwrap_or(match self {
+            Self::Scan(_) => default,
+            // A replica holds the query for up to `WATCH_WAIT` while nothing changes.
+            Self::Watch(_) | Self::Election(_) => {
+                default.saturating_add(WATCH_WAIT * u32::from(self.can_resume()))
+            }
+        })
+    }
+
+    /// Whether it can ask again after an outage without a gap. A watch "from now on" cannot until
+    /// it knows its first revision, and a scan loses its snapshot.
+    pub(crate) fn can_resume(&self) -> bool {
+        match self {
+            Self::Scan(_) => false,
+            Self::Watch(changes) => changes.after.is_some(),
+            Self::Election(_) => true,
         }
     }
 
@@ -113,7 +139,7 @@ impl Changes {
                 true
             }
             Ok(Reply::Compacted { first }) => {
-                let text = format!("changes before revision {} are forgotten", first.0);
+                let text = WatchError::Compacted { first }.to_string();
                 let done = failed(tag, id, &Fault::new(status::RING_COMPACTED, text));
                 out.push(self.ended(Event { b: first.0, ..done }));
                 false

@@ -15,12 +15,13 @@ use serde_json::{Value, json};
 
 use crate::event::failed;
 use crate::fault::Fault;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
 use crate::op::{What, nanos};
 use crate::own::{Does, Entry};
 use crate::queue::Event;
 use crate::raw;
 use crate::scan::Paging;
+use crate::sink::Sink;
 use crate::types::{
     RING_BY_HAND, RING_EV_DONE, RING_EV_ELECTED, RING_EXCLUSIVE, RING_LEAD, RING_OP_ACQUIRE,
     RING_OP_CREATE, RING_OP_DESTROY, RING_OP_HOLDERS, RING_OP_OBSERVE, RING_OP_RELEASE,

@@ -22,11 +22,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::event::failed;
 use crate::fault::Fault;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
 use crate::message::{Fields, ways};
 use crate::own::{Does, Entry, cancelled};
 use crate::queue::{Added, Event, Queue, Source, Taken};
 use crate::request::Parts;
+use crate::sink::{Sink, Target};
 use crate::status;
 use crate::stream::{End, Stream};
 use crate::sync::lock;
@@ -66,21 +67,22 @@ impl Route {
         handle: &Arc<Handle>,
         tag: u64,
         wish: Wish,
-        queue: Arc<Queue>,
+        sink: Sink,
     ) -> Result<u64, Fault> {
+        let queue = sink.queue()?;
         handle.own.check_lasting()?;
         let id = handle.own.new_op(0);
         let route = Arc::new(Self {
             id,
             tag,
-            queue: Arc::clone(&queue),
+            queue,
             name: wish.route,
             handle: Arc::downgrade(handle),
             places: Arc::new(Semaphore::new(wish.places)),
             is_closed: Mutex::new(false),
         });
         let does = Does::Handle(Arc::clone(&route));
-        handle.own.add_op(id, Entry { tag, sink: Sink::Queue(queue), does });
+        handle.own.add_op(id, Entry { tag, sink, does });
         let serving = Arc::clone(&route);
         let serve = move |incoming| {
             let (serving, handle) = (Arc::clone(&serving), Weak::clone(&serving.handle));
@@ -504,10 +506,10 @@ impl Handle {
     ) -> Result<u64, Fault> {
         let Reply { session, result } = reply;
         let streams = result.as_ref().map_or(0, |parts| parts.streams.len());
-        let queue = match &sink {
-            Sink::Queue(queue) => Some(Arc::clone(queue)),
-            Sink::Call(_) if streams == 0 => None,
-            Sink::Call(_) => {
+        let queue = match &sink.target {
+            Target::Queue(queue) => Some(Arc::clone(queue)),
+            Target::Call(_) if streams == 0 => None,
+            Target::Call(_) => {
                 return Err(Fault::invalid("streams need a queue: ring_submit()"));
             }
         };

@@ -404,7 +404,8 @@ pub struct ring_op_t {
     /// Given back in each event of this operation.
     pub tag: u64,
     /// How long it may take; 0 or less: as the node's options say. Handlers, watches and tracks last until they are
-    /// cancelled; RING_OP_WATCH: how long it may be that nobody can be asked, at least 10 s.
+    /// cancelled. RING_OP_WATCH, RING_OP_OBSERVE, RING_OP_TAIL: the longest outage to wait
+    /// through, for the first two at least 10 s; 0 or less: any.
     pub timeout_ns: i64,
     /// RING_OP_STATUS, RING_OP_LEAVE, RING_TO_MEMBER: the member; 0 is this one. RING_OP_RESPOND: the request.
     pub target: u64,

@@ -22,7 +22,7 @@ struct Case {
     valgrind: bool,
 }
 
-const CASES: [Case; 22] = [
+const CASES: [Case; 23] = [
     Case { name: "arguments", arguments: &[], valgrind: true },
     Case { name: "backup", arguments: &["DIR"], valgrind: true },
     Case { name: "callback", arguments: &[], valgrind: true },
@@ -31,6 +31,7 @@ const CASES: [Case; 22] = [
     Case { name: "cluster", arguments: &["ADDRESS", "SECOND", "THIRD"], valgrind: false },
     Case { name: "drains", arguments: &[], valgrind: false },
     Case { name: "ends", arguments: &[], valgrind: true },
+    Case { name: "errors", arguments: &["DIR", "ADDRESS"], valgrind: false },
     Case { name: "fork", arguments: &[], valgrind: false },
     Case { name: "forked", arguments: &["DIR", "ADDRESS"], valgrind: false },
     Case { name: "kv", arguments: &["DIR"], valgrind: false },

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use libring::backup::{
     self, BackupError, Control, FileError, NewMember, PartitionRestore, TakeError,
 };
-use libring::{Error, Failure, OpenError};
+use libring::{Error, Failure, OpenError, Operation};
 use serde_json::json;
 
 use super::answers::{listing, recovered};
@@ -95,9 +95,12 @@ impl Work {
 
     /// The node knows whether a defect or a halt is behind the error.
     fn fault_of_call(&self, error: Error) -> Fault {
-        match self.handle() {
-            Some(handle) => handle.fault(error),
-            None => error.into(),
+        match &self.kind {
+            Kind::Take(handle) => handle.fault(error).of(&Operation::new("backup")),
+            Kind::RestorePartition(handle, name, _) => {
+                handle.fault(error).of(&Operation::on("restore into", name))
+            }
+            Kind::Check | Kind::List | Kind::Restore(_) | Kind::Recover(..) => error.into(),
         }
     }
 }

@@ -10,9 +10,10 @@ use libring::{Action, Error, ProcOp, Reply, RequestId};
 
 use super::{Call, answers};
 use crate::fault::Fault;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
 use crate::own::{Does, Entry};
 use crate::queue::{Event, Source};
+use crate::sink::{Sink, Target};
 use crate::status;
 use crate::sync::lock;
 use crate::types::RING_EV_DONE;
@@ -96,9 +97,9 @@ impl Handle {
 
     fn hand_over(&self, mut event: Event, undo: Option<Undo>) {
         let Some(Entry { sink, .. }) = self.own.take_op(event.id) else { return };
-        match (&sink, undo) {
-            (Sink::Queue(_), Some(undo)) => event.source = Some(Arc::new(undo)),
-            (Sink::Call(_), Some(undo)) => undo.on_shown(),
+        match (&sink.target, undo) {
+            (Target::Queue(_), Some(undo)) => event.source = Some(Arc::new(undo)),
+            (Target::Call(_), Some(undo)) => undo.on_shown(),
             (_, None) => {}
         }
         self.tell_end(&sink, event);

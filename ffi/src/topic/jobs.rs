@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libring::{Error, Offset, Position, ProcOp, Prune, Topic};
+use libring::{Error, Offset, Operation, Position, ProcOp, Prune, Topic};
 use ring_core::ids::len_u64;
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -15,10 +15,11 @@ use super::answers::{proc_json, topic_json};
 use super::text;
 use super::types::RING_EV_LOG;
 use crate::fault::Fault;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
 use crate::own::{Does, Entry};
 use crate::queue::{Event, Queue};
 use crate::request::when_taken;
+use crate::sink::Sink;
 use crate::types::RING_EV_WATCHING;
 
 /// Such an operation.
@@ -45,6 +46,26 @@ struct Reader {
     queue: Arc<Queue>,
     tag: u64,
     id: u64,
+    /// Whether a tail waits through an outage: the host has set no timeout.
+    resumes: bool,
+}
+
+impl Job {
+    /// Its name for error messages. `topic` is the operation's partition.
+    pub(crate) fn operation(&self, topic: &str) -> Operation {
+        match self {
+            Self::Read(Reading::Range { .. }, _) => Operation::on("range of topic", topic),
+            Self::Read(Reading::Tail(_), _) => Operation::on("tail of topic", topic),
+            Self::Topics => Operation::new("list of topics"),
+            Self::Procs if topic.is_empty() => Operation::new("list of procs"),
+            Self::Procs => Operation::on("list of procs of topic", topic),
+            Self::Find(name) => Operation::on("inspect of proc", name),
+            Self::Gc(_) => Operation::new("gc of all topics"),
+            Self::Wait(names) if names.is_empty() => Operation::new("wait for all procs"),
+            Self::Wait(names) => Operation::on_all("wait for proc", names),
+            Self::Subscribe(topic, _) => Operation::on("subscribe to topic", topic),
+        }
+    }
 }
 
 impl Handle {
@@ -58,8 +79,10 @@ impl Handle {
         let topic = node.topic(topic).with_deadline(timeout.unwrap_or(self.deadline));
         match job {
             Job::Read(reading, limit) => {
-                let (handle, queue) = (Arc::clone(self), sink.clone().into_queue()?);
-                let read = |id| Reader { handle, queue, tag, id }.read(topic, reading, limit);
+                let (handle, queue) = (Arc::clone(self), sink.queue()?);
+                let resumes = timeout.is_none();
+                let read =
+                    |id| Reader { handle, queue, tag, id, resumes }.read(topic, reading, limit);
                 self.begin_lasting(tag, sink, read)
             }
             Job::Wait(names) => self.begin_lasting(tag, sink, |_| async move {
@@ -121,7 +144,7 @@ impl Reader {
             Reading::Tail(offset) => {
                 let logs = topic.tail(offset).await?;
                 self.tell(vec![event(RING_EV_WATCHING)]).await;
-                logs
+                if self.resumes { logs } else { logs.without_retry() }
             }
         };
         let mut logs = if limit == 0 { logs } else { logs.limit(limit) };

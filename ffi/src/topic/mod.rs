@@ -26,7 +26,8 @@ use libring::{
 use ring_core::ids::{len_u64, len_usize};
 
 use crate::fault::Fault;
-use crate::handle::{Handle, Sink};
+use crate::handle::Handle;
+use crate::sink::Sink;
 
 /// A call of core's that concerns topics.
 pub(crate) struct Call {
