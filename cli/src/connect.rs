@@ -1,9 +1,10 @@
 //! Finding a cluster and becoming a client of it.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use libring::{Node, OpenError, Options, parse_address};
+use libring::{Diagnostics, Error, Node, OpenError, Options, parse_address};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::args::Common;
@@ -36,11 +37,26 @@ pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node,
         ..Options::default()
     };
     let probe = unreachable(&target.addresses);
-    tokio::select! {
+    let node = tokio::select! {
         opened = Node::open(options) => opened.map_err(|error| target.stop(&error)),
         problem = probe => Err(target.not_running(&problem)),
-    }
+    }?;
+    CLIENT.get_or_init(|| node.diagnostics());
+    Ok(node)
 }
+
+/// The text of an error, with the cause that the command's client knows.
+pub(crate) fn explain(error: &Error) -> String {
+    CLIENT.get().map_or_else(|| error.to_string(), |client| client.explain(error))
+}
+
+/// Whether a read that has failed with this error may succeed later.
+pub(crate) fn is_transient(error: &Error) -> bool {
+    CLIENT.get().is_some_and(|client| client.is_transient(error))
+}
+
+/// A command has one client at most.
+static CLIENT: OnceLock<Diagnostics> = OnceLock::new();
 
 /// How others see this process when it holds something: its machine and its number.
 pub(crate) fn this_process() -> String {

@@ -71,7 +71,7 @@ pub(crate) async fn elect(common: &Common, args: &Elect) -> Result<(), Stop> {
 pub(crate) async fn leader(common: &Common, args: &Leader) -> Result<(), Stop> {
     let patience = common.timeout_or(DEADLINE);
     let node = connect(common, patience).await?;
-    let what = format!("election \"{}\"", args.name);
+    let what = format!("leader of election \"{}\"", args.name);
     let mut observer = node.election(&args.name).observe();
     if !args.watch {
         let late = Err(Error::Failed(Failure::Deadline));
@@ -80,7 +80,7 @@ pub(crate) async fn leader(common: &Common, args: &Leader) -> Result<(), Stop> {
         return match leader {
             Ok(leader) => out::tell(common.json, || show(&leader), || json(&leader)),
             Err(Error::Semaphore(SemaphoreError::NotFound)) => {
-                Err(Stop::new(Code::No, format!("{what}: nobody leads")))
+                Err(Stop::new(Code::No, format!("election \"{}\": nobody leads", args.name)))
             }
             Err(error) => Err(Stop::call(&what, &error)),
         };
@@ -96,8 +96,6 @@ pub(crate) async fn leader(common: &Common, args: &Leader) -> Result<(), Stop> {
                 || leader.as_ref().map_or_else(|| String::from("(nobody leads)"), show),
                 || leader.as_ref().map_or(Value::Null, json),
             )?,
-            // The members are away, or elect a leader of their own: they may come back.
-            Err(Error::Failed(Failure::Deadline)) => {}
             Err(error) => return Err(Stop::call(&what, &error)),
         }
     }

@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Read, Write};
 use std::time::Duration;
 
 use libring::{
-    Bytes, Change, Changed, Consistency, Error, Expect, Failure, GroupId, MemberId, Node,
-    Partition, Range, Revision, ScanError, WatchError,
+    Bytes, Change, Changed, Consistency, Expect, GroupId, MemberId, Node, Partition, Range,
+    Revision, ScanError, WatchError,
 };
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
@@ -224,8 +224,6 @@ impl Caller<'_> {
                     out::line(self.describe(&changed, args.keys_only))?;
                     left = left.map(|left| left - 1);
                 }
-                // A leader is being elected, or the members are away: they may come back.
-                Err(WatchError::Call(Error::Failed(Failure::Deadline))) => {}
                 Err(WatchError::Call(error)) => return Err(Stop::call(&what, &error)),
                 Err(error @ WatchError::Compacted { .. }) => {
                     return Err(Stop::new(Code::No, format!("{what}: {error}")));

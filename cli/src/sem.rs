@@ -109,7 +109,7 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
     match &args.verb {
         Verb::Create { name, permits } => {
             let made = node.semaphore(name, *permits).create().await;
-            made.map_err(|e| failed(name, &e))?;
+            made.map_err(|e| failed("create", name, &e))?;
             let count = if *permits == 1 { "permit" } else { "permits" };
             out::tell(
                 json,
@@ -122,17 +122,17 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
             let semaphore = node.semaphore(name, *permits);
             let semaphore = semaphore.with_lease(times.lease).with_wait(times.wait_or(common));
             let holding = semaphore.acquire_as(holder.clone()).await;
-            tell_holding(json, &holder, holding.map_err(|e| failed(name, &e))?)
+            tell_holding(json, &holder, holding.map_err(|e| failed("acquire", name, &e))?)
         }
         Verb::Renew { held: Held { name, token, holder }, lease } => {
             let (holder, semaphore) = (bytes_of(holder), node.semaphore(name, None));
             let renewed = semaphore.with_lease(*lease).renew(holder.clone(), Token(*token)).await;
-            tell_holding(json, &holder, renewed.map_err(|e| failed(name, &e))?)
+            tell_holding(json, &holder, renewed.map_err(|e| failed("renew", name, &e))?)
         }
         Verb::Release(Held { name, token, holder }) => {
             let semaphore = node.semaphore(name, None);
             let released = semaphore.release(bytes_of(holder), Token(*token)).await;
-            if !released.map_err(|e| failed(name, &e))? {
+            if !released.map_err(|e| failed("release", name, &e))? {
                 let holder = out::show(holder.as_encoded_bytes());
                 let line = format!("semaphore \"{name}\": \"{holder}\" has no permit");
                 return Err(Stop::new(Code::No, line));
@@ -140,12 +140,13 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
             out::tell(json, || String::from("released"), || json!({ "released": true }))
         }
         Verb::Read { name } => {
-            let info = node.semaphore(name, None).read().await.map_err(|e| failed(name, &e))?;
+            let info =
+                node.semaphore(name, None).read().await.map_err(|e| failed("read", name, &e))?;
             out::tell(json, || show(&info), || json_of(&info, true))
         }
         Verb::Destroy { name } => {
             let removed = node.semaphore(name, None).destroy().await;
-            removed.map_err(|e| failed(name, &e))?;
+            removed.map_err(|e| failed("destroy", name, &e))?;
             out::tell(json, || String::from("removed"), || json!({ "removed": true }))
         }
         Verb::List => {
@@ -163,8 +164,8 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
     }
 }
 
-fn failed(name: &str, error: &Error) -> Stop {
-    Stop::call(&format!("semaphore \"{name}\""), error)
+fn failed(call: &str, name: &str, error: &Error) -> Stop {
+    Stop::call(&format!("{call} of semaphore \"{name}\""), error)
 }
 
 /// The token first, so that what a script keeps of it can be given back as it is.

@@ -99,7 +99,9 @@ impl Stop {
                 | Failure::Closed { maybe: false },
             ) => Code::Unreachable,
         };
-        Self::new(code, format!("{what}: {error}"))
+        let shown = &what[..what.floor_char_boundary(CALL_BYTES_MAX)];
+        let more = if shown.len() < what.len() { "…" } else { "" };
+        Self::new(code, format!("{shown}{more}: {}", crate::connect::explain(error)))
     }
 
     /// A node that could not be opened. `what` says which node.
@@ -154,6 +156,9 @@ impl From<Code> for ExitCode {
 pub(crate) fn say(line: &str) {
     drop(writeln!(io::stderr(), "ring: {line}"));
 }
+
+/// The description of a call, with its names and keys, is truncated after this length.
+const CALL_BYTES_MAX: usize = 400;
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use libring::{
-    Bytes, Error, Failure, Log, Logs, Node, Offset, Position, Prune, TopicError, TopicInfo,
+    Bytes, Diagnostics, Error, Log, Logs, Node, Offset, Position, Prune, TopicError, TopicInfo,
 };
 use serde_json::{Map, Value, json};
 
@@ -134,7 +134,8 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         }
         Verb::Range(range) => print(&range.topic, range.logs(&node), false, json).await,
         Verb::Tail { topic, logs, follow } => {
-            let logs = tail(&node.topic(topic), *logs, *follow).await.map_err(failed(topic))?;
+            let logs =
+                tail(&node.topic(topic), *logs, *follow).await.map_err(failed("tail of", topic))?;
             tokio::select! {
                 result = print(topic, logs, *follow, json) => result,
                 _ = tokio::signal::ctrl_c() => Ok(()),
@@ -142,7 +143,9 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         }
         Verb::List { topic } => {
             let all = match topic {
-                Some(topic) => vec![node.topic(topic).info().await.map_err(failed(topic))?],
+                Some(topic) => {
+                    vec![node.topic(topic).info().await.map_err(failed("info of", topic))?]
+                }
                 None => node.topics().await.map_err(|e| Stop::call("list of topics", &e))?,
             };
             let value = || json!({ "topics": all.iter().map(json_of).collect::<Value>() });
@@ -150,13 +153,18 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         }
         Verb::Gc { topic, limits, .. } => {
             let removed = match topic {
-                Some(topic) => node.topic(topic).gc(limits.into()).await.map_err(failed(topic))?,
+                Some(topic) => {
+                    node.topic(topic).gc(limits.into()).await.map_err(failed("gc of", topic))?
+                }
                 None => node.gc(limits.into()).await.map_err(|e| Stop::call("gc", &e))?,
             };
             out::tell(json, || format!("removed {removed}"), || json!({ "removed": removed }))
         }
         Verb::Retain { topic, limits, interval } => {
-            node.topic(topic).retain(limits.into(), *interval).await.map_err(failed(topic))?;
+            node.topic(topic)
+                .retain(limits.into(), *interval)
+                .await
+                .map_err(failed("retain of", topic))?;
             out::tell(json, || format!("keeps {}", kept(limits.into())), || json!({ "set": true }))
         }
         Verb::Proc(verb) => procs::run(&node, verb, json).await,
@@ -180,7 +188,7 @@ impl From<&Limits> for Prune {
 }
 
 async fn commit(node: &Node, topic: &str, bodies: Vec<Bytes>, json: bool) -> Result<(), Stop> {
-    let ids = node.topic(topic).commit_all(bodies).await.map_err(failed(topic))?;
+    let ids = node.topic(topic).commit_all(bodies).await.map_err(failed("commit to", topic))?;
     let line = |id| if json { format!("{{\"id\":\"{id}\"}}\n") } else { format!("{id}\n") };
     match out::write(ids.into_iter().map(line).collect::<String>().as_bytes()) {
         // The rest of the input must not be lost because nobody reads the ids.
@@ -196,7 +204,11 @@ async fn tail(topic: &libring::Topic, count: u64, follows: bool) -> Result<Logs,
         Err(error) => return Err(error),
     };
     if follows {
-        return topic.tail(before.map_or(Offset::All, Offset::After)).await;
+        // `print` retries by itself, so that it can report the outage.
+        return topic
+            .tail(before.map_or(Offset::All, Offset::After))
+            .await
+            .map(Logs::without_retry);
     }
     Ok(topic
         .range((before.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
@@ -211,10 +223,11 @@ async fn print(topic: &str, mut logs: Logs, follows: bool, json: bool) -> Result
             Ok(Some(log)) if json => page += &format!("{}\n", json_of_log(&log)),
             Ok(Some(log)) => page += &format!("{}\n", show_log(&log)),
             Ok(None) => return Ok(()),
-            Err(Error::Failed(Failure::Deadline)) if follows => {
+            Err(error) if follows && crate::connect::is_transient(&error) => {
                 out::aside("ring: the topic's shard does not answer: still trying");
+                tokio::time::sleep(Diagnostics::RETRY_PAUSE).await;
             }
-            Err(error) => return Err(failed(topic)(error)),
+            Err(error) => return Err(failed("read of", topic)(error)),
         }
         if !logs.is_ready() {
             out::write(std::mem::take(&mut page).as_bytes())?;
@@ -272,8 +285,8 @@ fn json_of(info: &TopicInfo) -> Value {
     })
 }
 
-fn failed(topic: &str) -> impl Fn(Error) -> Stop {
-    move |error| Stop::call(&format!("topic \"{topic}\""), &error)
+fn failed(call: &str, topic: &str) -> impl Fn(Error) -> Stop {
+    move |error| Stop::call(&format!("{call} topic \"{topic}\""), &error)
 }
 
 /// The unit is needed: `--age 7` must not remove a week of logs.

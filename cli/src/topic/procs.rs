@@ -104,7 +104,9 @@ async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
 
 async fn list(node: &Node, topic: Option<&str>, json: bool) -> Result<(), Stop> {
     let all = match topic {
-        Some(topic) => node.topic(topic).procs().await.map_err(failed(topic))?,
+        Some(topic) => {
+            node.topic(topic).procs().await.map_err(failed("list of procs of", topic))?
+        }
         None => node.procs().await.map_err(|e| Stop::call("list of procs", &e))?,
     };
     let row = |info: &ProcInfo| {
