@@ -3,7 +3,7 @@
 // Gives errors the stack of the code that made the call. An error is created when its event
 // arrives, and no frame of the caller is on the stack then.
 //
-// Capturing a stack costs as much as a whole put, so only a bounded number of calls per second do.
+// Capturing a stack costs more than a whole put, so only a bounded number of calls per second do.
 // Any other call that fails gets the frames of the async functions that await it, which V8 finds
 // without any cost to calls that succeed.
 
