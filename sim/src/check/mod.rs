@@ -16,7 +16,7 @@ mod session;
 
 pub use answers::Answers;
 pub use durable::Durable;
-pub use linearizable::Linearizable;
+pub use linearizable::{Committed, Linearizable};
 pub use lists::{Access, Lists};
 pub use local::LocalReads;
 pub use outcomes::{Outcomes, Tally};

@@ -229,13 +229,15 @@ impl Oracle {
         }
     }
 
+    /// The revision at which a key was set to a value, if that is committed.
+    pub(crate) fn committed_at(&self, key: &Key, value: &Value) -> Option<u64> {
+        written_at(self.answers.shard(self.home_of(key.partition()))?, key, value)
+    }
+
     /// The run ends: what was certainly not to happen has not.
     pub fn on_answers_over(&mut self) {
-        let nothing = Shard::default();
-        let committed = self.answers.refused.iter().find(|(key, value)| {
-            let shard = self.answers.shards.get(&self.home_of(key.partition()));
-            written_at(shard.unwrap_or(&nothing), key, value).is_some()
-        });
+        let mut refused = self.answers.refused.iter();
+        let committed = refused.find(|(key, value)| self.committed_at(key, value).is_some());
         if let Some((key, value)) = committed {
             let problem = format!("{key} = {value} was certainly not to happen, and is committed");
             self.fail("ANSWER", problem);

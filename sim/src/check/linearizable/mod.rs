@@ -14,7 +14,8 @@
 //!
 //! # Limits
 //! - Effort is bounded ([`Linearizable::budget`]); past it keys are judged one by one and in pairs,
-//!   and if these are fine the verdict is [`Verdict::Unknown`].
+//!   and if these are fine the verdict is [`Verdict::Unknown`]. A run of the simulator then gets
+//!   its verdict from [`hints`].
 //! - Numbers between revisions are not counted: an unknown write finds room between revisions 4 and
 //!   5. When two unknown writes may be the one whose revision a failed compare-and-set saw, any of
 //!   them will do, at any place.
@@ -25,10 +26,12 @@ use std::collections::BTreeMap;
 use super::{Checker, Verdict, Violation};
 use crate::history::{History, Key, Op, Operation, Outcome};
 use deduce::{Conflict, deduce};
+pub use hints::Committed;
 use search::{Found, Stuck, search};
 use tasks::{Belief, Names, Task, UNSEEN};
 
 mod deduce;
+mod hints;
 mod search;
 mod tasks;
 
@@ -51,9 +54,21 @@ impl Checker for Linearizable {
     }
 
     fn check(&self, history: &History) -> Verdict {
+        self.check_with(history, None)
+    }
+}
+
+impl Linearizable {
+    /// Checks a history. Where the search is exhausted, `committed` resolves the unknown writes.
+    #[must_use]
+    pub fn check_with(&self, history: &History, committed: Option<Committed<'_>>) -> Verdict {
         let mut unknown = Vec::new();
         for (partition, operations) in partitions(history) {
-            match self.judge_operations(&operations) {
+            let mut verdict = self.judge_operations(&operations);
+            if let (Verdict::Unknown { .. }, Some(committed)) = (&verdict, committed) {
+                verdict = self.judge_with_hints(&operations, committed);
+            }
+            match verdict {
                 Verdict::Ok => {}
                 Verdict::Unknown { why } => unknown.push(format!("partition {partition:?}: {why}")),
                 verdict @ Verdict::Violation(_) => return verdict,
@@ -64,9 +79,7 @@ impl Checker for Linearizable {
         }
         Verdict::Unknown { why: unknown.join("; ") }
     }
-}
 
-impl Linearizable {
     /// Judges operations of one partition.
     pub(super) fn judge_operations(&self, operations: &[Operation<'_>]) -> Verdict {
         let mut case = Case { operations, names: Names::of(operations), budget: self.budget };

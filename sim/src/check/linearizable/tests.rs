@@ -4,7 +4,7 @@ use super::super::testing::random::{self, Dice, Shape};
 use super::super::testing::{Script, absent, batch, cas, cas_rev, del, get, page, put, scan};
 use super::Linearizable;
 use crate::check::{Checker, Verdict};
-use crate::history::{Done, History, Op, Phase, Value, What};
+use crate::history::{Done, History, Key, Op, Phase, Value, What};
 
 mod brute;
 
@@ -303,6 +303,27 @@ fn a_spent_budget_is_unknown() {
     let history = random::history(1, Shape::small());
     let verdict = Linearizable { budget: 3 }.check(&history);
     assert!(matches!(verdict, Verdict::Unknown { .. }), "{verdict}");
+}
+
+/// The committed entries resolve the unknown writes that exhaust a search, and hide no violation.
+#[test]
+fn hints_give_an_exhausted_search_its_verdict() {
+    let mut script = Script::new();
+    script.ok(0, put("a", 1), 1);
+    for n in 1..=12 {
+        script.info(n, batch(&[("a", 100 + n), ("b", 200 + n)]));
+        script.info(20 + n, cas("b", Some(200 + n), Some(300 + n)));
+    }
+    script.ok(0, cas("a", Some(1), Some(2)), (false, 5));
+    let committed =
+        |_: &Key, value: &Value| [Value::from(107), Value::from(207)].contains(value).then_some(5);
+    let checker = Linearizable { budget: 8 };
+    assert!(checker.check_with(&script.history(), Some(&committed)).is_ok());
+
+    script.ok(0, get("a"), (1, 1));
+    let verdict = checker.check(&script.history());
+    assert!(matches!(verdict, Verdict::Unknown { .. }), "{verdict}");
+    assert!(checker.check_with(&script.history(), Some(&committed)).is_violation());
 }
 
 /// Replaces one answer by another one that might have been.

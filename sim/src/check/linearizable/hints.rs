@@ -1,0 +1,53 @@
+//! A second attempt at a history whose search is exhausted.
+//!
+//! The search grows with the number of writes whose outcome is unknown. Each value is written
+//! once, so the committed entries tell whether such a write took effect, and at which revision.
+//! The search then has only to verify that order. A wrong hint cannot hide a violation: an order
+//! that is legal with the hints is also legal for the history as it was recorded.
+
+use super::{Linearizable, Verdict};
+use crate::history::{Done, Key, Op, Operation, Outcome, Value};
+
+/// The revision at which a key was set to a value. None: it never was.
+pub type Committed<'a> = &'a dyn Fn(&Key, &Value) -> Option<u64>;
+
+impl Linearizable {
+    /// Checks the operations of one partition, with the outcomes of unknown writes filled in.
+    pub(super) fn judge_with_hints(
+        &self,
+        operations: &[Operation<'_>],
+        committed: Committed<'_>,
+    ) -> Verdict {
+        let hints: Vec<Option<Option<Done>>> =
+            operations.iter().map(|operation| hint(operation, committed)).collect();
+        let resolved = operations.iter().zip(&hints).map(|(operation, hint)| match hint {
+            None => *operation,
+            Some(None) => Operation { outcome: Outcome::Fail, ..*operation },
+            // It may have taken effect at any time after its invocation.
+            Some(Some(done)) => {
+                Operation { outcome: Outcome::Ok(done), completed: None, ..*operation }
+            }
+        });
+        self.judge_operations(&resolved.collect::<Vec<_>>())
+    }
+}
+
+/// The answer that an unknown write would have got, if it took effect. None: there is no hint.
+fn hint(operation: &Operation<'_>, committed: Committed<'_>) -> Option<Option<Done>> {
+    if operation.outcome != Outcome::Info {
+        return None;
+    }
+    let written = |revision| Done::Written { revision: Some(revision) };
+    match operation.op {
+        Op::Put { key, value } => Some(committed(key, value).map(written)),
+        Op::Batch { changes } => {
+            let mut sets = changes.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+            sets.next_back().map(|(key, value)| committed(key, value).map(written))
+        }
+        Op::Cas { key, new, .. } | Op::CasRev { key, new, .. } => {
+            let swapped = |revision| Done::Compared { swapped: true, revision: Some(revision) };
+            Some(committed(key, new.as_ref()?).map(swapped))
+        }
+        Op::Get { .. } | Op::Delete { .. } | Op::Scan { .. } | Op::Other { .. } => None,
+    }
+}
