@@ -34,7 +34,9 @@ pub struct Client {
 /// stays short enough to be judged.
 #[derive(Debug)]
 pub struct Keys {
-    partitions: u64,
+    partitions: Vec<String>,
+    /// Other kinds of clients write these keys too. They are never retired.
+    is_shared: bool,
     slots: Vec<Slot>,
     next_value: u64,
 }
@@ -57,10 +59,17 @@ impl Keys {
     #[must_use]
     pub fn new(&Workload { partitions, keys, first_value, .. }: &Workload) -> Self {
         Self {
-            partitions,
+            partitions: (0..partitions).map(partition_name).collect(),
+            is_shared: false,
             slots: vec![Slot::default(); len_usize(partitions * keys)],
             next_value: first_value + 1,
         }
+    }
+
+    /// The keys `k0` and `k1` of these partitions, which other kinds of clients write too.
+    pub(crate) fn shared(partitions: Vec<String>, first_value: u64) -> Self {
+        let slots = vec![Slot::default(); 2 * partitions.len()];
+        Self { partitions, is_shared: true, slots, next_value: first_value + 1 }
     }
 
     /// Every key that was ever written, and every partition.
@@ -72,14 +81,19 @@ impl Keys {
                 keys.push(self.key(place, generation));
             }
         }
-        let partitions = (0..self.partitions).map(partition_name).collect();
-        (keys, partitions)
+        (keys, self.partitions.clone())
     }
 
     fn key(&self, place: usize, generation: u64) -> Key {
-        let (partition, slot) =
-            (len_u64(place) % self.partitions, len_u64(place) / self.partitions);
-        Key::new(&partition_name(partition), &format!("k{slot}.{generation}"))
+        let (partition, slot) = (self.partition(place), place / self.partitions.len());
+        match self.is_shared {
+            true => Key::new(partition, &format!("k{slot}")),
+            false => Key::new(partition, &format!("k{slot}.{generation}")),
+        }
+    }
+
+    fn partition(&self, place: usize) -> &str {
+        &self.partitions[place % self.partitions.len()]
     }
 
     fn read(&self, rng: &mut Rng) -> Key {
@@ -141,9 +155,9 @@ impl Keys {
     }
 
     fn draw_batch(&mut self, place: usize, rng: &mut Rng) -> Op {
-        let partition = place % len_usize(self.partitions);
+        let partition = place % self.partitions.len();
         let mut changes = Vec::new();
-        for place in (partition..self.slots.len()).step_by(len_usize(self.partitions)) {
+        for place in (partition..self.slots.len()).step_by(self.partitions.len()) {
             if rng.chance(1, 2) || (changes.is_empty() && place + 1 >= self.slots.len()) {
                 let value = (!rng.chance(1, 6)).then(|| self.value());
                 changes.push((self.write(place), value));
@@ -157,10 +171,10 @@ impl Keys {
     }
 
     fn draw_scan(&mut self, place: usize, local: bool, rng: &mut Rng) -> Op {
-        let partition = partition_name(len_u64(place) % self.partitions);
-        let bound = |rng: &mut Rng| Key::new(&partition, &format!("k{}", rng.below(4)));
+        let partition = self.partition(place);
+        let bound = |rng: &mut Rng| Key::new(partition, &format!("k{}", rng.below(4)));
         let from = match rng.chance(1, 2) {
-            true => Key::new(&partition, ""),
+            true => Key::new(partition, ""),
             false => bound(rng),
         };
         let to = rng.chance(1, 3).then(|| bound(rng));

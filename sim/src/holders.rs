@@ -17,9 +17,6 @@ use crate::lock;
 use crate::oracle::{Health, room};
 use crate::world::Sim;
 
-/// What they contend for. The first letter says what it is; that of a semaphore also how many may
-/// hold it. Some live with a partition.
-const NAMES: [&str; 8] = ["s1.0", "s2.0", "s3.0", "l0", "e0", "{p0}l1", "s2.1", "{p1}s1.1"];
 /// A client asks for something after a pause of up to this.
 const PAUSE: Duration = Duration::from_millis(1500);
 /// How often leases are looked at.
@@ -29,18 +26,19 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 pub(crate) struct Holder {
     sim: Arc<Sim>,
     rng: Rng,
+    names: Vec<String>,
     home: usize,
     shards: u32,
     /// How the names of its holdings begin, and how many there were.
     mark: String,
     count: u64,
     /// What it had asked for when its node died: it asks for that again, under the same name.
-    again: Option<(&'static str, Bytes)>,
+    again: Option<(String, Bytes)>,
 }
 
 /// Something that it holds.
 struct Held {
-    name: &'static str,
+    name: String,
     holder: Bytes,
     token: Token,
     machine: usize,
@@ -49,8 +47,14 @@ struct Held {
 }
 
 impl Holder {
-    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, home: usize, shards: u32, mark: String) -> Self {
-        Self { sim, rng, home, shards, mark, count: 0, again: None }
+    pub(crate) fn new(
+        sim: Arc<Sim>,
+        rng: Rng,
+        names: Vec<String>,
+        (home, shards): (usize, u32),
+        mark: String,
+    ) -> Self {
+        Self { sim, rng, names, home, shards, mark, count: 0, again: None }
     }
 
     /// Does one thing after the other, until `until`.
@@ -96,8 +100,8 @@ impl Holder {
         self.call(machine, name, action, long).await
     }
 
-    fn a_name(&mut self) -> &'static str {
-        NAMES[len_usize(self.rng.below(len_u64(NAMES.len())))]
+    fn a_name(&mut self) -> String {
+        self.names[len_usize(self.rng.below(len_u64(self.names.len())))].clone()
     }
 
     fn a_lease(&mut self) -> Duration {
@@ -118,7 +122,7 @@ impl Holder {
             2 => SemaphoreAction::Leader { known: None },
             _ => SemaphoreAction::Leader { known: Some(None) },
         };
-        let ended = self.ask(machine, name, action).await;
+        let ended = self.ask(machine, &name, action).await;
         if let Ended::Answered(Ok(reply)) = ended
             && !matches!(reply, Reply::SemaphoreAnswer(_))
         {
@@ -134,13 +138,13 @@ impl Holder {
 
     async fn make_or_destroy(&mut self) {
         let (machine, name) = (self.host(), self.a_name());
-        let Some(room) = room(name) else { return };
+        let Some(room) = room(&name) else { return };
         let permits = u32::try_from(room).expect("small");
         let action = match self.rng.chance(1, 2) {
             true => SemaphoreAction::Create { permits },
             false => SemaphoreAction::Destroy,
         };
-        self.ask(machine, name, action).await;
+        self.ask(machine, &name, action).await;
     }
 
     /// Asks for something, and holds it for a while.
@@ -158,7 +162,7 @@ impl Holder {
         let keep = self.rng.chance(1, 2);
         let action = SemaphoreAction::Acquire {
             holder: holder.clone(),
-            want: self.a_want(name),
+            want: a_want(&name, &mut self.rng),
             lease: self.a_lease(),
             wait,
             keep,
@@ -168,7 +172,7 @@ impl Holder {
             true => self.rng.duration(Duration::from_millis(50), Duration::from_secs(2)),
             false => wait + Duration::from_secs(3),
         };
-        let mut pending = self.call(machine, name, action, long);
+        let mut pending = self.call(machine, &name, action, long);
         let mut patience = Duration::from_nanos(until.saturating_sub(self.sim.now()));
         if !wait.is_zero() && self.rng.chance(1, 6) {
             patience = patience.min(self.rng.duration(Duration::ZERO, wait));
@@ -176,7 +180,7 @@ impl Holder {
         let ended = match self.sim.time.timeout(patience, &mut pending).await {
             Ok(ended) => ended,
             Err(_) => {
-                self.release(machine, name, &holder, None).await;
+                self.release(machine, &name, &holder, None).await;
                 pending.await
             }
         };
@@ -189,18 +193,6 @@ impl Holder {
             }
             Ended::Lost { taken: true } => self.again = Some((name, holder)),
             Ended::Answered(_) | Ended::Refused(_) | Ended::Lost { taken: false } => {}
-        }
-    }
-
-    fn a_want(&mut self, name: &str) -> Want {
-        match room(name) {
-            Some(room) => {
-                let room = u32::try_from(room).expect("small");
-                Want::Permit { create: self.rng.chance(7, 8).then_some(room) }
-            }
-            None if name.starts_with('e') => Want::Lead,
-            None if self.rng.chance(1, 2) => Want::Shared,
-            None => Want::Exclusive,
         }
     }
 
@@ -228,21 +220,21 @@ impl Holder {
         }
         if self.rng.chance(1, 6) {
             let stranger = Bytes::from_static(b"stranger");
-            self.release(machine, name, &stranger, Some(token)).await;
+            self.release(machine, &name, &stranger, Some(token)).await;
             self.pause(PAUSE).await;
         }
         let token = self.rng.chance(1, 2).then_some(token);
-        self.release(machine, name, &holder, token).await;
+        self.release(machine, &name, &holder, token).await;
         if self.rng.chance(1, 6) {
             let machine = len_usize(self.rng.below(len_u64(self.sim.machines.len())));
-            self.release(machine, name, &holder, token).await;
+            self.release(machine, &name, &holder, token).await;
         }
     }
 
     async fn renew(&mut self, held: &mut Held) {
         let (holder, token) = (held.holder.clone(), held.token);
         let action = SemaphoreAction::Renew { holder, token, lease: self.a_lease() };
-        let ended = self.ask(held.machine, held.name, action).await;
+        let ended = self.ask(held.machine, &held.name, action).await;
         if let Ended::Answered(Ok(Reply::Held { until, .. })) = ended
             && !held.keep
         {
@@ -260,6 +252,19 @@ impl Holder {
                 Ended::Answered(_) | Ended::Lost { .. } => return,
             }
         }
+    }
+}
+
+/// A way to hold what the name stands for.
+pub(crate) fn a_want(name: &str, rng: &mut Rng) -> Want {
+    match room(name) {
+        Some(room) => {
+            let room = u32::try_from(room).expect("small");
+            Want::Permit { create: rng.chance(7, 8).then_some(room) }
+        }
+        None if name.starts_with('e') => Want::Lead,
+        None if rng.chance(1, 2) => Want::Shared,
+        None => Want::Exclusive,
     }
 }
 

@@ -6,6 +6,7 @@
 //! | [`world`], [`member`], [`log`], [`inbox`] | one process: core's contract carried out on them |
 //! | [`client`], `peek`, `requests`, `watch` | what clients and nodes ask during a run |
 //! | `holders`, `keepers` | clients that hold locks, and those whose keys end |
+//! | `repeaters` | named holders that repeat calls, use old tokens and take long leases |
 //! | `transactors` | clients that run transactions: lists, a bank, bookings |
 //! | `topic_users` | clients that commit logs, claim them, and run a pipeline |
 //! | `backups` | operators who take backups, and recover from copies of disks |
@@ -48,6 +49,7 @@ mod peek;
 pub mod plan;
 pub mod rare;
 mod reads;
+mod repeaters;
 mod requests;
 mod ring;
 pub mod shrink;

@@ -21,6 +21,7 @@ mod backups;
 mod birth;
 mod churn;
 mod faults;
+mod mixed;
 mod outages;
 mod replicas;
 mod show;
@@ -105,6 +106,9 @@ pub struct Workload {
     /// Logical clients that hold semaphores, locks and leaderships.
     #[serde(default)]
     pub holders: usize,
+    /// Named holders that repeat their calls, use old tokens and take long leases.
+    #[serde(default)]
+    pub repeaters: usize,
     /// Logical clients that set keys which end.
     #[serde(default)]
     pub keepers: usize,
@@ -117,6 +121,9 @@ pub struct Workload {
     /// Logical clients that take backups.
     #[serde(default)]
     pub operators: usize,
+    /// All kinds of clients use the same keys and names.
+    #[serde(default)]
+    pub is_mixed: bool,
     /// Where the numbers in values begin. A restored cluster holds lower ones.
     #[serde(default)]
     pub first_value: u64,
@@ -258,7 +265,14 @@ impl Plan {
     /// A plan about semaphores, locks, elections and keys that end.
     #[must_use]
     pub fn leases(seed: u64) -> Self {
-        steady::plan_about(faults::Theme::Leases, seed)
+        let mut plan = steady::plan_about(faults::Theme::Leases, seed);
+        if plan.workload.holders > 0 {
+            (plan.workload.repeaters, plan.clients) = (4, plan.clients.max(1));
+            plan.clocks.resize(plan.members + plan.clients, (0, 0));
+            plan.faults.extend(sought::lost_answers(&plan, &mut Rng::new(seed).fork(152)));
+            plan.faults.sort_by_key(|fault| fault.at);
+        }
+        plan
     }
 
     /// A plan about transactions.

@@ -109,6 +109,10 @@ rare! {
     FormerVoter: "membership: a deposed leader linked to a former voter that has dropped its replica",
     LeaseLost: "lease: lost, and its holder told",
     LifeLost: "lease: the keys of a node that lives ended",
+    AcquireRepeated: "lease: a holder asked again and got what it had",
+    RepeatFailed: "lease: a holder asked again and the call failed",
+    OldToken: "lease: a token that was long over refused",
+    ReleasedAsksAgain: "lease: a holder asked again right after a transaction had released it",
     TxnOneShard: "transaction: committed in one shard",
     TxnTwoShards: "transaction: committed in two shards",
     TxnMoreShards: "transaction: committed in three or four shards",
@@ -132,6 +136,7 @@ rare! {
     ClaimUnwanted: "topic: a node gave back a claim that no caller got",
     AckRepeated: "topic: an ack came again",
     AckFenced: "topic: an ack came too late",
+    OldClaim: "topic: one of the first claims of a run used again",
     LogBuried: "topic: a log became a dead letter",
     LogsExpired: "topic: a retention removed logs",
     LogsNeeded: "topic: a proc kept logs from removal",
@@ -162,6 +167,8 @@ rare! {
     HeirCarriedOut: "new cluster: a prepared part carried out",
     HeirDropped: "new cluster: a prepared part dropped",
     RingSwapped: "ring: one member came in the moment in which another went",
+    RingChangedTwice: "ring: two members came or went in one turn",
+    VotersChangedTwice: "membership: two changes of a group reached a replica in one turn",
     RemovedStands: "membership: removed replica stood for election",
     GenesisReleased: "birth: a genesis given up",
     FounderForgot: "birth: a founder lost its disk before the cluster existed",
@@ -489,6 +496,8 @@ impl Lookout {
 
     fn on_memberships(&mut self, me: usize, group: GroupId, entries: &[Entry]) {
         let life = &mut self.members[me].alive;
+        let changes = entries.iter().filter(|entry| matches!(entry.body, EntryBody::Membership(_)));
+        self.reached.add_if(Rare::VotersChangedTwice, changes.count() > 1);
         // A joint configuration that is overwritten is over.
         if life.joint.get(&group).is_some_and(|at| entries[0].index <= *at) {
             life.joint.remove(&group);

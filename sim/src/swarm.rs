@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
-use madsim::task::{JoinHandle, NodeId};
+use madsim::task::NodeId;
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 use serde_json::{Map, Value as Json};
@@ -22,14 +22,15 @@ use serde_json::{Map, Value as Json};
 use crate::backups::Estate;
 use crate::chaos::Chaos;
 use crate::check::{
-    Answers, Checker, Durable, Linearizable, Lists, LocalReads, Outcomes, Sessions, Verdict,
+    Answers, Checker, Committed, Durable, Linearizable, Lists, LocalReads, Outcomes, Sessions,
+    Verdict,
 };
 use crate::client::{Client, Keys, partition_name};
 use crate::clock::Nanos;
 use crate::cluster::{Cluster, Stuck};
 use crate::history::{Counts, History, Key, Op, Recorder, Value};
-use crate::holders::{self, Holder};
-use crate::keepers::{self, Keeper};
+use crate::holders;
+use crate::keepers;
 use crate::lock;
 use crate::net::nanos;
 use crate::oracle::{LeaseCounts, RequestCounts, Violation};
@@ -44,11 +45,13 @@ use crate::world::Sim;
 
 mod backups;
 mod heir;
+mod leases;
 mod suite;
 mod topics;
 mod transactions;
 
 use backups::Operators;
+use leases::hold;
 pub use suite::Suite;
 use topics::TopicUsers;
 use transactions::Transactors;
@@ -244,12 +247,13 @@ fn run_world(plan: &Plan, options: &Options, estate: &mut Option<Estate>) -> (Re
     };
     let history = remains.recorder.history();
     let counts = remains.recorder.counts();
-    let mut unjudged = Vec::new();
+    let (sim, mut unjudged) = (remains.sim.as_ref(), Vec::new());
     if failure.is_none() {
         let lists = &lock(&remains.notes).lists;
-        failure = judge(&history, lists, plan.faults.is_empty(), &mut unjudged);
+        let committed =
+            |key: &Key, value: &Value| sim?.oracle(|oracle| oracle.committed_at(key, value));
+        failure = judge((&history, &committed), lists, plan.faults.is_empty(), &mut unjudged);
     }
-    let sim = remains.sim.as_ref();
     let applied = sim.map_or(0, |sim| {
         let groups = (1..=plan.shards).map(ring_core::ids::GroupId);
         sim.oracle(|oracle| groups.map(|group| oracle.applied(group).0).sum())
@@ -409,8 +413,9 @@ fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
         let sim = Arc::clone(&cluster.sim);
         crowd.spawn(Peeker::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
     }
-    let Workload { holders, keepers, transactors, topic_users, operators, .. } = plan.workload;
-    if holders + keepers + transactors + topic_users + operators > 0 {
+    let Workload { holders, repeaters, keepers, .. } = plan.workload;
+    let Workload { transactors, topic_users, operators, .. } = plan.workload;
+    if holders + repeaters + keepers + transactors + topic_users + operators > 0 {
         let sim = Arc::clone(&cluster.sim);
         sim.oracle(|oracle| oracle.expect_news());
         crowd.spawn(holders::watch(sim, nanos(plan.timers.election_max)));
@@ -443,24 +448,6 @@ fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Wa
             }
         }
     })
-}
-
-/// Begins the clients that hold something, and those whose keys end, until `end`.
-fn hold(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) -> Vec<JoinHandle<()>> {
-    let mut rng = Rng::new(plan.seed).fork(59).fork(end);
-    let sim = &cluster.sim;
-    let holders = (0..plan.workload.holders).map(|n| {
-        let home = len_usize(rng.below(len_u64(sim.machines.len())));
-        let (rng, mark) = (rng.fork(len_u64(n)), format!("h{end}.{n}"));
-        crowd.spawn(Holder::new(Arc::clone(sim), rng, home, plan.shards, mark).work(end))
-    });
-    let mut all: Vec<JoinHandle<()>> = holders.collect();
-    let rng = Rng::new(plan.seed).fork(60).fork(end);
-    all.extend((0..plan.workload.keepers).map(|n| {
-        let n = len_u64(n);
-        crowd.spawn(Keeper::new(Arc::clone(sim), rng.fork(n), n, &plan.workload).work(end))
-    }));
-    all
 }
 
 /// A cluster also looks settled while the directory has yet to hear that a member wants to leave.
@@ -571,15 +558,20 @@ async fn read_everything(
 
 /// Lets every checker judge the history, of a run without faults more strictly.
 fn judge(
-    history: &History,
+    (history, committed): (&History, Committed<'_>),
     lists: &Lists,
     calm: bool,
     unjudged: &mut Vec<String>,
 ) -> Option<Failure> {
     let outcomes = if calm { Outcomes::CALM } else { Outcomes::default() };
-    let checkers: [&dyn Checker; 6] =
-        [&Answers, &Linearizable::default(), &Sessions, &LocalReads, &Durable, &outcomes];
-    let verdicts = checkers.iter().map(|checker| (checker.name(), checker.check(history)));
+    let linearizable = Linearizable::default();
+    let first = [
+        (Answers.name(), Answers.check(history)),
+        (linearizable.name(), linearizable.check_with(history, Some(committed))),
+    ];
+    let checkers: [&dyn Checker; 4] = [&Sessions, &LocalReads, &Durable, &outcomes];
+    let others = checkers.iter().map(|checker| (checker.name(), checker.check(history)));
+    let verdicts = first.into_iter().chain(others);
     for (name, verdict) in verdicts.chain([("lists", lists.check())]) {
         match verdict {
             Verdict::Ok => {}

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::io::{Action, Reply, Source, TopicAction, TransactionAction};
+use ring_core::io::{Action, Claimed, Reply, Source, TopicAction, TransactionAction};
 use ring_core::rng::Rng;
 use ring_core::shard::topic::command::{
     Excess, OnMaxReclaims, ProcRules, Retention, TopicCommand, TopicOp, TopicOutcome,
@@ -25,10 +25,11 @@ use ring_core::shard::transaction::command::Op;
 
 use crate::call::{Ask, Ended, Pending};
 use crate::clock::Nanos;
+use crate::history::{self, Key};
 use crate::lock;
 use crate::net::nanos;
 use crate::plan::Plan;
-use crate::transactors::partition_of;
+use crate::transactors::{burst_every, partition_of};
 use crate::world::Sim;
 
 mod procs;
@@ -58,6 +59,10 @@ pub(crate) struct Scene {
     round_trip: Duration,
     /// Whether some commits fill several blocks.
     has_large_logs: bool,
+    /// Other kinds of clients write its keys too, and old claims are used again.
+    is_mixed: bool,
+    /// The first claims of the run.
+    old_claims: Mutex<Vec<Claimed>>,
     last_number: Mutex<u64>,
     /// Subscriptions that were left to their nodes, with the machine and the count of its starts.
     subscriptions: Mutex<Vec<(Source, usize, u64)>>,
@@ -93,9 +98,11 @@ impl Scene {
             topics,
             partitions,
             bursts: rng.fork(1),
-            burst_every: (nanos(plan.chaos) / BURSTS).max(100_000_000),
+            burst_every: burst_every(plan, BURSTS),
             round_trip,
             has_large_logs: plan.limits.log_bytes > 1 << 20 && rng.chance(1, 3),
+            is_mixed: plan.workload.is_mixed,
+            old_claims: Mutex::default(),
             last_number: Mutex::new(plan.workload.first_value),
             subscriptions: Mutex::default(),
         }
@@ -176,9 +183,7 @@ impl TopicUser {
         let mut ops: Vec<_> = topics.iter().map(|topic| append(topic, self.bodies())).collect();
         // A key that rivals lock aborts a try whose logs are still being placed.
         if self.rng.chance(1, 2) {
-            let (partition, value) =
-                (self.scene.partitions[2].clone().into(), self.number().to_string().into());
-            ops.push(Op::Put { partition, key: "last".into(), value });
+            ops.push(self.put(&self.scene.partitions[2], "last", &self.number().to_string()));
         }
         self.transact(ops).await;
         let topic = pick(&mut self.rng, &topics);
@@ -243,6 +248,21 @@ impl TopicUser {
             _ => TopicCommand::Collect(excess),
         };
         self.call(topic, TopicAction::Write(command)).await;
+    }
+
+    /// Sets a key of its own, or in a mixed plan one that all clients write.
+    fn put(&self, partition: &str, key: &str, value: &str) -> Op<Bytes> {
+        let (key, value) = match self.scene.is_mixed {
+            true => ("k0", format!("{key}:{value}")),
+            false => (key, value.to_owned()),
+        };
+        let put = history::Op::Put {
+            key: Key::new(partition, key),
+            value: history::Value::from(&*value),
+        };
+        self.sim.oracle(|oracle| oracle.on_writing(&put));
+        let (partition, key) = (partition.to_owned().into(), key.to_owned().into());
+        Op::Put { partition, key, value: value.into() }
     }
 
     async fn transact(&self, mut ops: Vec<Op<Bytes>>) -> Ended {

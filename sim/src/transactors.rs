@@ -30,6 +30,7 @@ use crate::history::{Done, Key, Op, Recorder, Value};
 use crate::lock;
 use crate::net::nanos;
 use crate::plan::{Plan, Workload};
+use crate::rare::Rare;
 use crate::ring::shard_of;
 use crate::world::Sim;
 
@@ -50,6 +51,10 @@ pub(crate) struct Transactor {
     first_value: u64,
     /// All is well, so no call may fail.
     is_quiet: bool,
+    /// Other kinds of clients use its keys and locks too.
+    is_mixed: bool,
+    /// The first lease that one of its transactions has released.
+    released: Option<TxnOp<Bytes>>,
 }
 
 /// What the transactors of a run share.
@@ -75,6 +80,14 @@ pub(crate) fn partition_of(number: u64, shards: u32) -> String {
     found.expect("each shard has names")
 }
 
+/// The time between the bursts of a kind of client. In a mixed plan those of all kinds coincide.
+pub(crate) fn burst_every(plan: &Plan, bursts: u64) -> Nanos {
+    match plan.workload.is_mixed {
+        true => 500_000_000,
+        false => (nanos(plan.chaos) / bursts).max(100_000_000),
+    }
+}
+
 impl Transactor {
     pub(crate) fn new(
         sim: &Arc<Sim>,
@@ -93,13 +106,15 @@ impl Transactor {
             client: Client::new(Arc::clone(sim), Recorder::default(), rng.fork(1), 0, &workload),
             rng,
             bursts,
-            burst_every: (nanos(plan.chaos) / BURSTS).max(100_000_000),
+            burst_every: burst_every(plan, BURSTS),
             round_trip: 2 * plan.latency.1 + Duration::from_nanos(plan.pace.sync),
             home: 0,
             timeout,
             partitions: (0..PARTITIONS).map(|n| partition_of(n, plan.shards)).collect(),
             first_value: workload.first_value,
             is_quiet,
+            is_mixed: workload.is_mixed,
+            released: None,
         }
     }
 
@@ -113,7 +128,7 @@ impl Transactor {
             let wait = Duration::from_nanos(burst * self.burst_every - self.sim.now());
             let late = self.rng.duration(Duration::ZERO, 6 * self.round_trip);
             self.sim.time.sleep(wait + late).await;
-            let kind = self.bursts.fork(burst).below(10);
+            let kind = self.bursts.fork(burst).below(if self.is_mixed { 28 } else { 10 });
             for _ in 0..=self.rng.below(2) {
                 self.roam();
                 match (kind, self.rng.below(6)) {
@@ -124,8 +139,12 @@ impl Transactor {
                     (4, _) => self.transfer().await,
                     (5 | 6, _) => self.book(kind == 6).await,
                     (_, 0) => self.release().await,
+                    (_, 3) if self.is_mixed => self.release().await,
                     (_, 1 | 2) => self.change(Draft::default()).await,
-                    (_, _) => self.call_plainly().await,
+                    (_, _) => {
+                        let key = self.a_key().1;
+                        self.call_plainly(key).await
+                    }
                 };
             }
             self.meet_lock().await;
@@ -276,12 +295,32 @@ impl Transactor {
             self.sim.oracle(|oracle| oracle.on_lease_transacted(&holder));
             draft.conditions.push(TxnOp::Release { name: name.into(), holder, token });
         }
+        let first = draft.conditions[0].clone();
+        // With a token that is long over the transaction must meet a conflict.
+        let old = self.released.clone().filter(|_| self.rng.chance(1, 6));
+        draft.conditions.extend(old.clone());
         if self.change(draft).await.is_none() {
             for (name, holder, token) in held {
                 let release = SemaphoreAction::Release { holder, token: Some(token) };
                 self.ask(&name, Action::Semaphore(release)).await;
             }
+        } else if let Some(old) = old {
+            self.sim.oracle(|oracle| oracle.fail("TXN", format!("{old:?} has committed twice")));
+        } else if self.is_mixed {
+            self.released.get_or_insert(first);
+            let (name, holder, _) = held.pop()?;
+            self.acquire_again(name, holder).await;
         }
+        Some(())
+    }
+
+    /// Asks for a lock that a transaction has just released, maybe in a part that is in doubt.
+    async fn acquire_again(&mut self, name: String, holder: Bytes) -> Option<()> {
+        self.roam();
+        self.sim.lookout(|lookout| lookout.reach(Rare::ReleasedAsksAgain));
+        let (name, holder, token) = self.acquire_as(name, holder).await?;
+        let release = SemaphoreAction::Release { holder, token: Some(token) };
+        self.ask(&name, Action::Semaphore(release)).await;
         Some(())
     }
 
@@ -289,6 +328,10 @@ impl Transactor {
     async fn acquire(&mut self) -> Option<(String, Bytes, Token)> {
         let name = format!("{{{}}}l", self.a_key().1.partition());
         let holder = Bytes::from(format!("t{}", self.number()));
+        self.acquire_as(name, holder).await
+    }
+
+    async fn acquire_as(&mut self, name: String, holder: Bytes) -> Option<(String, Bytes, Token)> {
         let acquire = SemaphoreAction::Acquire {
             holder: holder.clone(),
             want: Want::Exclusive,
@@ -302,13 +345,14 @@ impl Transactor {
         Some((name, holder, token))
     }
 
-    async fn call_plainly(&mut self) -> Option<()> {
-        let (partition, key) = self.a_key();
+    async fn call_plainly(&mut self, key: Key) -> Option<()> {
         let value = Value::from(&*format!("v{}", self.number()));
         let op = match self.rng.below(12) {
             0..=2 => Op::Put { key, value },
             3 => Op::Delete { key },
-            4 => Op::Batch { changes: vec![(self.key(partition, "k"), None), (key, Some(value))] },
+            4 => Op::Batch {
+                changes: vec![(Key::new(key.partition(), "k"), None), (key, Some(value))],
+            },
             5..=7 => {
                 let time = self.rng.duration(self.round_trip, 20 * self.round_trip);
                 let time = time + Duration::from_millis(1);
@@ -326,15 +370,19 @@ impl Transactor {
         self.perform(op).await.map(drop)
     }
 
-    /// Reads a key that is in doubt, or compares it with a revision that it cannot have.
-    async fn meet_lock(&mut self) -> Option<Done> {
+    /// Reads a key that is in doubt, or compares it with a revision that it cannot have. In a
+    /// mixed plan it also writes the key, with or without a TTL.
+    async fn meet_lock(&mut self) -> Option<()> {
         let key = self.sim.oracle(|oracle| oracle.key_in_doubt())?;
         self.roam();
+        if self.is_mixed && name_of(&key).starts_with(b"k") {
+            return self.call_plainly(key).await;
+        }
         let op = match self.rng.chance(1, 3) {
             true => Op::CasRev { key, revision: u64::MAX, new: None },
             false => self.a_read(key),
         };
-        self.perform(op).await
+        self.perform(op).await.map(drop)
     }
 
     /// Some if it has committed. Another node is then often asked for one of the changes.
@@ -497,7 +545,8 @@ fn balance_of(text: Option<String>) -> i64 {
     text.map_or(Some(0), parse).expect("a balance was written")
 }
 
-const PARTITIONS: u64 = 4;
+/// The partitions that transactions use.
+pub(crate) const PARTITIONS: u64 = 4;
 const LISTS: u64 = 8;
 /// Partitions in which a room can be booked.
 const DESKS: u64 = 3;

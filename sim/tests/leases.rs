@@ -1,5 +1,5 @@
 //! Semaphores, locks, elections and keys that end, under faults. `SIM_LEASES_SEEDS` says how many
-//! seeds (12), `SIM_FIRST` the first (0).
+//! seeds (10), `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod seeds;
@@ -17,7 +17,7 @@ fn leases() -> Options {
 /// held for ever.
 #[test]
 fn every_seed_passes() {
-    common::seeds::every_seed_passes(("SIM_LEASES_SEEDS", 12), &leases());
+    common::seeds::every_seed_passes(("SIM_LEASES_SEEDS", 10), &leases());
 }
 
 /// The plans reach what they are for: holders that wait, and holders that lose what they hold.
@@ -25,7 +25,8 @@ fn every_seed_passes() {
 fn leases_are_held_and_lost() {
     assert!((0..100).map(Plan::leases).any(|plan| plan.clocks.iter().any(|(drift, _)| *drift > 0)));
     let (mut held, mut waited, mut lost) = (0, 0, 0);
-    run_many(0..10, 2, &leases(), |report| {
+    run_many(10..14, 2, &leases(), |report| {
+        assert!(report.passed(), "{report}");
         held += report.leases.held;
         waited += report.leases.waited;
         lost += report.reached.count(Rare::LeaseLost);

@@ -60,6 +60,8 @@ enum Suite {
     Topics,
     /// Seeds about backups.
     Backups,
+    /// Seeds in which all workloads share keys and names.
+    Mixed,
     /// Drawn lives of small clusters of failure detectors.
     Gossip,
     /// The tests of core: for what a simulated cluster does not do yet.
@@ -121,7 +123,8 @@ fn main() -> Result<ExitCode, Error> {
             | Suite::Leases
             | Suite::Transactions
             | Suite::Topics
-            | Suite::Backups => Some(bed.build("swarm")?),
+            | Suite::Backups
+            | Suite::Mixed => Some(bed.build("swarm")?),
             Suite::Gossip => Some(bed.build("gossip")?),
             Suite::Core => None,
         };
@@ -153,6 +156,7 @@ fn row(patch: &Patch, finding: &Finding, cpu: u64) -> String {
         | Suite::Transactions
         | Suite::Topics
         | Suite::Backups
+        | Suite::Mixed
         | Suite::Gossip => {
             format!("{seeds} seeds")
         }
@@ -218,6 +222,7 @@ fn seeds(suite: Suite, first: u64, count: u64) -> Vec<String> {
         Suite::Backups => {
             format!("--jobs 1 --failures 1 --backups --first {first} --seeds {count}")
         }
+        Suite::Mixed => format!("--jobs 1 --failures 1 --mixed --first {first} --seeds {count}"),
         Suite::Swarm | Suite::Core => {
             format!("--jobs 1 --failures 1 --steady --first {first} --seeds {count}")
         }
@@ -288,6 +293,7 @@ impl Bed {
                 Some("transactions") => Suite::Transactions,
                 Some("topics") => Suite::Topics,
                 Some("backups") => Suite::Backups,
+                Some("mixed") => Suite::Mixed,
                 Some(_) | None => Suite::Swarm,
             };
             let (id, name) = (id.to_owned(), name.replace('-', " "));

@@ -79,6 +79,10 @@ struct Args {
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions", "topics"])]
     #[arg(conflicts_with = "replicas")]
     backups: bool,
+    /// Plans in which all workloads share a few keys, names and shards.
+    #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
+    #[arg(conflicts_with_all = ["topics", "replicas", "backups"])]
+    mixed: bool,
     /// Seconds of faults, instead of what the plan says.
     #[arg(long)]
     chaos: Option<u64>,
@@ -97,11 +101,12 @@ fn main() -> io::Result<ExitCode> {
             _ if args.transactions => Suite::Transactions,
             _ if args.topics => Suite::Topics,
             _ if args.backups => Suite::Backups,
+            _ if args.mixed => Suite::Mixed,
             (true, ..) => Suite::Churn,
             (_, true, ..) => Suite::Steady,
             (_, _, true, _) => Suite::Torn,
             (.., true) => Suite::Leases,
-            (false, false, false, false) => Suite::Mixed,
+            (false, false, false, false) => Suite::Any,
         },
         chaos: args.chaos.map(Duration::from_secs),
     };

@@ -18,6 +18,7 @@
 //! 6. When all is well no call fails; who waits is told within moments that its turn has come, and
 //!    nobody who came later is told before it; and what was given up or back is gone within
 //!    moments.
+//! 7. An acquire that fails changes nothing: see `leases/failures.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +32,8 @@ use super::truth::queues::Stage;
 use super::{Oracle, name};
 use crate::clock::Nanos;
 
+mod failures;
+
 /// What nodes hold and ask for, as far as they know.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
@@ -40,8 +43,7 @@ pub(super) struct Leases {
     told: BTreeMap<String, Vec<Told>>,
     /// Who does not want a place any more, and since when.
     left: BTreeMap<Seeker, Left>,
-    /// Everybody who ever asked for a place.
-    seekers: BTreeSet<Seeker>,
+    acquires: failures::Acquires,
     /// By machine: how often its living keys may have ended.
     lives: BTreeMap<usize, u64>,
     /// Calls that somebody was served before who came later; when that was, and who.
@@ -86,6 +88,8 @@ struct Wish {
     keep: bool,
     /// It has asked for this before.
     again: bool,
+    /// Its holder had a place already, and keeps its position.
+    has_place: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +120,8 @@ struct Told {
 struct Left {
     order: u64,
     at: Nanos,
+    /// An acquire has failed. A lease from an earlier call stays.
+    has_failed: bool,
 }
 
 /// Who leads a group, and when what it holds must have ended.
@@ -172,7 +178,7 @@ impl Wish {
         let Action::Semaphore(action) = &call.action else { return None };
         let wish = |holder: &Bytes, kind, keep| {
             let seeker = (call.partition.clone(), holder.clone());
-            Some(Self { seeker, kind, keep, again: false })
+            Some(Self { seeker, kind, keep, again: false, has_place: false })
         };
         match action {
             SemaphoreAction::Acquire { holder, want, keep, .. } => {
@@ -187,6 +193,33 @@ impl Wish {
             | SemaphoreAction::Leader { .. }
             | SemaphoreAction::Busiest { .. } => None,
         }
+    }
+}
+
+impl Leases {
+    /// A call has ended without a lease.
+    fn on_nothing_held(
+        &mut self,
+        wish: Wish,
+        result: &Result<Reply, Failure>,
+        (order, at): (u64, Nanos),
+    ) {
+        let is_unknown =
+            matches!(result, Err(Failure::OutcomeUnknown | Failure::Closed { maybe: true }));
+        match wish.kind {
+            Kind::Acquire(_) | Kind::Release if is_unknown => {
+                self.acquires.on_unknown(&wish.seeker);
+            }
+            Kind::Acquire(_) | Kind::Release | Kind::Renew => {}
+        }
+        if let Kind::Acquire(_) = wish.kind {
+            self.left.insert(wish.seeker, Left { order, at, has_failed: true });
+        }
+    }
+
+    /// Whether any caller has received this token.
+    fn is_told(&self, name: &str, token: Token) -> bool {
+        self.told.get(name).is_some_and(|told| told.iter().any(|told| told.token == token))
     }
 }
 
@@ -225,14 +258,19 @@ impl Oracle {
         call: &Call,
         (at, due): (Nanos, Nanos),
     ) {
+        let shard = self.answers.shard(self.home_of_name(&call.partition));
         let leases = &mut self.leases;
         leases.order += 1;
         let order = leases.order;
+        let left = Left { order, at, has_failed: false };
         let mut what = Wish::of(call);
         if let Some(wish) = &mut what
             && let Kind::Acquire(_) = wish.kind
         {
-            wish.again = !leases.seekers.insert(wish.seeker.clone());
+            wish.again = leases.acquires.on_call(&wish.seeker, machine);
+            let (name, holder) = &wish.seeker;
+            let mut places = shard.into_iter().flat_map(|shard| shard.queues().open());
+            wish.has_place = places.any(|(_, place)| place.name == *name && place.holder == holder);
             leases.left.remove(&wish.seeker);
         }
         if let Action::Semaphore(SemaphoreAction::Release { holder, token }) = &call.action {
@@ -244,14 +282,14 @@ impl Oracle {
             leases.claims.retain(|claim| !is_it(claim));
             // Of somebody else's token it means nothing.
             if token.is_none() || leases.claims.len() < before {
-                leases.left.insert(seeker, Left { order, at });
+                leases.left.insert(seeker, left);
             }
         } else if let Action::Semaphore(SemaphoreAction::ReleaseAll) = &call.action {
             // What a holder renews by itself it goes on to have.
             let is_given = |claim: &mut Claim| claim.machine == machine && claim.keep;
             let all = leases.claims.extract_if(.., is_given);
             let all: Vec<Seeker> = all.map(|claim| claim.seeker).collect();
-            leases.left.extend(all.into_iter().map(|seeker| (seeker, Left { order, at })));
+            leases.left.extend(all.into_iter().map(|seeker| (seeker, left)));
             *leases.lives.entry(machine).or_default() += 1;
         }
         let must_succeed = call.action.is_write() || what.is_some();
@@ -284,10 +322,7 @@ impl Oracle {
         }
         let Some(wish) = asked.what else { return };
         let Ok(Reply::Held { token, until }) = *result else {
-            if let Kind::Acquire(_) = wish.kind {
-                leases.left.insert(wish.seeker, Left { order: asked.order, at: now });
-            }
-            return;
+            return leases.on_nothing_held(wish, result, (asked.order, now));
         };
         let until = true_time(until);
         if until <= now {
@@ -311,14 +346,17 @@ impl Oracle {
                 let claim = Claim { machine, seeker, token, want, keep: false, until };
                 self.on_claim(claim, (now, &runs()));
             }
-            (_, Kind::Acquire(want)) => {
+            (known, Kind::Acquire(want)) => {
+                let until = known.map_or(until, |claim| until.max(claim.until));
                 leases.claims.retain(|claim| claim.seeker != wish.seeker);
                 leases.counts.held += 1;
                 leases.counts.waited += u64::from(now > asked.at + SECOND);
                 let (seeker, keep) = (wish.seeker.clone(), wish.keep);
                 let claim = Claim { machine, seeker, token, want, keep, until };
                 self.judge_token(&claim, (asked.order, wish.again));
-                self.note_overtaken(&claim, asked.at, now);
+                if !wish.has_place {
+                    self.note_overtaken(&claim, asked.at, now);
+                }
                 self.on_claim(claim, (now, &runs()));
             }
         }
@@ -428,6 +466,7 @@ impl Oracle {
         let leases = &mut self.leases;
         leases.calls.retain(|(of, _), _| *of != machine);
         leases.claims.retain(|claim| claim.machine != machine);
+        leases.acquires.on_lost(machine);
         for group in leases.groups.values_mut() {
             group.leads.remove(&machine);
         }
@@ -479,6 +518,7 @@ impl Oracle {
                 format!("{:?} waits since before {claim:?} was told at {at}", calls[call]);
             return self.fail("LEASE", problem);
         }
+        self.watch_claims(now);
         let groups: Vec<GroupId> = self.groups.keys().copied().collect();
         for group in groups {
             let term = self.groups[&group].leaders.last_key_value().map_or(Term(0), |(t, _)| *t);
@@ -505,6 +545,7 @@ impl Oracle {
                 }
             }
             self.watch_turns(group, passed, health.well && is_led);
+            self.watch_leftovers(group, (health.well && is_led).then_some(passed), health);
         }
     }
 
@@ -529,21 +570,22 @@ impl Oracle {
 
     /// When all is well, whose turn it is knows it, and who has gone has left nothing.
     fn watch_turns(&mut self, group: GroupId, passed: Nanos, is_well: bool) {
-        let Leases { calls, left, groups, quiet_since: Some(quiet), .. } = &mut self.leases else {
-            return;
-        };
+        let leases = &mut self.leases;
+        let Some(quiet) = leases.quiet_since else { return };
         let Some(shard) = self.answers.shard(group) else { return };
-        let before = std::mem::take(&mut groups.entry(group).or_default().odd);
+        let before = std::mem::take(&mut leases.groups.entry(group).or_default().odd);
         let mut odd = BTreeMap::new();
         let mut problem = None;
         for (token, place) in shard.queues().open() {
             let seeker = (String::from_utf8_lossy(&place.name).into_owned(), place.holder.clone());
-            let waits = calls.values().any(|asked| {
+            let waits = leases.calls.values().any(|asked| {
                 let wish = asked.what.as_ref();
                 wish.is_some_and(|w| w.seeker == seeker && matches!(w.kind, Kind::Acquire(_)))
             });
             let is_held = matches!(place.stage(), Stage::Held { .. });
-            let has_left = left.get(&seeker).is_some_and(|left| left.at >= *quiet);
+            let has_left = leases.left.get(&seeker).is_some_and(|left| {
+                left.at >= quiet && !(left.has_failed && leases.is_told(&seeker.0, token))
+            });
             if !(waits && is_held || has_left) {
                 continue;
             }
@@ -555,7 +597,7 @@ impl Oracle {
                 problem = Some(format!("{group}: who has {token} {what}: {place:?}"));
             }
         }
-        groups.entry(group).or_default().odd = odd;
+        leases.groups.entry(group).or_default().odd = odd;
         if let Some(problem) = problem {
             self.fail("LEASE", problem);
         }

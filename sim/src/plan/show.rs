@@ -26,7 +26,10 @@ impl fmt::Display for Plan {
         )?;
         writeln!(
             f,
-            "  turns of {}, window {} B, queue {} B; {} clients ({} only read; {} watch, {} look, {} transact, {} use topics, {} back up, {} hold and {} set keys that end beside them), {} ops/s on {} partitions x {} keys, padding {}, \
+            "  turns of {}, window {} B, queue {} B; {} clients ({} only read; {} watch, \
+             {} look, {} transact, {} use topics, {} back up, {} hold, {} repeat \
+             and {} set keys that end {} them), \
+             {} ops/s on {} partitions x {} keys, padding {}, \
              mix {:?}, stale {} %, time-out {:?}",
             self.pace.turn_inputs,
             self.pace.window_bytes,
@@ -39,7 +42,9 @@ impl fmt::Display for Plan {
             w.topic_users,
             w.operators,
             w.holders,
+            w.repeaters,
             w.keepers,
+            if w.is_mixed { "among" } else { "beside" },
             w.rate,
             w.partitions,
             w.keys,

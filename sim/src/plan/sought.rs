@@ -131,3 +131,19 @@ pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
     }
     faults
 }
+
+/// The last client node can send but receives nothing, for longer than a call and the first
+/// attempts to undo it last. Short plans have no room for that.
+pub(super) fn lost_answers(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    let members = plan.members + plan.spares;
+    let client = members + plan.clients - 1;
+    let mut faults = Vec::new();
+    let mut at = 3 * SECOND + rng.below(4 * SECOND);
+    while at + 16 * SECOND < nanos(plan.chaos) {
+        let long = 11 * SECOND + rng.below(14 * SECOND);
+        let answers = (0..members).map(|member| Fault::OneWay(member, client, long));
+        faults.extend(answers.map(|fault| Scheduled { at, fault }));
+        at += long + 5 * SECOND + rng.below(30 * SECOND);
+    }
+    faults
+}

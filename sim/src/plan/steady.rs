@@ -295,9 +295,11 @@ fn workload(rng: &mut Rng) -> Workload {
         peekers: *pick(&mut rng.fork(55), &[0, 1, 2]),
         holders: *pick(&mut rng.fork(61), &[0, 0, 0, 4, 8]),
         keepers: *pick(&mut rng.fork(62), &[0, 0, 0, 2, 4]),
+        repeaters: 0,
         transactors: 0,
         topic_users: 0,
         operators: 0,
+        is_mixed: false,
         first_value: 0,
     }
 }

@@ -147,7 +147,7 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 }
 
 /// Hits a party for a moment, for about the patience of a part, or until the part is stuck.
-fn between_steps(rng: &mut Rng) -> Fault {
+pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     use Phase::{Decided, Inquired, Prepared, Resolved};
     let party = *pick(rng, &[Party::Caller, Party::Decider, Party::Participant]);
     let phase = *pick(rng, &[Prepared, Prepared, Prepared, Decided, Decided, Inquired, Resolved]);
@@ -162,7 +162,7 @@ fn between_steps(rng: &mut Rng) -> Fault {
 }
 
 /// Faults that come at any moment.
-const KINDS: [Kind; 13] = [
+pub(super) const KINDS: [Kind; 13] = [
     Kind::Blink,
     Kind::PowerCut,
     Kind::Blackout,

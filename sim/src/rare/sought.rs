@@ -96,7 +96,10 @@ impl Lookout {
     pub(crate) fn on_alive(&mut self, me: usize, alive: &BTreeSet<MemberId>) {
         let before = &mut self.members[me].alive.sought.alive;
         let swapped = !before.is_subset(alive) && !alive.is_subset(before);
+        // A process that has just started learns of all others at once.
+        let twice = before.len() > 1 && before.symmetric_difference(alive).count() > 1;
         before.clone_from(alive);
+        self.reached.add_if(Rare::RingChangedTwice, twice);
         self.reached.add_if(Rare::RingSwapped, swapped);
     }
 }

@@ -7,7 +7,7 @@ use crate::plan::Plan;
 pub enum Suite {
     /// [`Plan::of`].
     #[default]
-    Mixed,
+    Any,
     /// [`Plan::steady`].
     Steady,
     /// [`Plan::churning`].
@@ -24,12 +24,14 @@ pub enum Suite {
     Topics,
     /// [`Plan::backups`].
     Backups,
+    /// [`Plan::mixed`].
+    Mixed,
 }
 
 impl Suite {
     /// What `swarm` takes for each.
-    pub(super) const FLAGS: [(Self, &str); 9] = [
-        (Self::Mixed, ""),
+    pub(super) const FLAGS: [(Self, &str); 10] = [
+        (Self::Any, ""),
         (Self::Churn, " --churn"),
         (Self::Replicas, " --replicas"),
         (Self::Steady, " --steady"),
@@ -38,11 +40,12 @@ impl Suite {
         (Self::Transactions, " --transactions"),
         (Self::Topics, " --topics"),
         (Self::Backups, " --backups"),
+        (Self::Mixed, " --mixed"),
     ];
 
     pub(super) fn plan_of(self, seed: u64) -> Plan {
         match self {
-            Self::Mixed => Plan::of(seed),
+            Self::Any => Plan::of(seed),
             Self::Steady => Plan::steady(seed),
             Self::Churn => Plan::churning(seed),
             Self::Replicas => Plan::replicas(seed),
@@ -51,6 +54,7 @@ impl Suite {
             Self::Transactions => Plan::transactions(seed),
             Self::Topics => Plan::topics(seed),
             Self::Backups => Plan::backups(seed),
+            Self::Mixed => Plan::mixed(seed),
         }
     }
 }

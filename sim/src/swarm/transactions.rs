@@ -5,13 +5,17 @@ use std::time::Duration;
 
 use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
+use ring_core::ids::len_u64;
 use ring_core::rng::Rng;
 
 use super::{Failure, broken, stuck, watched};
+use crate::client::{Client, Keys};
 use crate::clock::Nanos;
 use crate::cluster::{Cluster, Stuck};
+use crate::history::Recorder;
 use crate::net::nanos;
-use crate::transactors::{Notes, Transactor, partition_of};
+use crate::plan::Workload;
+use crate::transactors::{Notes, PARTITIONS, Transactor, partition_of};
 use crate::watch::Watcher;
 
 /// The transactors of a run.
@@ -37,7 +41,26 @@ impl Transactors {
         }
         let mut all = Self { crowd: crowd.clone(), notes, tasks: Vec::new() };
         all.work(cluster, end);
+        if plan.workload.is_mixed {
+            all.contend(cluster, end);
+        }
         all
+    }
+
+    /// Starts plain clients on the keys of the transactions. Their history has writes of others
+    /// missing, so only the reference model checks their answers.
+    fn contend(&mut self, cluster: &Cluster, end: Nanos) {
+        let plan = cluster.plan();
+        let workload = Workload { clients: CONTENDERS, rate: 30, ..plan.workload.clone() };
+        let partitions = (0..PARTITIONS).map(|n| partition_of(n, plan.shards)).collect();
+        let keys = Arc::new(Mutex::new(Keys::shared(partitions, workload.first_value)));
+        for number in 0..CONTENDERS {
+            let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(153));
+            let (rng, home) = (rng.fork(len_u64(number)), number % sim.machines.len());
+            let client = Client::new(sim, Recorder::default(), rng, home, &workload);
+            let work = client.work(Arc::clone(&keys), workload.clone(), end);
+            self.tasks.push(self.crowd.spawn(work));
+        }
     }
 
     /// Waits until they have stopped, and no part or decision is left.
@@ -100,5 +123,7 @@ pub(super) async fn none_left(
 
 /// How long calls, parts and decisions may last in a cluster that has settled.
 const ENDED_MAX: Duration = Duration::from_secs(30);
+/// Plain clients on the keys of the transactions, in a mixed plan.
+const CONTENDERS: usize = 4;
 /// How long they work when all is well.
 const QUIET_WORK: Duration = Duration::from_millis(1_300);

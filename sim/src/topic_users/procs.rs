@@ -15,6 +15,7 @@ use crate::call::Ended;
 use crate::clock::Nanos;
 use crate::lock;
 use crate::net::nanos;
+use crate::rare::Rare;
 
 impl TopicUser {
     /// Works for the pipeline until `until`. Some logs always fail in the first stage.
@@ -144,8 +145,31 @@ impl TopicUser {
         claim_in(self.end(call).await)
     }
 
-    /// Drops a claim, fails it, gives it back, or acks it. An ack without an answer is repeated.
+    /// Handles a claim. In a mixed plan it may then end one of the first claims once more.
     async fn handle(&mut self, claimed: &Claimed) {
+        self.end_somehow(claimed).await;
+        if !self.scene.is_mixed {
+            return;
+        }
+        let old = {
+            let mut old = lock(&self.scene.old_claims);
+            if old.len() < OLD_CLAIMS {
+                return old.push(claimed.clone());
+            }
+            pick(&mut self.rng, &old)
+        };
+        let (token, id) = (&old.token, old.token.id);
+        match self.rng.below(10) {
+            0 | 1 => self.ack(&old).await,
+            2 => self.end_claim(token, ProcOp::Reclaim(id)).await,
+            3 => self.end_claim(token, ProcOp::Return { id, holder: None }).await,
+            _ => return,
+        };
+        self.sim.lookout(|lookout| lookout.reach(Rare::OldClaim));
+    }
+
+    /// Drops a claim, fails it, gives it back, or acks it. An ack without an answer is repeated.
+    async fn end_somehow(&mut self, claimed: &Claimed) {
         let (token, id) = (&claimed.token, claimed.token.id);
         self.token = Some(token.clone());
         match (self.rng.below(20), claimed.until) {
@@ -190,8 +214,9 @@ impl TopicUser {
         let mut ops = vec![ack, append(to, outputs.collect())];
         if self.rng.chance(1, 3) {
             // TRUTH fails a run in which a key gets the same value twice.
-            let partition = pick(&mut self.rng, &self.scene.partitions).into();
-            ops.push(Op::Put { partition, key: name, value: logs[0].id.to_string().into() });
+            let partition = pick(&mut self.rng, &self.scene.partitions);
+            let key = String::from_utf8_lossy(&name);
+            ops.push(self.put(&partition, &key, &logs[0].id.to_string()));
         }
         self.transact(ops).await
     }
@@ -247,3 +272,6 @@ impl TopicUser {
 fn claim_in(ended: Ended) -> Option<Box<Claimed>> {
     if let Ended::Answered(Ok(Reply::Claimed(claimed))) = ended { claimed } else { None }
 }
+
+/// How many of the first claims are used again.
+const OLD_CLAIMS: usize = 8;

@@ -228,6 +228,45 @@ fn who_is_stopped_holds_nothing_until_it_goes_on() {
     }
 }
 
+/// A repeated acquire that fails leaves its holder the lease.
+#[test]
+fn a_failed_repeat_must_not_end_the_lease() {
+    for ends in [false, true] {
+        let mut world = World::new();
+        world.oracle.be_quiet_about_leases(0);
+        let first = world.acquire((0, 0), ("l", "a"), (Want::Exclusive, false));
+        world.place(0, ("l", "a"), Want::Exclusive);
+        world.held(0, first, SECOND / 2, 1);
+        let again = world.acquire((1, SECOND), ("l", "a"), (Want::Exclusive, false));
+        world.reply(1, again, SECOND, Reply::Semaphore(SemaphoreOutcome::Taken));
+        if ends {
+            let (name, holder) = (Bytes::from("l"), Bytes::from("a"));
+            world.command(1, SemaphoreCommand::Release { name, holder, token: None });
+        }
+        world.look(1, 9);
+        assert_eq!(world.found(), ends.then_some("LEASE"));
+    }
+}
+
+/// An acquire that failed under faults is undone afterwards, unless its node has died.
+#[test]
+fn a_failed_acquire_must_leave_nothing() {
+    for lives in [false, true] {
+        let mut world = World::new();
+        let call = world.acquire((0, 0), ("l", "a"), (Want::Exclusive, false));
+        world.place(0, ("l", "a"), Want::Exclusive);
+        world.reply(0, call, SECOND / 2, Reply::Semaphore(SemaphoreOutcome::Taken));
+        if !lives {
+            world.oracle.on_holders_lost(0);
+        }
+        world.oracle.be_quiet_about_leases(SECOND);
+        world.look(1, 4);
+        assert_eq!(world.found(), None);
+        world.look(4, 8);
+        assert_eq!(world.found(), lives.then_some("LEASE"));
+    }
+}
+
 /// Names say how many may hold them.
 #[test]
 fn names_have_room() {

@@ -1,0 +1,31 @@
+//! All workloads on the same few keys, names and shards. `swarm --mixed` runs more seeds.
+
+use sim::rare::{Rare, Table};
+use sim::swarm::{Options, Suite, run_many};
+
+/// The features work together under faults, in plans that make them meet.
+#[test]
+fn every_seed_passes() {
+    let mut table = Table::default();
+    run_many(0..8, 2, &Options { suite: Suite::Mixed, ..Options::default() }, |report| {
+        assert!(report.passed() && report.unjudged.is_empty(), "{report}");
+        table.add(&report.reached);
+        true
+    });
+    let wanted = [
+        Rare::AcquireRepeated,
+        Rare::RepeatFailed,
+        Rare::OldToken,
+        Rare::OldClaim,
+        Rare::ReleasedAsksAgain,
+        Rare::TxnReleased,
+        Rare::WriteLocked,
+        Rare::ClaimPinned,
+        Rare::HoldMetPart,
+        Rare::SnapshotInstalled,
+        Rare::StoreBehindLog,
+        Rare::RingChangedTwice,
+        Rare::VotersChangedTwice,
+    ];
+    assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
+}
