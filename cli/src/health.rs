@@ -114,10 +114,10 @@ impl Report {
         }
     }
 
-    /// Fails when a shard has no leader, or no member could say.
+    /// Fails when a shard has no leader or no majority, or no member could say.
     pub(crate) fn verdict(&self) -> Result<(), Stop> {
-        let leaderless = self.shards.iter().filter(|shard| shard.leader.is_none());
-        let leaderless: Vec<GroupId> = leaderless.map(|shard| shard.group).collect();
+        // A leader without a majority is about to step down.
+        let leaderless: Vec<GroupId> = self.broken().into_iter().collect();
         if self.shards.is_empty() {
             return Err(Stop::new(Code::No, "no member could be asked"));
         }
@@ -379,7 +379,7 @@ pub(crate) fn all_of(names: &[&str]) -> String {
 }
 
 /// What members say of themselves, all asked at once.
-async fn ask(
+pub(crate) async fn ask(
     node: &Node,
     members: impl Iterator<Item = MemberId>,
 ) -> BTreeMap<MemberId, Result<MemberStatus, Error>> {
@@ -599,6 +599,19 @@ pub(crate) mod tests {
                 members: members.iter().map(listed).collect(),
             })),
         }
+    }
+
+    /// Its leader has not stepped down yet, or none of its replicas can be asked.
+    #[test]
+    fn a_shard_without_a_majority_fails_the_verdict() {
+        let mut report = report(&[1, 2], Standing::Active);
+        assert!(report.verdict().is_ok());
+        if let Some(table) = &mut report.directory {
+            Arc::make_mut(table).groups[2].voters.remove(0);
+        }
+        assert!(report.verdict().is_err());
+        report.shards.pop();
+        assert!(report.verdict().is_err());
     }
 
     #[test]

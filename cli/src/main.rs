@@ -35,6 +35,7 @@ mod in_doubt;
 mod keys;
 mod kv;
 mod lock;
+mod majority;
 mod members;
 mod out;
 mod owner;

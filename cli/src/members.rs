@@ -14,7 +14,8 @@ use tokio::task::JoinSet;
 use crate::args::{Common, Leave};
 use crate::connect::connect;
 use crate::health::RECOVER;
-use crate::stop::{Code, Stop};
+use crate::majority::await_majority;
+use crate::stop::{Code, Stop, say};
 use crate::{follow, health, out};
 
 /// Shows the registered members, from the directory itself.
@@ -75,11 +76,18 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
         return Err(Stop::new(Code::Refused, format!("\"{}\" cannot leave: {why}", member.name)));
     }
     let what = format!("leave of \"{}\"", member.name);
-    let told = node.tell_to_leave(member.id, args.force).await;
-    let status = told.map_err(|error| match error == Error::Failed(Failure::Deadline) {
+    let failed = |error: Error| match error == Error::Failed(Failure::Deadline) {
         true => silent(&node, &member),
         false => Stop::call(&what, &error),
-    })?;
+    };
+    if args.force {
+        node.status(member.id).await.map_err(failed)?;
+        await_majority(&node).await.map_err(|problem| {
+            let line = format!("\"{}\" stays, since --force does not help: {problem}", member.name);
+            Stop::new(Code::Refused, line)
+        })?;
+    }
+    let status = node.tell_to_leave(member.id, args.force).await.map_err(failed)?;
     let gives_up =
         if args.force && !common.json { away(&node, &here(&node, &status)) } else { Vec::new() };
     let mut leave = Leaving { node: &node, member, gives_up };
@@ -110,7 +118,18 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
         }
     }
     leave.tell_given_up()?;
-    let name = &leave.member.name;
+    report_left(common, &node, &leave.member.name, args.force).await
+}
+
+/// Reports that a member has left. A forced leave succeeds only if all shards have a majority.
+async fn report_left(common: &Common, node: &Node, name: &str, force: bool) -> Result<(), Stop> {
+    if let Err(problem) = await_majority(node).await {
+        let line = format!("\"{name}\" has left, but {problem}");
+        if force {
+            return Err(Stop::new(Code::Unknown, line));
+        }
+        say(&line);
+    }
     match common.json {
         true => out::json(&json!({ "left": name })),
         false => out::line(format!("{name} has left")),

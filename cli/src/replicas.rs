@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::args::Common;
 use crate::connect::connect;
+use crate::majority::await_majority;
 use crate::members::{LOOK, await_directory, away, here, names};
 use crate::stop::{Code, Stop};
 use crate::{health, out};
@@ -35,6 +36,11 @@ pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
         Some(_) => await_moves(common, &node, replicas, patience).await?,
         None => Progress::of(&node, replicas)?,
     };
+    if args.number.is_some() {
+        await_majority(&node).await.map_err(|problem| {
+            Stop::new(Code::Unknown, format!("the number is {replicas} now, but {problem}"))
+        })?;
+    }
     if common.json {
         return out::json(&json!({
             "replicas": replicas,

@@ -154,7 +154,8 @@ impl Node {
     ///
     /// With `force` it may also go when too many others are away ([`ChangeRefused::NoMajority`]): those are given up
     /// then, so what they held too is left to fewer members than it should have, to a single one at worst, until
-    /// they come back or others join.
+    /// they come back or others join. Force does not restore a majority that a shard has already
+    /// lost: see [`crate::backup`] for recovery.
     ///
     /// # Errors
     /// The member did not answer within the default deadline, or this node has ended.

@@ -78,6 +78,28 @@ fn a_leave_of_one_of_two_is_refused_in_time() {
     silent.refused(3, &["\"member-2\" does not answer", no_majority]);
 }
 
+/// One of two members returns on an empty disk. The registry works and the shards do not: no
+/// command hides that.
+#[test]
+fn no_command_reports_success_while_shards_have_no_majority() {
+    let mut members = Members::joining(2, 4).replaced_after("5m");
+    members.start_all();
+    members.run(&["replicas", "2"]).ok();
+    members.kill(1);
+    fs::remove_dir_all(members.data(1)).expect("the directory is ours");
+    members.start_all();
+
+    let no_majority = "no majority without member-2 (lost)";
+    let words = [&["leave", "member-2", "--force"][..], &["replicas", "2"]];
+    let [forced, replicas] = words.map(|words| Program::spawn(members.calling(&[0, 1], words)));
+    forced.wait_exit().refused(5, &["\"member-2\" stays", no_majority, RECOVER]);
+    replicas.wait_exit().refused(4, &["the number is 2 now", no_majority, RECOVER]);
+
+    let left = members.run(&["leave", "member-2"]);
+    assert!(left.ok().ends_with("member-2 has left\n"), "{left:?}");
+    assert!(left.stderr.contains(no_majority) && left.stderr.contains(RECOVER), "{left:?}");
+}
+
 /// `ring replicas` names the member that its moves wait for, and they go on when it is back.
 #[test]
 fn replicas_that_cannot_move_are_reported_in_time() {
