@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Guest, Node};
+use crate::directory::{Standing, is_called};
 use crate::founding::Step;
 use crate::gathering::Gathering;
 use crate::genesis::{Genesis, agreement, agreement_to_gather};
@@ -370,10 +371,13 @@ impl Node {
             }
         }
         // One list of addresses may serve all members: that its own is among them is nothing to tell, unless another
-        // member is to be there.
+        // member is to be there. A member that this one replaces is not.
+        let is_other = |name: &String| !is_called(name, &self.config.name);
         let is_anothers = who.filter(|who| *who != self.me).is_some_and(|who| match &self.table {
-            Some(table) => table.member(who).is_some(),
-            None => self.members.contains_key(&who),
+            Some(table) => table
+                .member(who)
+                .is_some_and(|member| member.standing != Standing::Lost && is_other(&member.name)),
+            None => self.members.get(&who).is_some_and(|(name, _)| is_other(name)),
         });
         if !met_itself || (!by_us && is_anothers) {
             self.event(Event::PeerRefused { member: who, address, reason, by_us });

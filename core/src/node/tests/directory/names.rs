@@ -113,3 +113,32 @@ fn a_replaced_member_returns_what_it_holds() {
     let refused = Event::ChangeRefused { reason: ChangeRefused::NameTaken };
     assert!(cluster.members[1].events.contains(&refused));
 }
+
+/// A member on a new disk dials its predecessor's address, which is its own. That is reported only
+/// while a member of another name is registered there and not lost.
+#[test]
+fn a_replacement_does_not_report_its_own_address() {
+    for name in ["m2", "other"] {
+        let mut cluster = Cluster::alone();
+        cluster.join("m1");
+        cluster.join("m2");
+        cluster.run(Duration::from_secs(10));
+        let mut member = cluster.joiner(2, name, 2_000);
+        // It takes over nothing, so its predecessor stays registered.
+        member.node.config.weight = 0;
+        let old = cluster.id(2);
+        cluster.replace(2, member);
+        let is_itself = |event: &Event| {
+            matches!(
+                event,
+                Event::PeerRefused { reason: crate::wire::message::Refusal::Itself, .. }
+            )
+        };
+        cluster.run(Duration::from_secs(25));
+        assert_eq!(cluster.members[2].events.iter().any(is_itself), name == "other");
+        assert_eq!(cluster.table(2).member(old).unwrap().standing, Standing::Lost);
+        cluster.members[2].events.clear();
+        cluster.run(Duration::from_secs(5));
+        assert!(!cluster.members[2].events.iter().any(is_itself), "{name}");
+    }
+}
