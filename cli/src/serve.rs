@@ -23,7 +23,10 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     let mut watched = Watched::default();
     let who = options.name.clone();
     // What is wrong with where it listens is told when it is opened.
-    let listening = options.listening().await.ok().flatten();
+    let listening = tokio::select! {
+        listening = await_own_name(&options, common.timeout_or(NAME_TIMEOUT)) => listening,
+        () = signals.stop() => return Ok(()),
+    };
     watched.line(announcement(&options, listening.as_ref()));
 
     let what = format!("member \"{who}\"");
@@ -58,6 +61,31 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     watched.line(format!("{who} has stopped"));
     Ok(())
 }
+
+/// Where a member listens. Waits for a name that does not resolve yet: an orchestrator may publish
+/// it only after the process has started.
+async fn await_own_name(options: &Options, timeout: Duration) -> Option<Listening> {
+    let (begin, mut is_said) = (Instant::now(), false);
+    loop {
+        match options.listening().await {
+            Err(OpenError::Listen { address, .. })
+                if begin.elapsed() < timeout && libring::parse_address(&address).is_ok() =>
+            {
+                if !std::mem::replace(&mut is_said, true) {
+                    say(&format!(
+                        "{address} does not resolve; waiting up to {}",
+                        out::span(timeout)
+                    ));
+                }
+                tokio::time::sleep(NAME_RETRY).await;
+            }
+            listening => return listening.ok().flatten(),
+        }
+    }
+}
+
+const NAME_TIMEOUT: Duration = Duration::from_secs(30);
+const NAME_RETRY: Duration = Duration::from_millis(250);
 
 /// Opens a member, and tells meanwhile whom it waits for to found a cluster, and who refuses what; none: it was told to stop.
 async fn open(

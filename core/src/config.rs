@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use validate::{REPLICAS, TEXT_MAX, validate};
+pub(crate) use validate::{EXPECT_MAX, REPLICAS, TEXT_MAX, validate};
 
 /// Shards of a new cluster whose founders were given no number.
 pub const SHARDS_DEFAULT: u32 = 16;

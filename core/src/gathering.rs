@@ -2,7 +2,7 @@
 //!
 //! Each member knows a number of founders and the addresses that it was told to join; its id follows from its
 //! directory's birth, as that of any member that joins. Whoever finds a cluster joins it. Those who find none make one
-//! by two-phase commit among exactly as many as were expected:
+//! by two-phase commit among as many as were expected:
 //!
 //! 1. Connected members tell each other where they are reached, whom they found at the addresses that they were told to
 //!    join, and what they hold. A set of them is *closed* when it holds everyone whom one of it was told to join.
@@ -37,8 +37,9 @@
 //!
 //! - What keeps a second cluster away is who was told to be joined. If their directories are all lost, and nobody else
 //!   of the cluster is running, a new set does not know of it: tell all members the same list of all founders.
-//! - An address should lead to one member. Where it leads to any of several (a name with many addresses) closed sets
-//!   need not share anybody, and rule 3 rests on all of them finding each other before one set is complete.
+//! - A host name stands for all members that answer at its addresses (`node/names.rs`). If they
+//!   are more than expected, the closed set is larger too. An address that hides several members,
+//!   such as a load balancer's, stands for one of them: closed sets then need not share a member.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -57,6 +58,8 @@ pub(crate) struct Terms {
     pub(crate) cluster: String,
     /// How many found it.
     pub(crate) founders: usize,
+    /// The most initial members, if a host name stands for more than `founders`.
+    pub(crate) founders_max: usize,
     pub(crate) shards: u32,
     pub(crate) replication: u32,
 }
@@ -71,7 +74,7 @@ pub(crate) struct Gathering {
     /// This member, as a genesis names it.
     own: Founder,
     /// Who was found at each address that this member was told to join.
-    told: BTreeMap<String, Option<MemberId>>,
+    told: BTreeMap<String, Option<BTreeSet<MemberId>>>,
     /// Who is connected.
     peers: BTreeMap<MemberId, Peer>,
     /// The genesis that is durable here.
@@ -142,7 +145,7 @@ impl Gathering {
         held: Option<Genesis>,
         rng: Rng,
     ) -> Self {
-        let at = |address: &String| (*address == own.address).then_some(own.id);
+        let at = |address: &String| (*address == own.address).then(|| [own.id].into());
         Self {
             told: join.iter().map(|address| (address.clone(), at(address))).collect(),
             terms,
@@ -165,8 +168,13 @@ impl Gathering {
     /// This member answered at an address that was dialled, or another one did.
     pub(crate) fn on_found_at(&mut self, address: &str, who: MemberId) {
         if let Some(found) = self.told.get_mut(address) {
-            *found = Some(who);
+            *found = Some([who].into());
         }
+    }
+
+    /// Sets the members behind host names in `join`; none while more addresses must answer.
+    pub(crate) fn set_behind(&mut self, names: Vec<(String, Option<BTreeSet<MemberId>>)>) {
+        self.told.extend(names);
     }
 
     pub(crate) fn on_connected(&mut self, member: MemberId, name: String, birth: u64) {
@@ -327,7 +335,8 @@ impl Gathering {
 
     /// Whom this member was told to join; none: it has yet to find some of them.
     fn all_told(&self) -> Option<BTreeSet<MemberId>> {
-        self.told.values().copied().collect()
+        let each: Option<Vec<_>> = self.told.values().map(Option::as_ref).collect();
+        Some(each?.into_iter().flatten().copied().collect())
     }
 
     /// A proposal that this member can take part in.
@@ -338,16 +347,17 @@ impl Gathering {
             && told.is_some_and(|told| told.iter().all(|&id| proposal.founder(id).is_some()))
     }
 
-    /// As many as expected, this one as it is among them, each once, on the terms that this member was given.
+    /// At least as many as expected, this one as it is among them, each once, on the terms that this member was given.
     fn fits(&self, genesis: &Genesis) -> bool {
         let names: BTreeSet<&str> = genesis.members.iter().map(|f| f.name.as_str()).collect();
         let terms = Terms {
             cluster: genesis.name.clone(),
-            founders: genesis.members.len(),
             shards: genesis.shards,
             replication: genesis.replication,
+            ..self.terms
         };
         terms == self.terms
+            && (terms.founders..=terms.founders_max).contains(&genesis.members.len())
             && names.len() == genesis.members.len()
             && genesis.members.is_sorted_by(|a, b| a.id < b.id)
             && genesis.members.iter().all(|f| f.id == MemberId::joiner(f.birth))
@@ -391,8 +401,15 @@ impl Gathering {
                 free.insert(id, (&peer.name, told));
             }
         }
+        let Terms { founders, founders_max, .. } = self.terms;
+        // Only a host name can stand for more members than expected.
+        let is_crowded = free.values().any(|(_, told)| told.len() > founders);
+        let most = if is_crowded { founders_max } else { founders };
         let mut chosen = BTreeSet::new();
         for &first in free.keys() {
+            if chosen.len() >= founders {
+                break;
+            }
             let mut next = chosen.clone();
             let mut open = vec![first];
             while let Some(id) = open.pop() {
@@ -403,14 +420,11 @@ impl Gathering {
             let names: BTreeSet<Option<&str>> =
                 next.iter().map(|id| free.get(id).map(|(name, _)| *name)).collect();
             // Somebody who is not free has no name here; of two with one name one must go first.
-            if next.len() <= self.terms.founders
-                && names.len() == next.len()
-                && !names.contains(&None)
-            {
+            if next.len() <= most && names.len() == next.len() && !names.contains(&None) {
                 chosen = next;
             }
         }
-        (chosen.len() == self.terms.founders).then_some(chosen)
+        (chosen.len() >= founders).then_some(chosen)
     }
 
     /// A genesis of these members, unlike any that was drawn before.

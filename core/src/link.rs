@@ -556,6 +556,12 @@ impl Links {
         Some(&self.targets.get(&number)?.address)
     }
 
+    /// How many dials in a row led to no link at an address; none if it is not dialled.
+    pub(crate) fn fruitless_at(&self, address: &str) -> Option<u32> {
+        let there = self.targets.values().filter(|target| target.address == address);
+        there.map(|target| target.fruitless).max()
+    }
+
     /// Notes that a dialled peer has other terms of founding. True the first time.
     pub(crate) fn note_disagreement(&mut self, conn: ConnId) -> bool {
         let target = self.conns.get(&conn).and_then(|conn| self.targets.get_mut(&conn.target?));

@@ -54,6 +54,11 @@ pub(crate) fn unix_path(address: &str) -> Option<&Path> {
     address.strip_prefix(UNIX).map(Path::new)
 }
 
+/// Whether an address must be looked up.
+pub(crate) fn is_host_name(address: &str) -> bool {
+    unix_path(address).is_none() && address.parse::<SocketAddr>().is_err()
+}
+
 fn check_path(path: &Path) -> Result<(), String> {
     match UnixAddr::from_pathname(path) {
         Ok(_) if path.is_absolute() => Ok(()),

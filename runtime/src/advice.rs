@@ -1,10 +1,10 @@
-//! The way out after an error of the system on a file or directory. Such an error is not damage, so
-//! the advice is never to give up data.
+//! The way out after an error of the system on a file, directory or address. Such an error is not
+//! damage, so the advice is never to give up data.
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 use crate::scarce::{RAISE, Scarce};
 
@@ -32,6 +32,40 @@ pub(crate) fn advice(attempt: &str, path: &Path, error: &io::Error) -> String {
         String::from("check its permissions and its disk")
     }
 }
+
+/// What to do when an address cannot be listened on.
+pub(crate) fn listen_advice(error: &io::Error) -> &'static str {
+    let kind = error.kind();
+    if error.is_scarce() {
+        RAISE
+    } else if error.get_ref().is_some_and(|cause| cause.is::<Unresolved>()) {
+        "the name does not resolve: correct it, or, if it is published later, listen on an IP \
+         address or on 0.0.0.0"
+    } else if kind == ErrorKind::AddrInUse {
+        "stop what listens there or choose another address"
+    } else if kind == ErrorKind::AddrNotAvailable {
+        "this machine does not have that address: correct the address or its DNS record, or listen \
+         on 0.0.0.0"
+    } else if kind == ErrorKind::PermissionDenied {
+        "choose a port above 1023, or a socket path that this user may write"
+    } else if kind == ErrorKind::NotFound {
+        "create the socket's directory, or choose another address"
+    } else {
+        "choose another address"
+    }
+}
+
+/// Marks the error of a failed lookup, for which the standard library has no kind.
+#[derive(Debug)]
+pub(crate) struct Unresolved(pub(crate) io::Error);
+
+impl fmt::Display for Unresolved {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for Unresolved {}
 
 /// Names the owner and mode of a file that this process may not use.
 fn whose(path: &Path) -> String {

@@ -67,6 +67,7 @@ impl LogThread {
                     | Item::Store(_)
                     | Item::Input(_)
                     | Item::Track(_)
+                    | Item::Resolved(_)
                     | Item::Untrack(_)
                     | Item::Datagrams(_)
                     | Item::Call { .. }

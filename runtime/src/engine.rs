@@ -180,6 +180,7 @@ impl Engine {
                     // Who asked may have gone.
                     drop(answer.send(self.node.join(now, &addresses)));
                 }
+                Item::Resolved(resolved) => resolved.apply(&mut self.node, now),
                 Item::Look(look) => look(self.node.view(), now.instant),
                 Item::Log(line) => self.world.log(line),
                 Item::EndWaits(done) => {

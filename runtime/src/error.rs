@@ -18,7 +18,7 @@ use ring_core::storage::RecoveryError;
 use ring_core::wire::message::Refusal;
 use tracing::level_filters::LevelFilter;
 
-use crate::advice::advice;
+use crate::advice::{advice, listen_advice};
 
 /// A call did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -369,11 +369,9 @@ impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Config(error) => error.fmt(f),
-            Self::Listen { address, source } => write!(
-                f,
-                "cannot listen on {address}: {source}; stop what listens there or choose another \
-                 address"
-            ),
+            Self::Listen { address, source } => {
+                write!(f, "cannot listen on {address}: {source}; {}", listen_advice(source))
+            }
             Self::NotLoopback { address } => write!(
                 f,
                 "will not listen on {address}: it can be reached from other machines, and without \
@@ -477,7 +475,11 @@ pub fn explain(refusal: &Refusal) -> String {
             "this member runs elsewhere on a copy of the same data directory: give each member a directory of its own"
                 .into()
         }
-        Refusal::Itself => "it is this very node: correct the address".into(),
+        Refusal::Itself => {
+            "it is this very node: correct the address, unless this node replaces the member that \
+             was there"
+                .into()
+        }
         Refusal::Ring => {
             "it places keys on members by other rules: use a release of the same kind on all members"
                 .into()

@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::address::unix_path;
+use crate::advice::Unresolved;
 use crate::error::OpenError;
 use crate::net::{Entrance, bind_datagrams, guarded};
 use crate::options::Options;
@@ -186,7 +187,10 @@ async fn find(options: &Options, address: String) -> Result<Listening, OpenError
 
 /// All addresses to which a name leads, each once; at least one.
 async fn look_up(address: &str) -> Result<Vec<SocketAddr>, OpenError> {
-    let error = |source| OpenError::Listen { address: address.to_owned(), source };
+    let error = |source: io::Error| OpenError::Listen {
+        address: address.to_owned(),
+        source: io::Error::new(source.kind(), Unresolved(source)),
+    };
     let mut found: Vec<SocketAddr> = Vec::new();
     for address in lookup_host(address).await.map_err(error)? {
         if !found.contains(&address) {
@@ -211,14 +215,13 @@ impl Others {
     /// Looks up the other members that this one was told of, all at once.
     async fn of(options: &Options) -> Self {
         let others = options.members.iter().filter(|(name, _)| *name != options.name);
-        let others = others.map(|(_, address)| address).chain(&options.join);
-        let mut others = others.peekable();
-        if others.peek().is_none() {
+        let others: Vec<&String> = others.map(|(_, at)| at).chain(&options.join).collect();
+        if others.is_empty() {
             // They come later.
             return Self::Unknown;
         }
         let mut lookups = JoinSet::new();
-        for address in others.filter(|address| unix_path(address).is_none()) {
+        for address in others.into_iter().filter(|address| unix_path(address).is_none()) {
             let address = address.clone();
             lookups.spawn(async move { lookup_host(address).await.map(Vec::from_iter) });
         }
@@ -316,20 +319,27 @@ const SOMEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2
 /// datagrams go there.
 async fn gossip_address(options: &Options, socket: &UdpSocket) -> Option<SocketAddr> {
     let local = socket.local_addr().ok()?;
-    let is_everywhere = local.ip().is_unspecified();
-    let mut found = local;
+    let mut found = Vec::new();
     if let Some(told) = options.reached_at() {
         if unix_path(told).is_some() {
             return None;
         }
         match lookup_host(told).await {
-            Ok(addresses) => {
-                let mut addresses = addresses.filter(|a| is_heard_at(local, a.ip()));
-                found = addresses.next().unwrap_or(local);
-            }
+            Ok(addresses) => found.extend(addresses.filter(|a| is_heard_at(local, a.ip()))),
             Err(error) => tracing::warn!(address = told, %error, "cannot look up the own address"),
         }
     }
+    gossip_address_among(options, local, &found).await
+}
+
+/// The gossip address of a socket at `local`, if the member's own name resolves to `addresses`.
+pub(crate) async fn gossip_address_among(
+    options: &Options,
+    local: SocketAddr,
+    addresses: &[SocketAddr],
+) -> Option<SocketAddr> {
+    let is_everywhere = local.ip().is_unspecified();
+    let mut found = addresses.first().copied().unwrap_or(local);
     if found.port() == 0 {
         found.set_port(local.port());
     }
@@ -363,7 +373,7 @@ async fn gossip_address(options: &Options, socket: &UdpSocket) -> Option<SocketA
 }
 
 /// Whether a socket that is bound there gets what is sent to an address of this version of IP.
-fn is_heard_at(local: SocketAddr, told: IpAddr) -> bool {
+pub(crate) fn is_heard_at(local: SocketAddr, told: IpAddr) -> bool {
     told.is_ipv4() == local.is_ipv4() || (told.is_ipv4() && local.ip().is_unspecified())
 }
 

@@ -22,6 +22,7 @@ pub(crate) mod link;
 mod outlet;
 mod port;
 mod reach;
+mod resolve;
 mod size;
 mod socket;
 mod stream;
@@ -51,11 +52,13 @@ use self::link::End;
 pub(crate) use self::link::Link;
 use self::outlet::Sent;
 pub(crate) use self::port::{Port, bind_datagrams};
+pub(crate) use self::resolve::Resolved;
 use self::socket::Socket;
 pub(crate) use self::socket::{Entrance, guarded};
 use self::stream::{Peer, Stream};
 pub use self::udp::DatagramCounts;
 pub(crate) use self::udp::Datagrams;
+use crate::address::is_host_name;
 use crate::descriptors::{Room, Shares};
 use crate::error::explain;
 use crate::inbox::Item;
@@ -77,6 +80,8 @@ pub(crate) struct Net {
     dial_time: Duration,
     /// Addresses that were dialled in vain, and since when.
     unreached: Mutex<BTreeMap<String, Instant>>,
+    /// How often each host name was dialled.
+    dials: Mutex<BTreeMap<String, usize>>,
     /// Cloned into each connection: who holds the other end learns when all are gone.
     alive: mpsc::Sender<()>,
 }
@@ -100,6 +105,7 @@ impl Net {
             late_strangers: Arc::new(Semaphore::new(Shares::now().members() / 2)),
             dial_time: shared.options.timers.handshake,
             unreached: Mutex::default(),
+            dials: Mutex::default(),
             alive,
             shared,
         };
@@ -166,7 +172,8 @@ impl Net {
     pub(crate) fn dial(self: &Arc<Self>, dial: Dial, address: String) {
         let net = Arc::clone(self);
         self.tasks.spawn(async move {
-            let connecting = Socket::connect(&address, net.shared.options.transport.as_deref());
+            let transport = net.shared.options.transport.as_deref();
+            let connecting = Socket::connect(&address, net.count_dial(&address), transport);
             let problem = match timeout(net.dial_time, connecting).await {
                 Ok(Ok(socket)) if net.room(&socket) == Room::Files => {
                     Some("too many files and connections are open in this process".to_owned())
@@ -187,6 +194,19 @@ impl Net {
             }
             net.shared.inbox.tell(Input::ConnectFailed { dial });
         });
+    }
+
+    /// Counts a dial of a host name, and returns the number of earlier ones.
+    fn count_dial(&self, address: &str) -> usize {
+        if !is_host_name(address) {
+            return 0;
+        }
+        let mut dials = self.dials.lock();
+        if dials.len() >= UNREACHED_MAX {
+            dials.clear();
+        }
+        let count = dials.entry(address.to_owned()).or_default();
+        std::mem::replace(count, count.wrapping_add(1))
     }
 
     /// Nobody is at an address that was dialled. A member that is being started is not told of, nor is anyone each time
@@ -399,6 +419,9 @@ impl Shared {
         self.rejections.record(std::time::Instant::now(), address, reason.into());
         if self.events.notice(Whom::At(address.to_owned()), why.clone()).is_some() {
             tracing::warn!(address, "refused: {why}");
+            if matches!(reason, Refusal::Cluster { .. }) && self.options.expect.is_some() {
+                tracing::error!(address, "{SECOND_CLUSTER}");
+            }
         }
     }
 }
@@ -511,6 +534,9 @@ async fn drain(from: &mut (impl AsyncRead + Unpin)) {
     while matches!(from.read(&mut scrap).await, Ok(1..)) {}
 }
 
+const SECOND_CLUSTER: &str = "a second cluster of this name is running. The two never merge, and \
+                              clients may write to either: stop the members of one, save the data \
+                              that you need from it, and restart them on empty data directories";
 /// A connection that takes none of a write's bytes... for this long is closed.
 const STALL: Duration = Duration::from_secs(30);
 /// How long a connection that is closed waits for the other side to close too.

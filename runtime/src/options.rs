@@ -31,7 +31,8 @@ pub struct Options {
     pub join: Vec<String>,
     /// How many members found the cluster, where no list of `members` says it: those who were told to `join` each other
     /// find each other and create it once, together, when so many are there; whoever comes later joins it. Give all the
-    /// same number and the same addresses, each of which leads to one member. None: this member only joins.
+    /// same number and the same addresses. A host name stands for all members at its addresses.
+    /// None: this member only joins.
     pub expect: Option<u16>,
     /// Where others reach this member (`host:port`, or `unix:/path`). None: where the list of `members` has it, or where it
     /// listens.

@@ -132,6 +132,8 @@ fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, 
     // Those for which there is no handler are answered here.
     node.serve_requests();
     shared.me.get_or_init(|| node.view().me());
+    let gossip = datagrams.as_ref().and_then(|(udp, told)| Some((udp.local_addr().ok()?, *told)));
+    net.resolve_names(&mut node, gossip);
     if let Some((socket, told)) = datagrams {
         threads.carry_datagrams((socket, scope_of(told)), &node, &net);
     }

@@ -40,6 +40,10 @@ async fn a_port_in_use_is_named_and_the_directory_stays_usable() {
     let error = error(options.clone()).await;
     assert!(matches!(error, OpenError::Listen { .. }), "{error}");
     assert!(error.to_string().contains(&address), "{error}");
+    assert!(error.to_string().contains("stop what listens there"), "{error}");
+    let socket = format!("unix:{}/missing/socket", dir.path().display());
+    let missing = self::error(Options { listen: Some(socket), ..options.clone() }).await;
+    assert!(missing.to_string().contains("create the socket's directory"), "{missing}");
     drop(held);
     Node::open(options).await.unwrap().close().await.unwrap();
 }

@@ -1,15 +1,16 @@
 //! A member and the system that it runs on: file descriptors, signals, names of machines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use libring::{Node, Options};
 use ring_core::ids::len_u64;
+use tempfile::TempDir;
 use tests::PATIENCE;
 use tests::network::Network;
 use tests::ports::Ports;
@@ -22,6 +23,11 @@ fn after(words: &str, command: &Command) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("{words} && exec \"$0\" \"$@\"")]);
     shell.arg(command.get_program()).args(command.get_args());
+    with_env_of(shell, command)
+}
+
+/// Gives `shell` the environment of `command`.
+fn with_env_of(mut shell: Command, command: &Command) -> Command {
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => shell.env(name, value),
@@ -168,6 +174,164 @@ fn machines_whose_own_name_leads_to_themselves_form_a_cluster() {
             assert!(first.contains("listens at 0.0.0.0:7400, not at 127.0.1.1:7400"), "{first}");
             drop(member.wait_line(" is up: "));
             wait_for_probes(&format!("{}:7401", host(k)));
+        }
+    }
+}
+
+/// Processes in mount namespaces of their own, each of which resolves names by a private hosts file
+/// alone. Host `k` is 127.0.0.`k`, and all use one port.
+struct Hosts {
+    dir: TempDir,
+    ports: Ports,
+}
+
+impl Hosts {
+    /// None if this machine allows no such namespace; the test is then reported as skipped.
+    fn new(test: &str) -> Option<Self> {
+        let dir = tempfile::tempdir().expect("the temporary directory can be written");
+        fs::write(dir.path().join("nsswitch"), "hosts: files\n").expect("the directory is ours");
+        let hosts = Self { dir, ports: Ports::reserve(1) };
+        hosts.publish(1, "name", &[]);
+        match hosts.command(1, "--version").output() {
+            Ok(output) if output.status.success() => return Some(hosts),
+            failed => skip(test, &format!("no private hosts file: {failed:?}")),
+        }
+        None
+    }
+
+    /// On `host`, `name` resolves to these hosts in this order, and no other name resolves.
+    fn publish(&self, host: u8, name: &str, hosts: &[u8]) {
+        let lines: Vec<String> = hosts.iter().map(|k| format!("127.0.0.{k} {name}\n")).collect();
+        let file = self.dir.path().join(host.to_string());
+        fs::write(file, lines.concat()).expect("the directory is ours");
+    }
+
+    /// `ring` on a host, with `PORT` in its arguments replaced.
+    fn command(&self, host: u8, line: &str) -> Command {
+        let mut command = ring();
+        command.args(line.replace("PORT", &self.ports.first().to_string()).split(' '));
+        let dir = self.dir.path().display();
+        let mount = format!(
+            "mount --bind '{dir}/{host}' /etc/hosts && \
+             mount --bind '{dir}/nsswitch' /etc/nsswitch.conf && export RESOLV_MULTI=on"
+        );
+        let shell = after(&mount, &command);
+        let mut private = Command::new("unshare");
+        private.args(["--map-root-user", "--mount", "sh"]).args(shell.get_args());
+        with_env_of(private, &shell)
+    }
+
+    /// Starts member `m<host>`.
+    fn serve(&self, host: u8, flags: &str) -> Program {
+        let line = format!("serve --memory --shards 1 --log info --name m{host} {flags}");
+        Program::spawn(self.command(host, &line))
+    }
+
+    /// Starts a member that expects three behind one name, which resolves to `hosts` for it.
+    fn expect_three(&self, host: u8, hosts: &[u8]) -> Program {
+        self.publish(host, "service", hosts);
+        self.serve(host, &format!("--listen 127.0.0.{host}:PORT --expect 3 --join service:PORT"))
+    }
+}
+
+/// The id of the cluster of a member, once it is up.
+fn cluster_of(member: &Program) -> String {
+    let line = member.wait_line(" up cluster=");
+    line.split(' ').find(|word| word.starts_with("cluster=")).expect("just found").to_owned()
+}
+
+#[test]
+fn members_behind_one_name_bootstrap_one_cluster() {
+    let Some(hosts) = Hosts::new("members_behind_one_name_bootstrap_one_cluster") else { return };
+    // The first three are as many as expected, but only half of those behind the name.
+    let start = |host| hosts.expect_three(host, &[2, 3, 4, 5, 6, 7]);
+    let mut members: Vec<Program> = (2..5).map(start).collect();
+    drop(members[0].wait_line("more than half of the addresses"));
+    assert!(!members[0].output().contains(" is up: "));
+    members.extend((5..8).map(|host| hosts.expect_three(host, &[7, 6, 5, 4, 3, 2])));
+    let clusters: BTreeSet<String> = members.iter().map(cluster_of).collect();
+    assert_eq!(clusters.len(), 1, "{clusters:?}");
+}
+
+/// Each member resolves only itself at first, and then its own address first.
+#[test]
+fn a_join_name_is_resolved_again() {
+    let Some(hosts) = Hosts::new("a_join_name_is_resolved_again") else { return };
+    let members: Vec<Program> = (2..5).map(|host| hosts.expect_three(host, &[host])).collect();
+    for (member, order) in members.iter().zip([[2, 3, 4], [3, 4, 2], [4, 2, 3]]) {
+        drop(member.wait_line("2 of 3 members missing"));
+        hosts.publish(order[0], "service", &order);
+    }
+    let clusters: BTreeSet<String> = members.iter().map(cluster_of).collect();
+    assert_eq!(clusters.len(), 1, "{clusters:?}");
+}
+
+#[test]
+fn a_second_cluster_behind_a_join_name_is_an_error() {
+    let Some(hosts) = Hosts::new("a_second_cluster_behind_a_join_name_is_an_error") else { return };
+    let members = [2, 3].map(|host| {
+        hosts.publish(host, "service", &[host]);
+        hosts.serve(host, &format!("--listen 127.0.0.{host}:PORT --expect 1 --join service:PORT"))
+    });
+    assert_ne!(cluster_of(&members[0]), cluster_of(&members[1]));
+    hosts.publish(2, "service", &[2, 3]);
+    assert!(members[0].wait_line("a second cluster of this name").contains("ERROR"));
+    drop(members[1].wait_line("another cluster of the same name"));
+}
+
+/// The first address of the name is that of a member of another cluster, or the joiner's own.
+#[test]
+fn clients_and_joiners_try_every_address_of_a_name() {
+    let Some(hosts) = Hosts::new("clients_and_joiners_try_every_address_of_a_name") else { return };
+    hosts.publish(2, "service", &[2, 3, 4]);
+    hosts.publish(3, "service", &[]);
+    hosts.publish(4, "service", &[]);
+    let other = hosts.serve(3, "--listen 127.0.0.3:PORT --cluster other");
+    let first = hosts.serve(4, "--listen 127.0.0.4:PORT");
+    drop((cluster_of(&other), cluster_of(&first)));
+    let put = hosts.command(2, "--connect service:PORT --timeout 30s kv put k v");
+    Program::spawn(put).wait_exit().ok();
+    let joiner = hosts.serve(2, "--listen 127.0.0.2:PORT --join service:PORT");
+    assert_eq!(cluster_of(&joiner), cluster_of(&first));
+}
+
+#[test]
+fn a_member_waits_for_its_own_name() {
+    let Some(hosts) = Hosts::new("a_member_waits_for_its_own_name") else { return };
+    hosts.publish(2, "own", &[]);
+    let exit = hosts.serve(2, "--member m2=own:PORT --timeout 1ms").wait_exit();
+    assert!(exit.code == Some(6) && exit.stderr.contains("the name does not resolve"), "{exit:?}");
+
+    let member = hosts.serve(2, "--member m2=own:PORT --timeout 60s");
+    drop(member.wait_line("does not resolve; waiting"));
+    hosts.publish(2, "own", &[2]);
+    drop(member.wait_line(" is up: "));
+}
+
+/// A member's own name resolves to an old address at first, where this test listens.
+#[test]
+fn datagrams_follow_a_corrected_name() {
+    let Some(hosts) = Hosts::new("datagrams_follow_a_corrected_name") else { return };
+    let stale = UdpSocket::bind(("127.0.0.9", hosts.ports.first())).expect("the port is reserved");
+    stale.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");
+    hosts.publish(2, "own", &[3]);
+    hosts.publish(3, "own", &[9]);
+    let scraped = hosts.ports.address(0);
+    let flags = format!("--listen 127.0.0.2:PORT --probe-interval 50ms --metrics {scraped}");
+    let _first = hosts.serve(2, &flags);
+    let second =
+        hosts.serve(3, "--listen 127.0.0.3:PORT --advertise own:PORT --join 127.0.0.2:PORT");
+    stale.recv(&mut [0; 2048]).expect("the stale address is probed");
+
+    hosts.publish(3, "own", &[3]);
+    drop(second.wait_line("the gossip address changed"));
+    stale.set_nonblocking(true).expect("the socket is open");
+    let probes = || metrics(&scraped)["ring_gossip_probes_total"];
+    let (deadline, mut before) = (Instant::now() + PATIENCE, probes());
+    while probes() < before + 5 {
+        assert!(Instant::now() < deadline, "the stale address is still probed");
+        if stale.recv(&mut [0; 2048]).is_ok() {
+            before = probes();
         }
     }
 }

@@ -13,7 +13,7 @@ pub(crate) const TEXT_MAX: usize = 255;
 /// The numbers of replicas that a cluster can have.
 pub(crate) const REPLICAS: core::ops::RangeInclusive<u32> = 1..=9;
 /// Most members that found a cluster together.
-const EXPECT_MAX: usize = 255;
+pub(crate) const EXPECT_MAX: usize = 255;
 
 /// A configuration that can be used, or the field that cannot.
 pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {

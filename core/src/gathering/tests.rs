@@ -5,7 +5,7 @@ use alloc::string::ToString;
 use super::*;
 
 fn terms(founders: usize) -> Terms {
-    Terms { cluster: "c".to_string(), founders, shards: 4, replication: 3 }
+    Terms { cluster: "c".to_string(), founders, founders_max: founders, shards: 4, replication: 3 }
 }
 
 fn founder(birth: u64) -> Founder {

@@ -182,6 +182,20 @@ impl Node {
         }
     }
 
+    /// Announces another address for datagrams. Does nothing on a node that does not gossip, or if
+    /// no datagram can be sent to the address.
+    pub fn set_gossip_address(&mut self, now: Now, address: SocketAddr) {
+        let profile = profile_at(&self.config, address);
+        if self.config.gossip.is_none() || self.alive.is_leaving || profile.check().is_err() {
+            return;
+        }
+        self.config.gossip = Some(address);
+        if let Some(gossip) = &mut self.alive.gossip {
+            gossip.update_profile(now.instant, profile).expect("the profile was checked above");
+            self.alive.is_touched = true;
+        }
+    }
+
     /// The end of a turn: the failure detector does what is due, what it asks for goes out, and what changed is told.
     pub(super) fn drive_alive(&mut self, now: Instant) {
         let follows = (self.table_version(), self.view().genesis().is_some());

@@ -5,7 +5,8 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use super::Node;
-use crate::config::{Config, TEXT_MAX};
+use super::names::Names;
+use crate::config::{Config, EXPECT_MAX, TEXT_MAX};
 use crate::gathering::{Gathering, Progress, Step, Terms};
 use crate::genesis::{Founder, Genesis};
 use crate::ids::{ConnId, LogSeq, MemberId};
@@ -30,6 +31,7 @@ pub(super) struct Gathered {
     pub(super) founded_at: Option<LogSeq>,
     /// Addresses that it was told.
     pub(super) introduced: BTreeSet<String>,
+    pub(super) names: Names,
     /// What the application was told last.
     told: Option<Progress>,
 }
@@ -51,6 +53,7 @@ pub(super) fn begin(
     let terms = Terms {
         cluster: config.cluster.clone(),
         founders: config.expect.unwrap_or_default().into(),
+        founders_max: config.expect.map_or(0, |_| config.limits.members.min(EXPECT_MAX)),
         shards: super::shards::at_start(config, recovered),
         replication: config.replication,
     };
@@ -61,6 +64,7 @@ pub(super) fn begin(
 impl Node {
     /// With each tick.
     pub(super) fn drive_gathering(&mut self, now: Instant) {
+        self.follow_names();
         let Some(gathering) = &mut self.gathering else { return };
         let step = gathering.drive();
         self.on_gathering_step(now, step);
@@ -94,11 +98,12 @@ impl Node {
 
     /// Who answered a dial: it may be one of those whom this member was told to join.
     pub(super) fn note_found_at(&mut self, conn: ConnId, who: MemberId) {
-        if let Some(gathering) = &mut self.gathering
-            && let Some(address) = self.links.dialled(conn)
-        {
-            gathering.on_found_at(address, who);
+        let Some(address) = self.links.dialled(conn).map(String::from) else { return };
+        if let Some(gathering) = &mut self.gathering {
+            gathering.on_found_at(&address, who);
         }
+        // For a resolved name this replaces the one member that answered.
+        self.note_member_at(&address, who);
     }
 
     pub(super) fn on_gather(&mut self, now: Instant, from: MemberId, said: Gather) {

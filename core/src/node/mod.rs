@@ -13,6 +13,7 @@
 //! | `leases.rs` | semaphores, locks, elections and living keys |
 //! | `local.rs` | reads of what a replica has, and how stale they are |
 //! | `losses.rs` | other starts of a member, and promises that were lost |
+//! | `names.rs` | host names in `join`, and the members behind them |
 //! | `reads.rs` | questions that were asked of this member |
 //! | `replication.rs` | the number of replicas: calls that read and set it |
 //! | `ring.rs` | who owns a key |
@@ -36,6 +37,7 @@ mod groups;
 mod leases;
 mod local;
 mod losses;
+mod names;
 mod peers;
 mod reads;
 mod replication;
@@ -498,10 +500,7 @@ impl Node {
         }
         match input {
             Input::Connected { conn, dial } => self.on_connected(now, conn, dial),
-            Input::ConnectFailed { dial } => {
-                let told = self.links.on_connect_failed(now, dial);
-                self.outputs.0.extend(told.map(Output::Event));
-            }
+            Input::ConnectFailed { dial } => self.on_connect_failed(now, dial),
             Input::Message { conn, message } => self.on_message(now, conn, message),
             Input::Disconnected { conn } => self.on_disconnected(now, conn),
             Input::Datagram { from, bytes } => self.on_datagram(now, from, &bytes),

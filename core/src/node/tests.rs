@@ -16,6 +16,7 @@ mod directory;
 mod gather;
 mod leases;
 mod local;
+mod names;
 mod requests;
 mod ring;
 mod rounds;
@@ -130,6 +131,8 @@ impl World for Effects<'_> {
         *self.net.dials.entry(address.clone()).or_default() += 1;
         let address = address.replace("alias", "m");
         let to = self.addresses.iter().position(|known| *known == address);
+        let is_at = |place: &usize| address.parse() == Ok(datagram_address(*place));
+        let to = to.or_else(|| (0..self.addresses.len()).find(is_at));
         let Some(to) = to.filter(|&to| self.net.links(self.from, to)) else {
             self.deliver.push((self.from, Input::ConnectFailed { dial }));
             return;

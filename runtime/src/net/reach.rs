@@ -8,9 +8,12 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Connects to a name, at whichever of its addresses answers first.
-pub(super) async fn connect(name: &str) -> io::Result<TcpStream> {
-    let found: Vec<SocketAddr> = lookup_host(name).await?.collect();
+/// Connects to a name, at whichever of its addresses answers first. Each dial starts one address
+/// further than the `earlier` ones: the first may be the caller's own, or that of another peer.
+pub(super) async fn connect(name: &str, earlier: usize) -> io::Result<TcpStream> {
+    let mut found: Vec<SocketAddr> = lookup_host(name).await?.collect();
+    let first = earlier.checked_rem(found.len()).unwrap_or(0);
+    found.rotate_left(first);
     match found[..] {
         [only] => TcpStream::connect(only).await,
         _ => connect_any(found).await,

@@ -41,8 +41,10 @@ pub(crate) enum Entrance {
 pub(crate) struct SocketFile(PathBuf);
 
 impl Socket {
+    /// `earlier` is the number of earlier dials of this address.
     pub(crate) async fn connect(
         address: &str,
+        earlier: usize,
         transport: Option<&dyn Transport>,
     ) -> io::Result<Self> {
         if let Some(transport) = transport {
@@ -50,7 +52,7 @@ impl Socket {
         }
         match unix_path(address) {
             Some(path) => UnixStream::connect(path).await.map(Self::Unix),
-            None => reach::connect(address).await.map(Self::Tcp),
+            None => reach::connect(address, earlier).await.map(Self::Tcp),
         }
     }
 

@@ -427,3 +427,20 @@ fn a_client_compares_nothing() {
     assert_eq!(node.view().peer_faults(), 1);
     assert_eq!(node.view().gossip().cloned(), before);
 }
+
+#[test]
+fn a_new_gossip_address_reaches_the_other_members() {
+    let mut cluster = Cluster::start(3);
+    cluster.run(SECOND * 5);
+    let new = SocketAddr::new(Ipv4Addr::new(127, 0, 0, 9).into(), PORT);
+    let nowhere = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), PORT);
+    for address in [new, nowhere] {
+        cluster.members[0].node.set_gossip_address(cluster.now, address);
+        cluster.run(SECOND * 5);
+        for member in 1..3 {
+            let profile = cluster.members[member].node.view().gossip().unwrap().profile(ALL[0]);
+            assert_eq!(profile.unwrap().datagram, new);
+            assert_eq!(cluster.alive(member), ALL);
+        }
+    }
+}

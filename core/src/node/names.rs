@@ -1,0 +1,175 @@
+//! Host names in `join` of a member that bootstraps with `expect`, and the members behind them.
+//!
+//! The world resolves each name repeatedly and calls [`Node::on_resolved`]. During peer discovery
+//! every address is dialled, and every member that answers must be an initial member. Afterwards
+//! unknown addresses are probed, so that a second cluster behind the name is refused and reported.
+//! An entry of `join` that the world never resolves stands for the one member that answers there.
+//!
+//! A name is *covered*, and no longer delays the bootstrap, when each address was tried and more
+//! than half of them have answered. Two members that resolve the name alike then share a member,
+//! even if the network is split. There are two concessions to hosts with unused addresses:
+//!
+//! 1. Only IPv4 addresses are counted, or only IPv6 addresses if no IPv4 address answers.
+//! 2. If `join` has an entry for each of several initial members, one answer covers a name.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use super::Node;
+use crate::ids::MemberId;
+use crate::io::{Dial, Event, Output};
+use crate::time::{Instant, Now};
+use crate::wire::bounded::MEMBERS_MAX;
+
+/// What is known of the names in `join`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Names {
+    /// The addresses of each name, during peer discovery.
+    addresses: BTreeMap<String, BTreeSet<SocketAddr>>,
+    /// The member that answered last at each dialled address.
+    found: BTreeMap<SocketAddr, MemberId>,
+    /// Addresses that are dialled only because a name resolves to them.
+    seeds: BTreeSet<SocketAddr>,
+}
+
+impl Node {
+    /// Reports what a name in `join` resolves to; no address if the lookup failed. A world that
+    /// resolves a name first calls this before the first turn, without addresses. Only members with
+    /// `expect` use it.
+    ///
+    /// Returns the addresses that do not answer, if there are too many of them to bootstrap.
+    pub fn on_resolved(&mut self, now: Now, name: &str, found: &[SocketAddr]) -> Vec<SocketAddr> {
+        let is_joined = self.config.join.iter().any(|entry| entry == name);
+        if self.halted || self.config.expect.is_none() || !is_joined || name == self.config.address
+        {
+            return Vec::new();
+        }
+        let mut addresses: BTreeSet<SocketAddr> = found.iter().copied().take(MEMBERS_MAX).collect();
+        if self.gathering.is_none() {
+            self.probe_unknown(now.instant, &addresses);
+            return Vec::new();
+        }
+        // A resolver may fail, or return another subset each time.
+        let before = self.gathered.names.addresses.remove(name).unwrap_or_default();
+        let stays = |address: &SocketAddr| found.is_empty() || self.is_reached_at(*address);
+        addresses.extend(before.into_iter().filter(stays));
+        for &address in &addresses {
+            self.add_seed(now.instant, address);
+        }
+        let silent = addresses.iter().copied().filter(|&address| self.is_silent(address));
+        let silent = if self.behind(&addresses).is_none() { silent.collect() } else { Vec::new() };
+        self.gathered.names.addresses.insert(name.into(), addresses);
+        self.follow_names();
+        silent
+    }
+
+    /// Records which member answered at a dialled address.
+    pub(super) fn note_member_at(&mut self, address: &str, who: MemberId) {
+        let names = &mut self.gathered.names;
+        if let Ok(address) = address.parse()
+            && (self.gathering.is_some() || names.seeds.contains(&address))
+        {
+            names.found.insert(address, who);
+        }
+        self.follow_names();
+    }
+
+    /// A dial failed. One unused address of a name is no event: the name itself is dialled too.
+    pub(super) fn on_connect_failed(&mut self, now: Instant, dial: Dial) {
+        let seeds = &self.gathered.names.seeds;
+        let is_of_name = |event: &Event| {
+            let Event::PeerFailed { member: None, address } = event else { return false };
+            address.parse().is_ok_and(|address| seeds.contains(&address))
+        };
+        let event = self.links.on_connect_failed(now, dial).filter(|event| !is_of_name(event));
+        self.outputs.0.extend(event.map(Output::Event));
+        self.follow_names();
+    }
+
+    /// Gives peer discovery the members behind each name, and drops the seeds that are done.
+    pub(super) fn follow_names(&mut self) {
+        let names = &self.gathered.names;
+        let behind = names.addresses.iter().map(|(name, all)| (name.clone(), self.behind(all)));
+        let behind: Vec<_> = behind.collect();
+        let is_done = |address: &SocketAddr| match self.gathering {
+            Some(_) => {
+                !names.addresses.values().any(|all| all.contains(address))
+                    && !self.gathered.introduced.contains(&address.to_string())
+            }
+            None => names.found.contains_key(address) || self.is_silent(*address),
+        };
+        let done: Vec<SocketAddr> = names.seeds.iter().copied().filter(is_done).collect();
+        for address in done {
+            self.links.forget_seed(&address.to_string());
+            self.gathered.names.seeds.remove(&address);
+            if self.gathering.is_some() {
+                self.gathered.names.found.remove(&address);
+            }
+        }
+        match &mut self.gathering {
+            Some(gathering) => gathering.set_behind(behind),
+            None => self.gathered.names.addresses.clear(),
+        }
+    }
+
+    /// The members behind a name with these addresses; none while the name is not covered.
+    fn behind(&self, addresses: &BTreeSet<SocketAddr>) -> Option<BTreeSet<MemberId>> {
+        let found = &self.gathered.names.found;
+        let has_answered = |address: &&SocketAddr| found.contains_key(*address);
+        if !addresses.iter().all(|address| has_answered(&address) || self.is_silent(*address)) {
+            return None;
+        }
+        // IPv4 addresses sort first.
+        let first = addresses.iter().find(has_answered)?;
+        let counted = addresses.iter().filter(|address| address.is_ipv4() == first.is_ipv4());
+        let is_majority = counted.clone().filter(has_answered).count() * 2 > counted.count();
+        let entries: BTreeSet<&String> = self.config.join.iter().collect();
+        let lists_all = entries.len() >= usize::from(self.config.expect?).max(2);
+        let members = addresses.iter().filter_map(|address| found.get(address).copied());
+        (is_majority || lists_all).then(|| members.collect())
+    }
+
+    /// Dials once each address of a shared name at which no member of this cluster is known.
+    fn probe_unknown(&mut self, now: Instant, addresses: &BTreeSet<SocketAddr>) {
+        let ipv4 = addresses.iter().filter(|address| address.is_ipv4()).count();
+        // Just after a start the links are not up yet, and every address would be unknown.
+        let is_early = now.since(self.started) < self.config.timers.redial_max;
+        if is_early || (ipv4 < 2 && addresses.len() - ipv4 < 2) {
+            return;
+        }
+        let mut found = core::mem::take(&mut self.gathered.names.found);
+        found.retain(|_, who| self.is_reached(*who));
+        // A second connection would replace the one in use.
+        let gossip = self.alive.gossip();
+        let profiles = self.links.connected().filter_map(|member| gossip?.profile(member));
+        let known: BTreeSet<SocketAddr> = profiles.map(|profile| profile.datagram).collect();
+        for address in addresses.difference(&known).filter(|address| !found.contains_key(address)) {
+            self.add_seed(now, *address);
+        }
+        self.gathered.names.found = found;
+    }
+
+    fn add_seed(&mut self, now: Instant, address: SocketAddr) {
+        let text = address.to_string();
+        if self.links.fruitless_at(&text).is_none() {
+            self.links.add_target(now, None, text);
+            self.gathered.names.seeds.insert(address);
+        }
+    }
+
+    /// Whether an address was tried, and no member has answered there.
+    fn is_silent(&self, address: SocketAddr) -> bool {
+        !self.gathered.names.found.contains_key(&address)
+            && self.links.fruitless_at(&address.to_string()).is_some_and(|dials| dials > 0)
+    }
+
+    fn is_reached_at(&self, address: SocketAddr) -> bool {
+        self.gathered.names.found.get(&address).is_some_and(|who| self.is_reached(*who))
+    }
+
+    fn is_reached(&self, member: MemberId) -> bool {
+        member == self.me || self.links.has_conn(member)
+    }
+}
