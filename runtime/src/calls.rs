@@ -139,9 +139,9 @@ impl Calls {
                 None
             }
         };
-        // A task that blocks on this future is not woken by the yield in `Deferred::turn`. It relies
-        // on the turn that answers the other call, and is woken by its own answer. If that turn may
-        // be over already, `deferred` is dropped, which wakes core's thread.
+        // A task that blocks on this future is not woken by the yield in `Deferred::turn`. It
+        // relies on the turn that answers the other call, and is woken by its own answer. If that
+        // turn may be over, `deferred` is dropped, which wakes core's thread.
         let deferred = deferred.filter(|_| self.rounds.load(Ordering::Relaxed) == rounds);
         let mut is_deferred = deferred.is_some();
         let mut turn = pin!(async {

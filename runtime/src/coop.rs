@@ -1,8 +1,8 @@
 //! Keeps calls from hanging when they are polled by `block_on` inside a tokio task.
 //!
-//! Each poll of a tokio task has a budget of 128 operations on tokio's channels. Once it is spent, a
-//! channel returns `Pending` and leaves its waker with the scheduler, which wakes it when the task
-//! returns. A task that blocks on the call, as in `Drop` or a synchronous trait, never returns.
+//! Each poll of a tokio task has a budget of 128 operations on tokio's channels. Once it is spent,
+//! a channel returns `Pending` and leaves its waker with the scheduler, which wakes it when the
+//! task returns. A task that blocks on the call, as in `Drop`, never returns.
 
 use std::future::poll_fn;
 use std::pin::pin;

@@ -200,4 +200,5 @@ impl Shared {
 
 const UNREACHABLE: &str = "no member is reachable";
 const REFUSED: &str = "refused by the cluster";
-const REPLACED: &str = "it belongs to another cluster of the same name: if the cluster was replaced, open a new client";
+const REPLACED: &str = "it belongs to another cluster of the same name: if the cluster \
+                        was replaced, open a new client";

@@ -152,8 +152,8 @@ impl Error {
         !self.is_outcome_unknown()
     }
 
-    /// Whether it is logged at level `warn`: the cluster did not serve the call. An ordinary answer,
-    /// such as a conflict or a lock that is taken, is logged at level `debug`.
+    /// Whether it is logged at level `warn`: the cluster did not serve the call. An ordinary
+    /// answer, such as a conflict or a lock that is taken, is logged at level `debug`.
     pub(crate) fn is_warning(&self) -> bool {
         matches!(
             self,

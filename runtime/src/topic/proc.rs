@@ -345,7 +345,7 @@ impl Subscription {
     /// without loss. It waits through an outage.
     ///
     /// # Errors
-    /// [`TopicError::NoProc`] when the subscription has ended; otherwise as [`Logs::next`] of a tail.
+    /// [`TopicError::NoProc`] when the subscription has ended; otherwise as [`Logs::next`].
     ///
     /// [`Logs::next`]: crate::Logs::next
     pub async fn next(&self) -> Result<Claim, Error> {
