@@ -8,10 +8,11 @@ use std::any::Any;
 use std::cell::Cell;
 use std::io;
 use std::mem::MaybeUninit;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Once;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use crate::fault::Fault;
 use crate::raw;
@@ -81,9 +82,9 @@ pub(crate) fn forks() -> u32 {
 pub(crate) fn begin() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        // SAFETY: the handler only counts. It fails only without memory; then children are not
-        // recognised, as if they had been made by a bare system call.
-        unsafe { libc::pthread_atfork(None, None, Some(on_fork)) };
+        // SAFETY: the handlers only use atomics. It fails only without memory; then children are
+        // not recognised, as if they had been made by a bare system call.
+        unsafe { libc::pthread_atfork(Some(block_forks), Some(allow_forks), Some(on_fork)) };
         // On a thread of no node nobody listens: a node that halts for it says so itself.
         std::panic::set_hook(Box::new(|panic| {
             let text = panic.payload_as_str().unwrap_or("a panic");
@@ -93,10 +94,32 @@ pub(crate) fn begin() {
     });
 }
 
-extern "C" fn on_fork() {
-    FORKS.fetch_add(1, Ordering::Relaxed);
+/// Runs a short function that takes a lock of the whole process. A fork waits for its end: the
+/// child would inherit the lock without the thread that releases it.
+pub(crate) fn between_forks<T>(body: impl FnOnce() -> T) -> T {
+    block_forks();
+    let result = catch_unwind(AssertUnwindSafe(body));
+    allow_forks();
+    result.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
+extern "C" fn block_forks() {
+    while ARE_FORKS_BLOCKED.swap(true, Ordering::Acquire) {
+        std::thread::sleep(Duration::from_micros(50));
+    }
+}
+
+extern "C" fn allow_forks() {
+    ARE_FORKS_BLOCKED.store(false, Ordering::Release);
+}
+
+extern "C" fn on_fork() {
+    FORKS.fetch_add(1, Ordering::Relaxed);
+    allow_forks();
+}
+
+/// Not a `Mutex`: one fork handler takes it, and another releases it.
+static ARE_FORKS_BLOCKED: AtomicBool = AtomicBool::new(false);
 static FORKS: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {

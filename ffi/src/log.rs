@@ -71,9 +71,12 @@ impl Log {
         // Before the first that listens: while `tracing` knows of one subscriber, a thread that is not its own silences for
         // ever each line that it reaches first. Libring sees to that as well, but later.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
-        SECOND.get_or_init(|| Dispatch::new(NoSubscriber::default()));
         let host = Arc::clone(&self.host);
-        Ok(self.host.say.as_ref().map(|_| Dispatch::new(Lines { host, most })))
+        // `Dispatch::new` locks the process's list of subscribers.
+        Ok(guard::between_forks(|| {
+            SECOND.get_or_init(|| Dispatch::new(NoSubscriber::default()));
+            self.host.say.as_ref().map(|_| Dispatch::new(Lines { host, most }))
+        }))
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use ring_core::config::Limits;
 use ring_core::ids::{RequestId, len_u64};
 use ring_core::io::{Action, Call, Failure, Refused, Reply, SemaphoreAction, TopicAction};
@@ -21,6 +20,7 @@ use crate::clock::Clock;
 use crate::coop::on_any_executor;
 use crate::error::{Error, SemaphoreError};
 use crate::inbox::{Inbox, Item};
+use crate::locks::Mutex;
 use crate::mailbox::Closed;
 use crate::operation::Operation;
 

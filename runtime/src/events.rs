@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use parking_lot::{Mutex, MutexGuard};
 use ring_core::directory::Table;
 use ring_core::genesis::Genesis;
 use ring_core::ids::MemberId;
@@ -17,6 +16,7 @@ use tokio::sync::{broadcast, watch};
 use crate::coop::on_any_executor;
 use crate::error::explain;
 use crate::held;
+use crate::locks::{Mutex, MutexGuard};
 use crate::logger::log_event;
 use crate::security::{Notices, Whom};
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use ring_core::ids::Token;
 use ring_core::time::Instant;
 use tokio::sync::Notify;
+
+use crate::locks::Mutex;
 
 /// All that a node holds, by holder.
 #[derive(Debug, Default)]

@@ -71,7 +71,7 @@
 //! | `operation`, `rejections` | the name of a call for messages; connections that were rejected |
 //! | `coop` | awaiting tokio's channels on any executor |
 //! | `address`, `transport`, [`security`], `options` | what a node is told at its start |
-//! | `clock`, `logger`, `mailbox`, `own`, `panics` | what its threads are made of |
+//! | `clock`, `locks`, `logger`, `mailbox`, `own`, `panics` | what its threads are made of |
 //! | `directory`, `closed`, `forgotten` | the data directory, and two notes that stand in it |
 //! | `checks` | what is checked before a start |
 //! | `held` | what a node holds of semaphores, locks and elections |
@@ -116,6 +116,7 @@ mod forgotten;
 mod held;
 mod inbox;
 mod listening;
+mod locks;
 mod log;
 mod logger;
 mod mailbox;

@@ -2,8 +2,9 @@
 
 use std::time::Instant;
 
-use parking_lot::{Condvar, Mutex};
 use ring_core::ids::len_u64;
+
+use crate::locks::{Condvar, Mutex};
 
 /// The queue. Its taker swaps the whole vector, so that a full queue costs it one lock.
 #[derive(Debug)]
@@ -140,9 +141,8 @@ impl<T> Mailbox<T> {
             match (taken, until) {
                 (Taken::Items(_) | Taken::Closed, _) => return taken,
                 (Taken::Late, _) if nudged => return Taken::Items(0),
-                (Taken::Late, None) => self.ready.wait(&mut state),
                 (Taken::Late, Some(until)) if Instant::now() >= until => return Taken::Late,
-                (Taken::Late, Some(until)) => drop(self.ready.wait_until(&mut state, until)),
+                (Taken::Late, _) => state = self.ready.wait(state, until),
             }
         }
     }
@@ -156,11 +156,10 @@ impl<T> Mailbox<T> {
     pub(crate) fn wait(&self, until: Option<Instant>) {
         let mut state = self.state.lock();
         while !std::mem::take(&mut state.nudged) && state.items.is_empty() && !state.closed {
-            match until {
-                None => self.ready.wait(&mut state),
-                Some(until) if Instant::now() >= until => return,
-                Some(until) => drop(self.ready.wait_until(&mut state, until)),
+            if until.is_some_and(|until| Instant::now() >= until) {
+                return;
             }
+            state = self.ready.wait(state, until);
         }
     }
 

@@ -34,7 +34,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use ring_core::ids::ConnId;
 use ring_core::io::{Dial, Input};
 use ring_core::wire::message::Refusal;
@@ -62,6 +61,7 @@ use crate::address::is_host_name;
 use crate::descriptors::{Room, Shares};
 use crate::error::explain;
 use crate::inbox::Item;
+use crate::locks::Mutex;
 use crate::mailbox::Closed;
 use crate::options::Data;
 use crate::security::{Fault, Whom};

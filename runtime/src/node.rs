@@ -4,7 +4,6 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use ring_core::directory::Table;
 use ring_core::ids::MemberId;
 use ring_core::io::{Action, Event, Failure, Halt, Refused, Reply};
@@ -17,6 +16,7 @@ use crate::coop::on_any_executor;
 use crate::error::{Error, OpenError};
 use crate::events::{Events, Listener, Phase};
 use crate::inbox::Item;
+use crate::locks::Mutex;
 use crate::metrics::{Metrics, measure};
 use crate::net::{Connections, DatagramCounts};
 use crate::options::Options;

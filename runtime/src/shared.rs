@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
 use ring_core::ids::{GroupId, MemberId};
 use ring_core::io::{Failure, Halt, Refused};
 use tokio::sync::watch;
@@ -16,6 +15,7 @@ use crate::clock::Clock;
 use crate::error::Error;
 use crate::events::Publisher;
 use crate::inbox::Inbox;
+use crate::locks::Mutex;
 use crate::logger::Logger;
 use crate::net::ClientIds;
 use crate::net::counters::Counters;

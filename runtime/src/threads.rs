@@ -9,8 +9,6 @@ use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use ring_core::node::{Node, Restored};
 use ring_core::shard::Worker;
 use ring_core::store::{MemoryStore, Store, StoreTask};
@@ -26,6 +24,7 @@ use crate::error::OpenError;
 use crate::events::{Events, Listener};
 use crate::forgotten;
 use crate::listening::{Listeners, listen};
+use crate::locks::Mutex;
 use crate::log::{self, Files, LogTask, Writer};
 use crate::logger::{self, Logger};
 use crate::mailbox::Mailbox;

@@ -5,7 +5,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use ring_core::ids::{Revision, Token, len_u64};
 use ring_core::io::{Action, Conflict, Consistency, Failure, Refused, Reply, TransactionAction};
 use ring_core::rng::Rng;
@@ -18,6 +17,7 @@ use tokio::sync::oneshot;
 use crate::calls::wrong;
 use crate::coop::on_any_executor;
 use crate::error::{Error, ScanError, SemaphoreError};
+use crate::locks::Mutex;
 use crate::node::Node;
 use crate::partition::{Partition, Value};
 use crate::scan::{Item, Range};

@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
-use parking_lot::Mutex;
 use ring_core::ids::GroupId;
 use ring_core::io::{Action, Reply};
 
 use super::control::REPORT_EVERY;
+use crate::locks::Mutex;
 use crate::node::Node;
 
 /// The pace of one backup, from its first piece on.

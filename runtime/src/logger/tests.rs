@@ -1,6 +1,5 @@
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use ring_core::ids::ConnId;
 use ring_core::wire::Message;
 use tracing::span::{Attributes, Id, Record};
@@ -8,6 +7,7 @@ use tracing::{Dispatch, Metadata, Subscriber};
 
 use crate::events::Phase;
 use crate::inbox::Item;
+use crate::locks::Mutex;
 use crate::net::Link;
 use crate::options::{Data, Options};
 use crate::shared::Shared;

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use ring_core::ids::ConnId;
 use ring_core::wire::message::Identity;
 use ring_core::wire::{Message, WireError};
@@ -17,6 +16,7 @@ use tokio::time::sleep;
 
 use super::outlet::{Outlet, Sent};
 use super::size::size;
+use crate::locks::Mutex;
 use crate::security::{Fault, Proof};
 
 /// A connection's queue, bounded in bytes. Core puts messages in and never waits; the connection's

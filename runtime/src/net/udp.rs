@@ -33,13 +33,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
 use ring_core::ids::{Boot, ClusterId, MemberId, len_u64};
 use ring_core::membership::{AUTHENTICATION_BYTES, Stamp};
 use ring_core::time::Instant;
 use ring_core::wire::message::Identity;
 use tokio::sync::mpsc;
 
+use crate::locks::Mutex;
 use crate::security::datagram::{
     DatagramKeys, Dropped, Introduction, NotIntroduced, OVERHEAD_BYTES, Opener, SENDERS_MAX,
     Sealer, Start,

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use ring_core::ids::RequestId;
 use ring_core::request::Failure;
 use ring_core::time::Instant;
@@ -11,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Response;
 use crate::error::Error;
+use crate::locks::Mutex;
 
 type Answer = Result<Response, Error>;
 

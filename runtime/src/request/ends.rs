@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use ring_core::request::{Broken, Half};
+
+use crate::locks::Mutex;
 
 /// What core's thread knows of a stream's ends on this node. Dropped, it breaks those that have not
 /// ended: nobody else can.

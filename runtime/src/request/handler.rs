@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
 use ring_core::ids::{MemberId, len_u64};
 use ring_core::request::message::Fault;
 use ring_core::request::{
@@ -23,6 +22,7 @@ use super::stream::Open;
 use super::talk::Talk;
 use super::{Requests, Response, StreamReader, StreamWriter};
 use crate::inbox::Inbox;
+use crate::locks::{Mutex, RwLock};
 use crate::node::Node;
 use crate::panics::{catch, panic_text};
 use crate::partition::Partition;

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use ring_core::ids::len_u64;
 use ring_core::ring::slot_of;
 
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
+use crate::locks::Mutex;
 use crate::node::Inner;
 
 /// Memory of the process: `{"resident":…,"virtual":…}` in bytes.

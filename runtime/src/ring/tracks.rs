@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use ring_core::Node;
 use ring_core::ids::MemberId;
 use ring_core::node::Awaited;
 use ring_core::ring::{RingEvent, TrackError, TrackId};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, oneshot};
+
+use crate::locks::Mutex;
 
 /// What is told of a key that is tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

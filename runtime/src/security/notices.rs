@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use ring_core::ids::MemberId;
+
+use crate::locks::Mutex;
 
 /// Decides what is said. Who is refused comes again every second, and whoever is at the port can
 /// make this node refuse: the same of the same is told once in [`QUIET`], and never more than

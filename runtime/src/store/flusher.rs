@@ -8,12 +8,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use parking_lot::{Condvar, Mutex};
 use ring_core::store::{StoreError, SyncNumber};
 
 use super::levels::Levels;
 use super::tables::{Recent, Tables};
 use crate::descriptors::POSTPONED_MAX;
+use crate::locks::{Condvar, Mutex};
 use crate::panics::panic_text;
 
 /// What a store and its threads share.
@@ -77,7 +77,7 @@ impl Flusher {
     pub(super) fn freeze(&self, map: Recent, most: usize) -> Result<SyncNumber, StoreError> {
         let mut state = self.state.lock();
         while state.levels.frozen.len() >= most && state.failed.is_none() {
-            self.changed.wait(&mut state);
+            state = self.changed.wait(state, None);
         }
         state.check()?;
         let mut frozen = state.levels.frozen.clone();
@@ -105,7 +105,7 @@ impl Flusher {
     pub(super) fn wait(&self, number: SyncNumber) -> Result<(), StoreError> {
         let mut state = self.state.lock();
         while state.flushed < number && state.failed.is_none() {
-            self.changed.wait(&mut state);
+            state = self.changed.wait(state, None);
         }
         state.check()
     }
@@ -180,7 +180,7 @@ impl Flusher {
             {
                 return Some(Arc::clone(first));
             }
-            self.changed.wait(&mut state);
+            state = self.changed.wait(state, None);
         }
     }
 
@@ -196,10 +196,10 @@ impl Flusher {
                 Some((until, _)) => {
                     state.postponed = runs;
                     self.changed.notify_all();
-                    self.changed.wait_until(&mut state, until);
+                    state = self.changed.wait(state, Some(until));
                 }
                 None if std::mem::take(&mut state.unmerged) => return true,
-                None => self.changed.wait(&mut state),
+                None => state = self.changed.wait(state, None),
             }
         }
     }

@@ -18,7 +18,6 @@ use lsm_tree::{
     AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue, SeqNo,
     SequenceNumberCounter, Table, ValueType,
 };
-use parking_lot::Mutex;
 use ring_core::store::{Map, Range, StoreError};
 
 use super::list::{self, List, MARKER, MARKER_TEXT, Problem, TABLES, What};
@@ -27,6 +26,7 @@ use super::version::Version;
 use crate::descriptors::Shares;
 use crate::directory::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
+use crate::locks::Mutex;
 use crate::panics::panic_text;
 use crate::scarce::{Patience, RAISE, Scarce};
 
