@@ -202,8 +202,9 @@ async def test_a_lease_that_is_dropped_is_given_back() -> None:
     async with one() as node:
         door = node.lock("door")
         lease = await door.acquire()
-        del lease
-        gc.collect()
+        with pytest.warns(RuntimeWarning, match='"door" was dropped'):
+            del lease
+            gc.collect()
         await (await door.acquire()).release()
 
 

@@ -85,8 +85,9 @@ from libring._partition import (
     Value,
     Watch,
 )
+from libring._proc_options import ProcOptions
 from libring._processors import Processor
-from libring._procs import Claim, Proc, ProcInfo, ProcOptions
+from libring._procs import Claim, Proc, ProcInfo
 from libring._requests import PendingRequest
 from libring._semaphores import (
     Candidacy,

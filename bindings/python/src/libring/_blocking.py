@@ -10,13 +10,14 @@ import concurrent.futures
 import os
 import queue
 import select
+import sys
 import threading
 from asyncio import AbstractEventLoop
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from libring._core import EVENT, REFUSED, Answer, Core, Events, Feed, cut, open_queue, refusal
-from libring._errors import RingError
+from libring._errors import RingError, error_of
 from libring._ring import lib
 from libring._values import Op
 
@@ -63,12 +64,9 @@ class Blocking:
 
     def __init__(self, core: Core) -> None:
         self.node = core.node
-        self._core = core
         self._spare: list[Turn] = []
 
     def begin(self, split: int = 0) -> tuple[int, Any, Turn]:
-        if self._core.loop is None:
-            raise self._core.misplaced()
         try:
             turn = self._spare.pop()
         except IndexError:
@@ -96,8 +94,6 @@ class Blocking:
         return await self.end(tag, turn, id)
 
     def feed(self, op: Op) -> Feed:
-        if self._core.loop is None:
-            raise self._core.misplaced()
         return PolledFeed(self.node, op)
 
 
@@ -112,8 +108,6 @@ class Relayed:
         self._core = core
 
     def begin(self, split: int = 0) -> tuple[int, Any, concurrent.futures.Future[Answer]]:
-        if self._core.loop is None:
-            raise self._core.misplaced()
         tag = next(self._core.tags) + split
         future: concurrent.futures.Future[Answer] = concurrent.futures.Future()
         self._core.futures[tag] = future
@@ -203,10 +197,37 @@ class Background:
     """An event loop on a thread of this process, for what goes on while nobody calls."""
 
     def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Starts without threads, as a child of fork() must. Other modules import this object."""
         self._lock = threading.Lock()
         self._loop: AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._workers = Workers()
+        self._resumes: dict[int, threading.Event] = {}  # by the thread that forks
+
+    def pause(self) -> None:
+        """Stops the loop between two callbacks, for a fork().
+
+        A callback may hold a lock, such as that of `sys.stderr` while it writes log output. The
+        child would inherit that lock without the thread that releases it.
+        """
+        if self._loop is None or threading.current_thread() is self._thread or sys.is_finalizing():
+            return
+        paused = threading.Event()
+        resume = self._resumes[threading.get_ident()] = threading.Event()
+
+        def wait() -> None:
+            paused.set()
+            resume.wait(FORK_PAUSE_MAX)
+
+        self._loop.call_soon_threadsafe(wait)
+        paused.wait(FORK_PAUSE_MAX)
+
+    def resume(self) -> None:
+        if resume := self._resumes.pop(threading.get_ident(), None):
+            resume.set()
 
     def loop(self) -> AbstractEventLoop:
         with self._lock:
@@ -219,6 +240,9 @@ class Background:
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Runs a coroutine there, and waits here. What interrupts the wait cancels it."""
+        if sys.is_finalizing():  # other threads no longer run
+            work.close()
+            raise error_of(lib.RING_CLOSED, "the interpreter is exiting; it did not happen")
         loop = self.loop()
         if threading.current_thread() is self._thread:
             work.close()
@@ -229,6 +253,13 @@ class Background:
         except BaseException:
             future.cancel()
             raise
+
+    def finish(self, work: Coroutine[Any, Any, object]) -> None:
+        """As `run`, for work that only ends something: the interpreter's exit has done that."""
+        if sys.is_finalizing():
+            work.close()
+        else:
+            self.run(work)
 
     async def call(self, work: Callable[..., T], *arguments: Any) -> T:
         """Calls a function that may block, on a thread of its own."""
@@ -241,15 +272,11 @@ class Background:
             yield item
 
 
-background = Background()
-
-
-def begin_anew() -> None:
-    """In a child of fork() the thread of the loop is missing."""
-    global background
-    background = Background()
-
-
-os.register_at_fork(after_in_child=begin_anew)
+background: Final = Background()
+os.register_at_fork(
+    before=background.pause, after_in_parent=background.resume, after_in_child=background.reset
+)
 
 THREADS: Final = 64
+# Seconds. The loop may be waiting for a lock of the thread that forks, or the reverse.
+FORK_PAUSE_MAX: Final = 1

@@ -21,6 +21,7 @@ from libring._errors import RingError, RingForked, error_of
 from libring._fields import Fields
 from libring._ring import ffi, lib
 from libring._streams import End
+from libring._subjects import describe
 from libring._values import Op
 
 Answer: TypeAlias = tuple[int, int, int, bytes, Fields | None]
@@ -87,7 +88,10 @@ class Inbox:
     def drain(self) -> list[Told]:
         """The events that wait, a batch at most; `is_drained` says whether those were all."""
         events = self._events
-        count = max(0, lib.ring_cq_drain(self.queue, events.array, events.most))
+        count = lib.ring_cq_drain(self.queue, events.array, events.most)
+        if count == lib.RING_FORKED:
+            raise error_of(count, FORKED)
+        count = max(0, count)
         self.is_drained = count < events.most
         headers = events.bytes[: count * EVENT.size]
         try:
@@ -183,10 +187,12 @@ class Core:
         loop.add_reader(self.fd, self.drain)
         cores.add(self)
 
-    def begin(self, split: int = 0) -> tuple[int, Any, Future[Answer]]:
+    def begin(self, split: int = 0) -> tuple[int, Any, Any]:
         """A tag, the queue and the future for an operation that is to be submitted."""
         loop = self.loop
-        if loop is None or get_running_loop() is not loop:
+        if loop is None:
+            return NOBODY, self.queue, None  # submitting fails, and that error names the call
+        if get_running_loop() is not loop:
             raise self.misplaced()
         tag = next(self.tags) + split
         future: Future[Answer] = loop.create_future()
@@ -219,13 +225,13 @@ class Core:
 
     def feed(self, op: Op) -> Feed:
         """Begins a scan or a watch."""
-        if self.loop is None or get_running_loop() is not self.loop:
+        if self.loop is not None and get_running_loop() is not self.loop:
             raise self.misplaced()
         return Feed(self.node, op)
 
     def listen(self, op: Op, listener: Callable[[Told], None]) -> int:
         """Begins an operation that many events tell; its end is the last. Returns its id."""
-        if self.loop is None or get_running_loop() is not self.loop:
+        if self.loop is not None and get_running_loop() is not self.loop:
             raise self.misplaced()
         op.c.tag = tag = next(self.tags) + SPLIT
         self.listeners[tag] = listener
@@ -292,7 +298,7 @@ class Core:
     def misplaced(self) -> RingError | RuntimeError:
         if self.loop is None:
             return RingForked(FORKED, code=lib.RING_FORKED)
-        return RuntimeError("the node belongs to another event loop; threads use libring.sync")
+        return RuntimeError(OTHER_LOOP)
 
     def new_future(self) -> Future[None]:
         if self.loop is None:
@@ -358,7 +364,9 @@ def refusal(node: Any, id: int, op: Op | None) -> RingError:
         lib.py_call(node, op.c, out, error)
         lib.ring_events_release(out, 1)
         text = ffi.string(error.text)
-    return error_of(status, text)
+    if text or op is None:
+        return error_of(status, text or CAUSES.get(status, ""))
+    return error_of(status, f"{describe(op)}: {CAUSES.get(status) or error_of(status)}")
 
 
 async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callable[[T], None]) -> T:
@@ -389,8 +397,7 @@ def forget_parents() -> None:
     """In a child of fork(): nodes are the parent's, whose threads are not here."""
     for core in list(cores):
         core.loop = None
-        # Its lock may be held by a thread that is not here.
-        lib.py_node_init(core.node)
+        lib.py_node_forked(core.node)
 
 
 cores: Final[weakref.WeakSet[Core]] = weakref.WeakSet()
@@ -406,6 +413,15 @@ REFUSED: Final = 2**64 - 4096
 DONE: Final = lib.RING_EV_DONE
 STREAM_KINDS: Final = frozenset([lib.RING_EV_BODY, lib.RING_EV_WRITABLE])
 FORKED: Final = "the node was opened before fork(): open another one in this process"
+CAUSES: Final = {
+    lib.RING_FORKED: FORKED,
+    lib.RING_CLOSED: "the node is closed; it did not happen",
+    lib.RING_AGAIN: "too many calls are under way; it did not happen, try again later",
+}
+OTHER_LOOP: Final = (
+    "the node belongs to another event loop: open one on this loop, or use libring.sync in threads;"
+    " with pytest-asyncio, give the fixture and its tests the same `loop_scope`"
+)
 # A ring_event_t: tag, id, kind, status, a, b, where its data is and how long, owner.
 EVENT: Final = struct.Struct("@QQIiQQPNP")
 unpack: Final = EVENT.iter_unpack

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import warnings
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -82,7 +83,9 @@ class LeaseState:
 
 
 class Lease:
-    """A permit, a lock or a leadership that this node holds and renews. Dropped, it is given back.
+    """A permit, a lock or a leadership that this node holds and renews.
+
+    A lease that is dropped while it is held is released, with a `RuntimeWarning`.
 
     `async with lease:` runs a block under it. When the lease is lost the block's task is cancelled,
     and the block ends with `LeaseLost`.
@@ -128,7 +131,8 @@ class Lease:
 
     async def lost(self) -> None:
         """Waits until the lease is lost, a moment before others can have it; or is given back."""
-        await self._state.ended.wait()
+        if self._state.core.loop is not None:  # a child of fork() holds nothing
+            await self._state.ended.wait()
 
     async def release(self) -> bool:
         """Gives it back; returns when the next holder can have it. False: it was over before."""
@@ -141,7 +145,8 @@ class Lease:
         """A block is to run under it."""
         if not self.is_held:
             self._state.give_back()
-            raise LeaseLost("the lease was over before the block began", code=lib.RING_NOT_HELD)
+            text = f'the lease of "{self.name}" was over before the block began'
+            raise LeaseLost(text, code=lib.RING_NOT_HELD)
 
     async def end(self, error: BaseException | None) -> None:
         """A block that ran under it has ended, perhaps with an error."""
@@ -152,7 +157,8 @@ class Lease:
             with suppress(RingError):  # what the block did counts, and the lease ends by itself
                 is_lost = not await self.release()
         if is_lost and error is None:
-            raise LeaseLost("the lease was lost before the block had ended", code=lib.RING_NOT_HELD)
+            text = f'the lease of "{self.name}" was lost before the block had ended'
+            raise LeaseLost(text, code=lib.RING_NOT_HELD)
 
     async def __aenter__(self) -> Lease:
         task = asyncio.current_task()
@@ -173,7 +179,14 @@ class Lease:
         await self.end(error)
 
     def __del__(self) -> None:
+        was_held = not self._state.is_over and self.is_held
         self._state.give_back()
+        if was_held:
+            text = (
+                f'the lease of "{self.name}" was dropped while it was held, and is now released:'
+                " use `with`, or keep the lease in a variable and call its release()"
+            )
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
 
 
 class Entered(Generic[T]):

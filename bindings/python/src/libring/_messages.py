@@ -175,7 +175,11 @@ class Request(Message):
         """
         opened = {name: to_ways(ways) for name, ways in (streams or {}).items()}
         chunks: AsyncIterable[Data] | None = None
-        if isinstance(body, AsyncIterable):
+        if isinstance(body, AsyncIterable) and self.one_way:
+            async for _ in body:  # no stream would drive it, and it may be the handler itself
+                pass
+            body = None
+        elif isinstance(body, AsyncIterable):
             chunks, body = body, None
             opened[BODY] = lib.RING_DOWN
         view = to_body(body)

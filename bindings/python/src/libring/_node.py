@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import json
 import struct
-import warnings
-import weakref
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, Unpack, overload
 
 from libring._backups import BackupSummary, backup_job
-from libring._core import Answer, Core, Told, in_thread, new_error
+from libring._core import CAUSES, Answer, Core, Told, in_thread, new_error
 from libring._errors import InvalidArgument, error_of
 from libring._events import Events, News
+from libring._exit import unwatch, watch
 from libring._handlers import Handler, Handlers, Pattern
 from libring._jobs import OnProgress, Path
 from libring._messages import Response, to_ways
@@ -25,9 +25,21 @@ from libring._requests import PendingRequest, ask, new_request, start
 from libring._ring import ffi, lib
 from libring._semaphores import Election, Lock, Semaphore, SemaphoreInfo, to_info
 from libring._streams import wake
+from libring._subjects import describe
 from libring._topics import Topics
 from libring._transactions import Transaction, check_work, transact
-from libring._values import Body, Data, Json, Op, to_count, to_known, to_nanos, to_text, to_view
+from libring._values import (
+    Body,
+    Data,
+    Duration,
+    Json,
+    Op,
+    to_count,
+    to_known,
+    to_nanos,
+    to_text,
+    to_view,
+)
 
 H = TypeVar("H", bound=Handler)
 T = TypeVar("T")
@@ -109,7 +121,7 @@ class Node(Topics):
         self._handlers = Handlers(core)
         self._closing: asyncio.Task[None] | None = None
         self._id = self._ask(Op(lib.RING_OP_MEMBERS))[0]
-        self._finalizer = weakref.finalize(self, forget, core, name)
+        watch(self, core, name)
 
     def __repr__(self) -> str:
         return f"<libring.Node {self.name!r}>"
@@ -122,7 +134,7 @@ class Node(Topics):
 
     # Its life
 
-    async def close(self, *, timeout: float | None = None) -> None:
+    async def close(self, *, timeout: Duration | None = None) -> None:
         """Closes the node; it can be opened again later.
 
         Requests that came here are answered first, and operations under way end, for `timeout`
@@ -158,10 +170,11 @@ class Node(Topics):
 
     async def _free(self) -> None:
         core = self.core
-        self._finalizer.detach()
+        unwatch(core)
         assert core.loop is not None
         try:
-            await in_thread(core.loop, lambda: lib.py_node_free(core.node), lambda _: None)
+            with suppress(RuntimeError):  # Python 3.12 starts no thread in an exit handler
+                await in_thread(core.loop, lambda: lib.py_node_free(core.node), lambda _: None)
         finally:
             lib.py_node_free(core.node)
             core.release()
@@ -186,7 +199,7 @@ class Node(Topics):
                 return
             if event.kind == "stays":
                 raise InvalidArgument(event.text, code=lib.RING_INVALID)
-        raise error_of(lib.RING_CLOSED, "the node was closed before it had left")
+        raise error_of(lib.RING_CLOSED, "leave: the node was closed before it had left")
 
     async def tell_to_leave(self, member: int, *, force: bool = False) -> dict[str, Any]:
         """Tells a member to leave; returns its status, as soon as it knows.
@@ -198,11 +211,11 @@ class Node(Topics):
         op.c.target = to_count(member, "member", least=1)
         return to_object(await self._perform(op))
 
-    async def replication(self, *, timeout: float | None = None) -> int:
+    async def replication(self, *, timeout: Duration | None = None) -> int:
         """Asks the cluster how many replicas each shard is to have."""
         return (await self._perform(Op(lib.RING_OP_REPLICATION, timeout=to_nanos(timeout))))[1]
 
-    async def set_replication(self, replicas: int, *, timeout: float | None = None) -> None:
+    async def set_replication(self, replicas: int, *, timeout: Duration | None = None) -> None:
         """Sets how many replicas each shard is to have, 1 to 9. They move afterwards."""
         op = Op(lib.RING_OP_SET_REPLICATION, timeout=to_nanos(timeout))
         op.c.limit = to_count(replicas, "replicas", least=1)
@@ -224,7 +237,7 @@ class Node(Topics):
         return [Member(**to_known(Member, member)) for member in json.loads(data)]
 
     async def status(
-        self, member: int | None = None, *, timeout: float | None = None
+        self, member: int | None = None, *, timeout: Duration | None = None
     ) -> dict[str, Any]:
         """What a member says of itself; by default this one."""
         op = Op(lib.RING_OP_STATUS, timeout=to_nanos(timeout))
@@ -291,8 +304,8 @@ class Node(Topics):
         name: str,
         permits: int | None = None,
         *,
-        lease: float | None = None,
-        wait: float | None = None,
+        lease: Duration | None = None,
+        wait: Duration | None = None,
     ) -> Semaphore:
         """A semaphore by its name. With `permits` it is made at its first use.
 
@@ -302,12 +315,14 @@ class Node(Topics):
         """
         return Semaphore(self, self.core, name, permits, lease, wait)
 
-    def lock(self, name: str, *, lease: float | None = None, wait: float | None = None) -> Lock:
+    def lock(
+        self, name: str, *, lease: Duration | None = None, wait: Duration | None = None
+    ) -> Lock:
         """A read/write lock by its name. Name and times are as with `semaphore`."""
         return Lock(self, self.core, name, lease, wait)
 
     def election(
-        self, name: str, *, lease: float | None = None, wait: float | None = None
+        self, name: str, *, lease: Duration | None = None, wait: Duration | None = None
     ) -> Election:
         """An election by its name. It waits until it leads, unless `wait` is given."""
         return Election(self, self.core, name, lease, wait)
@@ -319,7 +334,7 @@ class Node(Topics):
 
     # Transactions
 
-    def transaction(self, *, timeout: float | None = None) -> Transaction:
+    def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """Begins a transaction: `async with node.transaction() as t:`. It is tried once.
 
         `timeout` is for each read and for the commit.
@@ -327,7 +342,7 @@ class Node(Topics):
         return Transaction(self, self.core, timeout)
 
     async def transact(
-        self, work: Callable[[Transaction], Awaitable[T]], *, timeout: float | None = None
+        self, work: Callable[[Transaction], Awaitable[T]], *, timeout: Duration | None = None
     ) -> T:
         """Runs `work` in a transaction, commits it, and returns what `work` returned.
 
@@ -351,7 +366,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
         once: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Response:
         """Has a request handled by the owner of a key.
 
@@ -371,7 +386,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
         once: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Response:
         """Has a request handled by a member, which may be this one."""
         to = to_count(member, "member", least=1)
@@ -399,7 +414,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
         streams: Mapping[str, str] | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> PendingRequest:
         """As `request`, and returns at once: to use its streams while it is handled.
 
@@ -452,13 +467,12 @@ class Node(Topics):
     def _ask(self, op: Op) -> tuple[int, bytes]:
         """What the node knows by itself: nobody waits."""
         core = self.core
-        if core.loop is None:
-            raise core.misplaced()
         out, error = ffi.new("ring_event_t *"), new_error()
         status = lib.py_call(core.node, op.c, out, error)
         try:
             if status:
-                raise error_of(status, ffi.string(error.text))
+                text = ffi.string(error.text)
+                raise error_of(status, text or f"{describe(op)}: {CAUSES.get(status)}")
             return out.a, ffi.buffer(out.data.ptr, out.data.len)[:] if out.data.len else b""
         finally:
             lib.ring_events_release(out, 1)
@@ -552,14 +566,6 @@ def slot(key: Data) -> int:
     """The slot of a key, 0 to 65,535, the same on every member and in every language."""
     view = ffi.from_buffer("uint8_t[]", to_view(key, "key"))
     return lib.ring_slot({"ptr": view, "len": len(view)})
-
-
-def forget(core: Core, name: str) -> None:
-    """Ends a node that nobody closed."""
-    if core.loop is None:
-        return
-    warnings.warn(f"the node {name!r} was not closed", ResourceWarning, stacklevel=2)
-    core.stop()
 
 
 ID: Final = struct.Struct("=Q")

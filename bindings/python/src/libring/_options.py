@@ -6,13 +6,14 @@ import logging
 import os
 import socket
 import struct
+import warnings
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias, TypedDict
 
 from libring._errors import InvalidArgument
 from libring._ring import ffi, lib
-from libring._values import Data, to_count, to_nanos, to_text, to_view
+from libring._values import Data, Duration, to_count, to_nanos, to_text, to_view
 
 Log: TypeAlias = logging.Logger | Callable[[int, str], object]
 """A logger, or a function of the level (as `logging` numbers it) and the line."""
@@ -61,17 +62,17 @@ class Options(TypedDict, total=False):
     """Replicas of each shard of a new cluster. Default: 3."""
     max_inflight: int
     """Most operations under way; one more is `RingBusy`. Default: 65,536."""
-    timeout: float
+    timeout: Duration
     """How long a call may take that does not say. Default: 10."""
-    open_timeout: float
+    open_timeout: Duration
     """How long opening may take. Default: as long as it takes; for a client `timeout`."""
-    replace_after: float
+    replace_after: Duration
     """What a member holds moves elsewhere when it was away for this long. Default: 300."""
-    probe_interval: float
+    probe_interval: Duration
     """Gossip: time between two probes of a member. Default: 1."""
-    probe_timeout: float
+    probe_timeout: Duration
     """Gossip: a probe without an answer makes a suspect. Default: 3/4 of `probe_interval`."""
-    sync_interval: float
+    sync_interval: Duration
     """Gossip: time between two comparisons of all that two members know. Default: 30."""
     suspicion_min: int
     """Gossip: probe intervals in which a suspect has to answer. Default: 5."""
@@ -133,6 +134,9 @@ class NodeOptions:
             raise InvalidArgument(
                 "data: a member in memory has no directory", code=lib.RING_INVALID
             )
+        if self._given.get("client") and "data" in self._given:
+            text = "data: it has no effect, because a client stores nothing"
+            warnings.warn(text, RuntimeWarning, stacklevel=5)
         if not self._given.get("memory") and not self._given.get("client"):
             self._path("data", self.c.data_dir, "ring-data")
         if "keys" in self._given:

@@ -13,7 +13,8 @@ from libring._errors import Compacted, Interrupted, error_of
 from libring._jobs import OnProgress, Path
 from libring._requests import ask
 from libring._ring import lib
-from libring._values import Body, Data, Op, to_count, to_nanos, to_text, to_view
+from libring._subjects import describe
+from libring._values import Body, Data, Duration, Op, to_count, to_nanos, to_text, to_view
 
 if TYPE_CHECKING:
     from libring._messages import Response
@@ -96,7 +97,7 @@ class Partition:
         return f"<libring.Partition {self.name!r}>"
 
     def _op(
-        self, code: int, flags: int, key: Data, value: Data, timeout: float | None
+        self, code: int, flags: int, key: Data, value: Data, timeout: Duration | None
     ) -> Awaitable[Answer]:
         """Begins an operation on a key."""
         if type(key) is not bytes:
@@ -117,12 +118,12 @@ class Partition:
             raise calls.refused(tag, id, op)
         return calls.end(tag, pending, id)
 
-    def _new(self, code: int, flags: int, timeout: float | None) -> Op:
+    def _new(self, code: int, flags: int, timeout: Duration | None) -> Op:
         op = Op(code, flags, to_nanos(timeout))
         op.view(op.c.partition, self._name)
         return op
 
-    async def get(self, key: Data, *, timeout: float | None = None) -> Value | None:
+    async def get(self, key: Data, *, timeout: Duration | None = None) -> Value | None:
         """The value of a key, with its revision; None if there is no such key."""
         status, revision, _, value, _ = await self._op(lib_get, 0, key, b"", timeout)
         if status:
@@ -131,7 +132,7 @@ class Partition:
             raise error_of(status, value)
         return Value(value, revision)
 
-    async def get_local(self, key: Data, *, timeout: float | None = None) -> Local:
+    async def get_local(self, key: Data, *, timeout: Duration | None = None) -> Local:
         """As `get`, from any replica, this member's own first.
 
         It needs no majority, may be stale, and says how stale.
@@ -147,9 +148,9 @@ class Partition:
         key: Data,
         value: Data,
         *,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         while_up: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Sets a key; returns the revision of the change.
 
@@ -173,7 +174,7 @@ class Partition:
             raise error_of(status, text)
         return revision
 
-    async def delete(self, key: Data, *, timeout: float | None = None) -> bool:
+    async def delete(self, key: Data, *, timeout: Duration | None = None) -> bool:
         """Removes a key; returns whether it existed."""
         status, _, existed, text, _ = await self._op(lib.RING_OP_DELETE, 0, key, b"", timeout)
         if status:
@@ -187,7 +188,7 @@ class Partition:
         *,
         revision: int | None = None,
         expect: Data | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Compared:
         """Sets a key if it has this `revision`, or the value `expect`.
 
@@ -215,7 +216,7 @@ class Partition:
         self,
         changes: Changes,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Makes several changes at one revision: all or none. Returns the revision.
 
@@ -237,7 +238,7 @@ class Partition:
         reverse: bool = False,
         limit: int | None = None,
         local: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Scan:
         """Reads a range of keys from one consistent state: `async for item in ...scan():`.
 
@@ -257,7 +258,7 @@ class Partition:
         start: Data = b"",
         end: Data = b"",
         after: int | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Watch:
         """Tells what changes in a range of keys: `async for change in ...watch():`.
 
@@ -271,7 +272,7 @@ class Partition:
         return Watch(self._calls, op, self)
 
     def _range(
-        self, code: int, prefix: Data | None, start: Data, end: Data, timeout: float | None
+        self, code: int, prefix: Data | None, start: Data, end: Data, timeout: Duration | None
     ) -> Op:
         op = self._new(code, 0, timeout)
         first, last = to_view(start, "start"), to_view(end, "end")
@@ -284,7 +285,7 @@ class Partition:
         op.view(op.c.value, last)
         return op
 
-    async def info(self, *, timeout: float | None = None) -> Info:
+    async def info(self, *, timeout: Duration | None = None) -> Info:
         """Numbers about the partition. Its keys are counted, which takes a while on a large one."""
         status, _, _, data, _ = await self._op(lib.RING_OP_INFO, 0, b"", b"", timeout)
         if status:
@@ -315,7 +316,7 @@ class Partition:
         *,
         headers: Mapping[str, Data] | None = None,
         once: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Response:
         """Has a request handled by the leader of the partition, beside its data."""
         core, to = self._node.core, self._name
@@ -385,7 +386,7 @@ class Scan(Pages):
                 continue
             self._end()
             if told.status == lib.RING_INTERRUPTED:
-                text = "the scan lost its snapshot: scan again from `key` on"
+                text = f"{describe(self._op)}: it lost its snapshot; scan again from `key` on"
                 raise Interrupted(text, code=told.status, key=told.data)
             if told.status:
                 raise error_of(told.status, told.data)
@@ -426,7 +427,7 @@ class Watch(Pages):
     def _failed(self, told: Told | None) -> Exception:
         self._end()
         if told is None:
-            return error_of(lib.RING_CANCELLED, "the watch was closed")
+            return error_of(lib.RING_CANCELLED, f"{describe(self._op)}: the watch was closed")
         if told.status == lib.RING_COMPACTED:
             return Compacted(told.data.decode(), code=told.status, first=told.b)
         return error_of(told.status, told.data)

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import suppress
 from typing import Any, Final
 
-from libring._errors import RingError
+from libring._errors import Cancelled, Fenced, NoProc, RingClosed, RingError
 from libring._handlers import logger
 from libring._logs import Batch
 from libring._procs import GIVE_BACK_TIME, LONG_WAIT, PASSING, Claim, Link, Proc, on_claim
@@ -71,22 +71,30 @@ class Processor:
 
     async def stop(self) -> None:
         """Claims no more logs, and waits for the runs under way. Its procs stay."""
+        self._must_be_here()
         self._stop_claiming()
         await self.ended()
 
     async def ended(self) -> RingError | None:
         """Waits until it has stopped. Returns the reason if it did so by itself."""
+        self._must_be_here()
         if self._loops:
             await asyncio.wait(list(self._loops))
         return self._error
 
     def abandon(self) -> None:
         """Stops at once: runs under way are cancelled, and their logs are given back."""
+        self._must_be_here()
         self._stop.set()
         for loop, claim in self._loops.items():
             loop.cancel()
             if claim is not None:
                 self._give_back(claim)
+
+    def _must_be_here(self) -> None:
+        """In a child of fork() its tasks never run."""
+        if (core := self._link.node.core).loop is None:
+            raise core.misplaced()
 
     def _give_back(self, claim: Claim) -> None:
         self._link.tell(on_claim(lib.RING_OP_GIVE_BACK, claim.token, GIVE_BACK_TIME))
@@ -146,6 +154,12 @@ class Processor:
             patience = asyncio.get_running_loop().call_later(left * 0.75, self._give_back, claim)
         try:
             await self._insist(lambda: claim.ack_commit(logs))
+        except (Fenced, NoProc, RingClosed, Cancelled, *PASSING) as error:
+            # The handler has succeeded, so this is not reported or counted as its failure.
+            text = "the processor of %s could not ack %s, which may be handled again: %s"
+            logger.warning(text, claim.proc, claim.logs[0].id, error)
+            if isinstance(error, PASSING):
+                self._give_back(claim)
         finally:
             if patience is not None:
                 patience.cancel()

@@ -5,32 +5,19 @@ from __future__ import annotations
 import json
 import struct
 import time
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypedDict
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from libring._core import NOBODY, Answer, Calls
-from libring._errors import Locked, OutcomeUnknown, RingBusy, RingTimeout, error_of
-from libring._logs import Log, LogId, NewLogs, Position, to_ids, to_pairs, to_position, to_token
+from libring._errors import Locked, NotFound, OutcomeUnknown, RingBusy, RingTimeout, error_of
+from libring._logs import Log, LogId, NewLogs, to_ids, to_pairs, to_token
+from libring._proc_options import ProcOptions, is_same, merge, to_fields, warn_of_offset
 from libring._ring import lib
-from libring._values import Op, ProcFields, to_count, to_nanos, to_text
+from libring._values import Duration, Op, ProcFields, to_count, to_nanos, to_nanos_or_zero, to_text
 
 if TYPE_CHECKING:
     from libring._node import Node
-
-
-class ProcOptions(TypedDict, total=False):
-    """How a proc is made."""
-
-    offset: Position
-    """">": at the first log, the default. "$>": at the next commit. A position: after it."""
-    max_reclaims: int
-    """After how many failed claims in a row `on_max_reclaims` applies. Default: 10."""
-    reclaim_timeout: float | None
-    """Seconds after which a claim fails by itself, 0.1 or more; None: never. Default: 10."""
-    on_max_reclaims: Literal["disable", "continue"] | None
-    """Default: "disable"; of a subscription "continue"."""
-    dead_letter: str | None
-    """In place of `on_max_reclaims`: a log that always fails moves to this topic."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,14 +84,19 @@ class Link(NamedTuple):
         return to_ids((await self.perform(op))[3])
 
     async def claim(
-        self, procs: list[Proc], flags: int, count: int, wait: float, timeout: float | None
+        self, procs: list[Proc], flags: int, count: int, wait: Duration, timeout: Duration | None
     ) -> Claim | None:
         op = new_op(lib.RING_OP_CLAIM, timeout)
         op.procs([proc._fields for proc in procs])
         op.c.more_flags = flags
         op.c.limit = to_count(count, "count", least=1)
-        op.c.wait_ns = 0 if wait == 0 else to_nanos(wait, "wait")
+        op.c.wait_ns = to_nanos_or_zero(wait, "wait")
+        for proc in procs:
+            if proc._unapplied:
+                await proc._apply(timeout)
         status, reclaims, left, data, _ = await self.obtain(op)
+        if len(procs) == 1:  # if it was missing, the claim has created it with its options
+            procs[0]._unapplied = False
         return None if status else Claim(self, reclaims, left, data)
 
 
@@ -114,45 +106,72 @@ class Proc:
     def __init__(self, link: Link, topic: str, name: str, options: ProcOptions | None) -> None:
         self._link = link
         self._fields = to_fields(to_text(topic, "topic"), to_text(name, "name"), options)
+        self._given = options or ProcOptions()
+        self._unapplied = bool(options)
         self.topic = topic
         self.name = name
 
     def __repr__(self) -> str:
         return f"<libring.Proc {self.name!r} of {self.topic!r}>"
 
-    async def create(self, *, timeout: float | None = None) -> None:
-        """Makes it now. One that exists keeps its place, and takes the other options."""
-        op = new_op(lib.RING_OP_PROC_CREATE, timeout)
-        op.procs([self._fields])
-        await self._link.perform(op)
+    async def create(self, *, timeout: Duration | None = None) -> None:
+        """Makes it now. One that exists keeps its place; all its other options are replaced."""
+        info = await self._find(timeout) if self._given.get("offset") else None
+        await self._create(self._fields, timeout)
+        if info is not None:
+            warn_of_offset(info, self._given)
 
     async def claim(
-        self, count: int = 1, *, wait: float = 0, timeout: float | None = None
+        self, count: int = 1, *, wait: Duration = 0, timeout: Duration | None = None
     ) -> Claim | None:
         """Claims up to `count` logs. It may be cancelled without loss.
 
-        None: for `wait` seconds there were no logs, or another claim was open.
+        None: for `wait` seconds there were no logs, or another claim was open. The first claim
+        applies the given options to a proc that exists, which keeps its others.
         """
         return await self._link.claim([self], 0, count, wait, timeout)
 
-    async def inspect(self, *, timeout: float | None = None) -> ProcInfo:
+    async def inspect(self, *, timeout: Duration | None = None) -> ProcInfo:
         """Its state."""
         answer = await self._link.perform(self._new(lib.RING_OP_PROC_INSPECT, timeout))
         return to_proc_info(json.loads(answer[3]))
 
-    async def disable(self, *, timeout: float | None = None) -> None:
+    async def disable(self, *, timeout: Duration | None = None) -> None:
         """It hands out no more logs. An open claim goes on."""
         await self._link.perform(self._new(lib.RING_OP_PROC_DISABLE, timeout))
 
-    async def resume(self, *, timeout: float | None = None) -> None:
+    async def resume(self, *, timeout: Duration | None = None) -> None:
         """It hands out logs again, and counts failures from 0."""
         await self._link.perform(self._new(lib.RING_OP_PROC_RESUME, timeout))
 
-    async def destroy(self, *, timeout: float | None = None) -> None:
+    async def destroy(self, *, timeout: Duration | None = None) -> None:
         """Removes it, ends its claim, and frees its name."""
         await self._link.perform(self._new(lib.RING_OP_PROC_DESTROY, timeout))
 
-    def _new(self, code: int, timeout: float | None) -> Op:
+    async def _find(self, timeout: Duration | None) -> ProcInfo | None:
+        with suppress(NotFound):
+            return await self.inspect(timeout=timeout)
+        return None
+
+    async def _apply(self, timeout: Duration | None) -> bool:
+        """Sets the given options of an existing proc, and keeps the rest. False: it is missing."""
+        info = await self._find(timeout)
+        if info is None:
+            return False
+        topic, name = self._fields.topic, self._fields.name
+        wanted = to_fields(topic, name, merge(info, self._given))
+        if not is_same(wanted, to_fields(topic, name, merge(info, {}))):
+            await self._create(wanted, timeout)
+        self._unapplied = False
+        warn_of_offset(info, self._given)
+        return True
+
+    async def _create(self, fields: ProcFields, timeout: Duration | None) -> None:
+        op = new_op(lib.RING_OP_PROC_CREATE, timeout)
+        op.procs([fields])
+        await self._link.perform(op)
+
+    def _new(self, code: int, timeout: Duration | None) -> Op:
         return new_op(code, timeout, self._fields.topic, self._fields.name)
 
 
@@ -183,54 +202,32 @@ class Claim:
         """How many seconds it lasts at least; None: it has no time-out."""
         return None if self._until is None else max(0.0, self._until - time.monotonic())
 
-    async def ack(self, *, timeout: float | None = None) -> None:
+    async def ack(self, *, timeout: Duration | None = None) -> None:
         """The logs are done. `Fenced`: the claim has ended. It is safe to ask again."""
         await self.ack_commit((), timeout=timeout)
 
-    async def ack_commit(self, logs: NewLogs, *, timeout: float | None = None) -> list[LogId]:
+    async def ack_commit(self, logs: NewLogs, *, timeout: Duration | None = None) -> list[LogId]:
         """Acks and commits in one step. If it was acked before, it adds nothing and has no ids."""
         return await self._link.commit(on_claim(lib.RING_OP_ACK, self.token, timeout), logs)
 
-    async def reclaim(self, *, timeout: float | None = None) -> None:
+    async def reclaim(self, *, timeout: Duration | None = None) -> None:
         """It has failed: its logs are handed out again."""
         await self._link.perform(on_claim(lib.RING_OP_RECLAIM, self.token, timeout))
 
-    async def give_back(self, *, timeout: float | None = None) -> None:
+    async def give_back(self, *, timeout: Duration | None = None) -> None:
         """As `reclaim`, for logs that nobody has tried: it counts as no failure."""
         await self._link.perform(on_claim(lib.RING_OP_GIVE_BACK, self.token, timeout))
 
 
-def new_op(code: int, timeout: float | None, topic: bytes = b"", key: bytes = b"") -> Op:
+def new_op(code: int, timeout: Duration | None, topic: bytes = b"", key: bytes = b"") -> Op:
     op = Op(code, timeout=to_nanos(timeout))
     op.view(op.c.partition, topic)
     op.view(op.c.key, key)
     return op
 
 
-def on_claim(code: int, token: str, timeout: float | None) -> Op:
+def on_claim(code: int, token: str, timeout: Duration | None) -> Op:
     return new_op(code, timeout, key=to_token(token))
-
-
-def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFields:
-    """Without options the proc must exist."""
-    if options is None:
-        return ProcFields(topic, name, flags=lib.RING_PROC_EXISTING)
-    if unknown := sorted(options.keys() - ProcOptions.__annotations__.keys()):
-        raise TypeError(f"{unknown[0]}: no such option of a proc")
-    then, dead_letter = options.get("on_max_reclaims"), options.get("dead_letter")
-    if then not in (None, "disable", "continue"):
-        raise ValueError(f'on_max_reclaims: "disable" or "continue" is wanted, not {then!r}')
-    if then and dead_letter is not None:
-        raise TypeError("dead_letter: it stands in place of `on_max_reclaims`")
-    return ProcFields(
-        topic,
-        name,
-        to_position(options.get("offset"), "offset"),
-        b"" if dead_letter is None else to_text(dead_letter, "dead_letter"),
-        lib.RING_PROC_CONTINUE if then == "continue" else 0,
-        to_count(options.get("max_reclaims", 10), "max_reclaims", 1, 2**32 - 1),
-        to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout") or -1,
-    )
 
 
 def to_proc_info(found: dict[str, Any]) -> ProcInfo:

@@ -12,7 +12,7 @@ from libring._errors import HandlerError, RingError, error_of
 from libring._messages import BODY, Response
 from libring._ring import lib
 from libring._streams import End, Stream
-from libring._values import Body, Data, Json, Op, to_body, to_nanos, to_text
+from libring._values import Body, Data, Duration, Json, Op, to_body, to_nanos, to_text
 
 
 def new_request(
@@ -22,7 +22,7 @@ def new_request(
     route: str,
     body: Data | Json,
     headers: Mapping[str, Data] | None,
-    timeout: float | None,
+    timeout: Duration | None,
 ) -> Op:
     """A request to `member`, to the leader of partition `to`, or to the owner of key `to`."""
     op = Op(lib.RING_OP_REQUEST, flags, to_nanos(timeout))
@@ -44,7 +44,7 @@ async def ask(
     body: Body,
     headers: Mapping[str, Data] | None,
     once: bool,
-    timeout: float | None,
+    timeout: Duration | None,
 ) -> Response:
     """Makes a request and waits for the response; with a stream as its body only on the loop."""
     flags |= lib.RING_STREAMS | (lib.RING_ONCE if once else 0)
@@ -75,7 +75,8 @@ def start(core: Core, op: Op, streams: Mapping[str, int]) -> PendingRequest:
     op.c.tag = tag
     id = lib.py_submit(core.node, queue, op.c)
     if id >= REFUSED:
-        raise core.refused(tag, id)
+        # `refused` repeats an invalid operation to get its text, and a repeat takes no streams.
+        raise core.refused(tag, id, None if id - 2**64 == lib.RING_INVALID else op)
     ends = {
         name: End(core, id + at, bool(ways & lib.RING_DOWN), bool(ways & lib.RING_UP))
         for at, (name, ways) in enumerate(streams.items(), 1)
@@ -100,6 +101,8 @@ class PendingRequest:
 
     async def response(self) -> Response:
         """Waits for the response. Streams that were not taken go over to it."""
+        if self._core.loop is None:
+            raise self._core.misplaced()
         answer = await self._core.end(self._tag, self._future, self._id)
         response = to_response(answer)
         response.adopt(self._ends)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import multiprocessing
+import multiprocessing.util
 import os
 import pickle
 import signal
@@ -14,14 +15,17 @@ import sys
 import threading
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from multiprocessing.process import BaseProcess
 from typing import Any, Final, TypeAlias
 
 from libring._core import in_thread
 from libring._logs import Batch, to_bodies
+from libring._results import collect, complete
 
 BatchHandler: TypeAlias = Callable[[Batch], object]
-"""Returns nothing, one body, or a list of bodies. It may be an `async def`."""
+"""Returns nothing, one body, or a list of bodies. It may be an `async def`, and may yield them."""
 
 
 class Runner:
@@ -40,8 +44,7 @@ class Runner:
                 output: object = self._handler(batch)
             else:
                 output = await on_thread(self._handler, batch)
-            if inspect.isawaitable(output):
-                output = await output
+            output = await complete(output)
         except SystemExit as error:  # as itself it would end the event loop
             raise RuntimeError("the handler has called exit()") from error
         return to_bodies(output) if self._has_output else []
@@ -51,7 +54,11 @@ class Runner:
 
 
 class ProcessRunner(Runner):
-    """Runs a handler in a process, which is replaced when it dies, hangs or has had its runs."""
+    """Runs a handler in a process, which is replaced when it dies, hangs or has had its runs.
+
+    The process leads a process group. A run that is cut off ends with all programs in that group,
+    which would otherwise work on the same logs as the next run.
+    """
 
     def __init__(self, handler: BatchHandler, has_output: bool, runs_max: int | None) -> None:
         try:
@@ -62,6 +69,8 @@ class ProcessRunner(Runner):
         self._runs_max = runs_max
         self._runs = 0
         self._child: tuple[BaseProcess, socket.socket] | None = None
+        self._is_running = False
+        self._at_exit: Callable[[], object] | None = None
 
     async def start(self) -> None:
         if self._child and self._child[0].is_alive() and self._runs != self._runs_max:
@@ -74,6 +83,8 @@ class ProcessRunner(Runner):
         with ours, theirs:
             process.start()
             self._child, self._runs = (process, ours.dup()), 0
+        # At exit `multiprocessing` sends SIGTERM, which the process ignores, and then waits for it.
+        self._at_exit = multiprocessing.util.Finalize(None, self._kill, exitpriority=0)
         self._child[1].setblocking(False)
         if problem := await self._ask(self._setup):
             self.close()
@@ -82,17 +93,29 @@ class ProcessRunner(Runner):
     async def run(self, batch: Batch) -> list[bytes]:
         await self.start()  # it may have died while it was idle
         self._runs += 1
-        answer: list[bytes] | str = await self._ask(frame(batch))
+        self._is_running = True
+        try:
+            answer: list[bytes] | str = await self._ask(frame(batch))
+        finally:
+            self._is_running = False
         if isinstance(answer, str):
             raise RuntimeError(f"the handler has failed in its process:\n{answer}")
         return answer
 
     def close(self) -> None:
-        if self._child is not None:
+        if self._child is not None and self._at_exit is not None:
+            self._at_exit()  # kills the process, and unregisters itself
             (process, channel), self._child = self._child, None
-            process.kill()
             process.join(REAP_TIME)
             channel.close()
+
+    def _kill(self) -> None:
+        if self._child is not None:
+            process = self._child[0]
+            if self._is_running and process.pid is not None:
+                with suppress(ProcessLookupError, PermissionError):
+                    os.killpg(process.pid, signal.SIGKILL)
+            process.kill()
 
     async def _ask(self, message: bytes) -> Any:
         assert self._child is not None
@@ -114,7 +137,7 @@ async def on_thread(handler: BatchHandler, batch: Batch) -> object:
 
     def work() -> tuple[object, BaseException | None]:
         try:
-            return handler(batch), None
+            return collect(handler(batch)), None
         except BaseException as error:
             return None, error
 
@@ -141,8 +164,10 @@ def frame(message: object) -> bytes:
 
 def serve(channel: socket.socket) -> None:
     """The handler's process. It gets the handler, then batches; a failure is answered as text."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent
-    threading.Thread(target=end_with_parent, daemon=True).start()
+    os.setsid()  # a mere process group would be stopped when it uses the terminal
+    leave_signals_to_parent()
+    running = threading.Event()
+    threading.Thread(target=end_with_parent, args=(running,), daemon=True).start()
     channel.setblocking(True)
     channel.set_inheritable(False)
     handler, has_output = None, False
@@ -154,22 +179,40 @@ def serve(channel: socket.socket) -> None:
                 if handler is None:
                     handler, has_output = message
                 else:
-                    output = handler(message)
-                    output = loop.run(output) if inspect.iscoroutine(output) else output
+                    running.set()
+                    output = loop.run(complete(collect(handler(message))))
                     answer = to_bodies(output) if has_output else []
             except Exception:
                 answer = traceback.format_exc()
+            running.clear()
             print(end="", flush=True)  # the process may be killed after its answer
             print(end="", flush=True, file=sys.stderr)
             channel.sendall(frame(answer))
 
 
-def end_with_parent() -> None:
+def leave_signals_to_parent() -> None:
+    """A supervisor signals all processes of a service. The parent decides when a run ends."""
+    for number, usual in STOP_SIGNALS.items():
+        # Not SIG_IGN: the handler's programs would inherit that, and could not be terminated.
+        signal.signal(number, lambda *_: None)
+        signal.siginterrupt(number, False)
+        os.register_at_fork(after_in_child=partial(signal.signal, number, usual))
+
+
+def end_with_parent(running: threading.Event) -> None:
     if parent := multiprocessing.parent_process():
-        parent.join()
+        # The pipe that `join` waits on stays open while a fork of the parent lives.
+        while os.getppid() == parent.pid and parent.is_alive():
+            parent.join(1)
+        if running.is_set():
+            os.killpg(0, signal.SIGKILL)
         os._exit(1)
 
 
+STOP_SIGNALS: Final[dict[int, Any]] = {
+    signal.SIGINT: signal.default_int_handler,
+    signal.SIGTERM: signal.SIG_DFL,
+}
 SIZE: Final = struct.Struct("=Q")
 # Seconds to wait for a killed process. `multiprocessing` collects a slower one later.
 REAP_TIME: Final = 0.05

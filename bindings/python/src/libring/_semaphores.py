@@ -13,7 +13,7 @@ from libring._errors import NotFound, Taken, error_of
 from libring._leases import Entered, Lease, LeaseState
 from libring._partition import Pages
 from libring._ring import lib
-from libring._values import Data, Op, to_count, to_nanos, to_text, to_view
+from libring._values import Data, Duration, Op, to_count, to_nanos, to_text, to_view
 
 if TYPE_CHECKING:
     from libring._node import Node
@@ -64,7 +64,7 @@ class Place:
     """What semaphores, locks and elections have in common: a name, and times."""
 
     def __init__(
-        self, node: Node, calls: Calls, name: str, lease: float | None, wait: float | None
+        self, node: Node, calls: Calls, name: str, lease: Duration | None, wait: Duration | None
     ) -> None:
         self._node = node
         self._calls = calls
@@ -104,7 +104,7 @@ class Claim(Place):
     _value: Data = b""
 
     def __init__(
-        self, node: Node, calls: Calls, name: str, lease: float | None, wait: float | None
+        self, node: Node, calls: Calls, name: str, lease: Duration | None, wait: Duration | None
     ) -> None:
         super().__init__(node, calls, name, lease, wait)
         self._entered: Entered[Lease] = Entered()
@@ -129,7 +129,9 @@ class Claim(Place):
         status, token, _, text, _ = answer
         if status:
             state.forget()
-            raise error_of(lib.RING_CLOSED) if state.is_lost else error_of(status, text)
+            if state.is_lost:
+                raise error_of(lib.RING_CLOSED, f'acquire of "{self.name}": the node is closed')
+            raise error_of(status, text)
         state.token = token
         return Lease(self._node, self._calls, state)
 
@@ -166,8 +168,8 @@ class Semaphore(Claim):
         calls: Calls,
         name: str,
         permits: int | None,
-        lease: float | None,
-        wait: float | None,
+        lease: Duration | None,
+        wait: Duration | None,
     ) -> None:
         super().__init__(node, calls, name, lease, wait)
         if permits is not None:
@@ -249,7 +251,7 @@ class Election(Place):
     """An election: at most one of those that stand leads, and everybody can see which."""
 
     def __init__(
-        self, node: Node, calls: Calls, name: str, lease: float | None, wait: float | None
+        self, node: Node, calls: Calls, name: str, lease: Duration | None, wait: Duration | None
     ) -> None:
         super().__init__(node, calls, name, lease, wait)
         self._candidacy = Candidacy(node, calls, name, lease, wait)

@@ -7,15 +7,14 @@ from contextlib import suppress
 from typing import Any
 
 from libring._errors import NoProc, RingError, RingTimeout, error_of
+from libring._proc_options import ProcOptions, to_fields
 from libring._procs import (
     GIVE_BACK_TIME,
     LONG_WAIT,
     Claim,
     Link,
     Proc,
-    ProcOptions,
     new_op,
-    to_fields,
 )
 from libring._ring import lib
 from libring._values import to_count
@@ -43,7 +42,8 @@ class Subscription:
     def proc(self) -> Proc:
         """Its proc, to inspect, disable or resume."""
         if self._proc is None:
-            raise error_of(lib.RING_MISUSE, "the subscription has not begun: await it")
+            text = f'the subscription to topic "{self._topic}" has not begun: await it'
+            raise error_of(lib.RING_MISUSE, text)
         return self._proc
 
     def __await__(self) -> Generator[Any, Any, Subscription]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 
 import libring
@@ -12,7 +13,9 @@ from libring._values import Data
 
 
 class Lease:
-    """A permit, a lock or a leadership that this node holds and renews. Dropped, it is given back.
+    """A permit, a lock or a leadership that this node holds and renews.
+
+    A lease that is dropped while it is held is released, with a `RuntimeWarning`.
 
     `with lease:` runs a block under it. A thread cannot be stopped when the lease is lost: ask
     `is_held` before what must not be done without it. The block's end is `LeaseLost` then.
@@ -51,18 +54,19 @@ class Lease:
 
     def lost(self) -> None:
         """Waits until the lease is lost, a moment before others can have it; or is given back."""
-        background.run(self._lease.lost())
+        background.finish(self._lease.lost())
 
     def release(self) -> bool:
         """Gives it back; returns when the next holder can have it. False: it was over before."""
-        return now(self._lease.release())
+        return not sys.is_finalizing() and now(self._lease.release())
 
     def __enter__(self) -> Lease:
         self._lease.begin()
         return self
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
-        now(self._lease.end(error))
+        if not sys.is_finalizing():
+            now(self._lease.end(error))
 
 
 class Blocks:

@@ -10,6 +10,7 @@ import libring
 from libring import _topics
 from libring._blocking import Blocking, background, now, step
 from libring._procs import Link
+from libring._values import Duration
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -143,11 +144,11 @@ class Processor:
         return self
 
     def __exit__(self, error: object, *_: object) -> None:
-        background.run(self._inner.__aexit__(error))
+        background.finish(self._inner.__aexit__(error))
 
     def stop(self) -> None:
         """Claims no more logs, and waits for the runs under way. Its procs stay."""
-        background.run(self._inner.stop())
+        background.finish(self._inner.stop())
 
     def ended(self) -> libring.RingError | None:
         """Waits until it has stopped. Returns the reason if it did so by itself."""
@@ -207,7 +208,7 @@ class Topics:
     wait_for_procs = waiting(Linked.wait_for_procs)
     processor = wrapping(Linked.processor, Processor)
 
-    def find_proc(self, name: str, *, timeout: float | None = None) -> Proc:
+    def find_proc(self, name: str, *, timeout: Duration | None = None) -> Proc:
         """The proc with this name, of whichever topic."""
         return Proc(now(self._inner.find_proc(name, timeout=timeout)))
 
@@ -216,8 +217,8 @@ class Topics:
         procs: Iterable[Proc],
         count: int = 1,
         *,
-        wait: float = 0,
-        timeout: float | None = None,
+        wait: Duration = 0,
+        timeout: Duration | None = None,
     ) -> Claim | None:
         """As `Proc.claim`, from any of these procs. Those that have logs take turns."""
         inner = [proc._inner if isinstance(proc, Proc) else proc for proc in procs]

@@ -12,7 +12,7 @@ from libring import _transactions
 from libring._blocking import Blocking, now
 from libring._logs import LogBody, LogId
 from libring._sync_semaphores import Lease
-from libring._values import Data
+from libring._values import Data, Duration
 
 T = TypeVar("T")
 
@@ -88,16 +88,17 @@ class Transaction:
 
 
 def transact(
-    node: libring.Node, calls: Blocking, work: Callable[[Transaction], T], timeout: float | None
+    node: libring.Node, calls: Blocking, work: Callable[[Transaction], T], timeout: Duration | None
 ) -> T:
     """Runs a function in a transaction and commits it, all on the caller's thread."""
     _transactions.check_work(work)
 
     async def run(transaction: libring.Transaction) -> T:
-        result = work(Transaction(transaction))
+        result = work(lent := Transaction(transaction))
         if inspect.iscoroutine(result):  # it has not run, and an empty transaction would commit
             result.close()
             raise TypeError("work: a plain function is wanted, not an `async def`")
+        _transactions.check_ended(result, lent)
         return result
 
     async def sleep(seconds: float) -> None:

@@ -12,13 +12,13 @@ from libring._core import Told
 from libring._errors import error_of
 from libring._logs import Log, LogBody, LogId, NewLogs, Position, to_log_body, to_position
 from libring._partition import Pages
+from libring._proc_options import ProcOptions
 from libring._processors import Processor, to_topics
 from libring._procs import (
     Claim,
     Link,
     Proc,
     ProcInfo,
-    ProcOptions,
     new_op,
     on_claim,
     to_proc_info,
@@ -27,7 +27,7 @@ from libring._procs import (
 from libring._ring import lib
 from libring._runners import BatchHandler, ProcessRunner, Runner
 from libring._subscriptions import Subscription
-from libring._values import Op, ProcFields, to_count, to_nanos, to_text
+from libring._values import Duration, Op, ProcFields, to_count, to_nanos, to_nanos_or_zero, to_text
 
 Exclusive: TypeAlias = bool | Literal["start", "end"]
 """Whether a range leaves out the logs at both of its ends, or at one."""
@@ -63,17 +63,17 @@ class Scope:
     def _link(self) -> Link:
         raise NotImplementedError
 
-    async def procs(self, *, timeout: float | None = None) -> list[ProcInfo]:
+    async def procs(self, *, timeout: Duration | None = None) -> list[ProcInfo]:
         """The procs and subscriptions, by topic and name."""
         return [to_proc_info(one) for one in await self._find(lib.RING_OP_PROCS, timeout)]
 
     async def gc(
         self,
         *,
-        age: float | None = None,
+        age: Duration | None = None,
         bytes: int | None = None,
         count: int | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Removes logs once, and says how many. Logs that a proc has yet to ack stay.
 
@@ -84,7 +84,7 @@ class Scope:
         op = limited(new_op(lib.RING_OP_GC, timeout, self._topic), age, bytes, count)
         return (await self._link().perform(op))[1]
 
-    async def _find(self, code: int, timeout: float | None, key: bytes = b"") -> Any:
+    async def _find(self, code: int, timeout: Duration | None, key: bytes = b"") -> Any:
         return json.loads((await self._link().perform(new_op(code, timeout, self._topic, key)))[3])
 
 
@@ -99,7 +99,7 @@ class Topic(Scope):
     def __repr__(self) -> str:
         return f"<libring.Topic {self.name!r}>"
 
-    async def commit(self, body: LogBody, *, timeout: float | None = None) -> LogId:
+    async def commit(self, body: LogBody, *, timeout: Duration | None = None) -> LogId:
         """Adds one log. Commits of one node to one topic keep the order in which they began."""
         op = new_op(lib.RING_OP_COMMIT, timeout, self._topic)
         op.view(op.c.value, to_log_body(body))
@@ -107,7 +107,7 @@ class Topic(Scope):
         return LogId(ms, seq)
 
     async def commit_all(
-        self, bodies: Iterable[LogBody], *, timeout: float | None = None
+        self, bodies: Iterable[LogBody], *, timeout: Duration | None = None
     ) -> list[LogId]:
         """Adds logs, all of them or none, with no other log between them."""
         if isinstance(bodies, (str, bytes, bytearray, memoryview, Mapping)):
@@ -122,7 +122,7 @@ class Topic(Scope):
         *,
         limit: int | None = None,
         exclusive: Exclusive = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Logs:
         """The logs between two places, the oldest first."""
         if exclusive not in SKIPS:
@@ -139,7 +139,7 @@ class Topic(Scope):
         *,
         limit: int | None = None,
         exclusive: Exclusive = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Logs:
         """The same logs as `range` with the same bounds, the newest first."""
         logs = self.range(start, end, limit=limit, exclusive=exclusive, timeout=timeout)
@@ -147,7 +147,7 @@ class Topic(Scope):
         return logs
 
     def tail(
-        self, offset: Position = ">", *, limit: int | None = None, timeout: float | None = None
+        self, offset: Position = ">", *, limit: int | None = None, timeout: Duration | None = None
     ) -> Logs:
         """All logs from an offset on, also those to come. It keeps no log from being removed."""
         op = new_op(lib.RING_OP_TAIL, timeout, self._topic, to_position(offset, "offset"))
@@ -155,22 +155,22 @@ class Topic(Scope):
         logs._begin()
         return logs
 
-    async def length(self, *, timeout: float | None = None) -> int:
+    async def length(self, *, timeout: Duration | None = None) -> int:
         """How many logs it keeps."""
         return (await self.info(timeout=timeout)).length
 
-    async def info(self, *, timeout: float | None = None) -> TopicInfo:
+    async def info(self, *, timeout: Duration | None = None) -> TopicInfo:
         """Its length, size, last id and retention. `NoTopic` before its first log."""
         return to_topic_info(await self._find(lib.RING_OP_TOPICS, timeout))
 
     async def retain(
         self,
         *,
-        age: float | None = None,
+        age: Duration | None = None,
         bytes: int | None = None,
         count: int | None = None,
-        interval: float = 30,
-        timeout: float | None = None,
+        interval: Duration = 30,
+        timeout: Duration | None = None,
     ) -> None:
         """Lets the cluster do `gc` from now on. Without a limit the rule is taken away."""
         op = limited(new_op(lib.RING_OP_RETAIN, timeout, self._topic), age, bytes, count)
@@ -238,15 +238,15 @@ class Topics(Scope):
         """A topic. A name that begins with "{partition}" lives in the shard of that partition."""
         return Topic(self._link(), name)
 
-    async def commit(self, logs: NewLogs, *, timeout: float | None = None) -> list[LogId]:
+    async def commit(self, logs: NewLogs, *, timeout: Duration | None = None) -> list[LogId]:
         """Adds logs to any topics, all or none: pairs of a topic and a body."""
         return await self._link().commit(new_op(lib.RING_OP_COMMIT, timeout), logs)
 
-    async def topics(self, *, timeout: float | None = None) -> list[TopicInfo]:
+    async def topics(self, *, timeout: Duration | None = None) -> list[TopicInfo]:
         """All topics, by name."""
         return [to_topic_info(one) for one in await self._find(lib.RING_OP_TOPICS, timeout)]
 
-    async def find_proc(self, name: str, *, timeout: float | None = None) -> Proc:
+    async def find_proc(self, name: str, *, timeout: Duration | None = None) -> Proc:
         """The proc with this name, of whichever topic."""
         found = await self._find(lib.RING_OP_PROC_INSPECT, timeout, to_text(name, "name"))
         return Proc(self._link(), found["topic"], name, None)
@@ -256,8 +256,8 @@ class Topics(Scope):
         procs: Iterable[Proc],
         count: int = 1,
         *,
-        wait: float = 0,
-        timeout: float | None = None,
+        wait: Duration = 0,
+        timeout: Duration | None = None,
     ) -> Claim | None:
         """As `Proc.claim`, from any of these procs. Those that have logs take turns."""
         listed = list(procs)
@@ -265,26 +265,26 @@ class Topics(Scope):
             raise TypeError("procs: a list of `Proc`s is wanted")
         return await self._link().claim(listed, lib.RING_SKIP_DISABLED, count, wait, timeout)
 
-    async def ack(self, token: str, *, timeout: float | None = None) -> None:
+    async def ack(self, token: str, *, timeout: Duration | None = None) -> None:
         """As `Claim.ack`, by token."""
         await self.ack_commit(token, (), timeout=timeout)
 
     async def ack_commit(
-        self, token: str, logs: NewLogs, *, timeout: float | None = None
+        self, token: str, logs: NewLogs, *, timeout: Duration | None = None
     ) -> list[LogId]:
         """As `Claim.ack_commit`, by token."""
         return await self._link().commit(on_claim(lib.RING_OP_ACK, token, timeout), logs)
 
-    async def reclaim(self, token: str, *, timeout: float | None = None) -> None:
+    async def reclaim(self, token: str, *, timeout: Duration | None = None) -> None:
         """As `Claim.reclaim`, by token."""
         await self._link().perform(on_claim(lib.RING_OP_RECLAIM, token, timeout))
 
-    async def give_back(self, token: str, *, timeout: float | None = None) -> None:
+    async def give_back(self, token: str, *, timeout: Duration | None = None) -> None:
         """As `Claim.give_back`, by token."""
         await self._link().perform(on_claim(lib.RING_OP_GIVE_BACK, token, timeout))
 
     async def wait_for_procs(
-        self, names: str | Iterable[str] = (), *, timeout: float | None = None
+        self, names: str | Iterable[str] = (), *, timeout: Duration | None = None
     ) -> None:
         """Waits until these procs, by default all, have acked the last logs of their topics.
 
@@ -312,7 +312,8 @@ class Topics(Scope):
 
         With several sources each has a proc "{name}__{topic}". A proc has one run at a time, the
         processor `concurrency` at most. With `processes` the runs are in a pool of processes, each
-        of which is replaced after `restart_after` runs.
+        of which is replaced after `restart_after` runs. A proc that exists takes the given options,
+        and keeps its others.
         """
         node = self._link().node
         link = Link(node, node.core)
@@ -347,16 +348,18 @@ async def make_procs(name: str, sources: list[Topic], options: ProcOptions) -> l
         long, known = f"{name}__{topic.name}", {info.name for info in await topic.procs()}
         usual, other = (long, name) if len(sources) > 1 else (name, long)
         own = other if other in known and usual not in known else usual
-        await topic.proc(own, **options).create()
+        proc = topic.proc(own, **options)
+        if not await proc._apply(None):
+            await proc._create(proc._fields, None)
         procs.append(topic.existing_proc(own))
     return procs
 
 
-def limited(op: Op, age: float | None, size: int | None, count: int | None) -> Op:
+def limited(op: Op, age: Duration | None, size: int | None, count: int | None) -> Op:
     """Says which logs an operation removes."""
     if age is not None:
         op.c.more_flags |= lib.RING_BY_AGE
-        op.c.age_ns = 0 if age == 0 else to_nanos(age, "age")
+        op.c.age_ns = to_nanos_or_zero(age, "age")
     if size is not None:
         op.c.more_flags |= lib.RING_BY_BYTES
         op.c.max_bytes = to_count(size, "bytes")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import random
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -13,8 +14,9 @@ from libring._errors import Conflict, RingError, error_of
 from libring._leases import Lease, LeaseState
 from libring._logs import LogBody, LogId, to_ids, to_log_body, to_token
 from libring._partition import Partition, Value
+from libring._results import unfinished_users
 from libring._ring import lib
-from libring._values import Data, Op, Step, to_bytes, to_count, to_nanos, to_text
+from libring._values import Data, Duration, Op, Step, to_bytes, to_count, to_nanos, to_text
 
 if TYPE_CHECKING:
     from libring._node import Node
@@ -31,7 +33,7 @@ class Transaction:
     `async with` commits it, unless the block raises.
     """
 
-    def __init__(self, node: Node, calls: Calls, timeout: float | None) -> None:
+    def __init__(self, node: Node, calls: Calls, timeout: Duration | None) -> None:
         self._node = node
         self._calls = calls
         self._timeout = timeout
@@ -98,7 +100,8 @@ class Transaction:
             )
             items = [item async for item in scan]
         if len(items) > RANGE_KEYS_MAX:
-            raise error_of(lib.RING_INVALID, f"a transaction scans at most {RANGE_KEYS_MAX} keys")
+            text = f'scan of "{partition}": a transaction scans at most {RANGE_KEYS_MAX} keys'
+            raise error_of(lib.RING_INVALID, text)
         if len(items) == wanted:  # it has seen nothing beyond its last key
             first, stop = (items[-1].key, stop) if reverse else (first, items[-1].key + b"\0")
         newest = max((item.revision for item in items), default=0)
@@ -229,7 +232,8 @@ class Transaction:
             return None
         name = steps[at].partition.decode()
         if steps[at].kind == lib.RING_STEP_RELEASE:
-            raise error_of(lib.RING_NOT_HELD, f'the lease of "{name}" had ended; nothing changed')
+            cause = f'transaction: the lease of "{name}" had ended; nothing changed'
+            raise error_of(lib.RING_NOT_HELD, cause)
         conflict = Conflict(text.decode(), code=status)
         conflict.partition, conflict.key = name, steps[at].key
         if at < len(reads):
@@ -247,7 +251,7 @@ async def transact(
     node: Node,
     calls: Calls,
     work: Callable[[Transaction], Awaitable[T]],
-    timeout: float | None,
+    timeout: Duration | None,
     sleep: Callable[[float], Awaitable[None]],
 ) -> T:
     """Runs a function in a transaction and commits it; again, if a read was stale."""
@@ -257,6 +261,7 @@ async def transact(
         transaction._is_lent = True
         try:
             result = await work(transaction)
+            check_ended(result, transaction)
         except Exception:
             # An error may come of reads that show a state which never was.
             if (stale := await transaction._check_reads()) is None:
@@ -267,7 +272,7 @@ async def transact(
         finally:
             transaction._is_over = True
         pause = DICE.uniform(0, longest)
-        if time.monotonic() + pause >= begun + (timeout or node.timeout):
+        if time.monotonic() + pause >= begun + (to_nanos(timeout) / 1e9 or node.timeout):
             raise stale
         await sleep(pause)
         longest = min(PAUSE_MAX, longest * 2)
@@ -276,6 +281,20 @@ async def transact(
 def check_work(work: object) -> None:
     if not callable(work):
         raise TypeError(f"work: a function is wanted, not {type(work).__name__}")
+    if inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work):
+        raise TypeError("work: a function without `yield` is wanted; nothing changed")
+
+
+def check_ended(result: object, transaction: object) -> None:
+    """Refuses a result that has yet to use the transaction: only a part of it would commit."""
+    if unfinished := unfinished_users(result, transaction):
+        for work in unfinished:
+            if inspect.iscoroutine(work):
+                work.close()
+        raise TypeError(
+            f"work: it returned an unfinished {type(unfinished[0]).__name__} that uses the"
+            " transaction; await or iterate that before returning; nothing changed"
+        )
 
 
 def to_range(prefix: Data | None, start: Data, end: Data) -> tuple[bytes, bytes]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterable, Iterable, Mapping
+from datetime import timedelta
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from libring._ring import ffi, lib
@@ -16,6 +17,9 @@ Json: TypeAlias = Mapping[str, Any] | list[Any] | tuple[Any, ...] | int | float 
 
 Body: TypeAlias = Data | Json | AsyncIterable[Data]
 """The body of a request or of an answer; an iterable is sent as a stream."""
+
+Duration: TypeAlias = float | timedelta
+"""A time: a number is in seconds."""
 
 _BYTES: Final = ffi.typeof("uint8_t[]")
 
@@ -51,15 +55,24 @@ def to_text(value: str, name: str, most: int = 255) -> bytes:
     return text
 
 
-def to_nanos(seconds: float | None, name: str = "timeout") -> int:
+def to_nanos(seconds: Duration | None, name: str = "timeout") -> int:
     """A time for C; 0: as the node's options say."""
     if seconds is None:
         return 0
+    if isinstance(seconds, timedelta):
+        seconds = seconds.total_seconds()
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
-        raise TypeError(f"{name}: a number of seconds is wanted, not {type(seconds).__name__}")
+        wanted = "a number of seconds or a timedelta is wanted"
+        raise TypeError(f"{name}: {wanted}, not {type(seconds).__name__}")
     if not 0 < seconds < 2**63 / 1e9:
         raise ValueError(f"{name}: {seconds} is not a positive number of seconds")
     return max(1, int(seconds * 1e9))
+
+
+def to_nanos_or_zero(seconds: Duration, name: str) -> int:
+    """A time that may be zero."""
+    is_zero = seconds in (0, timedelta(0)) and seconds is not False
+    return 0 if is_zero else to_nanos(seconds, name)
 
 
 def to_count(value: int, name: str, least: int = 0, most: int = 2**64 - 1) -> int:
@@ -157,7 +170,9 @@ class Op:
 
     def changes(self, changes: Iterable[tuple[Data, Data | None]]) -> None:
         """The changes of a batch: keys with their values; None removes a key."""
-        listed = list(changes)
+        listed: list[Any] = list(changes)
+        if any(type(change) in (str, dict) for change in listed):  # these unpack, too
+            raise TypeError("changes: a dict, or pairs of a key and a value are wanted")
         array = ffi.new("ring_change_t[]", len(listed))
         for change, (key, value) in zip(array, listed, strict=True):
             change.op = lib.RING_OP_DELETE if value is None else lib.RING_OP_PUT

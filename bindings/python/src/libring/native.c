@@ -12,11 +12,19 @@
 typedef struct {
   pthread_rwlock_t lock;
   ring_node_t *node; /* NULL: not open */
+  ring_status_t absent; /* what calls return without a node */
 } py_node_t;
 
 static void py_node_init(py_node_t *n) {
   pthread_rwlock_init(&n->lock, NULL);
   n->node = NULL;
+  n->absent = RING_CLOSED;
+}
+
+/* In a child of fork(). The lock may be held by a thread that the child does not have. */
+static void py_node_forked(py_node_t *n) {
+  py_node_init(n);
+  n->absent = RING_FORKED;
 }
 
 /* Blocks until the node is up. */
@@ -40,7 +48,7 @@ static void py_node_free(py_node_t *n) {
 }
 
 #define CALL(n, call) \
-  ring_status_t status = RING_CLOSED; \
+  ring_status_t status = (n)->absent; \
   pthread_rwlock_rdlock(&(n)->lock); \
   if ((n)->node) status = (call); \
   pthread_rwlock_unlock(&(n)->lock)

@@ -1,6 +1,7 @@
 /* What native.c has for Python, as cffi reads it. */
 typedef struct { ...; } py_node_t;
 void py_node_init(py_node_t *n);
+void py_node_forked(py_node_t *n);
 ring_status_t py_node_open(py_node_t *n, const ring_options_t *o, ring_cq_t *events,
                            ring_error_t *err);
 void py_node_free(py_node_t *n);

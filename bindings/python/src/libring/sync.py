@@ -28,7 +28,7 @@ from libring._sync_backups import check_backup, list_backup, recover, restore
 from libring._sync_semaphores import Election, Lease, Lock, Observer, Semaphore
 from libring._sync_topics import Claim, Logs, Proc, Processor, Subscription, Topic, Topics
 from libring._sync_transactions import Transaction, transact
-from libring._values import Data, Json, to_count, to_view
+from libring._values import Data, Duration, Json, to_count, to_view
 
 Body: TypeAlias = Data | Json | Iterator[Data]
 """The body of a request or of an answer; an iterator is sent as a stream."""
@@ -108,9 +108,9 @@ class Node(Topics):
             raise self._node.core.misplaced()
         return background.run(work)
 
-    def close(self, *, timeout: float | None = None) -> None:
+    def close(self, *, timeout: Duration | None = None) -> None:
         """Closes the node; it can be opened again later. See `libring.Node.close`."""
-        self._run(self._node.close(timeout=timeout))
+        background.finish(self._node.close(timeout=timeout))
 
     def join(self, address: str) -> None:
         """Dials one more address, again and again: one more way to the other members."""
@@ -124,11 +124,11 @@ class Node(Topics):
         """Tells a member to leave; returns its status, as soon as it knows."""
         return self._run(self._node.tell_to_leave(member, force=force))
 
-    def replication(self, *, timeout: float | None = None) -> int:
+    def replication(self, *, timeout: Duration | None = None) -> int:
         """Asks the cluster how many replicas each shard is to have."""
         return self._run(self._node.replication(timeout=timeout))
 
-    def set_replication(self, replicas: int, *, timeout: float | None = None) -> None:
+    def set_replication(self, replicas: int, *, timeout: Duration | None = None) -> None:
         """Sets how many replicas each shard is to have, 1 to 9. They move afterwards."""
         self._run(self._node.set_replication(replicas, timeout=timeout))
 
@@ -144,7 +144,9 @@ class Node(Topics):
         """The registered members; with `clients` also the clients that are connected here."""
         return self._node.members(clients=clients)
 
-    def status(self, member: int | None = None, *, timeout: float | None = None) -> dict[str, Any]:
+    def status(
+        self, member: int | None = None, *, timeout: Duration | None = None
+    ) -> dict[str, Any]:
         """What a member says of itself; by default this one."""
         return self._run(self._node.status(member, timeout=timeout))
 
@@ -189,19 +191,21 @@ class Node(Topics):
         name: str,
         permits: int | None = None,
         *,
-        lease: float | None = None,
-        wait: float | None = None,
+        lease: Duration | None = None,
+        wait: Duration | None = None,
     ) -> Semaphore:
         """A semaphore by its name. See `libring.Node.semaphore`."""
         node, calls = self._node, self._calls
         return Semaphore(libring.Semaphore(node, calls, name, permits, lease, wait))
 
-    def lock(self, name: str, *, lease: float | None = None, wait: float | None = None) -> Lock:
+    def lock(
+        self, name: str, *, lease: Duration | None = None, wait: Duration | None = None
+    ) -> Lock:
         """A read/write lock by its name. See `libring.Node.lock`."""
         return Lock(libring.Lock(self._node, self._calls, name, lease, wait))
 
     def election(
-        self, name: str, *, lease: float | None = None, wait: float | None = None
+        self, name: str, *, lease: Duration | None = None, wait: Duration | None = None
     ) -> Election:
         """An election by its name. See `libring.Node.election`."""
         return Election(libring.Election(self._node, self._calls, name, lease, wait))
@@ -210,11 +214,11 @@ class Node(Topics):
         """The semaphores, locks and elections for which most wait, the first ones first."""
         return self._run(self._node.contended())
 
-    def transaction(self, *, timeout: float | None = None) -> Transaction:
+    def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """Begins a transaction: `with node.transaction() as t:`. It is tried once."""
         return Transaction(libring.Transaction(self._node, self._calls, timeout))
 
-    def transact(self, work: Callable[[Transaction], T], *, timeout: float | None = None) -> T:
+    def transact(self, work: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
         """Runs `work` in a transaction, perhaps several times. See `libring.Node.transact`."""
         return transact(self._node, self._calls, work, timeout)
 
@@ -230,7 +234,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
         once: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Response:
         """Has a request handled by the owner of a key. See `libring.Node.request`."""
         to = to_view(key, "key")
@@ -244,7 +248,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
         once: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Response:
         """Has a request handled by a member, which may be this one."""
         to = to_count(member, "member", least=1)
@@ -259,7 +263,7 @@ class Node(Topics):
         body: Body,
         headers: Mapping[str, Data] | None,
         once: bool,
-        timeout: float | None,
+        timeout: Duration | None,
     ) -> Response:
         core, calls = self._node.core, Relayed(self._node.core)
         sent = to_async(body)
@@ -285,7 +289,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
         streams: Mapping[str, str] | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> PendingRequest:
         """As `request`, and returns at once. See `libring.Node.start_request`."""
 
@@ -334,11 +338,11 @@ class Partition:
     def __repr__(self) -> str:
         return f"<libring.sync.Partition {self.name!r}>"
 
-    def get(self, key: Data, *, timeout: float | None = None) -> Value | None:
+    def get(self, key: Data, *, timeout: Duration | None = None) -> Value | None:
         """The value of a key, with its revision; None if there is no such key."""
         return now(self._partition.get(key, timeout=timeout))
 
-    def get_local(self, key: Data, *, timeout: float | None = None) -> Local:
+    def get_local(self, key: Data, *, timeout: Duration | None = None) -> Local:
         """As `get`, from any replica: it may be stale, and says how stale."""
         return now(self._partition.get_local(key, timeout=timeout))
 
@@ -347,15 +351,15 @@ class Partition:
         key: Data,
         value: Data,
         *,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         while_up: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Sets a key; returns the revision of the change. See `libring.Partition.put`."""
         put = self._partition.put
         return now(put(key, value, ttl=ttl, while_up=while_up, timeout=timeout))
 
-    def delete(self, key: Data, *, timeout: float | None = None) -> bool:
+    def delete(self, key: Data, *, timeout: Duration | None = None) -> bool:
         """Removes a key; returns whether it existed."""
         return now(self._partition.delete(key, timeout=timeout))
 
@@ -366,13 +370,13 @@ class Partition:
         *,
         revision: int | None = None,
         expect: Data | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Compared:
         """Sets a key if it has this `revision`, or the value `expect`."""
         compare = self._partition.compare_and_set
         return now(compare(key, value, revision=revision, expect=expect, timeout=timeout))
 
-    def batch(self, changes: Changes, *, timeout: float | None = None) -> int:
+    def batch(self, changes: Changes, *, timeout: Duration | None = None) -> int:
         """Makes several changes at one revision: all or none. Returns the revision."""
         return now(self._partition.batch(changes, timeout=timeout))
 
@@ -385,7 +389,7 @@ class Partition:
         reverse: bool = False,
         limit: int | None = None,
         local: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Scan:
         """Reads a range of keys from one consistent state. See `libring.Partition.scan`."""
         scan = self._partition.scan(
@@ -406,13 +410,13 @@ class Partition:
         start: Data = b"",
         end: Data = b"",
         after: int | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Watch:
         """Tells what changes in a range of keys. See `libring.Partition.watch`."""
         watch = self._partition.watch
         return Watch(watch(prefix=prefix, start=start, end=end, after=after, timeout=timeout))
 
-    def info(self, *, timeout: float | None = None) -> Info:
+    def info(self, *, timeout: Duration | None = None) -> Info:
         """Numbers about the partition. Its keys are counted."""
         return now(self._partition.info(timeout=timeout))
 
@@ -434,7 +438,7 @@ class Partition:
         *,
         headers: Mapping[str, Data] | None = None,
         once: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Response:
         """Has a request handled by the leader of the partition, beside its data."""
         to = self.name.encode()
@@ -589,7 +593,7 @@ class Stream:
 
     def reset(self) -> None:
         """Gives the stream up. The other side learns that it is broken."""
-        background.run(soon(self._stream.reset))
+        background.finish(soon(self._stream.reset))
 
 
 class Both:

@@ -1,0 +1,41 @@
+"""Stops the nodes that a program has not closed: when they are collected, or at its exit."""
+
+from __future__ import annotations
+
+import atexit
+import multiprocessing.util  # noqa: F401  # so that its exit hook runs after the one here
+import os
+import warnings
+import weakref
+from typing import Final
+
+from libring._core import Core
+
+
+def watch(node: object, core: Core, name: str) -> None:
+    """Stops `core` when `node` is collected or the process exits, unless `unwatch` comes first."""
+    unclosed[core] = name, os.getpid()
+    # The exit hook of `weakref` is registered at its first use, so it may precede the program's.
+    weakref.finalize(node, stop, core).atexit = False
+
+
+def unwatch(core: Core) -> None:
+    unclosed.pop(core, None)
+
+
+def stop(core: Core) -> None:
+    name, pid = unclosed.pop(core, ("", 0))
+    # A child of fork() collects the data of its parent's threads before any fork hook has run.
+    if pid == os.getpid():
+        core.stop()
+        warnings.warn(f"the node {name!r} was not closed", ResourceWarning, stacklevel=3)
+
+
+@atexit.register
+def stop_all() -> None:
+    """Runs after every exit handler that was registered after the import of this package."""
+    for core in list(unclosed):
+        stop(core)
+
+
+unclosed: Final[dict[Core, tuple[str, int]]] = {}

@@ -1,0 +1,83 @@
+"""The options of a proc: those that a caller gives, and those that an existing proc keeps."""
+
+from __future__ import annotations
+
+import warnings
+from typing import TYPE_CHECKING, Literal, TypedDict
+
+from libring._logs import Position, to_position
+from libring._ring import lib
+from libring._values import Duration, ProcFields, to_count, to_nanos, to_text
+
+if TYPE_CHECKING:
+    from libring._procs import ProcInfo
+
+
+class ProcOptions(TypedDict, total=False):
+    """How a proc is made."""
+
+    offset: Position
+    """">": at the first log, the default. "$>": at the next commit. A position: after it."""
+    max_reclaims: int
+    """After how many failed claims in a row `on_max_reclaims` applies. Default: 10."""
+    reclaim_timeout: Duration | None
+    """Seconds after which a claim fails by itself, 0.1 or more; None: never. Default: 10."""
+    on_max_reclaims: Literal["disable", "continue"] | None
+    """Default: "disable"; of a subscription "continue"."""
+    dead_letter: str | None
+    """In place of `on_max_reclaims`: a log that always fails moves to this topic."""
+
+
+def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFields:
+    """Without options the proc must exist."""
+    if options is None:
+        return ProcFields(topic, name, flags=lib.RING_PROC_EXISTING)
+    if unknown := sorted(options.keys() - ProcOptions.__annotations__.keys()):
+        raise TypeError(f"{unknown[0]}: no such option of a proc")
+    then, dead_letter = options.get("on_max_reclaims"), options.get("dead_letter")
+    if then not in (None, "disable", "continue"):
+        raise ValueError(f'on_max_reclaims: "disable" or "continue" is wanted, not {then!r}')
+    if then and dead_letter is not None:
+        raise TypeError("dead_letter: it stands in place of `on_max_reclaims`")
+    return ProcFields(
+        topic,
+        name,
+        to_position(options.get("offset"), "offset"),
+        b"" if dead_letter is None else to_text(dead_letter, "dead_letter"),
+        lib.RING_PROC_CONTINUE if then == "continue" else 0,
+        to_count(options.get("max_reclaims", 10), "max_reclaims", 1, 2**32 - 1),
+        to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout") or -1,
+    )
+
+
+def merge(info: ProcInfo, given: ProcOptions) -> ProcOptions:
+    """The options of an existing proc, changed by the given ones."""
+    merged = ProcOptions(
+        offset=info.offset,
+        max_reclaims=info.max_reclaims,
+        reclaim_timeout=info.reclaim_timeout,
+        dead_letter=info.dead_letter,
+    )
+    merged.update(given)
+    # `on_max_reclaims` and `dead_letter` are one setting of the proc.
+    if given.get("on_max_reclaims"):
+        merged["dead_letter"] = None
+    elif info.on_max_reclaims == "continue" and merged["dead_letter"] is None:
+        merged["on_max_reclaims"] = "continue"
+    return merged
+
+
+def is_same(one: ProcFields, other: ProcFields) -> bool:
+    """A proc reports its timeout in whole milliseconds."""
+    is_near = abs(one.reclaim_timeout_ns - other.reclaim_timeout_ns) <= 1_000_000
+    return is_near and one._replace(reclaim_timeout_ns=other.reclaim_timeout_ns) == other
+
+
+def warn_of_offset(info: ProcInfo, given: ProcOptions) -> None:
+    """Warns if an offset is given that the proc was not created with."""
+    if (offset := given.get("offset")) and str(offset) != info.offset:
+        text = (
+            f'offset: "{offset}" has no effect, because proc "{info.name}" of "{info.topic}" exists'
+            f' with offset "{info.offset}"; destroy the proc to start it elsewhere'
+        )
+        warnings.warn(text, RuntimeWarning, stacklevel=1)

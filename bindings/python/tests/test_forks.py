@@ -1,0 +1,173 @@
+"""Children of fork() open nodes of their own, and programs exit whatever they leave open."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+from helpers import find_ports, run_python
+
+HERE = Path(__file__).parent
+OPEN = """
+import os, signal, sys, threading, time, libring, libring.sync
+def one(**options):
+    return libring.sync.open(memory=True, shards=1, **options)
+def in_child(work):
+    if os.fork() == 0:
+        signal.alarm(60)
+        work()
+        sys.stdout.flush()
+        os._exit(0)
+    assert os.wait()[1] == 0
+"""
+
+
+def environment() -> dict[str, str]:
+    return {**os.environ, "MEMBER_ADDRESS": f"127.0.0.1:{find_ports(1)}"}
+
+
+def printed(program: str) -> str:
+    ended = run_python(program, warnings="ignore")
+    assert (ended.returncode, ended.stderr) == (0, "")
+    return ended.stdout
+
+
+def test_multiprocessing_forks_200_times_under_load() -> None:
+    command = [sys.executable, str(HERE / "forking.py")]
+    ended = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=600)
+    assert (ended.stdout, ended.returncode) == ("181 clients\n", 0), ended.stderr
+
+
+def test_gunicorn_with_preload_forks_200_times_under_load(tmp_path: Path) -> None:
+    options = ["--preload", "--workers=4", "--max-requests=1", "--timeout=120"]
+    with socket.create_server(("127.0.0.1", 0)) as listener, (tmp_path / "log").open("w+") as log:
+        options += [f"--bind=fd://{listener.fileno()}", f"--pythonpath={HERE}"]
+        command = [sys.executable, "-m", "gunicorn", *options, "forking:application"]
+        variables = environment() | {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
+        with subprocess.Popen(
+            command, cwd=tmp_path, env=variables, pass_fds=[listener.fileno()], stderr=log
+        ) as server:
+            try:
+                with ThreadPoolExecutor(8) as pool:
+                    workers = set(pool.map(ask, [listener.getsockname()[1]] * 200))
+            finally:
+                server.terminate()
+                print((tmp_path / "log").read_text()[-4000:])
+    assert (len(workers), server.returncode) == (200, 0)
+
+
+def ask(port: int) -> int:
+    """The process that has answered a request."""
+    connection = HTTPConnection("127.0.0.1", port, timeout=120)
+    try:
+        connection.request("GET", "/")
+        return int(connection.getresponse().read())
+    finally:
+        connection.close()
+
+
+def test_a_grandchild_runs_a_processor_after_its_ancestors_closed_their_nodes() -> None:
+    program = """
+def use():
+    with one() as node, node.processor("p", lambda batch: batch.logs, source="in", to="out"):
+        node.topic("in").commit("a")
+        print(next(node.topic("out").tail()).text(), flush=True)
+use()
+in_child(lambda: (use(), in_child(use)))
+"""
+    assert printed(OPEN + program) == "a\na\na\n"
+
+
+def test_nothing_that_a_child_inherits_hangs_or_affects_the_parent() -> None:
+    program = """
+node = one()
+node.handle("never", lambda request: time.sleep(1000))
+watch, tail = node.partition("users").watch(), node.topic("t").tail()
+lease, events, track = node.lock("door").acquire(), node.events(), node.track("k")
+processor = node.processor("p", lambda batch: batch.logs, source="in", to="t")
+subscription, pending = node.topic("in").subscribe(), node.start_request("k", "never")
+def use():
+    for call in (
+        watch.ready, tail.__next__, subscription.__next__, lambda: list(events), track.wait,
+        processor.stop, processor.ended, pending.response, lease.release, node.status, node.close,
+        lambda: node.processor("q", print, source="in"), lambda: node.request("k", "never"),
+    ):
+        try:
+            call()
+        except libring.RingForked:
+            continue
+        print("not refused:", call)
+    lease.lost()
+in_child(use)
+node.topic("in").commit("a")
+print(next(tail).text(), lease.is_held)
+node.close(timeout=0.01)
+"""
+    assert printed(OPEN + program) == "a True\n"
+
+
+def test_a_fork_does_not_catch_the_loop_with_a_lock() -> None:
+    program = """
+lock, holding = threading.Lock(), threading.Event()
+async def hold(batch):
+    with lock:
+        holding.set()
+        time.sleep(0.1)
+libring._blocking.FORK_PAUSE_MAX = 60
+with one() as node, node.processor("p", hold, source="in"):
+    node.topic("in").commit("a")
+    holding.wait()
+    in_child(lambda: print(lock.locked()))
+"""
+    assert printed(OPEN + program) == "False\n"
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        "class Service:\n"
+        " def __init__(self): self.node = one(); self.lease = self.node.lock('l').acquire()\n"
+        " def __del__(self): self.lease.release(); self.node.close(); print('closed')\n"
+        "service = Service()",
+        "def rows():\n"
+        " try:\n"
+        "  with one() as node, node.lock('l'), node.topic('t').subscribe():\n"
+        "   with node.processor('p', print, source='t'): yield\n"
+        " finally: print('closed')\n"
+        "next(unfinished := rows())",
+        "class Service:\n"
+        " def __del__(self, one=one, closed=libring.RingClosed):\n"
+        "  try: self.node.status()\n"
+        "  except closed: print('closed')\n"
+        "service = Service(); service.node = one()",
+    ],
+)
+def test_the_interpreter_exits_when_a_finalizer_uses_a_node(program: str) -> None:
+    ended = run_python(OPEN + program, warnings="ignore")
+    assert (ended.stdout, ended.returncode) == ("closed\n", 0), ended.stderr
+    assert "Traceback" not in ended.stderr
+
+
+def test_an_exit_handler_finds_the_node_open() -> None:
+    program = """
+import atexit
+@atexit.register
+def close():
+    print(node.partition("users").get("ada").value.decode())
+    node.close()
+node = one()
+node.partition("users").put("ada", "countess")
+"""
+    ended = run_python(OPEN + program)
+    assert (ended.stdout, ended.stderr) == ("countess\n", "")
+
+
+def test_a_node_that_is_open_at_exit_is_reported() -> None:
+    ended = run_python(OPEN + "node = one(name='left')", warnings="default")
+    assert "ResourceWarning: the node 'left' was not closed" in ended.stderr
