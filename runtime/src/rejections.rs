@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use ring_core::wire::message::Refusal;
 
 use crate::error::explain;
+use crate::locks::Mutex;
 use crate::security::Fault;
 
 /// The last rejection at each address. A node redials continually, so an entry that is not renewed

@@ -9,11 +9,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use parking_lot::Mutex;
 use ring_core::ids::{ConnId, MemberId};
 use ring_core::wire::Message;
 
 use super::stream::Peer;
+use crate::locks::Mutex;
 use crate::security::Right;
 use crate::shared::Shared;
 
