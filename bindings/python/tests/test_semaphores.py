@@ -335,7 +335,7 @@ async def test_a_closed_node_holds_and_awaits_nothing() -> None:
         with pytest.raises(RingClosed):
             await client.lock("c").acquire()
         for name in "ab":
-            await member.lock(name).acquire()
+            await (await member.lock(name).acquire()).release()
         assert time.monotonic() - begin < 10, "nobody waited for a lease to end"
 
 
