@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from pathlib import Path
 
 import pytest
@@ -36,9 +35,9 @@ async def test_streams_outlast_an_outage_that_fails_calls(tmp_path: Path) -> Non
 
         await member.close()
         # One fetch of a watch lasts 10 s at least, whatever the node's timeout.
-        with pytest.raises((libring.RingTimeout, libring.OutcomeUnknown)) as failed:
+        with pytest.raises(libring.RingTimeout) as failed:
             await client.partition("users").get("ada", timeout=11)
-        assert re.match('get in "users": no .*connected', str(failed.value))
+        assert str(failed.value) == 'get in "users": no member is reachable; it did not happen'
         assert not streams.done()
 
         async with libring.open(**options) as member, member.election("boss").elect("me"):
