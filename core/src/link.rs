@@ -95,6 +95,8 @@ struct Target {
     found: Option<MemberId>,
     state: TargetState,
     backoff: Duration,
+    /// From when a lost link is dialled without a pause again.
+    next_quick_dial: Instant,
     /// Dials in a row that nobody answered.
     failures: u32,
     /// Dials in a row that led to no link.
@@ -304,6 +306,7 @@ impl Links {
             found: None,
             state: TargetState::Idle { dial_at: at },
             backoff: self.timers.redial_min,
+            next_quick_dial: Instant(0),
             failures: 0,
             fruitless: 0,
             was_lost: false,
@@ -692,6 +695,12 @@ impl Links {
                 target.found = None;
             }
             target.wait(now, self.timers.redial_max);
+            // Followers replace a leader that is not back within 100 ms (`raft/succession.rs`).
+            // A link that keeps breaking gets the usual pause.
+            if matches!(state.stage, Stage::Up(_)) && now >= target.next_quick_dial {
+                target.state = TargetState::Idle { dial_at: now };
+                target.next_quick_dial = now + self.timers.redial_max;
+            }
         }
         let Stage::Up(who) = state.stage else { return None };
         if who.is_client() {

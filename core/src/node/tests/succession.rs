@@ -70,3 +70,14 @@ fn a_leader_that_connects_again_at_once_stays() {
     cluster.run(Duration::from_secs(2));
     assert_eq!(terms(&cluster), before);
 }
+
+#[test]
+fn a_lost_link_is_dialled_at_once_unless_it_keeps_breaking() {
+    let (mut cluster, ..) = written();
+    for is_up_at_once in [true, false] {
+        cluster.break_links(|from, to| from == 0 && to == 1);
+        cluster.settle();
+        let is_up = cluster.members[0].node.links.conn_of(MemberId(2)).is_some();
+        assert_eq!(is_up, is_up_at_once);
+    }
+}
