@@ -298,10 +298,12 @@ impl Node {
         let version = self.version_for(id);
         let clocks = Now { instant: now, wall_ms: self.wall_ms };
         let proposes = self.groups.get(&id).is_some_and(|group| {
-            self.rounds.admit(now, (id, group.raft.log().last_index().next()), group.staged())
+            // A round whose first entry is refused would hold up the other groups for nothing.
+            let entry = (id, group.raft.log().last_index().next());
+            group.raft.may_propose().is_ok() && self.rounds.admit(now, entry, group.staged())
         });
         self.with_group(now, id, |group, fx| {
-            if group.raft.is_leader() && proposes {
+            if proposes {
                 group.propose_staged(clocks, append_bytes, version, fx);
             }
             group.raft.flush(fx);

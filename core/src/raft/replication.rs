@@ -19,6 +19,12 @@ impl Raft {
     /// # Errors
     /// This replica does not lead, or is handing over. Nothing changed.
     pub fn propose(&mut self, data: Bytes, fx: &mut Effects) -> Result<LogIndex, ProposeRefused> {
+        self.may_propose()?;
+        Ok(self.append_own(EntryBody::Data(data), fx))
+    }
+
+    /// What [`Self::propose`] would refuse with now.
+    pub(crate) fn may_propose(&self) -> Result<(), ProposeRefused> {
         let State::Leader(leader) = &self.state else {
             return Err(ProposeRefused::NotLeader);
         };
@@ -26,7 +32,7 @@ impl Raft {
         if leader.transfer.is_some() || !self.is_voter() {
             return Err(ProposeRefused::Transferring);
         }
-        Ok(self.append_own(EntryBody::Data(data), fx))
+        Ok(())
     }
 
     /// Begins to change who takes part: to these voters and learners. A change of voters goes through a joint

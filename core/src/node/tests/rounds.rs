@@ -38,3 +38,28 @@ fn a_follower_applies_when_the_round_of_its_member_is_over() {
     cluster.run(Duration::from_millis(5));
     assert_eq!(lag(&cluster, 0, shard), 0, "also if the round's entry never commits");
 }
+
+#[test]
+fn a_leader_that_hands_over_holds_up_no_other_shard() {
+    let mut cluster = Cluster::start(3);
+    cluster.run(Duration::from_secs(10));
+    let ((handing, shard), (other, followed)) = (led_by(&cluster, 0), led_by(&cluster, 1));
+    cluster.submit(0, &handing, put("k", "v"));
+    cluster.submit(1, &other, put("k", "v"));
+    cluster.settle();
+
+    cluster.net.unlinked.insert(2);
+    let now = cluster.now.instant;
+    cluster.members[0].node.with_group(now, shard, |group, fx| {
+        let mut voters = group.raft.membership().voters.iter();
+        let to = voters.find(|voter| voter.member == MemberId(3)).unwrap().id;
+        group.raft.transfer(now, to, fx).unwrap();
+    });
+    for _ in 0..8 {
+        cluster.submit(0, &handing, put("k", "w"));
+    }
+    cluster.settle();
+    cluster.submit(1, &other, put("k", "w"));
+    cluster.settle();
+    assert_eq!(lag(&cluster, 0, followed), 0);
+}
