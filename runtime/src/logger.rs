@@ -166,7 +166,8 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             tracing::error!("{}", loss.explain(&name, groups));
         }
         Event::PeerFault { member, address, what } => {
-            tracing::warn!(?member, ?address, what, "peer at fault");
+            let member = member.map(name_of);
+            tracing::warn!(member, address, what, "peer at fault");
         }
     }
 }

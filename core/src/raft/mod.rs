@@ -327,7 +327,11 @@ impl Raft {
         if self.is_cast_off() {
             return;
         }
-        if message.group != self.group || message.to != self.id || message.from == self.id {
+        // A member can get a new replica of a group while messages to its old one are in flight.
+        if message.to != self.id {
+            return;
+        }
+        if message.group != self.group || message.from == self.id {
             fx.faults.push((from, "a raft message for another replica"));
             return;
         }
