@@ -158,6 +158,7 @@ impl Node {
                         self.boots.remove(&founder.id);
                     }
                 }
+                self.learn_initial_version(now, &genesis);
                 self.records.push(Record::Genesis(genesis));
             }
             Step::Release => self.records.push(Record::Released),

@@ -288,6 +288,8 @@ struct Guest {
     birth: u64,
     /// Which of its starts speaks.
     boot: Boot,
+    /// The protocol version of its last handshake.
+    version: u16,
 }
 
 /// How far this member is on its way out of the cluster.

@@ -197,11 +197,17 @@ impl Node {
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
+                let version = match (message, &welcome) {
+                    (Message::Hello(hello), _) => common_version(hello),
+                    (_, Some(welcome)) => welcome.version,
+                    (_, None) => 1,
+                };
                 let is_listed =
                     self.table.as_ref().is_some_and(|table| table.member(who.member).is_some());
                 if !who.member.is_client() {
                     // Also of one that is registered: it may be forgotten while the link is up, and ask again.
-                    let guest = Guest { name: who.name.clone(), birth: who.birth, boot: who.boot };
+                    let (name, birth, boot) = (who.name.clone(), who.birth, who.boot);
+                    let guest = Guest { name, birth, boot, version };
                     self.guests.insert(who.member, guest);
                 }
                 if who.member.is_joiner() && !is_listed {
@@ -221,11 +227,6 @@ impl Node {
                     }
                 }
                 // To the side that dialled the answer is still owed.
-                let version = match (message, &welcome) {
-                    (Message::Hello(hello), _) => common_version(hello),
-                    (_, Some(welcome)) => welcome.version,
-                    (_, None) => 1,
-                };
                 let answer = if let Message::Hello(_) = message {
                     let wants = who.member.is_client() || who.cluster.is_none();
                     let genesis = if wants { self.known_genesis() } else { None };
@@ -517,6 +518,7 @@ impl Node {
         match step {
             Step::Wait => {}
             Step::Hold(genesis) => {
+                self.learn_initial_version(now, &genesis);
                 self.genesis = Some(genesis.clone());
                 self.records.push(Record::Genesis(genesis));
                 let seen: Vec<MemberId> = self.boots.keys().copied().collect();
@@ -750,7 +752,8 @@ impl Node {
 
     pub(super) fn peer_fault(&mut self, member: Option<MemberId>, what: &'static str) {
         self.peer_faults += 1;
-        self.event(Event::PeerFault { member, address: None, what });
+        let address = member.and_then(|member| self.address_of(member));
+        self.event(Event::PeerFault { member, address, what });
     }
 
     pub(super) fn status(&self, now: Instant) -> MemberStatus {

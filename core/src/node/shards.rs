@@ -59,7 +59,10 @@ impl Node {
 
     /// Looks at a handshake before it is judged (rules 1 and 3).
     pub(super) fn adopt_shards(&mut self, now: Instant, conn: ConnId, message: &Message) {
-        let theirs = if let Message::Hello(hello) = message {
+        // A client needs only the right to read, and must not decide anything.
+        let theirs = if let Message::Hello(hello) = message
+            && !hello.who.member.is_client()
+        {
             hello.who.agreement
         } else if let Message::Welcome(welcome) = message {
             welcome.who.agreement

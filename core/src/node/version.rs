@@ -8,6 +8,8 @@
 //!    not understand them. Clients stay welcome.
 //! 3. Versions never fall in a log (`Group::on_lead`), so a member that was down learns the version
 //!    from its own store.
+//! 4. A new cluster starts with the version that its initial members showed in their handshakes,
+//!    so a majority serves every call even if one of them stops right after the bootstrap.
 //!
 //! Without one decision a dead member would make the first new call fail long after an upgrade; and
 //! if only some members refused old ones, a shard could lose its majority where nobody sees it.
@@ -16,6 +18,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::Node;
+use crate::genesis::Genesis;
 use crate::ids::{GroupId, MemberId, RequestId};
 use crate::io::{Call, Failure, Output};
 use crate::shard::PAYLOAD_VERSION;
@@ -62,6 +65,15 @@ impl Node {
         let registered = table.members.iter().map(|member| member.id);
         let all = registered.chain(replicas.map(|replica| replica.member));
         self.versions.next = all.map(|member| self.version_of(member)).min().unwrap_or(1);
+    }
+
+    /// Rule 4. This member is about to store the genesis, so no other member has joined yet.
+    pub(super) fn learn_initial_version(&mut self, now: Instant, genesis: &Genesis) {
+        let others = genesis.members.iter().filter(|founder| founder.id != self.me);
+        let spoken =
+            others.map(|other| self.guests.get(&other.id).map_or(1, |guest| guest.version));
+        let common = spoken.min().and_then(|version| u8::try_from(version).ok());
+        self.learn_version(now, common.unwrap_or(PAYLOAD_VERSION).min(PAYLOAD_VERSION));
     }
 
     /// The newest version that a node is known to understand.

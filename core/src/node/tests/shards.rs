@@ -129,3 +129,32 @@ fn early_calls_of_a_member_that_joins_reach_their_shard() {
         cluster.assert_early_call(3, 4);
     }
 }
+
+#[test]
+fn a_majority_serves_every_call_if_a_member_stops_right_after_the_bootstrap() {
+    for (by, stopped) in [By::List, By::Number].into_iter().flat_map(|by| [(by, 0), (by, 2)]) {
+        let mut cluster = Cluster::founders(by, [4; 3]);
+        while !cluster.members.iter().all(|member| member.node.is_up) {
+            if !cluster.turn() {
+                cluster.now.instant = cluster.now.instant + Duration::from_millis(10);
+            }
+        }
+        cluster.net.isolated.insert(stopped);
+        cluster.break_links(|from, _| from == stopped);
+        let create = Action::Semaphore(crate::io::SemaphoreAction::Create { permits: 1 });
+        assert!(matches!(cluster.call(1, create), Ok(Reply::Semaphore(_))), "{by:?} {stopped}");
+    }
+}
+
+#[test]
+fn a_clients_hello_does_not_decide_the_number() {
+    for (member, shards) in [(MemberId::client(7), 16), (MemberId(2), 64)] {
+        let mut cluster = Cluster::founders(By::List, [0; 3]);
+        let (now, node, conn) = (cluster.now, &mut cluster.members[0].node, ConnId(9999));
+        let who = crate::wire::message::Identity { member, ..node.identity(64) };
+        let hello = crate::wire::message::Hello { version_min: 1, version_max: 1, who };
+        node.handle(now, Input::Connected { conn, dial: None });
+        node.handle(now, Input::Message { conn, message: Message::Hello(hello.into()) });
+        assert_eq!(node.shards(), shards);
+    }
+}

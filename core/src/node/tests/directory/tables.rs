@@ -172,7 +172,8 @@ fn starts_on_another_directory_do_not_count() {
         let (now, founder) = (cluster.now.instant, &genesis.members[0]);
         let node = &mut cluster.members[newcomer].node;
         let (name, boot) = (founder.name.clone(), Boot(7 << 32));
-        node.guests.insert(founder.id, Guest { name, birth: founder.birth ^ birth, boot });
+        node.guests
+            .insert(founder.id, Guest { name, birth: founder.birth ^ birth, boot, version: 1 });
         node.join_cluster(now, founder.id, Some(genesis.clone()));
         assert_eq!(node.boots.get(&founder.id), counts.then_some(&boot));
     }
