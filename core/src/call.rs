@@ -12,7 +12,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use crate::ids::{CursorId, GroupId, MemberId, Revision, Token};
+use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
 use crate::shard::semaphore::command::{SemaphoreAnswer, SemaphoreOutcome, Want};
@@ -176,7 +176,7 @@ pub enum SemaphoreAction {
     /// Asks for a permit, a lock or a leadership. Answered with `Reply::Held`, or
     /// `Reply::Semaphore` with `Taken` when nothing was free in time.
     Acquire {
-        /// Who asks. It belongs to this call alone: who asks twice gets the same twice.
+        /// The holder. A call that repeats the name gets the same lease.
         holder: Bytes,
         /// What for.
         want: Want,
@@ -220,6 +220,10 @@ pub enum SemaphoreAction {
         /// The shard.
         shard: GroupId,
     },
+    /// Ends an `Acquire` call with `Interrupted`, and undoes what it did, even if it was answered.
+    /// A lease that another call of the holder has stays. Answered at once with `Released`. The
+    /// call's partition is ignored.
+    Cancel(RequestId),
 }
 
 /// What is asked about transactions.
@@ -511,7 +515,7 @@ impl Action {
     pub(crate) fn since(&self) -> u8 {
         match self {
             // Without them nothing is held.
-            Self::Semaphore(SemaphoreAction::ReleaseAll)
+            Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
             | Self::Topic(TopicAction::Cancel(_) | TopicAction::Close) => 1,
             Self::PutLiving { .. } | Self::Semaphore(_) => 2,
             Self::Transaction(TransactionAction::Commit { ops })
@@ -557,6 +561,7 @@ impl Action {
                 SemaphoreAction::Read
                 | SemaphoreAction::Leader { .. }
                 | SemaphoreAction::Busiest { .. }
+                | SemaphoreAction::Cancel(_)
                 // A caller without an answer holds nothing: what came of it is given back.
                 | SemaphoreAction::Acquire { .. } => false,
                 SemaphoreAction::Create { .. }
@@ -594,7 +599,7 @@ impl Action {
     pub fn frees(&self) -> bool {
         matches!(
             self,
-            Self::Semaphore(SemaphoreAction::Release { .. })
+            Self::Semaphore(SemaphoreAction::Release { .. } | SemaphoreAction::Cancel(_))
                 | Self::Topic(
                     TopicAction::Cancel(_)
                         | TopicAction::Proc { op: ProcOp::Return { .. } | ProcOp::Destroy, .. }

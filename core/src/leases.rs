@@ -8,12 +8,13 @@
 //! 1. A lease is counted from the moment at which the command was sent that confirmed it last,
 //!    never from its answer ([`countable`]). So this node stops before the shard gives the place to
 //!    somebody else.
-//! 2. An answer that is lost leaves a holder that nobody knows of. It is released by its holder's
-//!    name, behind the command in its session; if that fails too, it ends with its lease.
+//! 2. An acquire that fails or is cancelled may have left a row in the shard. The node undoes what
+//!    that call did, and nothing else (`undo.rs`).
 //! 3. A place that was not kept in time is asked for again, at the queue's end. If the semaphore
 //!    was removed meanwhile, the caller hears that there is none: it is not made anew.
 
 mod transactions;
+mod undo;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -22,12 +23,13 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+pub(crate) use self::undo::Undo;
 use crate::call::{Failure, Reply};
 use crate::ids::{GroupId, RequestId, Token};
 use crate::shard::command::Command;
 use crate::shard::ending::Life;
 use crate::shard::semaphore::command::{
-    Acquire, PLACE, SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, Want, countable,
+    PLACE, SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, Want, countable,
 };
 use crate::time::Instant;
 use crate::wire::bounded::TOKENS_MAX;
@@ -39,13 +41,17 @@ pub(crate) struct Leases {
     next: u64,
     /// By token, once there is one.
     tokens: BTreeMap<(GroupId, Token), u64>,
+    /// The holders' names of those with [`Undo::Release`].
+    generated: BTreeSet<Bytes>,
     /// When each of them wants to be looked at.
     due: BTreeSet<(Instant, u64)>,
     keeping: BTreeMap<GroupId, Keeping>,
     /// The leases to which living keys of this node are bound.
     lives: BTreeMap<GroupId, Lives>,
-    /// Who wants to know when all is given back, until when, and how much is left.
-    releasing: Option<(RequestId, Instant, usize)>,
+    /// Unanswered commands that remove rows for which no caller waits.
+    undoing: BTreeMap<u64, (GroupId, SemaphoreCommand<Bytes>)>,
+    /// The call that waits for `undoing` to be empty, and its deadline.
+    releasing: Option<(RequestId, Instant)>,
     /// Releases whose callers wait less long than their commands are tried.
     hurried: BTreeSet<(Instant, RequestId)>,
     /// The leases that transactions under way give back.
@@ -77,9 +83,9 @@ pub(crate) enum Asked {
     Turn(u64),
     Keep(GroupId),
     Renew { group: GroupId, request: RequestId, sent: Instant, lease: u64 },
-    Release { request: Option<RequestId> },
+    Release(RequestId),
     HurriedRelease(Instant, RequestId),
-    ReleaseAll,
+    Undo(u64),
 }
 
 /// What an application asks for.
@@ -94,6 +100,7 @@ pub(crate) struct Wish {
     pub(crate) wait: Duration,
     /// Whether this node renews the lease.
     pub(crate) keep: bool,
+    pub(crate) undo: Undo,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -102,6 +109,10 @@ struct Lease {
     wish: Wish,
     /// Who waits for it.
     request: Option<RequestId>,
+    /// The call by which it can be cancelled, also after the reply.
+    origin: Option<RequestId>,
+    /// Whether an earlier command of this call may have created a row.
+    may_have_row: bool,
     /// Until when.
     until: Instant,
     /// Until when the shard may take to answer.
@@ -167,14 +178,32 @@ impl Leases {
         request: Option<RequestId>,
         deadline: Instant,
         group: GroupId,
-        wish: Wish,
+        mut wish: Wish,
     ) -> u64 {
         let id = self.next;
         self.next += 1;
-        let until = deadline.min(now + wish.wait);
-        let stage = Stage::Asking;
-        let lease =
-            Lease { group, wish, request, until, deadline, sent: now, at: 0, stage, due: None };
+        // A generated name that is passed in again belongs to two calls.
+        if wish.undo == Undo::Release && !self.generated.insert(wish.holder.clone()) {
+            wish.undo = Undo::LeaveQueue;
+        }
+        let last = match wish.undo {
+            // The last try needs time before the deadline: see `give_up`.
+            Undo::LeaveQueue => deadline - (deadline.since(now) / 10).min(MARGIN_MAX),
+            Undo::Withdraw(_) | Undo::Release => deadline,
+        };
+        let lease = Lease {
+            group,
+            until: last.min(now + wish.wait),
+            wish,
+            request,
+            origin: request,
+            may_have_row: false,
+            deadline,
+            sent: now,
+            at: 0,
+            stage: Stage::Asking,
+            due: None,
+        };
         self.all.insert(id, lease);
         self.ask(now, id, deadline);
         id
@@ -182,22 +211,19 @@ impl Leases {
 
     /// How many this node has or waits for.
     pub(crate) fn len(&self) -> usize {
-        self.all.len()
+        self.all.len() + self.undoing.len()
     }
 
     fn ask(&mut self, now: Instant, id: u64, deadline: Instant) {
         let lease = self.all.get_mut(&id).expect("it is asked for one that is there");
-        (lease.sent, lease.stage) = (now, Stage::Asking);
-        let wish = lease.wish.clone();
-        let command = Command::Semaphore(SemaphoreCommand::Acquire(Acquire {
-            name: wish.name,
-            holder: wish.holder,
-            want: wish.want,
-            lease: wish.lease,
-            waits: !wish.wait.is_zero(),
-            value: wish.value,
-        }));
+        let before = mem::replace(&mut lease.stage, Stage::Asking);
+        lease.sent = now;
+        let command = Command::Semaphore(lease.wish.command());
         let (group, what) = (lease.group, Asked::Acquire(id));
+        if let Stage::Waiting(token) | Stage::Held(token, _) = before {
+            self.forget_token(id, (group, token));
+        }
+        self.look_at(id, None);
         self.steps.push(Step::Write { group, command, deadline, what });
     }
 
@@ -236,14 +262,8 @@ impl Leases {
             }
             None => self.all.iter().find(|(_, lease)| is_it(lease)).map(|(&id, _)| id),
         };
-        if let Some(lease) = id.and_then(|id| self.remove(id))
-            && let Some(waiting) = lease.request
-        {
-            let result = Ok(Reply::Semaphore(SemaphoreOutcome::Taken));
-            self.steps.push(Step::Reply { request: waiting, result });
-        }
         let command = Command::Semaphore(SemaphoreCommand::Release { name, holder, token });
-        let mut what = Asked::Release { request: Some(request) };
+        let mut what = Asked::Release(request);
         // Given up with a short deadline, it would leave the others waiting for a whole lease.
         if deadline < now + RELEASE_MIN {
             self.hurried.insert((deadline, request));
@@ -251,6 +271,14 @@ impl Leases {
         }
         let deadline = deadline.max(now + RELEASE_MIN);
         self.steps.push(Step::Write { group, command, deadline, what });
+        let Some(id) = id else { return };
+        let taken = Ok(Reply::Semaphore(SemaphoreOutcome::Taken));
+        match &self.all[&id] {
+            Lease { request: None, .. } => drop(self.remove(id)),
+            Lease { wish: Wish { undo: Undo::LeaveQueue, .. }, .. } => self.end(id, taken),
+            // The release may time out, and the acquire must leave nothing even then.
+            Lease { .. } => self.abort(now, id, taken),
+        }
     }
 
     /// A key is to live as long as this node.
@@ -281,6 +309,7 @@ impl Leases {
             value: Bytes::new(),
             wait: PLACE,
             keep: true,
+            undo: Undo::Release,
         };
         let lease = self.acquire(now, None, now + PLACE, group, wish);
         let early = Vec::from([Early { request, deadline, key }]);
@@ -301,12 +330,8 @@ impl Leases {
                     self.steps.push(Step::Reply { request, result });
                 }
             }
-            Asked::ReleaseAll => self.on_all_released(1),
-            Asked::Release { request } => {
-                if let Some(request) = request {
-                    self.steps.push(Step::Reply { request, result });
-                }
-            }
+            Asked::Undo(id) => self.on_undone(now, id, &result),
+            Asked::Release(request) => self.steps.push(Step::Reply { request, result }),
         }
     }
 
@@ -316,6 +341,13 @@ impl Leases {
             // Released before it was answered: that command stands behind this one.
             return;
         };
+        lease.may_have_row |= matches!(
+            result,
+            Err(Failure::OutcomeUnknown)
+                | Ok(Reply::Semaphore(
+                    SemaphoreOutcome::Held { .. } | SemaphoreOutcome::Queued { .. }
+                ))
+        );
         match result {
             Err(Failure::Deadline | Failure::OutcomeUnknown) if is_wanted => {
                 self.ask_again(now, id);
@@ -336,10 +368,12 @@ impl Leases {
             Ok(Reply::Semaphore(SemaphoreOutcome::Taken)) if now + KEEP_MIN < lease.until => {
                 self.look_at(id, Some(now + KEEP_MIN));
             }
-            Err(Failure::OutcomeUnknown) => {
-                self.free(id, now + PLACE, Asked::Release { request: None });
-                // Its caller holds nothing, and that is certain.
-                self.end(id, Err(Failure::Deadline));
+            Err(Failure::Deadline | Failure::OutcomeUnknown) if lease.may_have_row => {
+                self.abort(now, id, Err(Failure::Deadline));
+            }
+            // A transaction that has locked the row of an earlier try may still abort.
+            Ok(_) if lease.may_have_row && lease.wish.undo != Undo::LeaveQueue => {
+                self.abort(now, id, result);
             }
             other => self.end(id, other),
         }
@@ -377,17 +411,16 @@ impl Leases {
             return self.ask_again(now, id);
         }
         lease.stage = Stage::Held(token, until);
-        let (group, request, keep) = (lease.group, lease.request.take(), lease.wish.keep);
-        let next = lease.sent + Duration::from_nanos(lease.wish.lease / 3);
+        let (group, request) = (lease.group, lease.request.take());
         // A holder that asked twice has it twice, and it is kept and counted once.
         if let Some(other) = self.tokens.insert((group, token), id).filter(|&other| other != id)
             && matches!(self.all[&other].stage, Stage::Held(..))
         {
-            self.remove(other);
+            self.merge(other, id);
         }
         self.look_at(id, self.over_at(id));
-        if keep {
-            self.keep_from(group, next);
+        if let Lease { wish: Wish { keep: true, lease, .. }, sent, .. } = self.all[&id] {
+            self.keep_from(group, sent + Duration::from_nanos(lease / 3));
         }
         if let Some(request) = request {
             self.steps.push(Step::Reply { request, result: Ok(Reply::Held { token, until }) });
@@ -401,16 +434,30 @@ impl Leases {
         }
     }
 
+    /// Two calls of this node hold one row. The later takes over what the earlier relies on.
+    fn merge(&mut self, earlier: u64, later: u64) {
+        let old = self.remove(earlier).expect("a token has its lease");
+        let new = self.all.get_mut(&later).expect("its caller has it");
+        // Cancelling the repeated call must not end what the first one has.
+        new.origin = None;
+        if old.wish.undo == Undo::Release {
+            new.wish.undo = Undo::Release;
+            self.generated.insert(old.wish.holder);
+        }
+        new.wish.keep |= old.wish.keep;
+        new.wish.lease = new.wish.lease.max(old.wish.lease);
+        if let (Stage::Held(_, until), Stage::Held(_, before)) = (&mut new.stage, old.stage) {
+            *until = before.max(*until);
+        }
+        let requests = self.transacted.extract_if(.., |&(_, id)| id == earlier);
+        let moved: Vec<_> = requests.map(|(request, _)| (request, later)).collect();
+        self.transacted.extend(moved);
+    }
+
     /// Its place or its lease is over before it was any use.
     fn ask_again(&mut self, now: Instant, id: u64) {
-        let lease = &self.all[&id];
-        if let Stage::Waiting(token) | Stage::Held(token, _) = lease.stage {
-            self.forget_token(id, (lease.group, token));
-        }
         let lease = self.all.get_mut(&id).expect("its caller has it");
-        if let Want::Permit { create } = &mut lease.wish.want {
-            *create = None;
-        }
+        lease.wish.want = lease.wish.want.without_creating();
         if now >= lease.until {
             if !self.is_wanted(id) {
                 return self.give_up(now, id);
@@ -418,28 +465,12 @@ impl Leases {
             self.all.get_mut(&id).expect("its caller has it").until = now + PLACE;
         }
         let Lease { until, deadline, .. } = self.all[&id];
-        self.look_at(id, None);
         self.ask(now, id, until.max(deadline));
     }
 
     /// Whether writes of living keys wait for this lease. As long as any does it is asked for.
     fn is_wanted(&self, id: u64) -> bool {
         self.lives.values().any(|lives| lives.lease == id && !lives.early.is_empty())
-    }
-
-    /// Nobody waits for it any more.
-    fn give_up(&mut self, now: Instant, id: u64) {
-        self.free(id, now + PLACE, Asked::Release { request: None });
-        self.end(id, Ok(Reply::Semaphore(SemaphoreOutcome::Taken)));
-    }
-
-    /// Gives back whatever the holder may have.
-    fn free(&mut self, id: u64, deadline: Instant, what: Asked) {
-        let lease = &self.all[&id];
-        let (name, holder) = (lease.wish.name.clone(), lease.wish.holder.clone());
-        let command = SemaphoreCommand::Release { name, holder, token: None };
-        let (group, command) = (lease.group, Command::Semaphore(command));
-        self.steps.push(Step::Write { group, command, deadline, what });
     }
 
     fn end(&mut self, id: u64, result: Result<Reply, Failure>) {
@@ -459,6 +490,9 @@ impl Leases {
     fn remove(&mut self, id: u64) -> Option<Lease> {
         self.look_at(id, None);
         let lease = self.all.remove(&id)?;
+        if lease.wish.undo == Undo::Release {
+            self.generated.remove(&lease.wish.holder);
+        }
         if let Stage::Waiting(token) | Stage::Held(token, _) = lease.stage {
             self.forget_token(id, (lease.group, token));
         }
@@ -612,8 +646,8 @@ impl Leases {
         for (_, request) in self.hurried.extract_if(..=(now, RequestId(u64::MAX)), |_| true) {
             self.steps.push(Step::Reply { request, result: Err(Failure::OutcomeUnknown) });
         }
-        if let Some((.., left)) = self.releasing.filter(|&(_, deadline, _)| deadline <= now) {
-            self.on_all_released(left);
+        if self.releasing.is_some_and(|(_, deadline)| deadline <= now) {
+            self.end_release_all();
         }
         for lives in self.lives.values_mut() {
             // They were not sent: nothing has happened.
@@ -643,7 +677,7 @@ impl Leases {
         let keeping = self.keeping.values().filter(|keeping| keeping.under_way.is_none());
         let due = self.due.first().map(|&(at, _)| at);
         let early = self.lives.values().flat_map(|lives| &lives.early).map(|early| early.deadline);
-        let releasing = self.releasing.map(|(_, deadline, _)| deadline);
+        let releasing = self.releasing.map(|(_, deadline)| deadline);
         let hurried = self.hurried.first().map(|&(at, _)| at);
         keeping
             .map(|keeping| keeping.next)
@@ -659,41 +693,13 @@ impl Leases {
         mem::take(&mut self.steps)
     }
 
-    /// Gives back all that this node has, and says when that is done or the deadline has come.
-    pub(crate) fn release_all(&mut self, now: Instant, request: RequestId, deadline: Instant) {
-        // Who asked before is told with this one's beginning: all that it knew of is on its way.
-        if let Some((earlier, ..)) = self.releasing.take() {
-            let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
-            self.steps.push(Step::Reply { request: earlier, result });
-        }
-        // What a holder renews by itself stays its own: it may go on elsewhere.
-        let is_ours = |lease: &Lease| lease.wish.keep || !matches!(lease.stage, Stage::Held(..));
-        let all = self.all.iter().filter(|(_, lease)| is_ours(lease));
-        let all: Vec<u64> = all.map(|(&id, _)| id).collect();
-        self.releasing = Some((request, deadline, all.len()));
-        for id in all {
-            self.free(id, deadline.max(now + RELEASE_MIN), Asked::ReleaseAll);
-            self.end(id, Err(Failure::Closed { maybe: false }));
-        }
-        self.on_all_released(0);
-    }
-
-    fn on_all_released(&mut self, count: usize) {
-        let Some((request, _, left)) = &mut self.releasing else { return };
-        *left -= count;
-        if *left == 0 {
-            let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
-            self.steps.push(Step::Reply { request: *request, result });
-            self.releasing = None;
-        }
-    }
-
     /// The node has halted: every call ends.
     pub(crate) fn close(&mut self) {
         for id in self.all.keys().copied().collect::<Vec<_>>() {
             self.end(id, Err(Failure::Closed { maybe: true }));
         }
         self.keeping.clear();
+        self.undoing.clear();
         let hurried = mem::take(&mut self.hurried).into_iter().map(|(_, request)| request);
         for request in hurried.chain(self.releasing.take().map(|(request, ..)| request)) {
             let result = Err(Failure::Closed { maybe: true });

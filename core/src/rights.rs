@@ -87,7 +87,7 @@ impl Right {
             | Action::Transaction(TransactionAction::Open { .. })
             | Action::Topic(TopicAction::Ask { .. }) => Self::Read,
             // These end only what other calls of this node have begun.
-            Action::Semaphore(SemaphoreAction::ReleaseAll)
+            Action::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
             | Action::Topic(TopicAction::Cancel(_) | TopicAction::Close) => Self::Read,
             Action::Put { .. }
             | Action::Delete { .. }

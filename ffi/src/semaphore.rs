@@ -2,14 +2,14 @@
 
 #![expect(unsafe_code, reason = "views of the host")]
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Action, Error, Holder, Kind, Reply, SemaphoreAction, SemaphoreAnswer, SemaphoreError,
-    SemaphoreInfo, SemaphoreOutcome, Token, Want,
+    Action, Error, Holder, Kind, Reply, RequestId, SemaphoreAction, SemaphoreAnswer,
+    SemaphoreError, SemaphoreInfo, SemaphoreOutcome, Token, Want,
 };
 use serde_json::{Value, json};
 
@@ -150,10 +150,11 @@ pub(crate) fn found(event: Event, answer: &SemaphoreAnswer) -> Event {
     }
 }
 
-/// Who waits for what.
+/// An acquire under way.
+#[derive(Default)]
 pub(crate) struct Waiting {
-    name: String,
-    holder: Bytes,
+    request: OnceLock<RequestId>,
+    is_cancelled: AtomicBool,
 }
 
 impl Handle {
@@ -167,16 +168,20 @@ impl Handle {
         if hold.holder.is_empty() {
             hold.holder = self.node.new_holder();
         }
-        let waiting = Arc::new(Waiting { name: name.to_owned(), holder: hold.holder.clone() });
+        let (waiting, holder) = (Arc::new(Waiting::default()), hold.holder.clone());
         let (action, patience) = hold.ask(timeout, self.deadline);
         let id = self.own.new_op(0);
         let does = Does::Hold(Arc::clone(&waiting));
         self.own.add_op(id, Entry { tag, sink, does });
-        let (this, holder) = (Arc::clone(self), waiting.holder.clone());
+        let this = Arc::clone(self);
         let told = move |_, answer| this.on_turn((tag, id), holder, answer);
-        if let Err(error) = self.node.submit(name, action, Some(patience), told) {
+        let request = self.node.submit(name, action, Some(patience), told).map_err(|error| {
             drop(self.own.take_op(id)); // its submitter is told at once
-            return Err(self.fault(error));
+            self.fault(error)
+        })?;
+        waiting.request.get_or_init(|| request);
+        if waiting.is_cancelled.fetch_or(false, Ordering::SeqCst) {
+            self.give_up(&waiting); // it was cancelled before it had a number
         }
         if self.closing.load(Ordering::SeqCst) {
             self.cancel_own(id); // what lasts may have been cancelled before it was there
@@ -200,10 +205,12 @@ impl Handle {
 
     /// Nobody waits for it any more: gives up its place, or what it has got since.
     pub(crate) fn give_up(&self, waiting: &Waiting) {
-        let release = SemaphoreAction::Release { holder: waiting.holder.clone(), token: None };
+        // Both sides change the flag, so that at least one sees what the other has done.
+        waiting.is_cancelled.swap(true, Ordering::SeqCst);
+        let Some(&request) = waiting.request.get() else { return };
+        let cancel = Action::Semaphore(SemaphoreAction::Cancel(request));
         // A node that has ended has given it back.
-        let _: Result<_, Error> =
-            self.node.submit(&waiting.name, Action::Semaphore(release), None, |_, _| ());
+        let _: Result<_, Error> = self.node.submit("", cancel, None, |_, _| ());
     }
 
     /// Asks for what most wait.

@@ -554,7 +554,8 @@ pub const RING_OP_SERVE: u16 = 20;
 /// renews the lease until RING_OP_RELEASE, unless RING_BY_HAND is set. `key` names the holder: one that asks again gets what
 /// it has, so two tasks must not share a name; empty: the library draws one. `value` is what others can read about it. DONE:
 /// `a` is a fencing token, greater than that of any holder before; `b` how many nanoseconds it may be relied on if it is not
-/// renewed; `data` the holder's name. RING_TAKEN: its turn did not come in time. Whatever else it says, the host holds nothing.
+/// renewed; `data` the holder's name. RING_TAKEN: its turn did not come in time. A call that fails or is
+/// cancelled adds nothing to what the holder has, and takes nothing from it.
 pub const RING_OP_ACQUIRE: u16 = 21;
 /// Makes a lease of holder `key` with token `expect` last for `lease_ns` from now on; never shortens it. DONE as with
 /// RING_OP_ACQUIRE; RING_NOT_HELD or RING_FENCED: it is over.

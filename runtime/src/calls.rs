@@ -66,7 +66,8 @@ struct Waiting {
     answer: Option<Completion>,
     operation: Operation,
     write: bool,
-    claims: bool,
+    /// What ends the call inside core when it is abandoned.
+    cancel: Option<fn(RequestId) -> Action>,
     quick: bool,
     bytes: usize,
     /// When to give up if core's thread does not answer.
@@ -193,7 +194,7 @@ impl Calls {
         }
         let deadline = self.clock.instant() + deadline;
         let (write, mut bytes) = (action.is_write(), action.weight());
-        let claims = matches!(&action, Action::Topic(TopicAction::Claim(_)));
+        let cancel = cancel_of(&action);
         let quick = matches!(
             &action,
             Action::Put { .. } | Action::Get { .. } | Action::Topic(TopicAction::Write(_))
@@ -226,9 +227,7 @@ impl Calls {
             _ => Company::Quick,
         };
         table.quick += usize::from(quick);
-        table
-            .waiting
-            .insert(request, Waiting { answer, operation, write, claims, quick, bytes, guard });
+        table.waiting.insert(request, Waiting { answer, operation, write, cancel, quick, bytes, guard });
         drop(table);
         let call = Call { deadline, partition: partition.to_owned(), action };
         Ok((request, Item::Call { request, call }, company))
@@ -262,10 +261,10 @@ impl Calls {
     pub(crate) fn abandon(&self, request: RequestId) -> Option<(Completion, bool)> {
         let mut table = self.table.lock();
         let waiting = table.waiting.get_mut(&request)?;
-        let (answer, write, claims) = (waiting.answer.take()?, waiting.write, waiting.claims);
+        let (answer, write, cancel) = (waiting.answer.take()?, waiting.write, waiting.cancel);
         drop(table);
-        if claims {
-            self.tell("", TopicAction::Cancel(request));
+        if let Some(cancel) = cancel {
+            drop(self.begin("", cancel(request), TELL, Box::new(|_, _| ())));
         }
         Some((answer, write))
     }
@@ -380,6 +379,16 @@ fn error_in(answer: &Answer) -> Option<Error> {
         Ok(_) => return None,
     };
     error.is_logged().then_some(error)
+}
+
+fn cancel_of(action: &Action) -> Option<fn(RequestId) -> Action> {
+    if let Action::Topic(TopicAction::Claim(_)) = action {
+        Some(|request| Action::Topic(TopicAction::Cancel(request)))
+    } else if let Action::Semaphore(SemaphoreAction::Acquire { .. }) = action {
+        Some(|request| Action::Semaphore(SemaphoreAction::Cancel(request)))
+    } else {
+        None
+    }
 }
 
 /// A completion that tells a receiver.

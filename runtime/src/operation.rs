@@ -100,6 +100,7 @@ impl Operation {
             SemaphoreAction::Release { .. } => "release of a lease on",
             SemaphoreAction::Leader { .. } => "observe of election",
             SemaphoreAction::ReleaseAll => return Self::new("release of all leases"),
+            SemaphoreAction::Cancel(_) => return Self::new("cancellation of an acquire"),
             SemaphoreAction::Busiest { .. } => return Self::new("list of semaphores"),
         };
         Self::on(call, name)

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::ids::Token;
+use ring_core::ids::{RequestId, Token};
 use ring_core::io::{Action, Failure, Refused, Reply, SemaphoreAction};
 use ring_core::shard::command::WATCH_WAIT;
 use ring_core::shard::semaphore::command::{
@@ -202,7 +202,8 @@ impl Semaphore {
     }
 
     /// Takes a permit for a holder that names itself, and renews by itself. One that asks again
-    /// gets what it has, also from another process. Two tasks must not share a name.
+    /// gets what it has, also from another process. Two tasks must not share a name. A call that
+    /// fails or is dropped never ends a lease that another call has returned.
     ///
     /// # Errors
     /// [`SemaphoreError::Taken`] when its turn did not come in time; see [`Semaphore`].
@@ -215,7 +216,10 @@ impl Semaphore {
             keep: false,
             value: Bytes::new(),
         };
-        self.place.holding(action).await
+        let (answer, answered) = oneshot::channel();
+        let reply =
+            self.place.enter(action, move |reply| drop(answer.send(reply)), answered).await?;
+        self.place.holding(&reply)
     }
 
     /// Makes a lease last from now on. It never shortens one.
@@ -225,7 +229,9 @@ impl Semaphore {
     /// [`Semaphore`].
     pub async fn renew(&self, holder: impl Into<Bytes>, token: Token) -> Result<Holding, Error> {
         let (holder, lease) = (holder.into(), self.place.lease);
-        self.place.holding(SemaphoreAction::Renew { holder, token, lease }).await
+        let deadline = self.place.wait.max(self.place.node.shared.options.deadline);
+        let action = SemaphoreAction::Renew { holder, token, lease };
+        self.place.holding(&self.place.call_within(action, deadline).await?)
     }
 
     /// Gives a permit back. False: the holder had none any more.
@@ -517,10 +523,8 @@ impl Place {
         self.node.shared.calls.ask(&self.name, Action::Semaphore(action), deadline).await
     }
 
-    async fn holding(&self, action: SemaphoreAction) -> Result<Holding, Error> {
-        let deadline = self.wait.max(self.node.shared.options.deadline);
-        let reply = self.call_within(action, deadline).await?;
-        let Reply::Held { token, until } = reply else { return refused(&reply) };
+    fn holding(&self, reply: &Reply) -> Result<Holding, Error> {
+        let Reply::Held { token, until } = *reply else { return refused(reply) };
         Ok(Holding { token, left: until.since(self.node.shared.clock.instant()) })
     }
 
@@ -546,7 +550,7 @@ impl Place {
         let done = {
             let (shared, name, holder) =
                 (Arc::clone(shared), Arc::clone(&self.name), holder.clone());
-            move |_, result: Result<Reply, Error>| {
+            move |result: Result<Reply, Error>| {
                 let result = result.and_then(|reply| {
                     let Reply::Held { token, until } = reply else { return refused(&reply) };
                     let held = shared.events.held.add(holder.clone(), token, until);
@@ -556,20 +560,29 @@ impl Place {
                 let _: Result<(), Result<Lease, Error>> = answer.send(result);
             }
         };
-        let action = Action::Semaphore(SemaphoreAction::Acquire {
-            holder: holder.clone(),
-            want,
-            lease: self.lease,
-            wait,
-            keep: true,
-            value,
-        });
-        let deadline = wait.max(shared.options.deadline);
-        shared.calls.begin(&self.name, action, deadline, Box::new(done))?;
-        let mut leaver = Leaver { place: self, holder, waits: true };
-        let lease = on_any_executor(answered).await.unwrap_or(Err(Refused::Halted.into()));
-        leaver.waits = false;
-        lease
+        let action =
+            SemaphoreAction::Acquire { holder, want, lease: self.lease, wait, keep: true, value };
+        self.enter(action, done, answered).await
+    }
+
+    /// Runs an acquire whose result `done` passes to `answered`. Dropping the future cancels it.
+    async fn enter<T>(
+        &self,
+        action: SemaphoreAction,
+        done: impl FnOnce(Result<Reply, Error>) + Send + 'static,
+        answered: oneshot::Receiver<Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let shared = &self.node.shared;
+        let mut deadline = shared.options.deadline;
+        if let SemaphoreAction::Acquire { wait, .. } = action {
+            deadline = deadline.max(wait);
+        }
+        let done = Box::new(|_, result| done(result));
+        let request = shared.calls.begin(&self.name, Action::Semaphore(action), deadline, done)?;
+        let mut leaver = Leaver { shared, request: Some(request) };
+        let result = on_any_executor(answered).await.unwrap_or(Err(Refused::Halted.into()));
+        leaver.request = None;
+        result
     }
 }
 
@@ -582,24 +595,20 @@ pub(crate) fn new_holder(shared: &Shared) -> Bytes {
     Bytes::from(format!("{name}/{:08x}/{number}", shared.start))
 }
 
-/// Gives up its place in the queue when its future is dropped, so that nobody behind it waits in
-/// vain.
+/// Cancels an acquire when its future is dropped, so that it blocks no other waiter.
 struct Leaver<'a> {
-    place: &'a Place,
-    holder: Bytes,
-    waits: bool,
+    shared: &'a Shared,
+    /// None once the caller has its result.
+    request: Option<RequestId>,
 }
 
 impl Drop for Leaver<'_> {
     fn drop(&mut self) {
-        if self.waits {
-            let shared = &self.place.node.shared;
-            let holder = std::mem::take(&mut self.holder);
-            let action = Action::Semaphore(SemaphoreAction::Release { holder, token: None });
-            let deadline = shared.options.deadline;
-            let done = Box::new(|_, _| ());
-            // The node has ended otherwise, and nobody waits.
-            let _: Result<_, Error> = shared.calls.begin(&self.place.name, action, deadline, done);
+        if let Some(request) = self.request {
+            let action = Action::Semaphore(SemaphoreAction::Cancel(request));
+            let (deadline, done) = (self.shared.options.deadline, Box::new(|_, _| ()));
+            // It fails only if the node has ended, and the acquire with it.
+            let _: Result<_, Error> = self.shared.calls.begin("", action, deadline, done);
         }
     }
 }

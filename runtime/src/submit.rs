@@ -69,7 +69,7 @@ impl Node {
     /// [`Failure::OutcomeUnknown`] if it may have changed something, else
     /// [`Failure::Interrupted`]. It goes on inside, and its room is free when it has ended there. False: it has ended before.
     ///
-    /// A call for a claim ends inside, too, and what it has claimed is given back.
+    /// A claim or an acquire also ends inside, and what it has got is released.
     pub fn abandon(&self, request: RequestId) -> bool {
         let Some((done, write)) = self.inner.shared.calls.abandon(request) else {
             return false;

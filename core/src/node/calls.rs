@@ -160,7 +160,7 @@ fn needs_shards(action: &Action) -> bool {
             | Action::SetReplication { .. }
             | Action::ScanNext { .. }
             | Action::ScanClose { .. }
-            | Action::Semaphore(SemaphoreAction::ReleaseAll)
+            | Action::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
             | Action::Topic(TopicAction::Cancel(_) | TopicAction::Close)
     )
 }
@@ -199,7 +199,11 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
             | Action::Transaction(_)
             | Action::Topic(_)
             | Action::Backup { .. }
-            | Action::Semaphore(SemaphoreAction::Busiest { .. } | SemaphoreAction::ReleaseAll)
+            | Action::Semaphore(
+                SemaphoreAction::Busiest { .. }
+                    | SemaphoreAction::ReleaseAll
+                    | SemaphoreAction::Cancel(_)
+            )
     );
     if name == 0 && needs_name {
         return Err(Refused::Invalid { what: "an empty partition name" });

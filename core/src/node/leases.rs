@@ -10,13 +10,13 @@ use bytes::Bytes;
 use super::calls::within;
 use super::{Node, Purpose};
 use crate::ids::{GroupId, RequestId};
-use crate::io::{Event, Failure, KeyLife, Output, Refused, SemaphoreAction};
-use crate::leases::{Asked, LivingKey, Step, Wish};
+use crate::io::{Event, Failure, KeyLife, Output, Refused, Reply, SemaphoreAction};
+use crate::leases::{Asked, LivingKey, Step, Undo, Wish};
 use crate::shard::command::{Command, Query};
 use crate::shard::ending::{LIFE_MAX, Life};
 use crate::shard::semaphore::command::{
-    HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, SemaphoreCommand, SemaphoreQuery,
-    Want,
+    HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, SemaphoreCommand, SemaphoreOutcome,
+    SemaphoreQuery, Want,
 };
 use crate::time::{Instant, nanos};
 
@@ -47,12 +47,26 @@ impl Node {
             }
             SemaphoreAction::Busiest { shard } => ask(self, shard, SemaphoreQuery::Busiest, true),
             SemaphoreAction::Acquire { holder, want, lease, wait, keep, value } => {
-                let wish = Wish { name, holder, want, lease: nanos(lease), value, wait, keep };
+                let undo = match self.versions.cluster {
+                    ..6 => Undo::without_call_ids(&self.config.name, &holder, keep),
+                    6.. => Undo::Withdraw(self.rng.next()),
+                };
+                let lease = nanos(lease);
+                let wish = Wish { name, holder, want, lease, value, wait, keep, undo };
                 self.leases.acquire(now, Some(request), deadline, group, wish);
             }
             SemaphoreAction::Renew { holder, token, lease } => {
                 let what = (name, holder, token, nanos(lease));
                 self.leases.renew(now, request, deadline, group, what);
+            }
+            SemaphoreAction::Cancel(acquire) => {
+                if self.versions.early.remove(&acquire).is_some() {
+                    let result = Err(Failure::Interrupted);
+                    self.outputs.0.push(Output::Reply { request: acquire, result });
+                }
+                self.leases.cancel(now, acquire);
+                let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
+                self.outputs.0.push(Output::Reply { request, result });
             }
             SemaphoreAction::ReleaseAll => self.leases.release_all(now, request, deadline),
             SemaphoreAction::Release { holder, token } => {
@@ -121,9 +135,8 @@ impl Node {
     /// The node has halted: whoever waits for a lease is told, and what it holds ends by itself.
     pub(super) fn close_leases(&mut self) {
         for (request, result) in self.router.take_own() {
-            if let Some(Purpose::Lease(
-                Asked::Renew { request, .. } | Asked::Release { request: Some(request) },
-            )) = self.own.asked.remove(&request)
+            if let Some(Purpose::Lease(Asked::Renew { request, .. } | Asked::Release(request))) =
+                self.own.asked.remove(&request)
             {
                 self.outputs.0.push(Output::Reply { request, result });
             }
@@ -168,6 +181,7 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
         SemaphoreAction::Create { .. }
         | SemaphoreAction::Read
         | SemaphoreAction::ReleaseAll
+        | SemaphoreAction::Cancel(_)
         | SemaphoreAction::Destroy
         | SemaphoreAction::Leader { .. }
         | SemaphoreAction::Busiest { .. } => Ok(()),

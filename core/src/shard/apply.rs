@@ -25,7 +25,7 @@ use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
 
 /// The newest version of payloads that this library applies. It applies all before, too.
-pub const PAYLOAD_VERSION: u8 = 5;
+pub const PAYLOAD_VERSION: u8 = 6;
 
 /// Why nothing more can be applied: the store failed, or an entry is beyond this library. The
 /// member halts.

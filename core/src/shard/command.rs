@@ -179,6 +179,9 @@ impl<B> Command<B> {
             | Self::Delete { .. }
             | Self::CompareAndSet { .. }
             | Self::Batch { .. } => 1,
+            Self::Semaphore(
+                SemaphoreCommand::AcquireOnce { .. } | SemaphoreCommand::Withdraw { .. },
+            ) => 6,
             Self::Semaphore(_) | Self::PutLiving { .. } => 2,
             Self::Transaction(
                 TransactionCommand::Transact { ops }

@@ -439,4 +439,4 @@ pub enum Role {
 /// The protocol's lowest version spoken by this library.
 pub const VERSION_MIN: u16 = 1;
 /// The highest.
-pub const VERSION_MAX: u16 = 5;
+pub const VERSION_MAX: u16 = 6;

@@ -189,6 +189,7 @@ impl Wish {
             SemaphoreAction::Create { .. }
             | SemaphoreAction::Read
             | SemaphoreAction::ReleaseAll
+            | SemaphoreAction::Cancel(_)
             | SemaphoreAction::Destroy
             | SemaphoreAction::Leader { .. }
             | SemaphoreAction::Busiest { .. } => None,

@@ -203,7 +203,7 @@ fn strangers_are_refused_with_the_reason() {
         agreement,
         ring: crate::ring::parameters(),
     };
-    let hello = |who: Identity| Hello { version_min: 1, version_max: 5, who };
+    let hello = |who: Identity| Hello { version_min: 1, version_max: 6, who };
     let with = |change: &dyn Fn(&mut Identity)| {
         let mut who = good.clone();
         change(&mut who);
@@ -213,11 +213,11 @@ fn strangers_are_refused_with_the_reason() {
     let me = &cluster.members[2].node;
     let cases = [
         (
-            Hello { version_min: 6, version_max: 9, ..hello(good.clone()) },
-            Refusal::Version { min: 5, max: 5 },
+            Hello { version_min: 7, version_max: 9, ..hello(good.clone()) },
+            Refusal::Version { min: 6, max: 6 },
         ),
         // It would not understand what the others write.
-        (Hello { version_max: 4, ..hello(good.clone()) }, Refusal::Version { min: 5, max: 5 }),
+        (Hello { version_max: 5, ..hello(good.clone()) }, Refusal::Version { min: 6, max: 6 }),
         (
             with(&|who| who.cluster_name = "other".to_string()),
             Refusal::ClusterName { expected: "ring".to_string() },

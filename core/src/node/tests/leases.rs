@@ -1,5 +1,7 @@
 //! Semaphores, locks and living keys, over members that fail.
 
+mod undo;
+
 use super::*;
 use crate::ids::Token;
 use crate::io::{KeyLife, SemaphoreAction};

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{GROUP, NAME, PATIENCE, Plan};
 use crate::ids::{RequestId, Token};
 use crate::io::{Failure, Reply};
-use crate::leases::{Asked, Leases, Step, Wish};
+use crate::leases::{Asked, Leases, Step, Undo, Wish};
 use crate::router::Router;
 use crate::search::client::Program;
 use crate::search::hashed::Hashed;
@@ -68,8 +68,9 @@ impl Callers {
 
     /// Whether the shard has answered each release of this client.
     pub(super) fn has_released(&self) -> bool {
-        let is_release =
-            |what: &Asked| matches!(what, Asked::Release { .. } | Asked::HurriedRelease(..));
+        let is_release = |what: &Asked| {
+            matches!(what, Asked::Release(_) | Asked::HurriedRelease(..) | Asked::Undo(_))
+        };
         !self.has_failed_release && !self.asked.values().any(is_release)
     }
 
@@ -89,7 +90,8 @@ impl Callers {
             Call::Acquire => {
                 let (request, deadline) = begin(0, now + wait + timeout);
                 let (lease, value) = (lease.as_nanos() as u64, Bytes::new());
-                let wish = Wish { name, holder, want, lease, value, wait, keep };
+                let undo = Undo::Withdraw(request.0);
+                let wish = Wish { name, holder, want, lease, value, wait, keep, undo };
                 self.leases.acquire(now, Some(request), deadline, GROUP, wish);
             }
             Call::Renew(token, lease) => {
@@ -179,7 +181,8 @@ impl Program for Callers {
     fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
         let what = self.asked.remove(&request).expect("ONCE: a second answer");
         self.has_failed_release |=
-            matches!(what, Asked::Release { .. } | Asked::HurriedRelease(..)) && result.is_err();
+            matches!(what, Asked::Release(_) | Asked::HurriedRelease(..) | Asked::Undo(_))
+                && result.is_err();
         self.leases.on_answer(now, what, result);
     }
 

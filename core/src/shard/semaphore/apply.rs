@@ -39,7 +39,8 @@ pub(in crate::shard) fn is_within_limits(command: &SemaphoreCommand<&[u8]>) -> b
         |lease: u64| (LEASE_MIN.as_nanos()..=LEASE_MAX.as_nanos()).contains(&u128::from(lease));
     match command {
         SemaphoreCommand::Create { name, permits } => is_name(name) && *permits > 0,
-        SemaphoreCommand::Acquire(Acquire { name, holder, want, lease, waits: _, value }) => {
+        SemaphoreCommand::Acquire(acquire) | SemaphoreCommand::AcquireOnce { acquire, .. } => {
+            let Acquire { name, holder, want, lease, waits: _, value } = acquire;
             let is_named = match want {
                 Want::Life => name.is_empty(),
                 Want::Permit { create } => is_name(name) && *create != Some(0),
@@ -51,7 +52,8 @@ pub(in crate::shard) fn is_within_limits(command: &SemaphoreCommand<&[u8]>) -> b
             name.len() <= NAME_MAX && is_holder(holder) && is_lease(*lease)
         }
         SemaphoreCommand::Keep { tokens: _ } => true,
-        SemaphoreCommand::Release { name, holder, token: _ } => {
+        SemaphoreCommand::Release { name, holder, token: _ }
+        | SemaphoreCommand::Withdraw { name, holder, call: _ } => {
             name.len() <= NAME_MAX && is_holder(holder)
         }
         SemaphoreCommand::Destroy { name } => is_name(name),
@@ -78,6 +80,7 @@ impl<V: View> Applier<'_, V> {
         command: SemaphoreCommand<&[u8]>,
     ) -> Result<SemaphoreOutcome, Stop> {
         if let SemaphoreCommand::Acquire(Acquire { name, holder, .. })
+        | SemaphoreCommand::AcquireOnce { acquire: Acquire { name, holder, .. }, .. }
         | SemaphoreCommand::Renew { name, holder, .. } = command
             && self.is_being_released(name, holder)
         {
@@ -85,7 +88,14 @@ impl<V: View> Applier<'_, V> {
         }
         match command {
             SemaphoreCommand::Create { name, permits } => self.create(name, permits),
-            SemaphoreCommand::Acquire(acquire) => self.acquire(&acquire),
+            SemaphoreCommand::Acquire(acquire) => self.acquire(&acquire, None),
+            SemaphoreCommand::AcquireOnce { acquire, call } => self.acquire(&acquire, Some(call)),
+            SemaphoreCommand::Withdraw { name, holder, call } => {
+                match self.state.semaphores.withdraw(name, holder, call) {
+                    true => Ok(self.release(name, holder, None)),
+                    false => Ok(SemaphoreOutcome::NotHeld),
+                }
+            }
             SemaphoreCommand::Renew { name, holder, token, lease } => {
                 Ok(self.renew(name, holder, token, lease))
             }
@@ -122,7 +132,11 @@ impl<V: View> Applier<'_, V> {
         Ok(SemaphoreOutcome::Destroyed)
     }
 
-    fn acquire(&mut self, acquire: &Acquire<&[u8]>) -> Result<SemaphoreOutcome, Stop> {
+    fn acquire(
+        &mut self,
+        acquire: &Acquire<&[u8]>,
+        call: Option<u64>,
+    ) -> Result<SemaphoreOutcome, Stop> {
         let &Acquire { name, holder, want, lease, waits, value } = acquire;
         let kind = want.kind();
         if let Some(other) = self.kind_in_use(name).filter(|&other| other != kind) {
@@ -144,7 +158,8 @@ impl<V: View> Applier<'_, V> {
         };
         let copy = Bytes::copy_from_slice;
         let (name, holder, value) = (copy(name), copy(holder), copy(value));
-        let row = Row { name, holder, value, want, lease, ends: 0, is_held: false };
+        let calls = Vec::from_iter(call);
+        let row = Row { name, holder, value, want, lease, ends: 0, is_held: false, calls };
         let now = self.state.meta.stamp;
         Ok(match self.state.semaphores.enter(row, waits, permits, now) {
             Entered::Held { token, ends } => SemaphoreOutcome::Held { token, at: now, ends },
@@ -163,6 +178,8 @@ impl<V: View> Applier<'_, V> {
             return self.gone(name, token);
         };
         row.lease = row.lease.max(lease);
+        // The caller may have read the token from the list of holders, and now relies on it.
+        row.calls.clear();
         semaphores.touched.insert(token);
         let row = semaphores.renew(token, at).expect("just found");
         match row.is_held {

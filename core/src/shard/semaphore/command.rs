@@ -61,6 +61,23 @@ pub enum SemaphoreCommand<B> {
         /// The semaphore.
         name: B,
     },
+    /// As `Acquire`, and records the call in the row so that it can be withdrawn. Since version 6.
+    AcquireOnce {
+        /// The request.
+        acquire: Acquire<B>,
+        /// A random id of the call.
+        call: u64,
+    },
+    /// Removes a call from the holder's row, and the row with its last call. Answered with
+    /// `Released` if the row was removed, else with `NotHeld`. Since version 6.
+    Withdraw {
+        /// The semaphore.
+        name: B,
+        /// The holder.
+        holder: B,
+        /// As in `AcquireOnce`.
+        call: u64,
+    },
 }
 
 /// Who asks for a place, and for how long.
@@ -121,6 +138,11 @@ impl Want {
             Self::Lead => Kind::Election,
             Self::Life => Kind::Life,
         }
+    }
+
+    /// The same, for a retry that must not recreate a destroyed semaphore.
+    pub(crate) fn without_creating(self) -> Self {
+        if matches!(self, Self::Permit { .. }) { Self::Permit { create: None } } else { self }
     }
 }
 
@@ -249,7 +271,8 @@ pub struct Holder {
     pub holder: Bytes,
     /// Its token.
     pub token: Token,
-    /// How much longer the lease lasts if it is not renewed, in nanoseconds.
+    /// How much longer the lease lasts if it is not renewed, in nanoseconds, as of the shard's last
+    /// entry. That is up to a tenth of it ago, or a second.
     pub left: u64,
     /// What it lets others read.
     pub value: Bytes,

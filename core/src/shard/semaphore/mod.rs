@@ -34,6 +34,8 @@ use crate::ids::{Token, len_u64};
 const QUEUE_MAX: usize = 65_536;
 /// Most of a group.
 const ROWS_MAX: usize = 262_144;
+/// Most calls that a row records.
+const CALLS_MAX: usize = 16;
 
 /// All semaphores of a group that somebody holds or awaits.
 #[derive(Clone, Debug, Default)]
@@ -76,14 +78,36 @@ pub(super) struct Row {
     lease: u64,
     ends: u64,
     is_held: bool,
+    /// The acquires that have entered this row and were not withdrawn. Empty: the row cannot be
+    /// withdrawn, because a command without a call id, or too many calls, may rely on it. Stored
+    /// behind the other fields unless it is empty, so rows of formats 2 to 5 keep their bytes.
+    #[serde(skip)]
+    calls: Vec<u64>,
 }
 
 impl Row {
     /// Reads the stored form. None when it is damaged.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (row, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        let is_sound = rest.is_empty() && row.name.len() <= NAME_MAX;
-        is_sound.then_some(row)
+        let (calls, rest) = rest.as_chunks();
+        let is_sound = rest.is_empty() && calls.len() <= CALLS_MAX && row.name.len() <= NAME_MAX;
+        is_sound
+            .then(|| Self { calls: calls.iter().copied().map(u64::from_le_bytes).collect(), ..row })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = postcard::to_allocvec(self).expect("memory does not fail");
+        bytes.extend(self.calls.iter().flat_map(|call| call.to_le_bytes()));
+        bytes
+    }
+
+    /// Records a repeated acquire; none: it has no call id.
+    fn add_call(&mut self, call: Option<u64>) {
+        match call {
+            Some(call) if self.calls.contains(&call) => {}
+            Some(call) if (1..CALLS_MAX).contains(&self.calls.len()) => self.calls.push(call),
+            Some(_) | None => self.calls.clear(),
+        }
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -205,9 +229,8 @@ impl Semaphores {
 
     /// Puts every touched row among the writes; without a token it is the last one given.
     pub(super) fn write(&mut self, mut put: impl FnMut(Option<Token>, Option<Vec<u8>>)) {
-        let encode = |row: &Row| postcard::to_allocvec(row).expect("memory does not fail");
         for token in mem::take(&mut self.touched) {
-            put(Some(token), self.rows.get(&token).map(encode));
+            put(Some(token), self.rows.get(&token).map(Row::encode));
         }
         if mem::replace(&mut self.last_written, self.last) != self.last {
             put(None, Some(postcard::to_allocvec(&self.last).expect("memory does not fail")));
@@ -342,12 +365,24 @@ impl Semaphores {
             return Entered::Taken;
         }
         row.lease = row.lease.max(asked.lease);
+        row.add_call(asked.calls.first().copied());
         self.touched.insert(token);
         let row = self.renew(token, now).expect("just found");
         match row.is_held {
             true => Entered::Held { token, ends: row.ends },
             false => Entered::Queued(token),
         }
+    }
+
+    /// Removes a call from its holder's row. True if it was the last: the row is to be released.
+    fn withdraw(&mut self, name: &[u8], holder: &[u8], call: u64) -> bool {
+        let token = self.queues.get(name).and_then(|queue| queue.holders.get(holder));
+        let Some(&token) = token else { return false };
+        let calls = &mut self.rows.get_mut(&token).expect("a queue names rows").calls;
+        let Some(place) = calls.iter().position(|&known| known == call) else { return false };
+        calls.remove(place);
+        self.touched.insert(token);
+        calls.is_empty()
     }
 
     /// A semaphore has as many permits from now on; 0: it was destroyed, and nobody waits for it

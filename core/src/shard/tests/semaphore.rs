@@ -20,6 +20,7 @@ struct Shard {
     session: u64,
     seq: u64,
     now: u64,
+    version: u8,
     answers: Vec<StoreDone>,
 }
 
@@ -27,12 +28,14 @@ impl Shard {
     fn new() -> Self {
         let (mut worker, _) = Worker::new(MemoryStore::new(), &Limits::default()).unwrap();
         run(&mut worker, [create(), apply(&[entry(1, data(0, vec![open()]))])]);
-        Self { worker, index: 1, session: 1, seq: 0, now: 0, answers: Vec::new() }
+        Self { worker, index: 1, session: 1, seq: 0, now: 0, version: 2, answers: Vec::new() }
     }
 
     fn entry(&mut self, items: Vec<Item<Bytes>>) -> Vec<ItemOutcome> {
         self.index += 1;
-        let done = run(&mut self.worker, [apply(&[entry(self.index, data(self.now, items))])]);
+        let payload = Payload { version: self.version, stamp: self.now, items };
+        let body = EntryBody::Data(payload.encode(0));
+        let done = run(&mut self.worker, [apply(&[entry(self.index, body)])]);
         let mut outcomes = Vec::new();
         for done in done {
             match done {
@@ -464,4 +467,26 @@ proptest! {
 
 fn text(number: u8) -> String {
     String::from(char::from(b'a' + number))
+}
+
+/// Each withdrawal is applied after a restart, from the stored row.
+#[test]
+fn a_row_is_withdrawn_with_its_last_call_unless_it_has_too_many() {
+    for (calls, is_withdrawn) in [(1, true), (16, true), (17, false)] {
+        let (mut shard, name, holder) = (Shard::new(), || bytes("l"), || bytes("me"));
+        shard.version = 6;
+        for call in (0..calls).chain([0]) {
+            let (want, value) = (Want::Exclusive, Bytes::new());
+            let acquire =
+                Acquire { name: name(), holder: holder(), want, lease: SECOND, waits: true, value };
+            shard.ask(SemaphoreCommand::AcquireOnce { acquire, call });
+        }
+        for call in [99, 99].into_iter().chain(0..calls) {
+            shard.restart();
+            let outcome =
+                shard.ask(SemaphoreCommand::Withdraw { name: name(), holder: holder(), call });
+            let is_released = outcome == SemaphoreOutcome::Released;
+            assert_eq!(is_released, is_withdrawn && call == calls - 1, "{call} of {calls}");
+        }
+    }
 }

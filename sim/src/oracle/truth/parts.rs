@@ -272,6 +272,7 @@ impl Content {
     /// Whether a holder asks again for a lease that a prepared part gives back.
     pub(super) fn is_being_released(&self, command: &SemaphoreCommand<&[u8]>) -> bool {
         let (SemaphoreCommand::Acquire(Acquire { name, holder, .. })
+        | SemaphoreCommand::AcquireOnce { acquire: Acquire { name, holder, .. }, .. }
         | SemaphoreCommand::Renew { name, holder, .. }) = command
         else {
             return false;

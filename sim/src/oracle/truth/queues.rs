@@ -16,6 +16,8 @@ use ring_core::shard::semaphore::command::{
 const PLACE: u64 = 10_000_000_000;
 /// Most holders, and most busy names, that an answer tells of.
 const TOLD_MAX: (usize, usize) = (256, 16);
+/// Most acquires of one place that can be withdrawn.
+const CALLS_MAX: usize = 16;
 
 /// All places of a group.
 #[derive(Debug, Default)]
@@ -40,6 +42,8 @@ pub(in crate::oracle) struct Place {
     value: Bytes,
     pub(in crate::oracle) want: Want,
     lease: u64,
+    /// The acquires that can still be withdrawn; none: the place stays whatever is withdrawn.
+    calls: Option<BTreeSet<u64>>,
     /// What it was after each entry that changed it.
     stages: Vec<(u64, Stage)>,
 }
@@ -234,12 +238,15 @@ impl Queues {
                 }
                 SemaphoreOutcome::Created
             }
-            SemaphoreCommand::Acquire(acquire) => self.acquire(acquire),
+            SemaphoreCommand::Acquire(acquire) => self.acquire(acquire, None),
+            SemaphoreCommand::AcquireOnce { acquire, call } => self.acquire(acquire, Some(*call)),
+            SemaphoreCommand::Withdraw { name, holder, call } => self.withdraw(name, holder, *call),
             SemaphoreCommand::Renew { name, holder, token, lease } => {
                 let found =
                     self.of_holder(name, holder).filter(|&place| self.token(place) == *token);
                 let Some(place) = found else { return self.gone(name, *token) };
                 self.places[place].lease = self.places[place].lease.max(*lease);
+                self.places[place].calls = None;
                 self.renew(place);
                 self.told(place)
             }
@@ -286,7 +293,19 @@ impl Queues {
         (other != kind).then_some(SemaphoreOutcome::OtherKind(other))
     }
 
-    fn acquire(&mut self, acquire: &Acquire<&[u8]>) -> SemaphoreOutcome {
+    fn withdraw(&mut self, name: &[u8], holder: &[u8], call: u64) -> SemaphoreOutcome {
+        let Some(place) = self.of_holder(name, holder) else { return SemaphoreOutcome::NotHeld };
+        let Some(calls) = &mut self.places[place].calls else { return SemaphoreOutcome::NotHeld };
+        calls.remove(&call);
+        if !calls.is_empty() {
+            return SemaphoreOutcome::NotHeld;
+        }
+        self.set(place, Stage::Over);
+        self.grant(name);
+        SemaphoreOutcome::Released
+    }
+
+    fn acquire(&mut self, acquire: &Acquire<&[u8]>, call: Option<u64>) -> SemaphoreOutcome {
         let &Acquire { name, holder, want, lease, waits, value } = acquire;
         if let Some(other) = self.stands_for_other(name, want.kind()) {
             return other;
@@ -301,7 +320,7 @@ impl Queues {
             (_, _) => return SemaphoreOutcome::OtherKind(Kind::Semaphore),
         }
         if let Some(place) = self.of_holder(name, holder) {
-            return self.acquire_again(place, (want, lease, waits));
+            return self.acquire_again(place, (want, lease, waits), call);
         }
         let nobody_waits = self.of(name).all(|place| self.places[place].stage().is_held());
         let is_free = nobody_waits && self.fits(name, want);
@@ -311,7 +330,8 @@ impl Queues {
         let copy = Bytes::copy_from_slice;
         let (name, holder, value) = (copy(name), copy(holder), copy(value));
         let place = self.places.len();
-        self.places.push(Place { name, holder, value, want, lease, stages: Vec::new() });
+        let calls = call.map(|call| BTreeSet::from([call]));
+        self.places.push(Place { name, holder, value, want, lease, calls, stages: Vec::new() });
         self.set(
             place,
             match is_free {
@@ -327,6 +347,7 @@ impl Queues {
         &mut self,
         place: usize,
         (want, lease, waits): (Want, u64, bool),
+        call: Option<u64>,
     ) -> SemaphoreOutcome {
         let known = &mut self.places[place];
         if known.want == Want::Shared && want == Want::Exclusive {
@@ -339,6 +360,8 @@ impl Queues {
             return SemaphoreOutcome::Taken;
         }
         known.lease = known.lease.max(lease);
+        let calls = known.calls.take().zip(call).map(|(calls, call)| &calls | &[call].into());
+        known.calls = calls.filter(|calls| calls.len() <= CALLS_MAX);
         self.renew(place);
         self.told(place)
     }

@@ -1,0 +1,179 @@
+//! Undoing an acquire that failed or was cancelled, and releasing everything at a close.
+//!
+//! A holder may repeat its acquire, also from another process, so its row in the shard may belong
+//! to several calls. A release by name or by token is therefore no undo:
+//!
+//! 1. The holder acquires and is told of its lease.
+//! 2. It repeats the call, which times out. The node releases the row.
+//! 3. Another holder gets the permit while the first still relies on it.
+//!
+//! The same happens if the failed call comes first and its release arrives late. [`Undo`] lists
+//! what is safe instead. An undo follows its acquire in the same session, so it cannot overtake it.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Asked, Lease, Leases, RELEASE_MIN, Stage, Step, Wish};
+use crate::call::{Failure, Reply};
+use crate::ids::{GroupId, RequestId};
+use crate::shard::command::Command;
+use crate::shard::semaphore::command::{Acquire, LEASE_MIN, SemaphoreCommand, SemaphoreOutcome};
+use crate::time::{Instant, nanos};
+
+/// How the effect of an acquire is removed from the shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Undo {
+    /// The shard records this random id of the call, and removes a row once all its calls are
+    /// withdrawn. Needs format 6.
+    Withdraw(u64),
+    /// The holder's name belongs to this call alone, so a release by name is safe.
+    Release,
+    /// A queue place can be removed, by an acquire that does not wait. A grant cannot: the caller
+    /// is told that the outcome is unknown.
+    LeaveQueue,
+}
+
+impl Undo {
+    /// The undo for a cluster below format 6. The runtime and both packages generate the names of
+    /// the holders that they renew: the node's name, a slash, and random hexadecimal digits.
+    pub(crate) fn without_call_ids(node: &str, holder: &[u8], keep: bool) -> Self {
+        let random = holder.strip_prefix(node.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
+        let digits = random.and_then(|random| random.get(..8));
+        let is_generated = digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+        if keep && is_generated { Self::Release } else { Self::LeaveQueue }
+    }
+}
+
+impl Wish {
+    /// The command that acquires it.
+    pub(super) fn command(&self) -> SemaphoreCommand<Bytes> {
+        let Self { name, holder, want, lease, value, wait, keep: _, undo } = self.clone();
+        let acquire = Acquire { name, holder, want, lease, waits: !wait.is_zero(), value };
+        match undo {
+            Undo::Withdraw(call) => SemaphoreCommand::AcquireOnce { acquire, call },
+            Undo::Release | Undo::LeaveQueue => SemaphoreCommand::Acquire(acquire),
+        }
+    }
+}
+
+impl Leases {
+    /// The caller of an acquire no longer wants it. The call may have been answered already.
+    pub(crate) fn cancel(&mut self, now: Instant, acquire: RequestId) {
+        let found = self.all.iter().find(|(_, lease)| lease.origin == Some(acquire));
+        if let Some((&id, _)) = found {
+            self.abort(now, id, Err(Failure::Interrupted));
+        }
+    }
+
+    /// The time to wait is over.
+    pub(super) fn give_up(&mut self, now: Instant, id: u64) {
+        let lease = self.all.get_mut(&id).expect("its caller has it");
+        if lease.wish.undo != Undo::LeaveQueue || lease.wish.wait.is_zero() {
+            return self.abort(now, id, Ok(Reply::Semaphore(SemaphoreOutcome::Taken)));
+        }
+        // The place may have become a grant, which this call must then report.
+        lease.wish.wait = Duration::ZERO;
+        lease.wish.want = lease.wish.want.without_creating();
+        let deadline = lease.deadline;
+        self.ask(now, id, deadline);
+    }
+
+    /// Ends a call without a lease, and undoes what it may have done in the shard.
+    pub(super) fn abort(&mut self, now: Instant, id: u64, result: Result<Reply, Failure>) {
+        let lease = &self.all[&id];
+        let is_unknown = lease.wish.undo == Undo::LeaveQueue
+            && matches!(
+                result,
+                Err(Failure::Deadline) | Ok(Reply::Semaphore(SemaphoreOutcome::Taken))
+            );
+        if let Some(command) = undo_command(lease) {
+            self.begin_undo(now, lease.group, command);
+        }
+        self.end(id, if is_unknown { Err(Failure::OutcomeUnknown) } else { result });
+    }
+
+    fn begin_undo(&mut self, now: Instant, group: GroupId, command: SemaphoreCommand<Bytes>) {
+        let id = self.next;
+        self.next += 1;
+        self.undoing.insert(id, (group, command));
+        self.send_undo(now, id);
+    }
+
+    fn send_undo(&mut self, now: Instant, id: u64) {
+        let (group, command) = self.undoing[&id].clone();
+        let time = if is_repeatable(&command) { UNDO_TIMEOUT } else { RELEASE_MIN };
+        let (command, what) = (Command::Semaphore(command), Asked::Undo(id));
+        self.steps.push(Step::Write { group, command, deadline: now + time, what });
+    }
+
+    /// An undo is repeated for as long as the node lives: a lease may last a day.
+    pub(super) fn on_undone(&mut self, now: Instant, id: u64, result: &Result<Reply, Failure>) {
+        let Some((_, command)) = self.undoing.get(&id) else { return };
+        if matches!(result, Err(Failure::Deadline | Failure::OutcomeUnknown))
+            && is_repeatable(command)
+        {
+            return self.send_undo(now, id);
+        }
+        self.undoing.remove(&id);
+        if self.undoing.is_empty() {
+            self.end_release_all();
+        }
+    }
+
+    /// Releases all that this node renews or waits for. Replies when the shards have answered,
+    /// earlier undos included, or at the deadline.
+    pub(crate) fn release_all(&mut self, now: Instant, request: RequestId, deadline: Instant) {
+        self.end_release_all();
+        self.releasing = Some((request, deadline));
+        for id in self.all.keys().copied().collect::<Vec<_>>() {
+            let Lease { group, wish, stage, .. } = &self.all[&id];
+            let closed = Failure::Closed { maybe: wish.undo == Undo::LeaveQueue };
+            match *stage {
+                // A holder that renews by itself may continue in another process.
+                Stage::Held(..) if !wish.keep => {}
+                Stage::Held(token, _) => {
+                    let (name, holder) = (wish.name.clone(), wish.holder.clone());
+                    let release = SemaphoreCommand::Release { name, holder, token: Some(token) };
+                    self.begin_undo(now, *group, release);
+                    self.end(id, Err(closed));
+                }
+                Stage::Asking | Stage::Waiting(_) => self.abort(now, id, Err(closed)),
+            }
+        }
+        if self.undoing.is_empty() {
+            self.end_release_all();
+        }
+    }
+
+    pub(super) fn end_release_all(&mut self) {
+        if let Some((request, _)) = self.releasing.take() {
+            let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
+            self.steps.push(Step::Reply { request, result });
+        }
+    }
+}
+
+fn undo_command(lease: &Lease) -> Option<SemaphoreCommand<Bytes>> {
+    let Wish { name, holder, want, wait, undo, .. } = lease.wish.clone();
+    match undo {
+        Undo::Withdraw(call) => Some(SemaphoreCommand::Withdraw { name, holder, call }),
+        Undo::Release => Some(SemaphoreCommand::Release { name, holder, token: None }),
+        Undo::LeaveQueue if wait.is_zero() || matches!(lease.stage, Stage::Held(..)) => None,
+        Undo::LeaveQueue => {
+            // If the place has expired this may get a new grant, which is over at once.
+            let (want, lease, value) = (want.without_creating(), nanos(LEASE_MIN), Bytes::new());
+            let acquire = Acquire { name, holder, want, lease, waits: false, value };
+            Some(SemaphoreCommand::Acquire(acquire))
+        }
+    }
+}
+
+/// Leaving a queue is not repeated: a place that is not renewed expires within seconds.
+fn is_repeatable(command: &SemaphoreCommand<Bytes>) -> bool {
+    !matches!(command, SemaphoreCommand::Acquire(_))
+}
+
+/// Long, so that an undo keeps its position before later calls of the same holder.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(3600);
