@@ -263,3 +263,23 @@ async fn who_asked_twice_loses_nothing() {
     next.release().await.unwrap();
     node.close().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_dropped_acquire_of_a_named_holder_undoes_only_itself() {
+    let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await.unwrap();
+    let jobs = node.semaphore("jobs", 1).with_lease(SECOND * 600).with_wait(SECOND * 600);
+    let first = jobs.acquire_as("me").await.unwrap();
+    for holder in ["me", "other"] {
+        tokio::select! {
+            biased;
+            _ = jobs.acquire_as(holder) => {}
+            () = async {} => {}
+        }
+    }
+    // This write follows the withdrawals in the node's session.
+    jobs.create().await.unwrap();
+    let info = jobs.read().await.unwrap();
+    assert_eq!((info.active, info.waiting), (1, 0));
+    assert_eq!(info.holders[0].token, first.token);
+    node.close().await.unwrap();
+}
