@@ -208,6 +208,22 @@ async fn no_failure_costs_a_file_or_leaves_a_directory_that_starts() {
     assert_eq!(libring::inspect_directory(&at("new")).problems, []);
 }
 
+#[tokio::test]
+async fn a_recovery_doubts_a_wal_with_bytes_behind_its_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = dir.path().join("old");
+    close_caught_up(Node::open(alone(&old)).await.unwrap()).await;
+    fs::remove_file(old.join("CLOSED")).unwrap();
+    let segments = fs::read_dir(old.join("log")).unwrap().map(|entry| entry.unwrap().path());
+    let mut last = fs::File::options().append(true).open(segments.max().unwrap()).unwrap();
+    for (byte, missing) in [(0, Missing::Nothing), (0xEE, Missing::LastWrites)] {
+        last.write_all(&[byte; 64]).unwrap();
+        let member = NewMember::at(dir.path().join(byte.to_string()));
+        let found = backup::recover([&old], member, Control::default()).await.unwrap();
+        assert!(found.shards.iter().all(|shard| shard.missing == missing), "{found:?}");
+    }
+}
+
 fn mode(path: &Path) -> u32 {
     path.metadata().unwrap().permissions().mode() & 0o777
 }

@@ -15,9 +15,9 @@ use super::restore::Site;
 use super::{BackupError, Control, NewMember};
 use crate::directory::{Segments, lock_to_read};
 use crate::error::OpenError;
+use crate::forgotten;
 use crate::log::torn_end;
 use crate::store::{Untouched, store_error};
-use crate::{closed, forgotten};
 
 /// What a recovery has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,7 +143,6 @@ fn read(dir: &Path) -> Result<Remains<Untouched>, BackupError> {
     if !log.founded {
         return Err(BackupError::NoMember(dir.into()));
     }
-    torn_end::warn(dir, &log.tail)?;
     Ok(Remains { log, store: Untouched::open(&dir.join("store"))? })
 }
 
@@ -177,8 +176,7 @@ fn doubted(
         let id = founder.map_or(MemberId::joiner(log.birth), |founder| founder.id);
         let mut seen = remains.iter().filter_map(|other| other.log.peers.get(&id));
         let is_copy = seen.any(|&seen| log.boot.is_rolled_back_from(seen, &log.earlier));
-        let mark = closed::fits(dir, &log.tail).map_err(OpenError::directory(dir, "read"))?;
-        if is_copy || mark == Some(false) {
+        if is_copy || !torn_end::warnings(dir, &log.tail)?.is_empty() {
             doubted.extend(log.groups.keys());
         }
     }
