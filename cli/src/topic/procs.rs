@@ -75,13 +75,23 @@ pub(super) async fn run(node: &Node, verb: &Verb, json: bool) -> Result<(), Stop
         Verb::Resume(it) => (it.proc.as_bytes(), "resumed", it.find(node).await?.resume().await),
         Verb::Destroy(it) => (it.proc.as_bytes(), "removed", it.find(node).await?.destroy().await),
     };
-    result.map_err(|e| refused(name, &e))?;
+    let call = match verb {
+        Verb::Ack(_) => "ack for proc",
+        Verb::Reclaim(_) => "reclaim for proc",
+        Verb::Disable(_) => "disable of proc",
+        Verb::Resume(_) => "resume of proc",
+        Verb::Destroy(_) => "destroy of proc",
+        Verb::Procs { .. } | Verb::Claim(_) => "proc",
+    };
+    result.map_err(|e| refused(call, name, &e))?;
     out::tell(json, || String::from(done), || json!({ done: true }))
 }
 
 impl Named {
     async fn find(&self, node: &Node) -> Result<libring::Proc, Stop> {
-        node.find_proc(&self.proc).await.map_err(|e| refused(self.proc.as_bytes(), &e))
+        node.find_proc(&self.proc)
+            .await
+            .map_err(|e| refused("lookup of proc", self.proc.as_bytes(), &e))
     }
 }
 
@@ -90,7 +100,8 @@ async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
     let options = ProcOptions { offset: args.offset, reclaim_timeout, ..ProcOptions::default() };
     let proc = node.topic(&args.topic).proc(&args.proc, options);
     let claimed = proc.claim(args.count, args.wait).await;
-    let Some(claim) = claimed.map_err(|e| refused(args.proc.as_bytes(), &e))? else {
+    let Some(claim) = claimed.map_err(|e| refused("claim from proc", args.proc.as_bytes(), &e))?
+    else {
         let text = format!("proc \"{}\": all logs are acked, or another claim is open", args.proc);
         return Err(Stop::new(Code::No, text));
     };
@@ -162,6 +173,6 @@ fn token(info: &ProcInfo) -> Option<String> {
     Some(ClaimToken { topic: info.topic.clone(), name: info.name.clone(), id }.to_string())
 }
 
-fn refused(name: &[u8], error: &Error) -> Stop {
-    Stop::call(&format!("proc \"{}\"", out::show(name)), error)
+fn refused(call: &str, name: &[u8], error: &Error) -> Stop {
+    Stop::call(&format!("{call} \"{}\"", out::show(name)), error)
 }
