@@ -111,6 +111,7 @@ rare! {
     LifeLost: "lease: the keys of a node that lives ended",
     AcquireRepeated: "lease: a holder asked again and got what it had",
     RepeatFailed: "lease: a holder asked again and the call failed",
+    AcquireCancelled: "lease: an acquire cancelled",
     OldToken: "lease: a token that was long over refused",
     ReleasedAsksAgain: "lease: a holder asked again right after a transaction had released it",
     TxnOneShard: "transaction: committed in one shard",

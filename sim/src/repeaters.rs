@@ -1,6 +1,7 @@
 //! Named holders that use everything the manual allows them. `oracle/leases.rs` checks the results.
 //!
 //! - A holder repeats its acquire while it holds, through any node and with any deadline.
+//! - It cancels acquires, before or after their answer.
 //! - It uses its name again after a release or a failure, and presents tokens that are long over.
 //! - It takes leases that outlast the run, and does not clean up after a call that "did not
 //!   happen". Whatever such a call leaves behind stays visible to the oracle.
@@ -123,12 +124,35 @@ impl Repeater {
         };
         let timeout = self.one_of(&[(0, 2), (1, 60), (2_000, 4_000), (4_000, 8_000)]);
         let machine = self.host();
-        match self.call(machine, &seeker.name, action, timeout).await {
+        let pending = self.call(machine, &seeker.name, action, timeout);
+        if self.rng.chance(1, 5)
+            && let Some(cancelled) = self.cancel(machine, &pending).await
+        {
+            pending.await;
+            return cancelled;
+        }
+        match pending.await {
             Ended::Answered(Ok(Reply::Held { token, .. })) => Acquired::Held(token),
             Ended::Answered(Ok(_)) => Acquired::Failed,
             ended if ended.certainly_not() => Acquired::Failed,
             Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => Acquired::Unknown,
         }
+    }
+
+    /// Cancels a call after a while. None: it had ended at once, or its node has died.
+    async fn cancel(&mut self, machine: usize, pending: &Pending) -> Option<Acquired> {
+        let starts = self.sim.machines[machine].inbox.starts();
+        self.sim.time.sleep(Duration::from_micros(50)).await;
+        let request = pending.request()?;
+        let patience = self.one_of(&[(0, 2), (1, 60), (60, 2_000)]);
+        self.sim.time.sleep(patience).await;
+        if self.sim.machines[machine].inbox.starts() != starts {
+            return None;
+        }
+        let ended = self.call(machine, "", SemaphoreAction::Cancel(request), TIMEOUT).await;
+        let is_taken = matches!(ended, Ended::Answered(Ok(_)));
+        self.count_if(Rare::AcquireCancelled, is_taken);
+        Some(if is_taken { Acquired::Failed } else { Acquired::Unknown })
     }
 
     async fn renew(&mut self, seeker: &Seeker, token: Token) {

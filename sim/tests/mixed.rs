@@ -15,6 +15,7 @@ fn every_seed_passes() {
     let wanted = [
         Rare::AcquireRepeated,
         Rare::RepeatFailed,
+        Rare::AcquireCancelled,
         Rare::OldToken,
         Rare::OldClaim,
         Rare::ReleasedAsksAgain,

@@ -79,6 +79,7 @@ struct Asked {
     what: Option<Wish>,
     /// It changes something. A question may wait for longer than its asker.
     must_succeed: bool,
+    is_cancelled: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -217,11 +218,6 @@ impl Leases {
             self.left.insert(wish.seeker, Left { order, at, has_failed: true });
         }
     }
-
-    /// Whether any caller has received this token.
-    fn is_told(&self, name: &str, token: Token) -> bool {
-        self.told.get(name).is_some_and(|told| told.iter().any(|told| told.token == token))
-    }
 }
 
 impl Claim {
@@ -292,9 +288,11 @@ impl Oracle {
             let all: Vec<Seeker> = all.map(|claim| claim.seeker).collect();
             leases.left.extend(all.into_iter().map(|seeker| (seeker, left)));
             *leases.lives.entry(machine).or_default() += 1;
+        } else if let Action::Semaphore(SemaphoreAction::Cancel(acquire)) = call.action {
+            leases.on_cancel((machine, acquire));
         }
         let must_succeed = call.action.is_write() || what.is_some();
-        let asked = Asked { order, at, due, what, must_succeed };
+        let asked = Asked { order, at, due, what, must_succeed, is_cancelled: false };
         leases.calls.insert((machine, request), asked);
     }
 
@@ -309,6 +307,7 @@ impl Oracle {
     ) {
         let leases = &mut self.leases;
         let Some(asked) = leases.calls.remove(&(machine, request)) else { return };
+        let result = if asked.is_cancelled { &Err(Failure::Interrupted) } else { result };
         let is_asked_well = leases.quiet_since.is_some_and(|since| asked.at >= since);
         if let Err(failure) = result
             && is_asked_well
@@ -350,6 +349,7 @@ impl Oracle {
             (known, Kind::Acquire(want)) => {
                 let until = known.map_or(until, |claim| until.max(claim.until));
                 leases.claims.retain(|claim| claim.seeker != wish.seeker);
+                leases.acquires.on_granted((machine, request), &wish.seeker.0, token);
                 leases.counts.held += 1;
                 leases.counts.waited += u64::from(now > asked.at + SECOND);
                 let (seeker, keep) = (wish.seeker.clone(), wish.keep);

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring_core::ids::{GroupId, Token};
+use ring_core::ids::{GroupId, RequestId, Token};
 
-use super::{Health, Kind, Oracle, SECOND, Seeker, Stage};
+use super::{Health, Kind, Leases, Oracle, SECOND, Seeker, Stage};
 use crate::clock::Nanos;
 
 /// The acquires of a run.
@@ -16,6 +16,10 @@ use crate::clock::Nanos;
 pub(super) struct Acquires {
     /// The machines that each holder has asked.
     machines: BTreeMap<Seeker, BTreeSet<usize>>,
+    /// What the answered calls of the running processes got.
+    granted: BTreeMap<(usize, RequestId), (String, Token)>,
+    /// How many calls that were not cancelled have received each token of a name.
+    received: BTreeMap<(String, Token), u64>,
     /// Holders whose places may stay until their leases end.
     excused: BTreeSet<Seeker>,
     /// For how long each place has been left behind while all was well.
@@ -31,6 +35,12 @@ impl Acquires {
         again
     }
 
+    /// A call has got a lease.
+    pub(super) fn on_granted(&mut self, call: (usize, RequestId), name: &str, token: Token) {
+        self.granted.insert(call, (name.to_owned(), token));
+        *self.received.entry((name.to_owned(), token)).or_default() += 1;
+    }
+
     /// The holder was told that an outcome is unknown.
     pub(super) fn on_unknown(&mut self, seeker: &Seeker) {
         self.excused.insert(seeker.clone());
@@ -38,8 +48,29 @@ impl Acquires {
 
     /// A process has ended, and cannot undo its calls any more.
     pub(super) fn on_lost(&mut self, machine: usize) {
+        self.granted.retain(|(of, _), _| *of != machine);
         let asked = self.machines.iter().filter(|(_, machines)| machines.contains(&machine));
         self.excused.extend(asked.map(|(seeker, _)| seeker.clone()));
+    }
+}
+
+impl Leases {
+    /// Whether any caller has received this token and not cancelled its call.
+    pub(super) fn is_told(&self, name: &str, token: Token) -> bool {
+        self.acquires.received.get(&(name.to_owned(), token)).is_some_and(|calls| *calls > 0)
+    }
+
+    /// A cancelled acquire counts as failed, even if it was answered.
+    pub(super) fn on_cancel(&mut self, call: (usize, RequestId)) {
+        if let Some(asked) = self.calls.get_mut(&call) {
+            (asked.is_cancelled, asked.must_succeed) = (true, false);
+            return;
+        }
+        let Some((name, token)) = self.acquires.granted.remove(&call) else { return };
+        self.acquires.received.entry((name.clone(), token)).and_modify(|calls| *calls -= 1);
+        if !self.is_told(&name, token) {
+            self.claims.retain(|claim| (&claim.seeker.0, claim.token) != (&name, token));
+        }
     }
 }
 
