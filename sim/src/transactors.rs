@@ -34,6 +34,8 @@ use crate::rare::Rare;
 use crate::ring::shard_of;
 use crate::world::Sim;
 
+mod expiry;
+
 /// A client that asks any node that runs.
 pub(crate) struct Transactor {
     sim: Arc<Sim>,
@@ -138,6 +140,7 @@ impl Transactor {
                     (4, 0 | 1) => self.audit().await,
                     (4, _) => self.transfer().await,
                     (5 | 6, _) => self.book(kind == 6).await,
+                    (20.., _) => self.read_expiring(burst).await,
                     (_, 0) => self.release().await,
                     (_, 3) if self.is_mixed => self.release().await,
                     (_, 1 | 2) => self.change(Draft::default()).await,
@@ -287,7 +290,7 @@ impl Transactor {
     /// release is ever prepared.
     async fn release(&mut self) -> Option<()> {
         let mut held = vec![self.acquire().await?];
-        if self.rng.chance(1, 2) {
+        if self.is_mixed || self.rng.chance(1, 2) {
             held.extend(self.acquire().await);
         }
         let mut draft = Draft::default();
