@@ -227,7 +227,9 @@ impl Calls {
             _ => Company::Quick,
         };
         table.quick += usize::from(quick);
-        table.waiting.insert(request, Waiting { answer, operation, write, cancel, quick, bytes, guard });
+        table
+            .waiting
+            .insert(request, Waiting { answer, operation, write, cancel, quick, bytes, guard });
         drop(table);
         let call = Call { deadline, partition: partition.to_owned(), action };
         Ok((request, Item::Call { request, call }, company))
