@@ -8,10 +8,16 @@ use std::{fmt, fs};
 
 use crate::scarce::{RAISE, Scarce};
 
+/// The attempt to make a temporary directory in the place for those.
+pub(crate) const USE_TEMPORARY: &str = "make a temporary directory in";
+
 /// What to do after `attempt` failed on a file or directory.
 pub(crate) fn advice(attempt: &str, path: &Path, error: &io::Error) -> String {
     if error.is_scarce() {
         return String::from(RAISE);
+    }
+    if attempt == USE_TEMPORARY {
+        return String::from("set TMPDIR to a writable directory; a few KiB are enough");
     }
     let kind = error.kind();
     let cannot_sync = [ErrorKind::InvalidInput, ErrorKind::Unsupported].contains(&kind);

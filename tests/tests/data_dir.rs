@@ -118,6 +118,20 @@ fn a_new_volume_is_an_empty_directory() {
     assert!(checked.ok().contains("the log is sound"), "{checked:?}");
 }
 
+#[test]
+fn a_missing_temporary_directory_is_named_with_its_variable() {
+    let one = One::new();
+    one.stop(&one.start());
+    let run = |words: &[&str]| {
+        let mut command = ring();
+        command.args(words).arg(one.data()).current_dir(one.dir.path());
+        command.env("TMPDIR", one.dir.path().join("missing"));
+        Program::spawn(command).wait_exit()
+    };
+    run(&["fsck"]).refused(7, &["missing", "set TMPDIR"]);
+    run(&["recover", "--data", "new"]).refused(6, &["missing", "set TMPDIR"]);
+}
+
 /// Some file systems cannot sync directories, such as VirtualBox's shared folders.
 #[test]
 fn a_file_system_that_cannot_keep_the_promise_is_named() {

@@ -12,6 +12,7 @@ use ring_core::store::{Store, StoreError, View, WriteBatch};
 use super::list::{self, CURRENT, List, MARKER, TABLES};
 use super::tables::Tables;
 use super::version::Version;
+use crate::advice::USE_TEMPORARY;
 use crate::error::OpenError;
 use crate::scarce::Patience;
 
@@ -38,7 +39,7 @@ impl Aside {
             }
             Ok(aside)
         };
-        copy().map_err(OpenError::directory(&place, "write to"))
+        copy().map_err(OpenError::directory(&place, USE_TEMPORARY))
     }
 
     pub(super) fn open(self) -> Result<Untouched, OpenError> {
