@@ -203,7 +203,7 @@ impl Line {
 impl Write for Line {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for char in text.chars() {
-            if is_hidden(char) {
+            if libring::is_hidden(char) {
                 char.escape_debug().try_for_each(|escaped| self.push(escaped))?;
             } else {
                 self.push(char)?;
@@ -211,12 +211,6 @@ impl Write for Line {
         }
         Ok(())
     }
-}
-
-/// Whether a character would end the line, or show it other than it is.
-fn is_hidden(char: char) -> bool {
-    let changes_direction = matches!(char, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    char.is_control() || changes_direction || matches!(char, '\u{2028}' | '\u{2029}')
 }
 
 /// Writes what an event says. A line that is full takes no more: its end is not written.

@@ -154,6 +154,8 @@ pub use diagnostics::Diagnostics;
 pub use error::{Error, OpenError, ScanError, SemaphoreError, explain};
 pub use events::Events;
 pub use listening::Listening;
+#[doc(hidden)]
+pub use logger::is_hidden;
 pub use metrics::Metrics;
 pub use net::{Connections, DatagramCounts};
 pub use node::Node;

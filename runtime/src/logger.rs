@@ -144,7 +144,10 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             tracing::info!(?member, address, "nobody answers");
         }
         Event::Ready => tracing::info!("a majority is connected"),
-        Event::NotReady => tracing::warn!("no majority is connected: what needs one waits"),
+        Event::NotReady => {
+            // The command recognizes the line by this name.
+            tracing::warn!(name: "majority lost", "no majority is connected: what needs one waits");
+        }
         Event::Halted { reason } => tracing::error!(%reason, "halted"),
         // Who refuses this node is told of where its address is known.
         Event::PeerRefused { by_us: false, .. } => {}
@@ -181,6 +184,14 @@ fn log_gathering(found: &[String], expect: u16, missing: Option<&str>) {
              is lost, empty those of the others, which hold nothing else yet"
         );
     }
+}
+
+/// Whether a character would end a line, or change how a terminal shows it. The command and the C
+/// library escape these.
+#[must_use]
+pub fn is_hidden(char: char) -> bool {
+    let changes_direction = matches!(char, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    char.is_control() || changes_direction || matches!(char, '\u{2028}' | '\u{2029}')
 }
 
 /// How many slots.
