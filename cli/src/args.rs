@@ -10,6 +10,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand}
 
 use crate::file::{self, Origins};
 use crate::stop::{Code, Stop};
+use crate::time::{parse_duration, parse_seconds, parse_seconds_above_zero, parse_ttl};
 use crate::{backup, elect, keys, lock, out, sem, topic, txn};
 
 /// A library that makes a program a member of a cluster, and its command line.
@@ -44,7 +45,7 @@ pub(crate) struct Common {
     /// encrypted [default: those of the running `ring dev --tls`]
     #[arg(long, global = true, value_name = "DIR", env = "RING_KEYS")]
     pub(crate) keys: Option<PathBuf>,
-    /// How long to wait for an answer, like 500ms, 10s or 2m [default: 10s; for status 3s]
+    /// How long to wait for an answer, like 500ms, 10s, 2m, 1h or 7d [default: 10s; for status 3s]
     #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
     /// Answer with JSON, for programs
@@ -290,7 +291,7 @@ pub(crate) enum KvVerb {
         #[arg(allow_negative_numbers = true)]
         value: OsString,
         /// Remove the key after this time, unless it is written again
-        #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+        #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
         ttl: Option<Duration>,
     },
     /// Remove a key
@@ -459,8 +460,8 @@ pub(crate) struct Bench {
     /// Calls in flight at once
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) callers: u32,
-    /// How long to measure
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    /// How long to measure, in whole seconds
+    #[arg(long, default_value_t = 10, value_name = "TIME", value_parser = parse_seconds_above_zero)]
     pub(crate) seconds: u64,
     /// What to call: `put`, `get`, or `mixed:PERCENT` with that share of puts
     #[arg(long, default_value = "put", value_parser = parse_mix)]
@@ -474,8 +475,8 @@ pub(crate) struct Bench {
     /// Number of partitions that the keys are spread over; each lives in one shard
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) partitions: u64,
-    /// Seconds to run before measuring
-    #[arg(long, default_value_t = 1, value_name = "SECONDS")]
+    /// How long to run before measuring, in whole seconds
+    #[arg(long, default_value_t = 1, value_name = "TIME", value_parser = parse_seconds)]
     pub(crate) warmup: u64,
 }
 
@@ -634,23 +635,6 @@ fn one_line(message: &str) -> String {
     line
 }
 
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let number: u64 =
-        digits.parse().map_err(|_| String::from("not a time like 500ms, 10s or 2m"))?;
-    let millis = match &text[digits.len()..] {
-        "ms" => Some(number),
-        "" | "s" => number.checked_mul(1_000),
-        "m" => number.checked_mul(60_000),
-        _ => return Err(String::from("the unit must be ms, s or m")),
-    };
-    match millis {
-        Some(0) => Err(String::from("must be longer than nothing")),
-        Some(millis) if millis <= 86_400_000 => Ok(Duration::from_millis(millis)),
-        _ => Err(String::from("must be at most a day")),
-    }
-}
-
 /// A revision: its number, or that as logs show it.
 fn parse_revision(text: &str) -> Result<u64, String> {
     let number = text.strip_prefix('v').unwrap_or(text);
@@ -763,15 +747,5 @@ mod tests {
         }
         assert!(parsed("ring kv watch --after v5").is_ok());
         assert!(parsed("ring kv cas k v --expect-revision v5").is_ok());
-    }
-
-    #[test]
-    fn times_have_units_and_bounds() {
-        assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
-        assert_eq!(parse_duration("3"), Ok(Duration::from_secs(3)));
-        assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
-        for wrong in ["", "s", "0", "3h", "-1", "99999999999999999999", "2000000s"] {
-            assert!(parse_duration(wrong).is_err(), "{wrong}");
-        }
     }
 }

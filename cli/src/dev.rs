@@ -18,23 +18,23 @@ use crate::args::{Common, Dev, Names as KeyNames};
 use crate::dev_state::{self, DevState, Found};
 use crate::follow::{self, Leaders, Names};
 use crate::keys;
-use crate::out::{self, Watched};
-use crate::serve::{Signals, log_to_stderr, raise_descriptor_limit, read_keys};
+use crate::out;
+use crate::report::{Line, Report};
+use crate::serve::{Signals, raise_descriptor_limit, read_keys};
 use crate::stop::{Code, Stop, say};
 
 /// Runs a cluster until it is told to stop or all its members have halted.
 pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
-    log_to_stderr(&args.log)?;
+    let mut report = Report::start(&args.log, common.json)?;
     raise_descriptor_limit();
     let plan = Plan::new(common, args)?;
     let mut signals = Signals::new()?;
-    let mut watched = Watched::default();
-    watched.line(format!("starting {} ...", plan.describe()));
+    report.line("starting", format!("starting {} ...", plan.describe()));
 
     let nodes = tokio::select! {
         nodes = open_all(&plan) => nodes?,
         () = signals.stop() => {
-            watched.line("stopped before the cluster came up");
+            report.line("stopped", "stopped before the cluster came up");
             return Ok(());
         }
     };
@@ -42,27 +42,30 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
     let ready = plan.how_to_talk(published.is_found());
 
     let all_halted = tokio::select! {
-        () = follow_all(&nodes, plan.shape.shards, ready, &mut watched) => true,
+        () = follow_all(&nodes, plan.shape.shards, ready, &mut report) => true,
         () = signals.stop() => false,
     };
     drop(published);
     if all_halted {
         return Err(Stop::new(Code::Member, "all members have halted"));
     }
-    watched.line("stopping ...");
+    report.line("stopping", "stopping ...");
     tokio::select! {
         closed = close_all(nodes) => closed?,
         () = signals.insist() => {
             return Err(Stop::new(Code::Member, "stopped before all members had closed"));
         }
     }
-    watched.line(match &plan.data {
-        Some(data) => format!(
-            "stopped; the data is kept in {}, `ring dev` goes on from there",
-            data.display()
-        ),
-        None => String::from("stopped; the data was in memory and is gone"),
-    });
+    report.line(
+        "stopped",
+        match &plan.data {
+            Some(data) => format!(
+                "stopped; the data is kept in {}, `ring dev` goes on from there",
+                data.display()
+            ),
+            None => String::from("stopped; the data was in memory and is gone"),
+        },
+    );
     Ok(())
 }
 
@@ -414,7 +417,7 @@ enum News {
 
 /// Tells what happens to the members, until all have halted. Says that the cluster is `ready` when
 /// every shard has a leader, so that what one types next works.
-async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, watched: &mut Watched) {
+async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report: &mut Report) {
     let names = nodes.first().map_or_else(Names::default, |(_, node)| Names::of(&node.members()));
     let (tell, mut news) = mpsc::channel(256);
     let mut followers = JoinSet::new();
@@ -432,21 +435,25 @@ async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, watche
     loop {
         let next = tokio::select! {
             next = news.recv() => next,
+            line = repeats.withheld() => {
+                report.event(&indented(line));
+                continue;
+            }
             _ = looks.tick(), if ready.is_some() => {
                 if std::mem::replace(&mut looked, true) {
-                    watched.line(format!(
+                    report.line("electing", format!(
                         "electing leaders: {} of {} have one",
                         leaders.count(),
                         follow::count_shards(shards)
                     ));
                 }
                 note_present(nodes, &mut leaders).await;
-                ready = ready.filter(|ready| !announce(ready, &leaders, shards, watched));
+                ready = ready.filter(|ready| !announce(ready, &leaders, shards, report));
                 continue;
             }
             () = tokio::time::sleep(follow::GATHER), if ready.is_none() && leaders.has_news() => {
                 for line in leaders.tell(&names) {
-                    watched.line(format!("  {line}"));
+                    report.line(follow::LEADER_CHANGED, format!("  {line}"));
                 }
                 continue;
             }
@@ -456,23 +463,27 @@ async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, watche
             Some(News::Halted { who, halt }) => say(&format!("{who} has halted: {halt}")),
             Some(News::Event { event: Event::LeaderChanged { group, term, leader }, .. }) => {
                 leaders.note(group, term, leader);
-                ready = ready.filter(|ready| !announce(ready, &leaders, shards, watched));
+                ready = ready.filter(|ready| !announce(ready, &leaders, shards, report));
             }
             Some(News::Event { event: Event::Up { .. }, .. }) => {}
             Some(News::Event { who, event }) => {
                 if let Some(line) = repeats.line(&who, &event, &names) {
-                    watched.line(format!("  {line}"));
+                    report.event(&indented(line));
                 }
             }
         }
     }
 }
 
+fn indented(line: Line) -> Line {
+    Line { text: format!("  {}", line.text), ..line }
+}
+
 /// Says that the cluster is ready, if it is.
-fn announce(ready: &str, leaders: &Leaders, shards: u32, watched: &mut Watched) -> bool {
+fn announce(ready: &str, leaders: &Leaders, shards: u32, report: &mut Report) -> bool {
     let all = u32::try_from(leaders.count()) == Ok(shards);
     if all {
-        watched.line(ready);
+        report.line("up", ready);
     }
     all
 }

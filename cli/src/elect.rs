@@ -7,12 +7,14 @@ use clap::Args;
 use libring::{Bytes, Error, Failure, Leader as Elected, SemaphoreError};
 use serde_json::{Map, Value, json};
 
-use crate::args::{Common, parse_duration};
+use crate::args::Common;
 use crate::connect::connect;
 use crate::guard::Signals;
-use crate::sem::{DEADLINE, parse_wait};
+use crate::out;
+use crate::sem::DEADLINE;
 use crate::stop::{Code, Stop};
-use crate::{out, under};
+use crate::time::{parse_lease, parse_wait};
+use crate::under::{self, Conflict, Grace, Wanted};
 
 /// `ring elect`.
 #[derive(Debug, Args)]
@@ -22,11 +24,15 @@ pub(crate) struct Elect {
     /// What `ring leader` shows while this process leads, like an address
     value: OsString,
     /// How long a leader may be silent before another one can lead
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
     lease: Duration,
     /// How long to stand for election; 0 leads at once or not at all [default: until it leads]
     #[arg(long, value_name = "TIME", value_parser = parse_wait)]
     wait: Option<Duration>,
+    #[command(flatten)]
+    grace: Grace,
+    #[command(flatten)]
+    conflict: Conflict,
     /// What to run while this process leads, with its arguments; without it, it leads until it is
     /// interrupted
     #[arg(last = true)]
@@ -45,23 +51,27 @@ pub(crate) struct Leader {
 
 /// Stands for election, and leads until the command ends or it is told to stop.
 pub(crate) async fn elect(common: &Common, args: &Elect) -> Result<(), Stop> {
+    let reserve = args.grace.reserve(args.lease)?;
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
     let mut election = node.election(&args.name).with_lease(args.lease);
     if let Some(wait) = args.wait {
         election = election.with_wait(wait);
     }
-    let what = format!("election \"{}\"", args.name);
+    let wanted =
+        Wanted { node: &node, kind: "election", name: &args.name, conflict: args.conflict };
     let turn = election.elect(Bytes::copy_from_slice(args.value.as_encoded_bytes()));
     if !args.command.is_empty() {
-        return under::run(&node, &what, &args.name, turn, &args.command).await;
+        return under::run(&wanted, turn, reserve, &args.command).await;
     }
     let mut signals = Signals::catch()?;
-    let lease = under::take(&node, &what, turn, &mut signals).await?;
+    let lease = under::take(&wanted, turn, &mut signals).await?;
     let token = lease.token().0;
     out::tell(common.json, || format!("leads with token {token}"), || json!({ "token": token }))?;
     tokio::select! {
         _ = signals.next() => {}
-        () = lease.lost() => return Err(Stop::new(Code::Lost, format!("{what} is lost"))),
+        () = lease.lost() => {
+            return Err(Stop::new(Code::Lost, format!("{} is lost", wanted.what())));
+        }
     }
     under::give_back(lease).await;
     Ok(())

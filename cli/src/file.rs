@@ -392,7 +392,7 @@ const MEMBERS: &str = "members";
 const TAGS: &str = "tags";
 
 /// Flags that say nothing about a member.
-const NO_WORDS: [&str; 6] = ["config", "help", "version", "connect", "timeout", "json"];
+const NO_WORDS: [&str; 5] = ["config", "help", "version", "connect", "timeout"];
 
 /// What other programs call it, with the word that it has here.
 const OTHER_WORDS: [(&str, &str); 8] = [
@@ -407,13 +407,14 @@ const OTHER_WORDS: [(&str, &str); 8] = [
 ];
 
 /// Each key as it may stand in a file.
-const EXAMPLES: [(&str, &str); 24] = [
+const EXAMPLES: [(&str, &str); 25] = [
     ("advertise", "advertise = \"10.0.0.1:4701\""),
     ("cluster", "cluster = \"shop\""),
     ("data", "data = \"data/a\""),
     ("expect", "expect = 3"),
     ("insecure", "insecure = true"),
     ("join", "join = [\"10.0.0.1:4701\", \"10.0.0.2:4701\"]"),
+    ("json", "json = true"),
     ("keys", "keys = \"keys/members/a\""),
     ("listen", "listen = \"10.0.0.1:4701\""),
     ("log", "log = \"info\""),
@@ -530,7 +531,7 @@ mod tests {
         );
         refused("weight = [1]", 1, &["one value", "write weight = 1"]);
         refused("memory = 'maybe'", 1, &["true or false", "write memory = true"]);
-        refused("replace_after = '3h'", 1, &["replace_after", "ms, s or m"]);
+        refused("replace_after = '3w'", 1, &["replace_after", "m, h or d"]);
         refused("log = 'a=b=c'", 1, &["log"]);
         refused("[listen]\na = 1", 1, &["listen", "one value"]);
         refused("data = 'd'\nmemory = true", 2, &["memory", "excludes data (line 1)"]);

@@ -72,7 +72,7 @@ pub(crate) fn with_plain_marks(text: &str) -> String {
 }
 
 /// The plain quote that a character is, or stands for.
-fn quote(read: char) -> Option<char> {
+pub(crate) fn quote(read: char) -> Option<char> {
     match read {
         '"' | '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{ff02}' => Some('"'),
         '\'' | '\u{2018}'..='\u{201b}' | '\u{2039}' | '\u{203a}' | '\u{ff07}' => Some('\''),
@@ -81,7 +81,8 @@ fn quote(read: char) -> Option<char> {
 }
 
 /// Characters without a width that are no blanks for Unicode: they come with what is pasted.
-const INVISIBLE: [char; 5] = ['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'];
+pub(crate) const INVISIBLE: [char; 5] =
+    ['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'];
 
 #[cfg(test)]
 mod tests {

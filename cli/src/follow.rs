@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use libring::{Event, GroupId, Member, MemberChange, MemberId, Standing, Table, Term};
+use tracing::Level;
 
 use crate::out;
+use crate::report::{Line, NOT_READY};
 
 /// Names of members.
 #[derive(Clone, Debug, Default)]
@@ -92,14 +94,69 @@ impl Leaders {
     }
 }
 
-/// Refusals and faults, which come again with each attempt: the same one is told once a minute.
+/// Limits lines that repeat.
+///
+/// Refusals and faults come again with each attempt: the same one is printed once a minute. A
+/// connection or a majority can flap: after [`FLAPS_MAX`] changes in a minute, only its state at
+/// the end of that minute is printed.
 #[derive(Debug, Default)]
-pub(crate) struct Repeats(BTreeMap<String, Instant>);
+pub(crate) struct Repeats {
+    refusals: BTreeMap<String, Instant>,
+    /// By the reporting member and its peer. No peer stands for the majority.
+    flaps: BTreeMap<(String, Option<MemberId>), Flaps>,
+}
+
+/// The changes of one state within a minute.
+#[derive(Debug)]
+struct Flaps {
+    until: Instant,
+    count: usize,
+    /// The last change, if it was not printed.
+    withheld: Option<Line>,
+}
 
 impl Repeats {
-    /// What an event says that is to be told now; see [`describe`].
-    pub(crate) fn line(&mut self, who: &str, event: &Event, names: &Names) -> Option<String> {
-        describe(who, event, names).filter(|line| self.is_news(Instant::now(), event, line))
+    /// The line for an event, if it is to be printed now; see [`describe`].
+    pub(crate) fn line(&mut self, who: &str, event: &Event, names: &Names) -> Option<Line> {
+        self.line_at(Instant::now(), who, event, names)
+    }
+
+    /// Waits until a withheld line is due, and returns it. Cancel safe.
+    pub(crate) async fn withheld(&mut self) -> Line {
+        let waiting = self.flaps.values_mut().filter(|flaps| flaps.withheld.is_some());
+        let Some(flaps) = waiting.min_by_key(|flaps| flaps.until) else {
+            return std::future::pending().await;
+        };
+        tokio::time::sleep_until(flaps.until.into()).await;
+        let mut line = flaps.withheld.take().expect("it was chosen for having one");
+        let changes = out::count(flaps.count, "change");
+        line.text.push_str(&format!(" ({changes} in the last minute, not all printed)"));
+        line
+    }
+
+    fn line_at(&mut self, now: Instant, who: &str, event: &Event, names: &Names) -> Option<Line> {
+        let (level, kind) = classify(event);
+        // The library logs a refusal by a peer only on a connection that it has dialled.
+        let is_logged = !matches!(event, Event::PeerRefused { by_us: false, .. });
+        let line = Line { level, kind, is_logged, text: describe(who, event, names)? };
+        let peer = if let Event::PeerConnected { member, .. }
+        | Event::PeerDisconnected { member, .. } = event
+        {
+            Some(*member)
+        } else if let Event::Ready | Event::NotReady = event {
+            None
+        } else {
+            return self.is_news(now, event, &line.text).then_some(line);
+        };
+        self.flaps.retain(|_, flaps| now < flaps.until || flaps.withheld.is_some());
+        let new = Flaps { until: now + QUIET, count: 0, withheld: None };
+        let flaps = self.flaps.entry((who.to_owned(), peer)).or_insert(new);
+        flaps.count += 1;
+        if flaps.count <= FLAPS_MAX {
+            return Some(line);
+        }
+        flaps.withheld = Some(line);
+        None
     }
 
     /// Whether this line about an event is to be told now.
@@ -111,12 +168,41 @@ impl Repeats {
         if !repeats {
             return true;
         }
-        self.0.retain(|_, said| now.duration_since(*said) < QUIET);
-        if self.0.contains_key(line) || self.0.len() >= REPEATS_MAX {
+        self.refusals.retain(|_, said| now.duration_since(*said) < QUIET);
+        if self.refusals.contains_key(line) || self.refusals.len() >= REPEATS_MAX {
             return false;
         }
-        self.0.insert(line.to_owned(), now);
+        self.refusals.insert(line.to_owned(), now);
         true
+    }
+}
+
+/// The level and the kind of an event. The level is the one at which the library logs it.
+fn classify(event: &Event) -> (Level, &'static str) {
+    match event {
+        Event::Up { .. } => (Level::INFO, "up"),
+        Event::Gathering { missing: None, .. } => (Level::INFO, "gathering"),
+        Event::Gathering { missing: Some(_), .. } => (Level::WARN, "gathering"),
+        Event::PeerConnected { .. } => (Level::INFO, "peer_connected"),
+        Event::PeerDisconnected { .. } => (Level::INFO, "peer_disconnected"),
+        Event::PeerReconnecting { .. } => (Level::INFO, "peer_reconnecting"),
+        Event::PeerFailed { .. } => (Level::INFO, "peer_failed"),
+        Event::PeerRefused { .. } => (Level::WARN, "peer_refused"),
+        Event::PeerFault { .. } => (Level::WARN, "peer_fault"),
+        Event::Ready => (Level::INFO, "ready"),
+        Event::NotReady => (Level::WARN, NOT_READY),
+        Event::Halted { .. } => (Level::ERROR, "halted"),
+        Event::LeaderChanged { .. } => (Level::INFO, LEADER_CHANGED),
+        Event::DirectoryChanged { .. } => (Level::INFO, "directory_changed"),
+        Event::ReplicationChanged { .. } => (Level::INFO, "replication_changed"),
+        Event::RingChanged { .. } | Event::Ring(_) => (Level::INFO, "ring_changed"),
+        Event::ChangeRefused { .. } => (Level::WARN, "change_refused"),
+        Event::Left => (Level::INFO, "left"),
+        Event::Member { .. } => (Level::INFO, "member"),
+        Event::LeaseLost { .. } => (Level::WARN, "lease_lost"),
+        Event::LeaseRenewed { .. } => (Level::INFO, "lease_renewed"),
+        Event::TopicAhead { .. } => (Level::WARN, "topic_ahead"),
+        Event::PromiseLost { .. } => (Level::ERROR, "promise_lost"),
     }
 }
 
@@ -143,7 +229,7 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
             Some(format!("{who} is connected to {}", names.name(*member)))
         }
         Event::PeerDisconnected { member, .. } if !member.is_client() => {
-            Some(format!("{who} has lost {}", names.name(*member)))
+            Some(format!("{who} is disconnected from {}", names.name(*member)))
         }
         Event::Gathering { found, expect, missing: None } => Some(gathering(who, found, *expect)),
         Event::Gathering { missing: Some(missing), .. } => Some(format!(
@@ -168,7 +254,7 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
         Event::LeaseLost { name, .. } if name.is_empty() => {
             Some(format!("{who} was cut off for too long: its living keys have ended"))
         }
-        Event::LeaseLost { name, .. } => Some(format!("{who} has lost \"{name}\"")),
+        Event::LeaseLost { name, .. } => Some(format!("{who} no longer holds \"{name}\"")),
         Event::TopicAhead { topic, ms } => Some(format!(
             "the ids of topic \"{topic}\" are {} s ahead of the clock of {who}: check all clocks",
             ms / 1000
@@ -196,6 +282,8 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
                 MemberChange::Suspect => "does not answer somebody: it may be dead",
                 MemberChange::Recovered => "answers again",
                 MemberChange::Failed => "is dead: it did not answer in time",
+                // A member that shuts down says goodbye too, and stays registered.
+                MemberChange::Left if names.0.contains_key(&peer.id) => "has shut down",
                 MemberChange::Left => "has left",
                 MemberChange::Updated => "was started again, or says something else of itself",
             }
@@ -244,6 +332,11 @@ fn gathering(who: &str, found: &[String], expect: u16) -> String {
 const QUIET: Duration = Duration::from_secs(60);
 /// So many different ones are told in that time.
 const REPEATS_MAX: usize = 64;
+/// Changes of one connection, or of the majority, that are printed in that time.
+const FLAPS_MAX: usize = 6;
+
+/// The kind of the lines of [`Leaders`].
+pub(crate) const LEADER_CHANGED: &str = "leader_changed";
 
 /// How long changes of leaders are gathered before they are told.
 pub(crate) const GATHER: Duration = Duration::from_millis(200);
@@ -322,7 +415,41 @@ mod tests {
         for n in 0..1000 {
             repeats.is_news(late, &refusal, &n.to_string());
         }
-        assert_eq!(repeats.0.len(), REPEATS_MAX);
+        assert_eq!(repeats.refusals.len(), REPEATS_MAX);
+    }
+
+    #[tokio::test]
+    async fn a_flapping_state_is_printed_a_few_times_and_then_as_it_ends() {
+        let (member, address) = (MemberId(2), None);
+        let link = [
+            Event::PeerConnected { member, address: address.clone() },
+            Event::PeerDisconnected { member, address },
+        ];
+        for (events, last) in [
+            (link, "a is disconnected from b"),
+            ([Event::Ready, Event::NotReady], "a reaches no majority"),
+        ] {
+            let (mut repeats, start) = (Repeats::default(), Instant::now());
+            let flapping = events.iter().cycle().take(1000);
+            let printed = flapping.filter_map(|event| repeats.line_at(start, "a", event, &names()));
+            assert_eq!(printed.count(), FLAPS_MAX);
+            assert!(repeats.line_at(start, "b", &events[0], &names()).is_some(), "another member");
+
+            repeats.flaps.values_mut().for_each(|flaps| flaps.until = start);
+            let text = repeats.withheld().await.text;
+            assert!(text.starts_with(last) && text.contains("1000 changes"), "{text}");
+            assert!(repeats.line_at(start, "a", &events[0], &names()).is_some(), "the next minute");
+        }
+    }
+
+    #[test]
+    fn only_a_member_that_is_not_registered_has_left() {
+        for (id, said) in [(2, "a: b has shut down"), (3, "a: b has left")] {
+            let (id, state) = (MemberId(id), libring::MemberState::Left);
+            let peer = Box::new(libring::Peer { id, name: "b".into(), state, tags: Vec::new() });
+            let event = Event::Member { peer, change: MemberChange::Left };
+            assert_eq!(describe("a", &event, &names()).as_deref(), Some(said));
+        }
     }
 
     #[test]
@@ -370,7 +497,7 @@ mod tests {
                 &Event::PeerDisconnected { member: MemberId(2), address: None },
                 &names()
             ),
-            Some("a has lost b".into())
+            Some("a is disconnected from b".into())
         );
     }
 }

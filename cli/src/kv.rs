@@ -15,7 +15,7 @@ use crate::args::{Common, Kv, KvBatch, KvCas, KvRange, KvScan, KvVerb, KvWatch};
 use crate::connect::connect;
 use crate::follow::Names;
 use crate::out;
-use crate::stop::{Code, Stop};
+use crate::stop::{Code, Stop, say};
 
 /// One call on one partition.
 pub(crate) async fn run(common: &Common, args: &Kv) -> Result<(), Stop> {
@@ -110,6 +110,9 @@ impl Caller<'_> {
             (None, Some(revision)) => Expect::Revision(Revision(revision)),
             (None, None) => Expect::Value(None),
         };
+        if args.expect.expect.as_ref().is_some_and(|old| old == "-") {
+            say("warning: `--expect -` expects a hyphen, and does not read stdin");
+        }
         let compared = self.partition.compare_and_set(key, expect, value).await;
         let compared = compared.map_err(|e| Stop::call(&what, &e))?;
         if !compared.swapped {
@@ -143,6 +146,9 @@ impl Caller<'_> {
         if let Some(twice) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
             let key = out::show(twice[0]);
             return Err(Stop::new(Code::Usage, format!("batch: '{key}' is given twice")));
+        }
+        if args.put.iter().skip(1).step_by(2).any(|value| value == "-") {
+            say("warning: `--put KEY -` stores a hyphen; `ring kv put KEY -` reads stdin");
         }
         let what = format!("batch in partition \"{}\"", self.name);
         let written = self.partition.batch(changes).await;
@@ -178,7 +184,7 @@ impl Caller<'_> {
             let line = if self.json {
                 let mut item = item(&found.key, value, found.revision);
                 item["scan_revision"] = json!(scan.revision().map(|revision| revision.0));
-                item.to_string()
+                out::json_text(&item)
             } else {
                 match value {
                     Some(value) => format!("{}\t{}", out::show(&found.key), out::show(value)),
@@ -239,7 +245,7 @@ impl Caller<'_> {
         if self.json {
             let mut object = item(&changed.key, value, changed.revision);
             object["removed"] = Value::from(changed.value.is_none());
-            return object.to_string();
+            return out::json_text(&object);
         }
         let verb = if changed.value.is_some() { "put" } else { "del" };
         let key = out::show(&changed.key);

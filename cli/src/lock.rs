@@ -8,7 +8,7 @@ use crate::args::Common;
 use crate::connect::connect;
 use crate::sem::{DEADLINE, Times, parse_permits};
 use crate::stop::Stop;
-use crate::under;
+use crate::under::{self, Conflict, Grace, Wanted};
 
 /// `ring lock`.
 #[derive(Debug, Args)]
@@ -23,6 +23,10 @@ pub(crate) struct Lock {
     permits: Option<u32>,
     #[command(flatten)]
     times: Times,
+    #[command(flatten)]
+    grace: Grace,
+    #[command(flatten)]
+    conflict: Conflict,
     /// What to run, with its arguments. It finds its fencing token in RING_LOCK_TOKEN
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -30,15 +34,16 @@ pub(crate) struct Lock {
 
 /// Runs the command, and ends with its exit code.
 pub(crate) async fn run(common: &Common, args: &Lock) -> Result<(), Stop> {
+    let reserve = args.grace.reserve(args.times.lease)?;
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
     let (lease, wait) = (args.times.lease, args.times.wait_or(common));
     let name = &args.name;
+    let wanted = |kind| Wanted { node: &node, kind, name, conflict: args.conflict };
     if let Some(permits) = args.permits {
         let semaphore = node.semaphore(name, permits).with_lease(lease).with_wait(wait);
-        let what = format!("semaphore \"{name}\"");
-        return under::run(&node, &what, name, semaphore.acquire(), &args.command).await;
+        return under::run(&wanted("semaphore"), semaphore.acquire(), reserve, &args.command).await;
     }
     let lock = node.lock(name).with_lease(lease).with_wait(wait);
     let turn = async { if args.shared { lock.shared().await } else { lock.exclusive().await } };
-    under::run(&node, &format!("lock \"{name}\""), name, turn, &args.command).await
+    under::run(&wanted("lock"), turn, reserve, &args.command).await
 }

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind, Write};
 use std::time::Duration;
 
 use comfy_table::{ContentArrangement, Table, presets};
+use libring::{ClaimToken, Refused, is_hidden};
 use serde_json::Value;
 
 use crate::stop::Stop;
@@ -21,12 +22,17 @@ pub(crate) fn line(text: impl AsRef<str>) -> Result<(), Stop> {
 
 /// One line beside the answer, to stderr, if anyone reads it.
 pub(crate) fn aside(text: &str) {
-    drop(writeln!(io::stderr().lock(), "{text}"));
+    drop(io::stderr().write_all(format!("{}\n", escape_lines(text)).as_bytes()));
 }
 
 /// One JSON value on one line.
 pub(crate) fn json(value: &Value) -> Result<(), Stop> {
-    line(value.to_string())
+    line(json_text(value))
+}
+
+/// JSON in which the characters that a terminal would obey are escaped.
+pub(crate) fn json_text(value: &Value) -> String {
+    replace(&value.to_string(), is_hidden, |c| format!("\\u{:04x}", u32::from(c)))
 }
 
 /// The answer, for programs or for people.
@@ -35,7 +41,7 @@ pub(crate) fn tell(
     text: impl FnOnce() -> String,
     value: impl FnOnce() -> Value,
 ) -> Result<(), Stop> {
-    if is_json { json(&value()) } else { line(text()) }
+    if is_json { json(&value()) } else { line(escape_lines(&text())) }
 }
 
 /// What a write to stdout means for the command.
@@ -47,21 +53,6 @@ pub(crate) fn done(result: io::Result<()>) -> Result<(), Stop> {
     }
 }
 
-/// Lines for whoever watches. A watcher that goes away does not end what is watched.
-#[derive(Debug, Default)]
-pub(crate) struct Watched {
-    gone: bool,
-}
-
-impl Watched {
-    /// One line, if anyone still reads.
-    pub(crate) fn line(&mut self, text: impl AsRef<str>) {
-        if !self.gone {
-            self.gone = line(text).is_err();
-        }
-    }
-}
-
 /// A table without borders or colour: columns for people, words for `awk`.
 pub(crate) fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
@@ -69,7 +60,7 @@ pub(crate) fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
         .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Disabled)
         .set_header(head.to_vec())
-        .add_rows(rows);
+        .add_rows(rows.iter().map(|row| row.iter().map(|cell| escape(cell)).collect::<Vec<_>>()));
     for column in 0..table.column_count() {
         if let Some(column) = table.column_mut(column) {
             column.set_padding((0, 2));
@@ -87,7 +78,7 @@ pub(crate) fn show(bytes: &[u8]) -> String {
         Ok(text) => text
             .chars()
             .flat_map(|c| {
-                let plain = !c.is_control() && c != '\\';
+                let plain = !is_hidden(c) && c != '\\';
                 let escaped = if plain { None } else { Some(c.escape_default()) };
                 plain.then_some(c).into_iter().chain(escaped.into_iter().flatten())
             })
@@ -99,11 +90,46 @@ pub(crate) fn show(bytes: &[u8]) -> String {
 /// Bytes as a value of their own: text that a terminal can take stays as it is, several lines too.
 pub(crate) fn show_value(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(|c| c.is_control() && c != '\n' && c != '\t') => {
-            String::from(text)
-        }
+        Ok(text) if !text.chars().any(is_hidden_in_lines) => String::from(text),
         _ => show(bytes),
     }
+}
+
+/// Text on one line, with `\u{…}` for each character that a terminal would obey. Text that is
+/// escaped already stays as it is.
+pub(crate) fn escape(text: &str) -> String {
+    replace(text, is_hidden, |c| c.escape_unicode().to_string())
+}
+
+/// As [`escape`], but line feeds and tabs stay.
+pub(crate) fn escape_lines(text: &str) -> String {
+    replace(text, is_hidden_in_lines, |c| c.escape_unicode().to_string())
+}
+
+/// A claim's token, as [`escape`] prints it or as it is.
+pub(crate) fn parse_token(text: &str) -> Result<ClaimToken, Refused> {
+    let mut parts = text.split("\\u{");
+    let mut token = String::from(parts.next().unwrap_or_default());
+    for part in parts {
+        let escaped = part.split_once('}').and_then(|(hex, rest)| {
+            let c = char::from_u32(u32::from_str_radix(hex, 16).ok()?)?;
+            is_hidden(c).then(|| format!("{c}{rest}"))
+        });
+        token += &escaped.unwrap_or_else(|| format!("\\u{{{part}"));
+    }
+    token.parse()
+}
+
+fn is_hidden_in_lines(c: char) -> bool {
+    is_hidden(c) && c != '\n' && c != '\t'
+}
+
+fn replace(text: &str, matches: fn(char) -> bool, with: fn(char) -> String) -> String {
+    let mut replaced = String::with_capacity(text.len());
+    for c in text.chars() {
+        if matches(c) { replaced.push_str(&with(c)) } else { replaced.push(c) }
+    }
+    replaced
 }
 
 /// Puts bytes into a JSON object: as text under `name` if they are text, else in hexadecimal under
@@ -160,6 +186,27 @@ mod tests {
         assert_eq!(show(b"\xff\x00a"), r"\xff\x00a");
         assert_eq!(show_value(b"two\nlines\\"), "two\nlines\\");
         assert_eq!(show_value(b"\x1b[2J"), r"\u{1b}[2J");
+    }
+
+    #[test]
+    fn every_form_of_output_escapes_the_same_characters() {
+        for c in ['\u{1b}', '\r', '\u{7f}', '\u{9b}', '\u{2028}', '\u{202e}', '\u{2066}'] {
+            let text = format!("a{c}b");
+            let json = json_text(&Value::from(text.as_str()));
+            assert_eq!(serde_json::from_str::<String>(&json).expect("it is JSON"), text);
+            let table = table(&["NAME"], vec![vec![text.clone()]]);
+            let bytes = text.as_bytes();
+            for shown in [show(bytes), show_value(bytes), escape_lines(&text), json, table] {
+                assert!(!shown.contains(c) && shown.contains("a\\"), "{shown:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_printed_token_can_be_read() {
+        for text in ["1.2.p@t", "1.2.p@{a\u{1b}\u{202e}}t", r"1.2.\u{41}\u{@t"] {
+            assert_eq!(parse_token(&escape(text)).expect(text).to_string(), text);
+        }
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub(crate) async fn run(common: &Common, args: &Request) -> Result<(), Stop> {
     let stream = args.stream.as_deref().and_then(|name| response.reader(name));
     if args.show_headers && !common.json {
         for (name, value) in &response.headers {
-            out::line(format!("{name}: {}", out::show(value)))?;
+            out::line(format!("{}: {}", out::escape(name), out::show(value)))?;
         }
     }
     show(common.json, &response)?;
@@ -135,7 +135,11 @@ async fn send(mut from: Source, path: PathBuf, mut stream: StreamWriter) {
 fn body(args: &Request) -> Result<Bytes, Stop> {
     let Some(given) = &args.body else { return Ok(Bytes::new()) };
     let text = given.to_string_lossy();
-    if text == "-" {
+    if text == "-" || text == "@-" {
+        if args.upload.as_ref().is_some_and(|(_, path)| path == Path::new("-")) {
+            let problem = "--body and --upload cannot both read stdin: give one of them as @FILE";
+            return Err(Stop::new(Code::Usage, problem));
+        }
         let mut bytes = Vec::new();
         io::stdin().read_to_end(&mut bytes).map_err(|e| Stop::io("stdin", &e))?;
         return Ok(Bytes::from(bytes));

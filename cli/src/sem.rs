@@ -9,10 +9,13 @@ use clap::{Args, Subcommand};
 use libring::{Bytes, Error, Holding, Kind, SemaphoreInfo, Token};
 use serde_json::{Map, Value, json};
 
-use crate::args::{Common, parse_duration};
+use crate::args::Common;
 use crate::connect::{connect, this_process};
+use crate::guard::Signals;
 use crate::out;
 use crate::stop::{Code, Stop};
+use crate::time::{parse_lease, parse_wait};
+use crate::under::{self, Conflict, Wanted};
 
 /// `ring sem`.
 #[derive(Debug, Args)]
@@ -39,7 +42,7 @@ enum Verb {
         #[command(flatten)]
         held: Held,
         /// How long it lasts from now on; it is never shortened
-        #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
+        #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
         lease: Duration,
     },
     /// Give a permit back
@@ -71,6 +74,8 @@ struct Acquire {
     holder: Option<OsString>,
     #[command(flatten)]
     times: Times,
+    #[command(flatten)]
+    conflict: Conflict,
 }
 
 /// A permit that somebody has, as `ring sem acquire` prints it.
@@ -88,7 +93,7 @@ struct Held {
 #[derive(Debug, Args)]
 pub(crate) struct Times {
     /// How long it is held for a holder that is not heard of, 100ms at least
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
+    #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
     pub(crate) lease: Duration,
     /// How long to wait for a turn; 0 does not wait [default: as --timeout]
     #[arg(long, value_name = "TIME", value_parser = parse_wait)]
@@ -117,12 +122,13 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
                 || json!({ "name": name, "permits": permits }),
             )
         }
-        Verb::Acquire(Acquire { name, permits, holder, times }) => {
+        Verb::Acquire(Acquire { name, permits, holder, times, conflict }) => {
             let holder = holder.as_ref().map_or_else(new_holder, bytes_of);
             let semaphore = node.semaphore(name, *permits);
             let semaphore = semaphore.with_lease(times.lease).with_wait(times.wait_or(common));
-            let holding = semaphore.acquire_as(holder.clone()).await;
-            tell_holding(json, &holder, holding.map_err(|e| failed("acquire", name, &e))?)
+            let wanted = Wanted { node: &node, kind: "semaphore", name, conflict: *conflict };
+            let turn = semaphore.acquire_as(holder.clone());
+            tell_holding(json, &holder, under::take(&wanted, turn, &mut Signals::catch()?).await?)
         }
         Verb::Renew { held: Held { name, token, holder }, lease } => {
             let (holder, semaphore) = (bytes_of(holder), node.semaphore(name, None));
@@ -265,11 +271,6 @@ fn word(kind: Kind) -> &'static str {
 /// A number of permits: one at least.
 pub(crate) fn parse_permits() -> RangedU64ValueParser<u32> {
     RangedU64ValueParser::new().range(1..=u64::from(u32::MAX))
-}
-
-/// A time to wait, which may be none.
-pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
-    if ["0", "0s", "0ms"].contains(&text) { Ok(Duration::ZERO) } else { parse_duration(text) }
 }
 
 /// How long a call may take unless `--timeout` says it.

@@ -1,64 +1,61 @@
 //! `ring serve`: one member in this process.
 
-use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use libring::{Data, Detector, Event, Halt, Keys, Listening, Node, OpenError, Options};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
-use tracing_subscriber::EnvFilter;
 
-use crate::args::{Common, DetectorArgs, Log, Serve};
+use crate::args::{Common, DetectorArgs, Serve};
 use crate::follow::{self, Leaders, Names, Repeats};
-use crate::out::{self, Watched};
+use crate::out;
+use crate::report::Report;
 use crate::stop::{Code, Stop, say};
 
 /// Runs a member until it is told to stop or halts.
 pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
-    log_to_stderr(&args.log)?;
+    let mut report = Report::start(&args.log, common.json)?;
     raise_descriptor_limit();
     let options = options(common, args)?;
     let mut signals = Signals::new()?;
-    let mut watched = Watched::default();
     let who = options.name.clone();
     // What is wrong with where it listens is told when it is opened.
     let listening = tokio::select! {
         listening = await_own_name(&options, common.timeout_or(NAME_TIMEOUT)) => listening,
         () = signals.stop() => return Ok(()),
     };
-    watched.line(announcement(&options, listening.as_ref()));
+    report.line("starting", announcement(&options, listening.as_ref()));
 
     let what = format!("member \"{who}\"");
-    let Some(node) = open(options, &mut signals, &mut watched).await else {
-        watched.line(format!("{who} stopped before its cluster came up"));
+    let Some(node) = open(options, &mut signals, &mut report).await else {
+        report.line("stopped", format!("{who} stopped before its cluster came up"));
         return Ok(());
     };
     let node = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
-    watched.line(format!(
-        "{who} is up: {} of {}",
-        node.whoami(),
-        out::count(node.members().len(), "member")
-    ));
+    report.line(
+        "up",
+        format!("{who} is up: {} of {}", node.whoami(), out::count(node.members().len(), "member")),
+    );
     if let Some(address) = node.metrics_address() {
-        watched.line(format!("{who} tells its metrics at http://{address}/metrics"));
+        report.line("metrics", format!("{who} tells its metrics at http://{address}/metrics"));
     }
 
     let ended = tokio::select! {
-        ended = follow_one(&node, &who, &mut watched) => ended,
+        ended = follow_one(&node, &who, &mut report) => ended,
         () = signals.stop() => None,
     };
     if let Some(halt) = ended {
         return Err(Stop::new(Code::Member, format!("{what} has halted: {halt}")));
     }
-    watched.line(format!("{who} stops"));
+    report.line("stopping", format!("{who} stops"));
     tokio::select! {
         closed = node.close() => closed.map_err(|e| Stop::call(&what, &e))?,
         () = signals.insist() => {
             return Err(Stop::new(Code::Member, format!("{what} was stopped before it had closed")));
         }
     }
-    watched.line(format!("{who} has stopped"));
+    report.line("stopped", format!("{who} has stopped"));
     Ok(())
 }
 
@@ -91,7 +88,7 @@ const NAME_RETRY: Duration = Duration::from_millis(250);
 async fn open(
     options: Options,
     signals: &mut Signals,
-    watched: &mut Watched,
+    report: &mut Report,
 ) -> Option<Result<Node, OpenError>> {
     let (tell, mut told) = mpsc::unbounded_channel();
     let who = options.name.clone();
@@ -112,7 +109,7 @@ async fn open(
             biased;
             Some(event) = told.recv() => {
                 if let Some(line) = repeats.line(&who, &event, &Names::default()) {
-                    watched.line(line);
+                    report.event(&line);
                 }
             }
             opened = &mut opening => return Some(opened),
@@ -122,7 +119,7 @@ async fn open(
 }
 
 /// Tells what happens to a member, until it halts; none when it has left the cluster.
-async fn follow_one(node: &Node, who: &str, watched: &mut Watched) -> Option<Halt> {
+async fn follow_one(node: &Node, who: &str, report: &mut Report) -> Option<Halt> {
     let mut names = Names::of(&node.members());
     let mut events = node.events();
     let mut leaders = Leaders::default();
@@ -130,9 +127,13 @@ async fn follow_one(node: &Node, who: &str, watched: &mut Watched) -> Option<Hal
     loop {
         let event = tokio::select! {
             event = events.next() => event,
+            line = repeats.withheld() => {
+                report.event(&line);
+                continue;
+            }
             () = tokio::time::sleep(follow::GATHER), if leaders.has_news() => {
                 for line in leaders.tell(&names) {
-                    watched.line(line);
+                    report.line(follow::LEADER_CHANGED, line);
                 }
                 continue;
             }
@@ -147,7 +148,7 @@ async fn follow_one(node: &Node, who: &str, watched: &mut Watched) -> Option<Hal
                     names = Names::of_table(table);
                 }
                 if let Some(line) = repeats.line(who, &event, &names) {
-                    watched.line(line);
+                    report.event(&line);
                 }
                 if event == Event::Left {
                     return None;
@@ -204,18 +205,6 @@ pub(crate) fn raise_descriptor_limit() {
     if let Err(error) = libring::raise_descriptor_limit() {
         say(&format!("cannot raise the limit of open files and connections: {error}"));
     }
-}
-
-/// Sends what the library logs to stderr.
-pub(crate) fn log_to_stderr(log: &Log) -> Result<(), Stop> {
-    let filter = EnvFilter::try_new(&log.log)
-        .map_err(|e| Stop::new(Code::Usage, format!("--log \"{}\": {e}", log.log)))?;
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
-        .init();
-    Ok(())
 }
 
 fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
@@ -383,8 +372,8 @@ mod tests {
         }
         let options = options_of(&format!("{config} --tag zone=b")).expect("good flags");
         assert_eq!(options.tags, [("zone".into(), "b".into())]);
-        fs::write(&path, "memory = true\nreplace_after = '3h'\n").expect("the directory is ours");
-        assert!(refusal(&config).contains(":2: replace_after: \"3h\": the unit must be"));
+        fs::write(&path, "memory = true\nreplace_after = '3w'\n").expect("the directory is ours");
+        assert!(refusal(&config).contains(":2: replace_after: \"3w\": the unit must be"));
         fs::remove_file(&path).expect("the temporary directory is ours");
     }
 

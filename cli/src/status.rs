@@ -27,9 +27,9 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
         if common.json {
             out::json(&report.json())?;
         } else if args.watch && io::stdout().is_terminal() {
-            out::write(format!("{CLEAR}{}", report.text(args.all)).as_bytes())?;
+            out::write(format!("{CLEAR}{}", out::escape_lines(&report.text(args.all))).as_bytes())?;
         } else {
-            out::write(report.text(args.all).as_bytes())?;
+            out::write(out::escape_lines(&report.text(args.all)).as_bytes())?;
         }
         if !args.watch {
             return report.verdict();

@@ -1,9 +1,13 @@
 //! How a command ends without success.
 
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use libring::{Error, Failure, OpenError, RequestFailure, SemaphoreError, TopicError};
+use serde_json::Map;
+use tracing::Level;
+
+use crate::{out, report};
 
 /// Why a command ends early.
 #[derive(Debug)]
@@ -44,7 +48,7 @@ pub(crate) enum Code {
     Lost,
     /// A signal has cancelled a long call.
     Cancelled,
-    /// The command that ran under a lock ended with this code.
+    /// The code of the command that ran under a lock, or that of `--conflict-exit-code`.
     Ended(u8),
 }
 
@@ -53,7 +57,7 @@ impl Stop {
     pub(crate) fn new(code: Code, text: impl AsRef<str>) -> Self {
         let lines: Vec<&str> =
             text.as_ref().lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        Self::Error { code, line: lines.join("; ") }
+        Self::Error { code, line: out::escape(&lines.join("; ")) }
     }
 
     fn code_of_request(failure: &RequestFailure) -> Code {
@@ -127,7 +131,7 @@ impl Stop {
             Self::Unread => ExitCode::SUCCESS,
             Self::Silent(code) => code.into(),
             Self::Error { code, line } => {
-                say(&line);
+                say_at(Level::ERROR, &line);
                 code.into()
             }
         }
@@ -154,7 +158,14 @@ impl From<Code> for ExitCode {
 
 /// One line on stderr. A closed stderr is not worth a panic.
 pub(crate) fn say(line: &str) {
-    drop(writeln!(io::stderr(), "ring: {line}"));
+    say_at(Level::WARN, line);
+}
+
+fn say_at(level: Level, line: &str) {
+    out::aside(&match report::is_json() {
+        true => report::json_line(level, line, Map::new()),
+        false => format!("ring: {}", out::escape(line)),
+    });
 }
 
 /// The description of a call, with its names and keys, is truncated after this length.
@@ -168,6 +179,13 @@ mod tests {
     fn an_error_is_one_line() {
         let stop = Stop::new(Code::No, "first\n\n   second  \n");
         assert!(matches!(&stop, Stop::Error { line, .. } if line == "first; second"), "{stop:?}");
+    }
+
+    #[test]
+    fn an_error_has_nothing_that_a_terminal_obeys() {
+        let stop = Stop::new(Code::No, "\u{1b}[2J\r\u{202e}");
+        let expected = r"\u{1b}[2J\u{d}\u{202e}";
+        assert!(matches!(&stop, Stop::Error { line, .. } if line == expected), "{stop:?}");
     }
 
     #[test]

@@ -9,8 +9,9 @@ use serde_json::{Map, Value, json};
 
 use crate::args::Common;
 use crate::connect::connect;
+use crate::script::{self, Statement};
 use crate::sem::DEADLINE;
-use crate::stop::{Code, Stop};
+use crate::stop::{Code, Stop, say};
 use crate::{file_text, out};
 
 /// `ring txn`.
@@ -96,9 +97,10 @@ fn item(partition: &str, key: &[u8], value: Option<&[u8]>) -> Value {
     Value::from(object)
 }
 
-fn read(args: &Txn) -> Result<String, Stop> {
+/// The script: a file, or each `-e`. A quote does not continue from one `-e` to the next.
+fn read(args: &Txn) -> Result<Vec<String>, Stop> {
     if !args.line.is_empty() {
-        return Ok(args.line.join("\n"));
+        return Ok(args.line.clone());
     }
     let mut bytes = Vec::new();
     if let Some(path) = args.file.as_ref().filter(|path| path.as_os_str() != "-") {
@@ -109,13 +111,25 @@ fn read(args: &Txn) -> Result<String, Stop> {
         }
         io::stdin().read_to_end(&mut bytes).map_err(|e| Stop::io("stdin", &e))?;
     }
-    file_text::decode(&bytes).map_err(|line| mistake(line, "it is not text: save it as UTF-8"))
+    let text = file_text::decode(&bytes);
+    Ok(vec![text.map_err(|line| mistake(line, "it is not text: save it as UTF-8"))?])
 }
 
-fn parse(text: &str) -> Result<Vec<Line>, Stop> {
-    let mut lines = Vec::new();
-    for (number, text) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
-        lines.extend(parse_line(text).map_err(|problem| mistake(number, &problem))?);
+fn parse(texts: &[String]) -> Result<Vec<Line>, Stop> {
+    let (mut lines, mut first) = (Vec::new(), 1);
+    for text in texts {
+        let statements = script::split(text, first).map_err(|(line, why)| mistake(line, why))?;
+        for Statement { line, words, warning } in statements {
+            let parsed = parse_line(&words).map_err(|problem| match warning {
+                Some(warning) => mistake(line, &format!("{problem}; {warning}")),
+                None => mistake(line, &problem),
+            });
+            lines.extend(parsed?);
+            if let Some(warning) = warning {
+                say(&format!("warning: txn: line {line}: {warning}"));
+            }
+        }
+        first += text.split('\n').count();
     }
     if lines.is_empty() {
         return Err(Stop::new(Code::Usage, "txn: the script is empty: see `ring txn --help`"));
@@ -123,15 +137,9 @@ fn parse(text: &str) -> Result<Vec<Line>, Stop> {
     Ok(lines)
 }
 
-/// None for an empty line or a comment.
-fn parse_line(text: &str) -> Result<Option<Line>, String> {
-    let words = shlex::split(text.trim()).ok_or("a quote is not closed")?;
+/// None for an empty line.
+fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    // Taken as they stand, such quotes would become part of a key or a value.
-    if words.iter().any(|word| word.starts_with(['“', '„', '‘'])) && !text.contains(['"', '\''])
-    {
-        return Err(String::from("it has typographic quotes: write plain ones"));
-    }
     let bytes = |word: &str| Bytes::copy_from_slice(word.as_bytes());
     let number = |word: &str| word.parse::<u64>().map_err(|_| format!("{word:?} is no number"));
     let (name, key, verb) = match words[..] {
@@ -149,9 +157,7 @@ fn parse_line(text: &str) -> Result<Option<Line>, String> {
         }
         ["release", name, token, holder] => (name, holder, Verb::Release(Token(number(token)?))),
         ["append", topic, body] => (topic, body, Verb::Append),
-        ["ack", token] => {
-            ("", "", Verb::Ack(token.parse::<ClaimToken>().map_err(|e| e.to_string())?))
-        }
+        ["ack", token] => ("", "", Verb::Ack(out::parse_token(token).map_err(|e| e.to_string())?)),
         [verb, ..] => {
             return Err(match FORMS.iter().find(|form| form.split(' ').next() == Some(verb)) {
                 Some(form) => format!("write `{form}`, with quotes around what has blanks"),
@@ -184,11 +190,18 @@ mod tests {
 
     #[test]
     fn a_script_may_have_quotes_comments_and_any_line_ends() {
-        let lines =
-            parse("# it's a note\r\n\r\n put p 'a b' \"\" # why\rexpect-revision\tp k v7\n");
+        let lines = parse(&[
+            "# it's a note\r\n\r\n put p 'a b' \"\" # why\rexpect-revision\tp k v7\n".into(),
+        ]);
         let line = |key: &'static str, verb| Line { name: "p".into(), key: key.into(), verb };
         let expect = Verb::Expect(Expect::Revision(Revision(7)));
         assert_eq!(lines.expect("good"), [line("a b", Verb::Put(Bytes::new())), line("k", expect)]);
+    }
+
+    #[test]
+    fn a_quote_ends_with_its_argument() {
+        let stop = parse(&["get p k".into(), "put p a '".into(), "put p b '".into()]);
+        assert!(matches!(&stop, Err(Stop::Error { line, .. }) if line.contains("line 2: a quote")));
     }
 
     #[test]
@@ -201,7 +214,7 @@ mod tests {
             ("release s me 1", "line 1: \"me\" is no number"),
             ("# nothing", "the script is empty"),
         ] {
-            let stop = parse(script).expect_err(script);
+            let stop = parse(&[script.into()]).expect_err(script);
             let Stop::Error { code: Code::Usage, line } = &stop else { panic!("{stop:?}") };
             assert!(line.contains(said), "{line}");
         }

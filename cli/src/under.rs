@@ -9,59 +9,119 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-use libring::{Error, Lease, Node};
+use clap::Args;
+use libring::{Error, Lease, Node, SemaphoreError};
 use rustix::process::{
     Pid, Signal, WaitOptions, getpgrp, kill_current_process_group, kill_process, waitpid,
 };
 use tokio::signal::unix;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::guard::{self, BY_SIGNAL, Signals, hand_terminal, listen, send};
+use crate::countdown::{Notice, Reserve, Schedule, ToGuard, now};
+use crate::guard::{self, BY_SIGNAL, Signals, exit_code, hand_terminal, listen, send};
 use crate::stop::{Code, Stop, say};
+use crate::time::parse_wait;
 
-/// Waits for its turn, runs the command, and gives back what it held. `what` is that, for people.
+/// The flag of the commands that run another one.
+#[derive(Debug, Args)]
+pub(crate) struct Grace {
+    /// Time between SIGTERM and SIGKILL when the lease cannot be renewed, at most half of the
+    /// lease. SIGKILL comes before the lease ends [default: a fifth of the lease, at most 5s]
+    #[arg(long, value_name = "TIME", value_parser = parse_wait, requires = "command")]
+    grace: Option<Duration>,
+}
+
+impl Grace {
+    /// Checks the flag against the lease.
+    pub(crate) fn reserve(&self, lease: Duration) -> Result<Reserve, Stop> {
+        Reserve::new(lease, self.grace).map_err(|problem| Stop::new(Code::Usage, problem))
+    }
+}
+
+/// The flag of the commands that wait for a turn.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Conflict {
+    /// The exit code when others hold it until the wait is over
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
+    conflict_exit_code: u8,
+}
+
+/// What a command waits for.
+pub(crate) struct Wanted<'a> {
+    pub(crate) node: &'a Node,
+    /// `lock`, `semaphore` or `election`.
+    pub(crate) kind: &'static str,
+    pub(crate) name: &'a str,
+    pub(crate) conflict: Conflict,
+}
+
+impl Wanted<'_> {
+    /// Its name in messages.
+    pub(crate) fn what(&self) -> String {
+        format!("{} \"{}\"", self.kind, self.name)
+    }
+}
+
+/// Waits for its turn, runs the command, and gives back what it held.
 pub(crate) async fn run(
-    node: &Node,
-    what: &str,
-    name: &str,
+    wanted: &Wanted<'_>,
     turn: impl Future<Output = Result<Lease, Error>>,
+    reserve: Reserve,
     command: &[OsString],
 ) -> Result<(), Stop> {
     let mut signals = Signals::catch()?;
-    let lease = take(node, what, turn, &mut signals).await?;
-    let variables =
-        [("RING_LOCK_NAME", name.to_owned()), ("RING_LOCK_TOKEN", lease.token().0.to_string())];
-    let mut running = Running { lease: &lease, what, has_terminal: false, is_lost: false };
+    let lease = take(wanted, turn, &mut signals).await?;
+    let variables = [
+        ("RING_LOCK_NAME", wanted.name.to_owned()),
+        ("RING_LOCK_TOKEN", lease.token().0.to_string()),
+    ];
+    let what = &wanted.what();
+    let mut running = Running { lease: &lease, reserve, what, has_terminal: false, is_lost: false };
     let ended = running.run(command, variables, &mut signals).await;
     let has_terminal = running.has_terminal;
     give_back(lease).await;
     match ended? {
         0 => Ok(()),
-        code => {
-            if i32::from(code) == BY_SIGNAL + Signal::INT.as_raw() && hand_terminal(getpgrp()) {
-                end_by_interrupt(has_terminal);
-            }
-            Err(Stop::Silent(Code::Ended(code)))
-        }
+        code => Err(exit_as(code, has_terminal)),
     }
 }
 
 /// Waits for its turn. A signal ends that.
-pub(crate) async fn take(
-    node: &Node,
-    what: &str,
-    turn: impl Future<Output = Result<Lease, Error>>,
+pub(crate) async fn take<T>(
+    wanted: &Wanted<'_>,
+    turn: impl Future<Output = Result<T, Error>>,
     signals: &mut Signals,
-) -> Result<Lease, Stop> {
-    tokio::select! {
-        lease = turn => lease.map_err(|error| Stop::call(what, &error)),
-        signal = signals.next() => {
-            // Nobody behind it in the queue should wait for a place that nobody wants.
-            let _: Result<(), Error> = node.clone().close().await;
-            let code = u8::try_from(BY_SIGNAL + signal.as_raw()).unwrap_or(u8::MAX);
-            Err(Stop::Silent(Code::Ended(code)))
-        }
+) -> Result<T, Stop> {
+    let failure = tokio::select! {
+        biased;
+        held = turn => match held {
+            Ok(held) => return Ok(held),
+            Err(error) => Ok(refusal(wanted, &error)),
+        },
+        signal = signals.next() => Err(signal),
+    };
+    // A place that stays in the queue would be granted, and block the others for a whole lease.
+    let _: Result<(), Error> = wanted.node.clone().close().await;
+    Err(failure.unwrap_or_else(|signal| {
+        exit_as(u8::try_from(BY_SIGNAL + signal.as_raw()).unwrap_or(u8::MAX), false)
+    }))
+}
+
+fn refusal(wanted: &Wanted<'_>, error: &Error) -> Stop {
+    let mut stop = Stop::call(&format!("acquire of {}", wanted.what()), error);
+    if let (Error::Semaphore(SemaphoreError::Taken), Stop::Error { code, .. }) = (error, &mut stop)
+    {
+        *code = Code::Ended(wanted.conflict.conflict_exit_code);
     }
+    stop
+}
+
+/// Ends this process as a process with this exit code has ended.
+fn exit_as(code: u8, had_terminal: bool) -> Stop {
+    if i32::from(code) == BY_SIGNAL + Signal::INT.as_raw() && hand_terminal(getpgrp()) {
+        end_by_interrupt(had_terminal);
+    }
+    Stop::Silent(Code::Ended(code))
 }
 
 /// Gives a lease back, unless it ends before that has succeeded.
@@ -72,9 +132,11 @@ pub(crate) async fn give_back(lease: Lease) {
 /// A command that runs under a lease.
 struct Running<'a> {
     lease: &'a Lease,
+    reserve: Reserve,
     what: &'a str,
     /// Whether the command was given the terminal.
     has_terminal: bool,
+    /// Whether the guard has stopped the command.
     is_lost: bool,
 }
 
@@ -89,15 +151,31 @@ impl Running<'_> {
         signals.add(Signal::TSTP)?;
         let mut changed = listen(Signal::CHILD)?;
         let mut resumed = listen(Signal::CONT)?;
-        let guard = guard::start(command, variables)?;
+        let interval = self.reserve.interval;
+        // A grant that has arrived late leaves the command no time until it is renewed.
+        while self.schedule().terminate <= now() + interval && self.lease.is_held() {
+            sleep(interval).await;
+        }
+        let mut sent = self.schedule();
+        let (mut link, guards_end) =
+            ToGuard::new(sent).map_err(|e| Stop::io("cannot start a process", &e))?;
+        let guard = guard::start(command, variables, guards_end)?;
+        let mut is_renewed = true;
         let status = loop {
+            let schedule = self.schedule();
+            if schedule.kill > sent.kill + interval {
+                link.send(schedule);
+                sent = schedule;
+            }
             tokio::select! {
-                () = self.lease.lost(), if !self.is_lost => {
-                    self.is_lost = true;
-                    say(&format!("{} is lost: the command is stopped", self.what));
-                    let _: rustix::io::Result<()> = kill_process(guard, Signal::ALARM);
-                    send(guard, Signal::CONT);
+                () = sleep(interval), if is_renewed => {}
+                () = self.lease.lost(), if is_renewed => {
+                    is_renewed = false;
+                    link.stop();
+                    // The guard decides whether a suspended command resumes.
+                    let _: rustix::io::Result<()> = kill_process(guard, Signal::CONT);
                 }
+                notice = link.notice() => self.on_notice(notice),
                 signal = signals.next() => send(guard, signal),
                 _ = changed.recv() => {
                     let seen = waitpid(Some(guard), WaitOptions::NOHANG | WaitOptions::UNTRACED);
@@ -111,15 +189,27 @@ impl Running<'_> {
                 }
             }
         };
-        let killed = status.terminating_signal().map(|signal| BY_SIGNAL + signal);
-        if killed.is_some() {
-            send(guard, Signal::KILL); // The guard was killed, and not what it guarded.
+        if status.signaled() {
+            send(guard, Signal::KILL); // The guard was killed, and perhaps not what it guarded.
         }
-        if self.is_lost {
-            return Err(Stop::Silent(Code::Lost));
+        while let Some(notice) = link.try_notice() {
+            self.on_notice(notice);
         }
-        let code = killed.or(status.exit_status()).unwrap_or_default();
-        Ok(u8::try_from(code).unwrap_or(u8::MAX))
+        if self.is_lost { Err(Stop::Silent(Code::Lost)) } else { Ok(exit_code(status)) }
+    }
+
+    fn schedule(&self) -> Schedule {
+        // The clock is read first, so that a pause between the two reads shortens the lease.
+        self.reserve.schedule(now() + self.lease.left())
+    }
+
+    fn on_notice(&mut self, notice: Notice) {
+        let what = self.what;
+        self.is_lost |= notice == Notice::Stopping;
+        say(&match notice {
+            Notice::Stopping => format!("{what} is lost: the command is stopped"),
+            Notice::Waiting => format!("{what} is held until the command's children have ended"),
+        });
     }
 
     /// The terminal has stopped the command: because it does not have it, or at a Ctrl-Z.
@@ -137,9 +227,11 @@ impl Running<'_> {
             // Without such a shell nothing stops.
             let _ = timeout(STOPPED, resumed.recv()).await;
         }
-        // While all was stopped nothing was renewed. A lost lease is told of in a moment.
-        if self.lease.is_held() {
+        // While all was stopped nothing was renewed. The guard stops a command that is out of time.
+        if now() < self.schedule().terminate {
             send(guard, Signal::CONT);
+        } else {
+            let _: rustix::io::Result<()> = kill_process(guard, Signal::CONT);
         }
     }
 }

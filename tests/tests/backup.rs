@@ -174,3 +174,21 @@ fn a_backup_goes_through_a_pipe_and_a_full_disk_costs_nothing() {
     run_ring(&["serve", "--data", text(&at("small/new"))]).refused(6, &["has not finished"]);
     restore("small/file").ok();
 }
+
+#[test]
+fn a_backup_to_a_redirected_stdout_is_synced() {
+    let Some(faults) = tests::native::faults() else {
+        return skip("a_backup_to_a_redirected_stdout_is_synced", "there is no C compiler");
+    };
+    let mut members = Members::new(1, 4);
+    members.start_all();
+    let dir = members.dir().canonicalize().expect("it exists").join("backups");
+    fs::create_dir(&dir).expect("the temporary directory can be written");
+    let log = members.dir().join("calls");
+    let mut backup = members.calling(&[0], &["backup", "-"]);
+    backup.env("LD_PRELOAD", faults).env("RING_FAULT_DIR", &dir).env("RING_FAULT_LOG", &log);
+    backup.stdout(File::create(dir.join("file")).expect("the directory is ours"));
+    assert!(backup.output().expect("it runs").status.success());
+    let calls = fs::read_to_string(&log).expect("the backup has written");
+    assert!(calls.lines().last().is_some_and(|call| call.contains("sync")), "{calls}");
+}

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tests::PATIENCE;
 use tests::members::Members;
@@ -160,6 +161,121 @@ fn a_killed_holder_takes_its_command_along_and_its_permit_is_free_after_the_leas
     members.run(&["sem", "acquire", "s", "--wait", "1m"]).ok();
 }
 
+/// The wrapper dies of the signal at once. Its child cleans up until the test removes a file.
+#[test]
+fn after_a_signal_the_lock_is_held_until_the_children_have_ended() {
+    let members = cluster();
+    let child =
+        "trap 'echo cleaning' TERM USR1; echo ready; while [ -e \"$0\" ]; do sleep 0.05; done";
+    let wrapper = ["sh", "-c", "sh -c \"$0\" \"$1\" 2>/dev/null; true", child];
+    let file = members.dir().join("busy");
+    let path = file.to_str().expect("a plain name");
+    fs::write(&file, "").expect("the directory is ours");
+    let cases: [(&[&str], Signal); 4] = [
+        (&["lock", "a", "--"], Signal::TERM),
+        (&["lock", "b", "--permits", "1", "--"], Signal::USR1),
+        (&["elect", "c", "me", "--"], Signal::TERM),
+        // `timeout` makes a process group of its own.
+        (&["lock", "d", "--", "timeout", "1000"], Signal::TERM),
+    ];
+    let holders = cases.map(|(words, _)| start(&members, &[words, &wrapper, &[path]].concat()));
+    for (holder, (_, signal)) in holders.iter().zip(cases) {
+        drop(holder.wait_line("ready"));
+        let pid = Pid::from_raw(holder.id()).expect("it is positive");
+        kill_process(pid, signal).expect("the process is ours");
+    }
+    for (holder, (words, _)) in holders.iter().zip(cases) {
+        drop(holder.wait_line("cleaning"));
+        drop(holder.wait_line("is held until the command's children have ended"));
+        assert_eq!(ask(&members, &["sem", "read", words[1]])["held"], 1, "{words:?}");
+    }
+
+    fs::remove_file(&file).expect("the file is ours");
+    for (holder, (_, signal)) in holders.iter().zip(cases) {
+        assert_eq!(holder.wait_exit().code, Some(128 + signal.as_raw()));
+    }
+    members.run(&["lock", "a", "--wait", "0", "--", "true"]).ok();
+}
+
+#[test]
+fn a_command_that_ends_by_itself_may_leave_a_daemon() {
+    let members = cluster();
+    let file = members.dir().join("runs");
+    fs::write(&file, "").expect("the directory is ours");
+    let script = "while [ -e \"$0\" ]; do sleep 0.05; done >/dev/null 2>&1 &";
+    members
+        .run(&["lock", "l", "--", "sh", "-c", script, file.to_str().expect("a plain name")])
+        .ok();
+}
+
+/// The command survives SIGTERM, and writes to a file for as long as it lives.
+#[test]
+fn a_command_is_dead_before_the_next_holder_begins() {
+    let members = cluster();
+    let old = "trap 'echo warned' TERM; echo ready
+        while :; do echo old >>\"$0\"; sleep 0.02; done 2>/dev/null";
+    let new = "echo new >>\"$0\"; sleep 0.2";
+    let cases: [(_, fn(&Program)); 2] = [("killed", Program::kill), ("suspended", Program::freeze)];
+    std::thread::scope(|scope| {
+        for (name, fault) in cases {
+            let members = &members;
+            scope.spawn(move || {
+                let file = members.dir().join(name);
+                let path = file.to_str().expect("a plain name");
+                let words = ["lock", name, "--lease", "3s", "--grace", "1s", "--"];
+                let holder = start(members, &[&words[..], &["sh", "-c", old, path]].concat());
+                drop(holder.wait_line("ready"));
+                fault(&holder);
+                members.run(&["lock", name, "--wait", "1m", "--", "sh", "-c", new, path]).ok();
+                let text = fs::read_to_string(&file).expect("the commands have written it");
+                assert!(text.ends_with("old\nnew\n"), "{name}: {text}");
+                holder.thaw();
+                let exit = holder.wait_exit();
+                assert_eq!(exit.stdout, "ready\nwarned\n", "{exit:?}");
+                assert_eq!(exit.code, (name == "suspended").then_some(125), "{exit:?}");
+            });
+        }
+    });
+    let words = ["lock", "l", "--lease", "2s", "--grace", "5s", "--", "true"];
+    members.run(&words).refused(2, &["--grace", "--lease"]);
+}
+
+#[test]
+fn a_command_outlives_its_first_lease_and_has_stdin() {
+    let members = cluster();
+    let file = members.dir().join("input");
+    fs::write(&file, "typed\n").expect("the directory is ours");
+    let words = ["lock", "l", "--lease", "2s", "--", "sh", "-c", "sleep 2.2; cat"];
+    let input = fs::File::open(&file).expect("just written").into();
+    let program = Program::spawn_with_input(members.calling(&[0], &words), input);
+    assert_eq!(program.wait_exit().ok(), "typed\n");
+}
+
+#[test]
+fn a_caller_that_gets_no_turn_has_its_own_exit_code_and_leaves_the_queue() {
+    let members = cluster();
+    members.run(&["sem", "acquire", "s", "--permits", "1", "--lease", "1h"]).ok();
+    let leader = start(&members, &["elect", "e", "first"]);
+    drop(leader.wait_line("leads with token"));
+    let flags = ["--wait", "100ms", "--conflict-exit-code", "75"];
+    for (name, before, after) in [
+        ("s", &["sem", "acquire", "s"][..], &[][..]),
+        ("s", &["lock", "s", "--permits", "1"], &["--", "true"]),
+        ("e", &["elect", "e", "second"], &[]),
+    ] {
+        members.run(&[before, &flags, after].concat()).refused(75, &[name]);
+        assert_eq!(ask(&members, &["sem", "read", name])["waiting"], 0, "{before:?}");
+    }
+    members.run(&["sem", "acquire", "s", "--wait", "0", "-E", "0"]).refused(0, &[]);
+    members.run(&["sem", "acquire", "none", "-E", "75"]).refused(1, &["no such semaphore"]);
+
+    let waiting = start(&members, &["sem", "acquire", "s", "--wait", "1h"]);
+    ask_until(&members, &["sem", "read", "s"], |info| info["waiting"] == 1);
+    waiting.terminate();
+    assert_eq!(waiting.wait_exit().code, Some(128 + 15));
+    assert_eq!(ask(&members, &["sem", "read", "s"])["waiting"], 0);
+}
+
 #[test]
 fn semaphores_can_be_held_by_hand() {
     let members = cluster();
@@ -238,6 +354,7 @@ fn a_key_can_end() {
     members.run(&["kv", "put", "k", "v", "--ttl", "300ms"]).ok();
     let watch = members.run(&["kv", "watch", "--after", "0", "--limit", "2"]);
     assert_eq!(watch.ok(), "1\tput\tk\tv\n2\tdel\tk\n");
+    members.run(&["kv", "put", "k", "v", "--ttl", "3650d", "--timeout", "36500d"]).ok();
 }
 
 /// A command can ask a person, and the shell after it, too.

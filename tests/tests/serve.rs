@@ -128,6 +128,39 @@ fn signals_that_follow_the_first_change_nothing() {
     }
 }
 
+/// Two members, of which one is stopped: the other loses a peer and its majority.
+#[test]
+fn each_event_is_printed_once_as_text_or_as_json() {
+    let dir = tempfile::tempdir().expect("the temporary directory can be written");
+    for format in [&[][..], &["--json"]] {
+        let ports = Ports::reserve(2);
+        let list = [0, 1].map(|k| format!("m{k}={}", ports.address(k)));
+        let words = [&["--member", &list[0], "--member", &list[1]], format].concat();
+        let data = |name: &str| dir.path().join(format!("{name}{}", format.len()));
+        let [stays, stops] =
+            ["m0", "m1"].map(|name| Program::spawn(serve(name, &data(name), &words)));
+        drop((stays.wait_line(" is up: "), stops.wait_line(" is up: ")));
+        run_ring(&["--connect", &ports.address(0), "--timeout", "1m", "kv", "put", "k", "v"]).ok();
+        stops.terminate();
+        drop(stays.wait_line("m0 is disconnected from m1"));
+        drop(stays.wait_line("no majority"));
+        stays.terminate();
+
+        let exit = stays.wait_exit();
+        let said = format!("{}{}", exit.ok(), exit.stderr);
+        assert_eq!(said.matches("no majority").count(), 1, "{said}");
+        assert!(exit.stderr.contains("WARN") && !said.contains("has left"), "{said}");
+        for line in said.lines().filter(|_| !format.is_empty()) {
+            let object: serde_json::Value = serde_json::from_str(line).expect(line);
+            let has = |field: &str| object[field].as_str().is_some_and(|text| !text.is_empty());
+            assert!(has("time") && has("level") && has("message"), "{line}");
+        }
+    }
+    let failed = run_ring(&["serve", "--json"]);
+    let error: serde_json::Value = serde_json::from_str(&failed.stderr).expect("one JSON line");
+    assert_eq!((failed.code, error["level"].as_str()), (Some(2), Some("ERROR")));
+}
+
 /// Debian writes a machine's own name into `/etc/hosts` with an address that only this machine
 /// reaches. Three such machines form a cluster by their names, and hear each other's datagrams.
 #[test]

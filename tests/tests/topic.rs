@@ -63,6 +63,43 @@ fn logs_are_committed_read_followed_claimed_and_removed() {
     assert_eq!(parsed(&run("list --json"))["topics"][0]["length"], 1);
 }
 
+#[test]
+fn a_hyphen_reads_stdin_or_gets_a_warning() {
+    let mut members = Members::new(1, 4);
+    members.start_all();
+    let file = members.dir().join("lines");
+    fs::write(&file, "a\nb\n").expect("the temporary directory can be written");
+    let piped = |words: &str| {
+        let command = members.calling(&[0], &words.split(' ').collect::<Vec<_>>());
+        let input = File::open(&file).expect("just written");
+        Program::spawn_with_input(command, input.into()).wait_exit()
+    };
+    piped("topic commit t -").ok();
+    piped("topic commit t - --whole").ok();
+    piped("topic commit t c --whole").refused(2, &["--whole"]);
+    for words in ["topic commit t c -", "kv batch --put k -", "kv cas k v --expect -"] {
+        piped(words).refused(0, &["warning", "hyphen"]);
+    }
+    assert_eq!(bodies(&topic(&members, "range t")), ["a", "b", "a\\nb\\n", "c", "-"]);
+    piped("request r --key k --body - --upload u=-").refused(2, &["both read stdin"]);
+}
+
+#[test]
+fn a_token_is_printed_with_escapes_and_read_back() {
+    let mut members = Members::new(1, 4);
+    members.start_all();
+    let run = |words: &str| topic(&members, &words.replace('T', "{\u{1b}[2J\u{202e}}t"));
+    let missing = run("range T");
+    run("commit T a").ok();
+    let (claim, procs) = (run("claim T p --reclaim-timeout 1h"), run("procs"));
+    let token = claim.ok().lines().next().expect("the token comes first");
+    assert!(procs.ok().contains(token), "{procs:?}");
+    for said in [missing.refused(1, &[]), claim.ok(), procs.ok(), run("procs --json").ok()] {
+        assert!(!said.contains(['\u{1b}', '\u{202e}']), "{said:?}");
+    }
+    run(&format!("ack {token}")).ok();
+}
+
 /// Kill -9 of one of three stages and of one member, `RING_CYCLES` times (3 without it).
 #[test]
 fn each_log_passes_a_pipeline_once_while_stages_and_members_are_killed() {

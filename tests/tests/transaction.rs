@@ -30,6 +30,10 @@ fn a_script_commits_as_a_whole_or_not_at_all() {
     after_put(&release).refused(1, &["the holder has nothing there"]);
     after_put("del a").refused(2, &["line 2", "del PARTITION KEY"]);
     after_put("del '' k").refused(5, &["partition name"]);
+    let warned =
+        members.run(&["txn", "-e", "put c k '1\n2'", "-e", "put c j {\"a\":1}", "-e", "get c k"]);
+    warned.refused(0, &["warning", "line 3", "quotes inside a word"]);
+    assert_eq!(warned.ok(), "c\tk\t1\\n2\ncommitted\n");
     let read = members.run(&["--json", "txn", "-e", "get b k"]);
     let reads = json!([{ "partition": "b", "key": "k" }]);
     assert_eq!(parsed(read.ok()), json!({ "committed": true, "reads": reads }));

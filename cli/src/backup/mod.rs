@@ -5,6 +5,7 @@ pub(crate) mod restore;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
@@ -54,12 +55,25 @@ async fn take(common: &Common, file: &Path) -> Result<(), Stop> {
     let target = if is_stream(file) { Target::Stream(stream(&io::stdout())?) } else { file.into() };
     let node = connect(common, common.timeout_or(Options::default().deadline)).await?;
     let summary = watched("backup", |control| node.backup(target, control)).await?;
-    let said = if common.json { json!(summary).to_string() } else { text(&summary) };
+    if is_stream(file) {
+        sync_stdout()?;
+    }
+    let said = if common.json { out::json_text(&json!(summary)) } else { text(&summary) };
     if is_stream(file) || !file.is_file() {
         out::aside(&said);
         return Ok(());
     }
     out::line(said)
+}
+
+/// Makes a backup durable that the shell has redirected to a file or a disk.
+fn sync_stdout() -> Result<(), Stop> {
+    let stdout = stream(&io::stdout())?;
+    let sync = || {
+        let kind = stdout.metadata()?.file_type();
+        if kind.is_file() || kind.is_block_device() { stdout.sync_all() } else { Ok(()) }
+    };
+    sync().map_err(|e| Stop::io("backup: cannot sync stdout, so the backup may be incomplete", &e))
 }
 
 /// `ring fsck FILE`.

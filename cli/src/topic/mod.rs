@@ -13,11 +13,12 @@ use libring::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::args::{Common, parse_duration};
+use crate::args::Common;
 use crate::connect::connect;
 use crate::out;
 use crate::sem::DEADLINE;
-use crate::stop::Stop;
+use crate::stop::{Code, Stop, say};
+use crate::time::{parse_age, parse_duration};
 
 /// `ring topic`.
 #[derive(Debug, Args)]
@@ -32,11 +33,11 @@ enum Verb {
     Commit {
         /// The topic
         topic: String,
-        /// The logs, which commit together [default: each line of stdin, as it comes]
+        /// The logs, which commit together; with none or `-`, each line of stdin as it comes
         #[arg(allow_negative_numbers = true)]
         body: Vec<OsString>,
         /// All of stdin is one log, byte for byte
-        #[arg(long, conflicts_with = "body")]
+        #[arg(long)]
         whole: bool,
     },
     /// Print the logs between two bounds
@@ -119,9 +120,14 @@ struct Limits {
 
 /// One command.
 pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
+    if let Verb::Commit { body, whole: true, .. } = &args.verb
+        && !is_stdin(body)
+    {
+        return Err(Stop::new(Code::Usage, "--whole reads stdin, and cannot be used with a BODY"));
+    }
     let (node, json) = (connect(common, common.timeout_or(DEADLINE)).await?, common.json);
     match &args.verb {
-        Verb::Commit { topic, body, whole } if body.is_empty() => {
+        Verb::Commit { topic, body, whole } if is_stdin(body) => {
             let mut commits = input::read_stdin(*whole);
             while let Some(bodies) = commits.recv().await {
                 commit(&node, topic, bodies?, json).await?;
@@ -129,6 +135,9 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
             Ok(())
         }
         Verb::Commit { topic, body, .. } => {
+            if body.iter().any(|body| body == "-") {
+                say("warning: `-` among other bodies is a hyphen; alone, it reads stdin");
+            }
             let bodies = body.iter().map(|body| Bytes::copy_from_slice(body.as_encoded_bytes()));
             commit(&node, topic, bodies.collect(), json).await
         }
@@ -167,8 +176,19 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
                 .map_err(failed("retain of", topic))?;
             out::tell(json, || format!("keeps {}", kept(limits.into())), || json!({ "set": true }))
         }
-        Verb::Proc(verb) => procs::run(&node, verb, json).await,
+        Verb::Proc(verb) => {
+            let result = procs::run(&node, verb, json).await;
+            if result.is_err() {
+                // Returns a claim whose answer was lost, which would block its proc.
+                drop(node.close().await);
+            }
+            result
+        }
     }
+}
+
+fn is_stdin(bodies: &[OsString]) -> bool {
+    bodies.is_empty() || bodies == ["-"]
 }
 
 impl Range {
@@ -220,7 +240,7 @@ async fn print(topic: &str, mut logs: Logs, follows: bool, json: bool) -> Result
     let mut page = String::new();
     loop {
         match logs.next().await {
-            Ok(Some(log)) if json => page += &format!("{}\n", json_of_log(&log)),
+            Ok(Some(log)) if json => page += &format!("{}\n", out::json_text(&json_of_log(&log))),
             Ok(Some(log)) => page += &format!("{}\n", show_log(&log)),
             Ok(None) => return Ok(()),
             Err(error) if follows && crate::connect::is_transient(&error) => {
@@ -287,12 +307,6 @@ fn json_of(info: &TopicInfo) -> Value {
 
 fn failed(call: &str, topic: &str) -> impl Fn(Error) -> Stop {
     move |error| Stop::call(&format!("{call} topic \"{topic}\""), &error)
-}
-
-/// The unit is needed: `--age 7` must not remove a week of logs.
-fn parse_age(text: &str) -> Result<Duration, &'static str> {
-    let units = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-    scaled(text, &units).map(Duration::from_millis).ok_or("not a time like 0s, 90m, 12h or 7d")
 }
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {

@@ -7,10 +7,9 @@ use libring::{ClaimToken, Error, Node, Offset, OnMaxReclaims, ProcInfo, ProcOpti
 use serde_json::{Value, json};
 
 use super::{failed, json_of_log, show_log};
-use crate::args::parse_duration;
 use crate::out;
-use crate::sem::parse_wait;
 use crate::stop::{Code, Stop};
+use crate::time::{parse_duration, parse_wait};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
@@ -56,6 +55,7 @@ pub(super) struct Claim {
 #[derive(Debug, Args)]
 pub(super) struct Held {
     /// The token that `claim` or `procs` printed
+    #[arg(value_parser = out::parse_token)]
     token: ClaimToken,
 }
 
@@ -108,7 +108,7 @@ async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
     let (token, logs) = (claim.token.to_string(), || claim.logs.iter());
     out::tell(
         json,
-        || logs().fold(token.clone(), |text, log| text + "\n" + &show_log(log)),
+        || logs().fold(out::escape(&token), |text, log| text + "\n" + &show_log(log)),
         || json!({ "token": token, "logs": logs().map(json_of_log).collect::<Value>() }),
     )
 }
@@ -128,7 +128,7 @@ async fn list(node: &Node, topic: Option<&str>, json: bool) -> Result<(), Stop> 
             format!(":{}", info.next),
             info.lag.to_string(),
             info.reclaims.to_string(),
-            out::show(token(info).unwrap_or_default().as_bytes()),
+            token(info).unwrap_or_default(),
         ]
     };
     let head = ["TOPIC", "PROC", "STATUS", "NEXT", "LAG", "RECLAIMS", "CLAIM"];

@@ -1,0 +1,153 @@
+//! Times on the command line and in the configuration file.
+//!
+//! All flags share one syntax. They differ in their upper limit, and in whether zero and a number
+//! without a unit are allowed. The library checks lower limits.
+
+use std::time::Duration;
+
+use ring_core::shard::ending::LIFE_MAX;
+use ring_core::shard::semaphore::command::LEASE_MAX;
+
+/// A time above zero for which the library has no upper limit, or checks its own.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    above_zero(parse_wait(text)?)
+}
+
+/// A time to wait, which may be zero.
+pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
+    at_most(parse(text)?, TIME_MAX)
+}
+
+/// The duration of a lease.
+pub(crate) fn parse_lease(text: &str) -> Result<Duration, String> {
+    above_zero(at_most(parse(text)?, LEASE_MAX)?)
+}
+
+/// The TTL of a key.
+pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
+    above_zero(at_most(parse(text)?, Duration::from_nanos(LIFE_MAX))?)
+}
+
+/// The age of a record. The unit is required: `--age 7` must not remove a week of records.
+pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
+    if text.trim().parse::<u64>().is_ok() {
+        return Err(String::from("needs a unit, as in 0s, 90m, 12h or 7d"));
+    }
+    parse(text)
+}
+
+/// A whole number of seconds, which may be zero.
+pub(crate) fn parse_seconds(text: &str) -> Result<u64, String> {
+    let time = parse_wait(text)?;
+    match time.subsec_nanos() {
+        0 => Ok(time.as_secs()),
+        _ => Err(String::from("must be a whole number of seconds")),
+    }
+}
+
+/// A whole number of seconds above zero.
+pub(crate) fn parse_seconds_above_zero(text: &str) -> Result<u64, String> {
+    parse_duration(text).and_then(|_| parse_seconds(text))
+}
+
+/// A number of seconds, or the sum of whole numbers with units, such as `1h30m`.
+fn parse(text: &str) -> Result<Duration, String> {
+    let mut rest = text.trim();
+    if let Ok(seconds) = rest.parse() {
+        return Ok(Duration::from_secs(seconds));
+    }
+    rest = rest.strip_prefix('+').unwrap_or(rest);
+    let mut millis = 0_u64;
+    loop {
+        let (number, after) = split_while(rest, |c| c.is_ascii_digit());
+        let (unit, after) = split_while(after.trim_start(), char::is_alphabetic);
+        if number.is_empty() || unit.is_empty() {
+            return Err(String::from("not a time like 500ms, 10s, 2m, 1h30m or 7d"));
+        }
+        let factor = UNITS.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor);
+        let factor = factor.ok_or("the unit must be ms, s, m, h or d")?;
+        let part = number.parse::<u64>().ok().and_then(|number| number.checked_mul(factor));
+        millis = part.and_then(|part| millis.checked_add(part)).ok_or("the number is too large")?;
+        rest = after.trim_start();
+        if rest.is_empty() {
+            return Ok(Duration::from_millis(millis));
+        }
+    }
+}
+
+fn split_while(text: &str, matches: impl Fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(|c| !matches(c)).unwrap_or(text.len()))
+}
+
+fn above_zero(time: Duration) -> Result<Duration, String> {
+    if time.is_zero() { Err(String::from("must be greater than zero")) } else { Ok(time) }
+}
+
+fn at_most(time: Duration, max: Duration) -> Result<Duration, String> {
+    if time <= max { Ok(time) } else { Err(format!("must be at most {}d", max.as_secs() / DAY)) }
+}
+
+/// Each unit with its milliseconds.
+const UNITS: [(&str, u64); 5] =
+    [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", DAY * 1_000)];
+const DAY: u64 = 86_400;
+/// A century. The sum of a clock reading and this time cannot overflow.
+const TIME_MAX: Duration = Duration::from_secs(36_500 * DAY);
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, CommandFactory};
+
+    use super::*;
+    use crate::args::Cli;
+
+    #[test]
+    fn a_time_is_seconds_or_numbers_with_units() {
+        for (text, millis) in [
+            ("500ms", 500),
+            ("3", 3_000),
+            ("+3s", 3_000),
+            ("2m", 120_000),
+            ("1h30m", 5_400_000),
+            (" 1 d 1ms ", 86_400_001),
+        ] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
+        for wrong in ["", "s", "0", "0h", "-1", "1.5h", "1h30", "5M", "1w", "9999999999999999999d"]
+        {
+            assert!(parse_duration(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn each_kind_of_time_has_its_limits() {
+        assert!(parse_lease("24h").is_ok() && parse_ttl("3650d").is_ok());
+        assert_eq!(parse_lease("24h1ms"), Err("must be at most 1d".into()));
+        assert_eq!(parse_ttl("3651d"), Err("must be at most 3650d".into()));
+        assert_eq!([parse_wait("0m"), parse_age("0s")], [Ok(Duration::ZERO), Ok(Duration::ZERO)]);
+        assert!(parse_age("7").is_err() && parse_age("0").is_err());
+        assert!(parse_seconds("1500ms").is_err() && parse_seconds_above_zero("0").is_err());
+        assert!(parse_seconds(&u64::MAX.to_string()).is_err());
+    }
+
+    #[test]
+    fn every_flag_with_a_time_takes_hours_and_days() {
+        fn check(command: &Command) -> usize {
+            let has_time = |arg: &&clap::Arg| {
+                arg.get_value_names().is_some_and(|names| names.iter().any(|name| name == "TIME"))
+            };
+            let mut flags = 0;
+            for arg in command.get_arguments().filter(has_time) {
+                let alone = clap::Arg::new("time").value_parser(arg.get_value_parser().clone());
+                let alone = Command::new("ring").arg(alone);
+                let takes = |time| alone.clone().try_get_matches_from(["ring", time]).is_ok();
+                let name = arg.get_id();
+                assert!(takes("2h") && takes("1d"), "{} {name}", command.get_name());
+                assert_eq!(takes("7d"), name != "lease", "{} {name}", command.get_name());
+                flags += 1;
+            }
+            flags + command.get_subcommands().map(check).sum::<usize>()
+        }
+        assert!(check(&Cli::command()) >= 20);
+    }
+}
