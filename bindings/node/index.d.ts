@@ -372,6 +372,7 @@ export interface Events {
   lost: [{ member: MemberId | undefined; shards: number; reason: string }];
   leaseLost: [{ name: string | undefined; holder: string; token: number }];
   topicAhead: [{ topic: string; ms: number }];
+  procDisabled: [{ name: string; topic: string }];
   stays: [{ reason: string }];
   left: [];
   halt: [RingError];

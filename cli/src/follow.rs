@@ -259,6 +259,7 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
             "the ids of topic \"{topic}\" are {} s ahead of the clock of {who}: check all clocks",
             ms / 1000
         )),
+        Event::ProcDisabled { topic, name } => Some(libring::explain_disabled(topic, name)),
         Event::PeerRefused { member, address, reason, by_us } => {
             let other = other(member, address);
             let (from, to) =

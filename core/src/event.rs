@@ -143,6 +143,14 @@ pub enum Event {
         /// By how many milliseconds.
         ms: u64,
     },
+    /// A processor, a subscription or `available` of this node has skipped a disabled proc. The
+    /// proc delivers no records until it is resumed. Emitted once each time the proc is disabled.
+    ProcDisabled {
+        /// Its topic.
+        topic: String,
+        /// The proc. The name of a subscription begins with `~`.
+        name: String,
+    },
     /// A lease that this node keeps lasts on. Only for who counts it; told every few seconds.
     LeaseRenewed {
         /// Who holds it.

@@ -17,6 +17,7 @@ use crate::queue::Event;
 use crate::semaphore;
 use crate::status::{self, ring_status_t};
 use crate::topic::answers;
+use crate::topic::types::RING_EV_PROC_DISABLED;
 use crate::transaction;
 use crate::types::{
     RING_EV_DONE, RING_EV_FAULT, RING_EV_GATHERING, RING_EV_HALTED, RING_EV_LEADER,
@@ -173,6 +174,9 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
             made(RING_EV_STATE, peer.id.0, code_of(*change), bytes_of(&peer.name))
         }
         NodeEvent::TopicAhead { topic, ms } => made(RING_EV_TOPIC_AHEAD, *ms, 0, bytes_of(topic)),
+        NodeEvent::ProcDisabled { topic, name } => {
+            made(RING_EV_PROC_DISABLED, 0, len_u64(name.len()), format!("{name}{topic}").into())
+        }
         NodeEvent::Ready => made(RING_EV_READY, 0, 1, Bytes::new()),
         NodeEvent::NotReady => made(RING_EV_READY, 0, 0, Bytes::new()),
         NodeEvent::Gathering { found, expect, .. } => {

@@ -151,6 +151,7 @@ impl Publisher {
             Event::NotReady => self.is_ready.store(false, Ordering::Relaxed),
             Event::Ring(_)
             | Event::TopicAhead { .. }
+            | Event::ProcDisabled { .. }
             | Event::ChangeRefused { .. }
             | Event::Left
             | Event::Gathering { .. }

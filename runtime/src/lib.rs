@@ -67,7 +67,7 @@
 //! | module | what it is |
 //! |---|---|
 //! | `scarce`, `descriptors` | file descriptors: waiting for one, and who gets the last |
-//! | `advice`, `error` | what can go wrong, and the way out |
+//! | `advice`, `error`, `proc_warnings` | what can go wrong, and the way out |
 //! | `operation`, `rejections` | the name of a call for messages; connections that were rejected |
 //! | `coop` | awaiting tokio's channels on any executor |
 //! | `address`, `transport`, [`security`], `options` | what a node is told at its start |
@@ -128,6 +128,7 @@ mod options;
 mod own;
 mod panics;
 mod partition;
+mod proc_warnings;
 mod rejections;
 mod replication;
 mod request;
@@ -162,6 +163,7 @@ pub use node::Node;
 pub use operation::Operation;
 pub use options::{Data, Options};
 pub use partition::{Compared, Info, Local, Partition, Value};
+pub use proc_warnings::explain_disabled;
 pub use request::{
     Call, Canceller, HandleError, HandlerError, Incoming, Request, Response, StreamReader,
     StreamWriter,

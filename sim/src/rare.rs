@@ -662,6 +662,7 @@ impl Lookout {
             | Event::LeaseRenewed { .. }
             | Event::PeerConnected { .. }
             | Event::TopicAhead { .. }
+            | Event::ProcDisabled { .. }
             | Event::PeerDisconnected { .. } => {}
         }
     }

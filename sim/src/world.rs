@@ -761,6 +761,7 @@ impl World for SimWorld {
             | Event::PeerRefused { .. }
             | Event::PromiseLost { .. }
             | Event::TopicAhead { .. }
+            | Event::ProcDisabled { .. }
             | Event::PeerFault { .. } => {}
         }
         self.sim.trace(|trace| trace.line(me, self.now, What::Event(Box::new(event))));

@@ -94,6 +94,11 @@ const EVENTS = {
     'topicAhead',
     { topic: record.text(), ms: record.a },
   ],
+  [constants.RING_EV_PROC_DISABLED]: (record) => {
+    const data = record.bytes();
+    const name = data.toString('utf8', 0, record.b);
+    return ['procDisabled', { name, topic: data.toString('utf8', record.b) }];
+  },
   [constants.RING_EV_GATHERING]: (record) => [
     'gathering',
     { found: JSON.parse(record.text()), expect: record.b },

@@ -78,13 +78,19 @@ const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMB
 
 /** @typedef {(level: string, line: string) => void} Log */
 
+/** Without `log`, only warnings about procs are shown. @type {Log} */
+function warnOfProcs(_, line) {
+  const [, text] = /^(.*) \[libring::procs\]$/.exec(line) ?? [];
+  if (text) process.emitWarning(text, 'RingWarning');
+}
+
 /**
  * Where lines of the log go.
  * @param {unknown} log
  * @returns {{ write?: Log, level: number }}
  */
 function toLog(log) {
-  if (log === undefined) return { level: 0 };
+  if (log === undefined) return { write: warnOfProcs, level: LEVELS.indexOf('warn') + 1 };
   if (typeof log === 'function')
     return { write: /** @type {Log} */ (log), level: LEVELS.indexOf('info') + 1 };
   if (typeof log !== 'string') throw check.wrong('log', 'a function or a level', log);

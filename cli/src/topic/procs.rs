@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use libring::{ClaimToken, Error, Node, Offset, OnMaxReclaims, ProcInfo, ProcOptions};
+use libring::{ClaimToken, Error, Node, Offset, OnMaxReclaims, ProcInfo, ProcOptions, TopicError};
 use serde_json::{Value, json};
 
 use super::{failed, json_of_log, show_log};
@@ -89,9 +89,15 @@ pub(super) async fn run(node: &Node, verb: &Verb, json: bool) -> Result<(), Stop
 
 impl Named {
     async fn find(&self, node: &Node) -> Result<libring::Proc, Stop> {
-        node.find_proc(&self.proc)
-            .await
-            .map_err(|e| refused("lookup of proc", self.proc.as_bytes(), &e))
+        let refused = |error| refused("lookup of proc", self.proc.as_bytes(), &error);
+        if !self.proc.starts_with('~') {
+            return node.find_proc(&self.proc).await.map_err(refused);
+        }
+        // The name of a subscription is not registered.
+        let all = node.procs().await.map_err(refused)?;
+        let info = all.iter().find(|info| info.name == self.proc);
+        let info = info.ok_or_else(|| refused(TopicError::NoProc.into()))?;
+        Ok(node.topic(&String::from_utf8_lossy(&info.topic)).existing_proc(&self.proc))
     }
 }
 

@@ -8,6 +8,7 @@
 //! 3. "Nothing" is answered only if each proc had nothing to offer at some moment of the call.
 //! 4. The node has one question waiting for each idle proc, however many calls come and go.
 //! 5. No step but a return outlives its call by more than `STEP_TIME`.
+//! 6. A call never skips a disabled proc that the node has not reported.
 
 mod subscriptions;
 
@@ -49,6 +50,8 @@ pub(crate) struct Consumer {
     /// When each proc of a list last had its turn, counted in `turns`.
     served: BTreeMap<ProcKey, u64>,
     turns: u64,
+    /// The procs that were reported as disabled, and have not been seen active since.
+    disabled: BTreeSet<ProcKey>,
     rng: Rng,
     steps: Vec<Step>,
 }
@@ -65,6 +68,8 @@ pub(crate) enum Step {
     Commit { ops: Vec<Op<Bytes>>, deadline: Instant, what: Asked },
     /// A call has ended.
     Reply { request: RequestId, result: Result<Reply, Failure> },
+    /// Report a disabled proc.
+    Disabled(ProcKey),
 }
 
 /// What a call of the node's own is for.
@@ -107,8 +112,8 @@ struct Claiming {
 
 impl Consumer {
     pub(crate) fn new(rng: Rng) -> Self {
-        let (all, due, watches, looks, closing, served, steps) = Default::default();
-        Self { all, due, watches, looks, closing, served, turns: 0, rng, steps }
+        let (all, due, watches, looks, closing, served, disabled, steps) = Default::default();
+        Self { all, due, watches, looks, closing, served, turns: 0, disabled, rng, steps }
     }
 
     /// Takes a call.
@@ -168,6 +173,11 @@ impl Consumer {
 
     /// A call of the node's own has ended.
     pub(crate) fn on_answer(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
+        if let Asked::Look(_, proc) | Asked::Watch(proc) = &what
+            && ends_disabling(&result)
+        {
+            self.disabled.remove(proc);
+        }
         match what {
             Asked::Look(place, proc) => {
                 self.on_heard(&proc);
@@ -249,6 +259,12 @@ impl Consumer {
     pub(crate) fn on_returning(&mut self, proc: ProcKey, op: ProcOp<Bytes>) -> Asked {
         *self.looks.entry(proc.clone()).or_default() += 1;
         Asked::Return(proc, op)
+    }
+
+    /// The application creates a proc, as a processor does when it starts. If the proc exists and
+    /// is disabled, that is reported again.
+    pub(crate) fn on_creating(&mut self, proc: &ProcKey) {
+        self.disabled.remove(proc);
     }
 
     fn give_back(&mut self, now: Instant, proc: ProcKey, op: ProcOp<Bytes>) {
@@ -340,8 +356,15 @@ impl Consumer {
             return self.end(place.0, Ok(refused));
         }
         call.unseen.remove(&place.1);
+        let proc = key(&call.wish.procs[place.1]);
+        if idle == Idle::Disabled && !self.disabled.contains(&proc) {
+            if self.disabled.len() >= REMEMBERED_MAX {
+                self.disabled.clear();
+            }
+            self.disabled.insert(proc.clone());
+            self.steps.push(Step::Disabled(proc.clone()));
+        }
         if now < call.wait_until {
-            let proc = key(&call.wish.procs[place.1]);
             if !self.watches.contains_key(&proc) {
                 let (topic, name) = proc.clone();
                 let query = TopicQuery::Next { name, count: call.wish.count, known: Some(idle) };
@@ -396,7 +419,7 @@ impl Consumer {
         let claimed = call.taking.take();
         if result == Ok(Reply::Committed) {
             if call.wish.procs.len() > 1 {
-                if self.served.len() >= SERVED_MAX {
+                if self.served.len() >= REMEMBERED_MAX {
                     self.served.clear();
                 }
                 self.turns += 1;
@@ -453,6 +476,14 @@ fn offer_in(reply: Reply) -> Option<Offer> {
     Some(offer).filter(|offer| !offer.logs.is_empty())
 }
 
+/// Whether the answer to `TopicQuery::Next` shows that the proc is active or gone.
+fn ends_disabling(result: &Result<Reply, Failure>) -> bool {
+    let Ok(Reply::TopicAnswer(answer)) = result else {
+        return refusal_in(result) == Some(TopicError::NoProc);
+    };
+    matches!(**answer, TopicAnswer::Offer(_) | TopicAnswer::Idle(Idle::Nothing))
+}
+
 fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> {
     if let Ok(Reply::Topic(TopicOutcome::Refused(error))) = result { Some(*error) } else { None }
 }
@@ -461,5 +492,5 @@ fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> {
 const LOOK_PATIENCE: Duration = Duration::from_millis(50);
 /// The same for a first claim that gets no answer.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
-/// Most procs whose last turn is remembered.
-const SERVED_MAX: usize = 65_536;
+/// Most procs in each table that outlives the calls.
+const REMEMBERED_MAX: usize = 65_536;

@@ -8,8 +8,8 @@ use crate::config::Limits;
 use crate::consumer::{Asked, Step, ops_of};
 use crate::coordinator::STEP_TIME;
 use crate::ids::{GroupId, RequestId};
-use crate::io::{ClaimWish, Output, Refused, Reply, TopicAction};
-use crate::shard::command::{Command, Query};
+use crate::io::{ClaimWish, Event, Output, Refused, Reply, TopicAction};
+use crate::shard::command::{Command, Query, show_name};
 use crate::shard::topic::command::{
     LOGS_MAX, OnMaxReclaims, PERIOD_MIN, ProcOp, ProcRules, TopicCommand, TopicOp,
 };
@@ -48,8 +48,11 @@ impl Node {
                 } else if op == ProcOp::Destroy {
                     self.own.asked.insert(request, Purpose::Subscription);
                     self.subscriptions.forget(&proc);
-                } else if is_subscription(&proc.1) && matches!(op, ProcOp::Create { .. }) {
-                    self.subscriptions.on_begun(now, request, proc);
+                } else if matches!(op, ProcOp::Create { .. }) {
+                    self.consumer.on_creating(&proc);
+                    if is_subscription(&proc.1) {
+                        self.subscriptions.on_begun(now, request, proc);
+                    }
                 }
                 self.commit(now, request, deadline, ops);
             }
@@ -96,6 +99,10 @@ impl Node {
                 }
                 Step::Reply { request, result } => {
                     self.outputs.0.push(Output::Reply { request, result });
+                }
+                Step::Disabled((topic, name)) => {
+                    let (topic, name) = (show_name(&topic), show_name(&name));
+                    self.event(Event::ProcDisabled { topic, name });
                 }
             }
         }

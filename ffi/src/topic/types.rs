@@ -91,7 +91,7 @@ pub const RING_OP_WAIT_FOR_PROCS: u16 = 46;
 pub const RING_SKIP_START: u32 = 64;
 /// RING_OP_RANGE: without the logs at `value`.
 pub const RING_SKIP_END: u32 = 128;
-/// RING_OP_CLAIM: a disabled proc counts as one without logs.
+/// RING_OP_CLAIM: a disabled proc counts as one without logs. See RING_EV_PROC_DISABLED.
 pub const RING_SKIP_DISABLED: u32 = 256;
 /// RING_OP_GC, RING_OP_RETAIN: logs that are at least `age_ns` old.
 pub const RING_BY_AGE: u32 = 512;
@@ -107,3 +107,7 @@ pub const RING_STEP_ACK: u16 = 7;
 
 /// A range or a tail has a log: its id is `a`-`b`, its body `data`. See ring_event_log().
 pub const RING_EV_LOG: u32 = 32;
+/// A claim with RING_SKIP_DISABLED has met a disabled proc, which delivers no records until it is
+/// resumed. `data`: the proc's name, `b` bytes long (ring_event_name()), then its topic. Emitted
+/// once each time the proc is disabled.
+pub const RING_EV_PROC_DISABLED: u32 = 34;

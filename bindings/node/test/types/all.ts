@@ -218,6 +218,7 @@ async function topics(node: RingNode): Promise<void> {
   await using processor = await node.processor('p', { from: 'orders' }, ({ logs }) => logs);
   // @ts-expect-error there may be no claim
   await (await node.available(processor.procs)).ack();
+  node.on('procDisabled', ({ name, topic }) => console.log(name, topic));
   node.on('topicAhead', ({ ms }) => console.log(ms));
 }
 

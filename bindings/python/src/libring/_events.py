@@ -24,7 +24,8 @@ class Event:
     member: int | None = None
     """The other member, if it is known."""
     name: str = ""
-    """That member's name. `lease_lost`: that of the semaphore, lock or election."""
+    """That member's name. `lease_lost`: that of the semaphore, lock or election.
+    `proc_disabled`: that of the proc, which reads `topic`."""
     address: str = ""
     """Where it is, or was expected."""
     change: str = ""
@@ -81,6 +82,9 @@ def to_event(told: Told) -> Event | None:
         return Event(kind, name=name, holder=holder.decode(errors="replace"), token=told.a)
     if told.kind == lib.RING_EV_TOPIC_AHEAD:
         return Event(kind, topic=text, ms=told.a)
+    if told.kind == lib.RING_EV_PROC_DISABLED:
+        name, topic = told.data[: told.b].decode(), told.data[told.b :]
+        return Event(kind, name=name, topic=topic.decode())
     if told.kind == lib.RING_EV_GATHERING:
         return Event(kind, found=tuple(json.loads(text)), expected=told.b)
     return Event(kind, member, text=text)
@@ -198,6 +202,7 @@ KINDS: Final = {
     lib.RING_EV_LOST: "lost",
     lib.RING_EV_LEASE_LOST: "lease_lost",
     lib.RING_EV_TOPIC_AHEAD: "topic_ahead",
+    lib.RING_EV_PROC_DISABLED: "proc_disabled",
 }
 CHANGES: Final = {
     lib.RING_MEMBER_JOINED: "joined",

@@ -5,7 +5,7 @@ use alloc::{format, vec};
 use super::transactions::{CALLER, MOMENT, SECOND, carries, of, replicates};
 use super::*;
 use crate::io::{ClaimWish, Claimed, Refused, Source, TopicAction, TransactionAction};
-use crate::shard::command::{ItemOutcome, Outcome};
+use crate::shard::command::{ItemOutcome, Outcome, show_name};
 use crate::shard::topic::command::*;
 use crate::shard::topic::id::{LogId, Offset};
 use crate::shard::topic::query::{Log, ProcInfo, TopicAnswer, TopicQuery};
@@ -160,6 +160,31 @@ fn a_wait_ends_at_its_time_or_with_its_proc_or_its_node() {
     assert_eq!(cluster.after(ZERO, CALLER, long[1]), Some(Ok(refused(TopicError::Disabled))));
     cluster.members[CALLER].inputs.push_back(Input::LogFailed { problem: "full".into() });
     assert_eq!(cluster.after(ZERO, CALLER, long[2]), Some(Err(Failure::Closed { maybe: false })));
+}
+
+#[test]
+fn a_skipped_proc_is_reported_once_each_time_it_is_disabled() {
+    let mut cluster = Cluster::with_procs();
+    let event = Event::ProcDisabled { topic: topic(2), name: show_name(&proc(2)) };
+    let reports = |it: &Cluster| it.members[CALLER].events.iter().filter(|e| **e == event).count();
+    let change = |it: &mut Cluster, op| it.on_topic(0, 2, TopicAction::Proc { name: proc(2), op });
+    let skipping =
+        |wait| TopicAction::Claim(ClaimWish { skips_disabled: true, ..wish(&[1, 2], wait) });
+    for _ in 0..2 {
+        cluster.submit_within(CALLER, "", Action::Topic(skipping(SECOND * 60)), SECOND * 70);
+    }
+    cluster.run(SECOND);
+    assert_eq!(reports(&cluster), 0);
+
+    for times in 1..=2 {
+        change(&mut cluster, ProcOp::Disable);
+        cluster.run(SECOND * 12); // The waiting query is renewed meanwhile.
+        assert_eq!(reports(&cluster), times);
+        assert_eq!(cluster.on_topic(CALLER, 1, skipping(ZERO)), Reply::Claimed(None));
+        assert_eq!(reports(&cluster), times);
+        change(&mut cluster, ProcOp::Resume);
+    }
+    assert!(!cluster.members[0].events.contains(&event), "it has no claim that waits");
 }
 
 #[test]

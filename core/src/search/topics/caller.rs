@@ -169,6 +169,7 @@ impl Program for Caller {
                     self.commit(now, Purpose::Claim(what), deadline, ops);
                 }
                 consumer::Step::Reply { request, result } => self.on_answer(now, request, result),
+                consumer::Step::Disabled(_) => panic!("no script causes {step:?}"),
             }
         }
         for step in steps {
