@@ -2,7 +2,7 @@
 
 mod topic;
 
-pub use topic::{ClaimWish, Claimed, Source, TopicAction};
+pub use topic::{ClaimWish, Claimed, GivenOptions, Source, TopicAction};
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -589,7 +589,11 @@ impl Action {
             self,
             Self::PutLiving { life: KeyLife::WithNode, .. }
                 | Self::Semaphore(SemaphoreAction::Acquire { .. })
-                | Self::Topic(TopicAction::Claim(_) | TopicAction::Proc { .. })
+                | Self::Topic(
+                    TopicAction::Claim(_)
+                        | TopicAction::ClaimWith { .. }
+                        | TopicAction::Proc { .. }
+                )
         )
     }
 

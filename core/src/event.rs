@@ -14,6 +14,7 @@ use crate::ids::{Boot, ClusterId, GroupId, MemberId, Term, Token};
 use crate::membership::State;
 use crate::raft::Loss;
 use crate::ring::{Placement, RingEvent};
+use crate::shard::topic::id::Offset;
 use crate::time::Instant;
 use crate::wire::message::Refusal;
 
@@ -150,6 +151,14 @@ pub enum Event {
         topic: String,
         /// The proc. The name of a subscription begins with `~`.
         name: String,
+    },
+    /// A claim of this node gave an offset for a proc that was created with another. An offset
+    /// applies only to a new proc, so the proc keeps its position.
+    OffsetIgnored {
+        /// The proc.
+        name: String,
+        /// The offset that the claim gave.
+        offset: Offset,
     },
     /// A lease that this node keeps lasts on. Only for who counts it; told every few seconds.
     LeaseRenewed {

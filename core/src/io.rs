@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 pub use crate::call::{
-    Action, BackupAction, Call, ClaimWish, Claimed, Conflict, Consistency, Failure, KeyLife,
-    Refused, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
+    Action, BackupAction, Call, ClaimWish, Claimed, Conflict, Consistency, Failure, GivenOptions,
+    KeyLife, Refused, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
 };
 pub use crate::event::{Event, Halt, MemberChange, Peer};
 use crate::ids::{ConnId, GroupId, LogSeq, RequestId, SegmentId};

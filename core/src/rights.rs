@@ -103,7 +103,10 @@ impl Right {
             )
             | Action::Transaction(TransactionAction::Commit { .. })
             | Action::Topic(
-                TopicAction::Write(_) | TopicAction::Proc { .. } | TopicAction::Claim(_),
+                TopicAction::Write(_)
+                | TopicAction::Proc { .. }
+                | TopicAction::Claim(_)
+                | TopicAction::ClaimWith { .. },
             ) => Self::Write,
             Action::Leave { .. } | Action::Backup { .. } | Action::SetReplication { .. } => {
                 Self::Admin

@@ -206,6 +206,8 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         | NodeEvent::DirectoryChanged { .. }
         | NodeEvent::ReplicationChanged { .. }
         | NodeEvent::RingChanged { .. } => None,
+        // Only a warning in the log output.
+        NodeEvent::OffsetIgnored { .. } => None,
     }
 }
 

@@ -384,7 +384,7 @@ fn error_in(answer: &Answer) -> Option<Error> {
 }
 
 fn cancel_of(action: &Action) -> Option<fn(RequestId) -> Action> {
-    if let Action::Topic(TopicAction::Claim(_)) = action {
+    if matches!(action, Action::Topic(action) if action.wish().is_some()) {
         Some(|request| Action::Topic(TopicAction::Cancel(request)))
     } else if let Action::Semaphore(SemaphoreAction::Acquire { .. }) = action {
         Some(|request| Action::Semaphore(SemaphoreAction::Cancel(request)))

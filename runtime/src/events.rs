@@ -152,6 +152,7 @@ impl Publisher {
             Event::Ring(_)
             | Event::TopicAhead { .. }
             | Event::ProcDisabled { .. }
+            | Event::OffsetIgnored { .. }
             | Event::ChangeRefused { .. }
             | Event::Left
             | Event::Gathering { .. }

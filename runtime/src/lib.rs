@@ -163,7 +163,7 @@ pub use node::Node;
 pub use operation::Operation;
 pub use options::{Data, Options};
 pub use partition::{Compared, Info, Local, Partition, Value};
-pub use proc_warnings::explain_disabled;
+pub use proc_warnings::{explain_disabled, explain_ignored_offset};
 pub use request::{
     Call, Canceller, HandleError, HandlerError, Incoming, Request, Response, StreamReader,
     StreamWriter,
@@ -177,8 +177,8 @@ pub use ring_core::ids::{
     Token,
 };
 pub use ring_core::io::{
-    Action, ClaimWish, Claimed, Conflict, Consistency, Event, Failure, Halt, KeyLife, MemberChange,
-    Peer, Refused, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
+    Action, ClaimWish, Claimed, Conflict, Consistency, Event, Failure, GivenOptions, Halt, KeyLife,
+    MemberChange, Peer, Refused, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
 };
 pub use ring_core::membership::{Counters as GossipCounts, State as MemberState};
 pub use ring_core::raft::Loss;

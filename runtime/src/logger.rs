@@ -28,7 +28,7 @@ use tracing::dispatcher::{DefaultGuard, set_default};
 use tracing::subscriber::NoSubscriber;
 
 use crate::error::explain;
-use crate::proc_warnings::{explain_disabled, warn};
+use crate::proc_warnings::{explain_disabled, explain_ignored_offset, warn};
 
 /// What a node's threads share to log at one place. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -165,6 +165,10 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
             tracing::warn!(topic, ms, "a topic's ids are ahead of this clock: check all clocks");
         }
         Event::ProcDisabled { topic, name } => warn(&explain_disabled(topic, name)),
+        Event::OffsetIgnored { name, offset } => {
+            // Not the target of `warn`: the Node.js package has its own warning for this.
+            tracing::warn!("{}", explain_ignored_offset(name, *offset));
+        }
         Event::LeaseRenewed { .. } => {}
         Event::PromiseLost { loss, groups } => {
             let name = loss.member().map_or_else(String::new, name_of);

@@ -124,7 +124,7 @@ impl Operation {
                 TopicQuery::Procs { .. } => Self::on("list of procs of topic", topic),
             },
             TopicAction::Proc { name, op } => Self::of_proc(name, op),
-            TopicAction::Claim(wish) => {
+            TopicAction::Claim(wish) | TopicAction::ClaimWith { wish, .. } => {
                 Self::on_all("claim from proc", wish.procs.iter().map(|proc| &proc.name))
             }
             TopicAction::Cancel(_) | TopicAction::Close => Self::new("cancel of claims"),

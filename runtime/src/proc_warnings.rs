@@ -1,11 +1,23 @@
 //! Warnings about procs.
 
+use ring_core::shard::topic::id::Offset;
+
 /// Describes a disabled proc, with the command that resumes it.
 #[must_use]
 pub fn explain_disabled(topic: &str, name: &str) -> String {
     format!(
         "proc {name:?} of topic {topic:?} is disabled and delivers no records: fix the cause, then \
          run `ring topic resume {}`",
+        argument(name)
+    )
+}
+
+/// Describes an offset that has no effect because its proc exists.
+#[must_use]
+pub fn explain_ignored_offset(name: &str, offset: Offset) -> String {
+    format!(
+        "proc {name:?} exists and keeps its position, so the offset {offset} is ignored: to start \
+         there, first run `ring topic destroy {}`",
         argument(name)
     )
 }

@@ -663,6 +663,7 @@ impl Lookout {
             | Event::PeerConnected { .. }
             | Event::TopicAhead { .. }
             | Event::ProcDisabled { .. }
+            | Event::OffsetIgnored { .. }
             | Event::PeerDisconnected { .. } => {}
         }
     }

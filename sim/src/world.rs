@@ -762,6 +762,7 @@ impl World for SimWorld {
             | Event::PromiseLost { .. }
             | Event::TopicAhead { .. }
             | Event::ProcDisabled { .. }
+            | Event::OffsetIgnored { .. }
             | Event::PeerFault { .. } => {}
         }
         self.sim.trace(|trace| trace.line(me, self.now, What::Event(Box::new(event))));

@@ -87,6 +87,38 @@ static void waits_end_by_cancel_and_by_close(void) {
   ring_cq_free(cq);
 }
 
+static int has_rules(const ring_proc_t *one, const char *tries, const char *timeout) {
+  ring_op_t op = ring_op(RING_OP_PROC_INSPECT);
+  op.key = one->name;
+  ring_event_t ev;
+  CHECK_STATUS(ring_call(node, &op, &ev, NULL), RING_OK);
+  char json[512];
+  snprintf(json, sizeof json, "%.*s", (int)ev.data.len, (const char *)ev.data.ptr);
+  ring_events_release(&ev, 1);
+  return strstr(json, tries) && strstr(json, timeout);
+}
+
+static void a_claim_applies_the_options_that_are_not_zero(void) {
+  ring_proc_t one = ring_proc(ring_text("empty"), ring_text("q"));
+  ring_op_t claim = with_proc(RING_OP_CLAIM, &one);
+  claim.wait_ns = 0;
+  one.max_reclaims = 3;
+  one.reclaim_timeout_ns = 77 * SECONDS;
+  call(claim, RING_NOT_FOUND);
+
+  one.flags = RING_PROC_EXISTING;
+  one.max_reclaims = 10; /* the default, but given */
+  one.reclaim_timeout_ns = 0;
+  call(claim, RING_NOT_FOUND);
+  CHECK(has_rules(&one, "\"max_reclaims\":10,", "\"reclaim_timeout_ms\":77000"));
+  one.reclaim_timeout_ns = 1;
+  call(claim, RING_INVALID);
+
+  one = ring_proc(one.topic, one.name);
+  call(with_proc(RING_OP_PROC_CREATE, &one), RING_OK);
+  CHECK(has_rules(&one, "\"max_reclaims\":10,", "\"reclaim_timeout_ms\":10000"));
+}
+
 static uint64_t now = SECONDS;
 
 static void tell(ring_core_t *core, uint32_t kind, uint64_t token) {
@@ -131,6 +163,7 @@ int main(void) {
   proc.reclaim_timeout_ns = -1;
   wrong_fields_are_refused();
   what_the_host_never_gets_is_undone();
+  a_claim_applies_the_options_that_are_not_zero();
   waits_end_by_cancel_and_by_close();
   ring_node_free(node);
   a_member_without_io_takes_the_wall_clock();

@@ -1,6 +1,7 @@
 //! `ring topic`: commits, reads and removes logs, and looks after procs.
 
 mod input;
+mod options;
 mod procs;
 
 use std::ffi::OsString;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use libring::{ClaimToken, Error, Node, Offset, OnMaxReclaims, ProcInfo, ProcOptions, TopicError};
+use libring::{ClaimToken, Error, Node, OnMaxReclaims, ProcInfo, ProcOptions, TopicError};
 use serde_json::{Value, json};
 
+use super::options::ProcFlags;
 use super::{failed, json_of_log, show_log};
 use crate::out;
 use crate::stop::{Code, Stop};
@@ -20,6 +21,8 @@ pub(super) enum Verb {
     },
     /// Claim the next logs of a proc, and print the claim's token and the logs
     Claim(Claim),
+    /// Create a proc, or change the given options of one that exists
+    Configure(Configure),
     /// Say that a claim's logs are done
     Ack(Held),
     /// Say that a claim has failed: its logs are handed out again
@@ -44,12 +47,18 @@ pub(super) struct Claim {
     /// How long to wait for logs
     #[arg(long, value_name = "TIME", value_parser = parse_wait, default_value = "0")]
     wait: Duration,
-    /// Where a new proc begins: > at the first log, $> at the next, or after MS-SEQ, MS or :SEQ
-    #[arg(long, default_value = ">")]
-    offset: Offset,
-    /// When the claims of a new proc fail by themselves
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
-    reclaim_timeout: Duration,
+    #[command(flatten)]
+    options: ProcFlags,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Configure {
+    /// The topic
+    topic: String,
+    /// The proc; it is created if there is none
+    proc: String,
+    #[command(flatten)]
+    options: ProcFlags,
 }
 
 #[derive(Debug, Args)]
@@ -69,6 +78,9 @@ pub(super) async fn run(node: &Node, verb: &Verb, json: bool) -> Result<(), Stop
     let (name, done, result): (&[u8], _, Result<(), Error>) = match verb {
         Verb::Procs { topic } => return list(node, topic.as_deref(), json).await,
         Verb::Claim(args) => return claim(node, args, json).await,
+        Verb::Configure(Configure { topic, proc, options }) => {
+            (proc.as_bytes(), "configured", options.apply(&node.topic(topic), proc).await)
+        }
         Verb::Ack(Held { token }) => (&token.name, "acked", node.ack(token).await),
         Verb::Reclaim(Held { token }) => (&token.name, "reclaimed", node.reclaim(token).await),
         Verb::Disable(it) => (it.proc.as_bytes(), "disabled", it.find(node).await?.disable().await),
@@ -76,6 +88,7 @@ pub(super) async fn run(node: &Node, verb: &Verb, json: bool) -> Result<(), Stop
         Verb::Destroy(it) => (it.proc.as_bytes(), "removed", it.find(node).await?.destroy().await),
     };
     let call = match verb {
+        Verb::Configure(_) => "configuration of proc",
         Verb::Ack(_) => "ack for proc",
         Verb::Reclaim(_) => "reclaim for proc",
         Verb::Disable(_) => "disable of proc",
@@ -102,12 +115,13 @@ impl Named {
 }
 
 async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
-    let reclaim_timeout = Some(args.reclaim_timeout);
-    let options = ProcOptions { offset: args.offset, reclaim_timeout, ..ProcOptions::default() };
-    let proc = node.topic(&args.topic).proc(&args.proc, options);
-    let claimed = proc.claim(args.count, args.wait).await;
-    let Some(claim) = claimed.map_err(|e| refused("claim from proc", args.proc.as_bytes(), &e))?
-    else {
+    let topic = node.topic(&args.topic);
+    let refused = |e| refused("claim from proc", args.proc.as_bytes(), &e);
+    if !args.options.is_empty() {
+        args.options.apply(&topic, &args.proc).await.map_err(refused)?;
+    }
+    let proc = topic.proc(&args.proc, ProcOptions::default());
+    let Some(claim) = proc.claim(args.count, args.wait).await.map_err(refused)? else {
         let text = format!("proc \"{}\": all logs are acked, or another claim is open", args.proc);
         return Err(Stop::new(Code::No, text));
     };

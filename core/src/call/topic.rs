@@ -6,9 +6,9 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::ids::{GroupId, RequestId};
-use crate::shard::topic::command::{ProcOp, ProcRules, TopicCommand};
+use crate::shard::topic::command::{OnMaxReclaims, ProcOp, ProcRules, TopicCommand};
 use crate::shard::topic::id::{ClaimToken, Offset};
-use crate::shard::topic::query::{Log, TopicQuery};
+use crate::shard::topic::query::{Log, ProcInfo, TopicQuery};
 use crate::time::Instant;
 
 /// What is asked of a topic: the call's partition is its name. A name that begins with
@@ -42,6 +42,14 @@ pub enum TopicAction {
     /// The node is about to close: ends its `Claim` calls and its subscriptions. Answered with
     /// `Reply::Committed` once the claims that no caller got are given back, or at the deadline.
     Close,
+    /// As `Claim`, and the given options also apply to procs that exist. The node stores them
+    /// before its first claim with them.
+    ClaimWith {
+        /// The claim.
+        wish: ClaimWish,
+        /// The options for each of its procs, in the same order.
+        given: Vec<GivenOptions>,
+    },
 }
 
 /// Which logs a caller wants to claim.
@@ -68,6 +76,19 @@ pub struct Source {
     pub create: Option<(Offset, ProcRules<Bytes>)>,
 }
 
+/// The options of a proc that a caller has set. For each `None` the proc keeps what it has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct GivenOptions {
+    /// Where it begins. This applies only to a new proc.
+    pub offset: Option<Offset>,
+    /// As in [`ProcRules`].
+    pub max_reclaims: Option<u32>,
+    /// As in [`ProcRules`].
+    pub reclaim_timeout: Option<Option<u64>>,
+    /// As in [`ProcRules`].
+    pub on_max_reclaims: Option<OnMaxReclaims<Bytes>>,
+}
+
 /// Logs that the caller alone holds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Claimed {
@@ -81,7 +102,55 @@ pub struct Claimed {
     pub until: Option<Instant>,
 }
 
+impl GivenOptions {
+    /// The options that differ from their defaults.
+    #[must_use]
+    pub fn non_default(offset: Offset, rules: ProcRules<Bytes>) -> Self {
+        let default = ProcRules::default();
+        Self {
+            offset: Some(offset).filter(|it| *it != Offset::All),
+            max_reclaims: Some(rules.max_reclaims).filter(|it| *it != default.max_reclaims),
+            reclaim_timeout: Some(rules.reclaim_timeout)
+                .filter(|it| *it != default.reclaim_timeout),
+            on_max_reclaims: Some(rules.on_max_reclaims)
+                .filter(|it| *it != default.on_max_reclaims),
+        }
+    }
+
+    /// Whether no option is given.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// `rules`, with each given option in place of its own.
+    #[must_use]
+    pub fn over(&self, rules: &ProcRules<Bytes>) -> ProcRules<Bytes> {
+        ProcRules {
+            max_reclaims: self.max_reclaims.unwrap_or(rules.max_reclaims),
+            reclaim_timeout: self.reclaim_timeout.unwrap_or(rules.reclaim_timeout),
+            on_max_reclaims: self
+                .on_max_reclaims
+                .as_ref()
+                .unwrap_or(&rules.on_max_reclaims)
+                .clone(),
+        }
+    }
+
+    /// The given offset, if the proc was created with another.
+    #[must_use]
+    pub fn ignored_offset(&self, proc: &ProcInfo) -> Option<Offset> {
+        self.offset.filter(|offset| *offset != proc.offset)
+    }
+}
+
 impl TopicAction {
+    /// What it wants to claim, if it is a claim.
+    #[must_use]
+    pub fn wish(&self) -> Option<&ClaimWish> {
+        if let Self::Claim(wish) | Self::ClaimWith { wish, .. } = self { Some(wish) } else { None }
+    }
+
     /// Bytes of bodies in it, and of what holds them.
     pub(super) fn weight(&self) -> usize {
         match self {
@@ -89,6 +158,7 @@ impl TopicAction {
                 bodies.iter().map(|body| body.len() + 1).sum()
             }
             Self::Claim(wish) => size_of_val(&*wish.procs),
+            Self::ClaimWith { wish, given } => size_of_val(&*wish.procs) + size_of_val(&**given),
             Self::Write(_)
             | Self::Ask { .. }
             | Self::Proc { .. }

@@ -10,6 +10,7 @@
 //! 5. No step but a return outlives its call by more than `STEP_TIME`.
 //! 6. A call never skips a disabled proc that the node has not reported.
 
+mod options;
 mod subscriptions;
 
 pub(crate) use subscriptions::Subscriptions;
@@ -22,7 +23,8 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use crate::call::{ClaimWish, Claimed, Failure, Reply, Source};
+use self::options::Given;
+use crate::call::{ClaimWish, Claimed, Failure, GivenOptions, Reply, Source};
 use crate::coordinator::STEP_TIME;
 use crate::ids::{RequestId, len_usize};
 use crate::rng::Rng;
@@ -52,6 +54,8 @@ pub(crate) struct Consumer {
     turns: u64,
     /// The procs that were reported as disabled, and have not been seen active since.
     disabled: BTreeSet<ProcKey>,
+    /// The options that a claim of this node has last applied to each proc.
+    applied: BTreeMap<ProcKey, GivenOptions>,
     rng: Rng,
     steps: Vec<Step>,
 }
@@ -70,6 +74,8 @@ pub(crate) enum Step {
     Reply { request: RequestId, result: Result<Reply, Failure> },
     /// Report a disabled proc.
     Disabled(ProcKey),
+    /// Report an offset that was given for a proc that exists.
+    OffsetIgnored { name: Bytes, offset: Offset },
 }
 
 /// What a call of the node's own is for.
@@ -77,7 +83,7 @@ pub(crate) enum Step {
 pub(crate) enum Asked {
     Look(Place, ProcKey),
     Watch(ProcKey),
-    /// A proc is made, or a log buried. The call then looks again.
+    /// A proc is made or takes options, or a log is buried. The call then looks again.
     Repair(Place),
     /// `is_fresh`: the offer was asked for during the call.
     Claim {
@@ -94,6 +100,7 @@ pub(crate) enum Asked {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Claiming {
     wish: ClaimWish,
+    given: BTreeMap<ProcKey, Given>,
     wait_until: Instant,
     deadline: Instant,
     /// The procs to look at, in order, and when the next look may begin.
@@ -112,8 +119,9 @@ struct Claiming {
 
 impl Consumer {
     pub(crate) fn new(rng: Rng) -> Self {
-        let (all, due, watches, looks, closing, served, disabled, steps) = Default::default();
-        Self { all, due, watches, looks, closing, served, turns: 0, disabled, rng, steps }
+        let (all, due, watches, looks, closing, served, steps) = Default::default();
+        let (disabled, applied) = Default::default();
+        Self { all, due, watches, looks, closing, served, turns: 0, disabled, applied, rng, steps }
     }
 
     /// Takes a call.
@@ -123,7 +131,9 @@ impl Consumer {
         request: RequestId,
         deadline: Instant,
         mut wish: ClaimWish,
+        given: Vec<GivenOptions>,
     ) {
+        let given = self.given_of(&wish.procs, given);
         // Last come the procs that have had nothing lately, and those that may be out of reach.
         wish.procs.sort_by_cached_key(|source| {
             let proc = key(source);
@@ -145,6 +155,7 @@ impl Consumer {
             patience: if wish.procs.len() > 1 { CLAIM_PATIENCE } else { STEP_TIME },
             due: None,
             wish,
+            given,
         };
         self.all.insert(request, call);
         self.advance(now, request);
@@ -262,8 +273,9 @@ impl Consumer {
     }
 
     /// The application creates a proc, as a processor does when it starts. If the proc exists and
-    /// is disabled, that is reported again.
+    /// is disabled, that is reported again. The options that claims gave may be replaced.
     pub(crate) fn on_creating(&mut self, proc: &ProcKey) {
+        self.applied.remove(proc);
         self.disabled.remove(proc);
     }
 
@@ -297,7 +309,11 @@ impl Consumer {
             let proc = key(&call.wish.procs[at]);
             *self.looks.entry(proc.clone()).or_default() += 1;
             let ((topic, name), deadline) = (proc.clone(), deadline.min(now + STEP_TIME));
-            let query = TopicQuery::Next { name, count: call.wish.count, known: None };
+            let query = if call.given.get(&proc).is_none_or(|given| given.is_applied) {
+                TopicQuery::Next { name, count: call.wish.count, known: None }
+            } else {
+                TopicQuery::Proc { name, waits: false }
+            };
             self.steps.push(Step::Ask {
                 topic,
                 query,
@@ -339,6 +355,9 @@ impl Consumer {
             Ok(Reply::TopicAnswer(answer)) => {
                 if let TopicAnswer::Idle(idle) = *answer {
                     return self.on_idle(now, place, idle);
+                }
+                if let TopicAnswer::Proc(info) = &*answer {
+                    return self.on_inspected(now, place, info);
                 }
                 match offer_in(Reply::TopicAnswer(answer)) {
                     Some(offer) => self.on_offer(now, place, offer, true),
@@ -382,6 +401,9 @@ impl Consumer {
         };
         let Offer { id, mut logs, reclaims, timeout, dead_letter } = offer;
         let proc = key(&call.wish.procs[place.1]);
+        // The holder relies on its own timeout, even if another node has stored a different one.
+        let given = call.given.get(&proc).and_then(|given| given.options.reclaim_timeout);
+        let timeout = given.unwrap_or(timeout);
         if let Some(topic) = dead_letter {
             let mut ops = ops_of(proc, ProcOp::Bury(id));
             let bodies = Vec::from([logs.swap_remove(0).body]);

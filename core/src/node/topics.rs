@@ -1,5 +1,7 @@
 //! Topics and procs: from the application's calls to commands, questions and transactions.
 
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 
 use super::calls::within;
@@ -56,7 +58,12 @@ impl Node {
                 }
                 self.commit(now, request, deadline, ops);
             }
-            TopicAction::Claim(wish) => self.consumer.claim(now, request, deadline, wish),
+            TopicAction::Claim(wish) => {
+                self.consumer.claim(now, request, deadline, wish, Vec::new())
+            }
+            TopicAction::ClaimWith { wish, given } => {
+                self.consumer.claim(now, request, deadline, wish, given);
+            }
             TopicAction::Close => {
                 self.consumer.begin_closing(request, deadline);
                 for proc in self.subscriptions.take_all() {
@@ -104,6 +111,9 @@ impl Node {
                     let (topic, name) = (show_name(&topic), show_name(&name));
                     self.event(Event::ProcDisabled { topic, name });
                 }
+                Step::OffsetIgnored { name, offset } => {
+                    self.event(Event::OffsetIgnored { name: show_name(&name), offset });
+                }
             }
         }
         for proc in renewed {
@@ -130,6 +140,13 @@ impl Node {
 pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Result<(), Refused> {
     match action {
         TopicAction::Claim(wish) => return check_wish(wish),
+        TopicAction::ClaimWith { wish, given } => {
+            demand(given.len() == wish.procs.len(), "a claim without options for each proc")?;
+            for (source, given) in wish.procs.iter().zip(given) {
+                check_rules(&source.topic, &given.over(&ProcRules::default()))?;
+            }
+            return check_wish(wish);
+        }
         TopicAction::Ask { query: TopicQuery::Find, .. } => return check_name(topic),
         TopicAction::Ask { query, shard: Some(_) } => {
             return within("proc's name", query.proc().len(), limits.name_bytes).map(|_| ());

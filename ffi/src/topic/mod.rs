@@ -55,8 +55,8 @@ impl Call {
 
     /// How long it waits for logs; none: it is no claim.
     pub(crate) fn wait(&self) -> Option<Duration> {
-        let Action::Topic(TopicAction::Claim(wish)) = &self.action else { return None };
-        Some(wish.wait)
+        let Action::Topic(action) = &self.action else { return None };
+        action.wish().map(|wish| wish.wait)
     }
 
     fn new(topic: &[u8], action: TopicAction) -> Self {

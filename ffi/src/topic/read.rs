@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Appends, ClaimToken, ClaimWish, Error, OnMaxReclaims, Op, ProcOp, ProcOptions, Prune, Refused,
-    Retention, Source, TopicAction, TopicCommand, TopicOp, TopicQuery,
+    Appends, ClaimToken, ClaimWish, Error, GivenOptions, OnMaxReclaims, Op, ProcOp, ProcRules,
+    Prune, Refused, Retention, Source, TopicAction, TopicCommand, TopicOp, TopicQuery,
 };
 use ring_core::shard::topic::id::is_subscription;
 
@@ -69,7 +69,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     let procs = unsafe { raw::array(op.procs, op.n_procs, PROCS_MAX, "procs")? };
     // SAFETY: the caller's.
     let procs = procs.iter().map(|proc| unsafe { read_proc(proc) });
-    let procs = procs.collect::<Result<Vec<Source>, Fault>>()?;
+    let (procs, given) = procs.collect::<Result<(Vec<Source>, Vec<GivenOptions>), Fault>>()?;
     let job = match op.op {
         RING_OP_COMMIT | RING_OP_ACK => {
             // SAFETY: the caller's.
@@ -95,6 +95,16 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
             (topic, name, create) if name.is_empty() => Job::Subscribe(topic, create),
             _ => return Err(Fault::invalid("a subscription has no name: the library draws it")),
         },
+        RING_OP_CLAIM => {
+            let wish = ClaimWish {
+                procs,
+                count: u32::try_from(op.limit.max(1)).unwrap_or(u32::MAX),
+                wait: nanos(op.wait_ns).unwrap_or_default(),
+                skips_disabled: op.more_flags & RING_SKIP_DISABLED != 0,
+            };
+            let call = Call::new(topic.as_bytes(), TopicAction::ClaimWith { wish, given });
+            return Ok(What::Topic(Box::new(call)));
+        }
         _ => return Ok(What::Topic(Box::new(call(op, topic, key, procs)?))),
     };
     Ok(What::Job(Box::new(job)))
@@ -117,12 +127,6 @@ fn call(op: &ring_op_t, topic: &str, key: &str, procs: Vec<Source>) -> Result<Ca
             let retention = Retention { excess: prune(op).into(), interval };
             TopicAction::Write(TopicCommand::Retain((op.more_flags != 0).then_some(retention)))
         }
-        RING_OP_CLAIM => TopicAction::Claim(ClaimWish {
-            procs,
-            count: u32::try_from(op.limit.max(1)).unwrap_or(u32::MAX),
-            wait: nanos(op.wait_ns).unwrap_or_default(),
-            skips_disabled: op.more_flags & RING_SKIP_DISABLED != 0,
-        }),
         RING_OP_PROC_CREATE => {
             let (topic, name, op) = creation(procs, true)?;
             return Ok(Call::on_proc(&topic, name, op));
@@ -177,31 +181,32 @@ unsafe fn read_commit(op: &ring_op_t, topic: &str, token: &str) -> Result<Call, 
 
 /// # Safety
 /// Every view in `proc` is as [`raw::bytes`] asks.
-unsafe fn read_proc(proc: &ring_proc_t) -> Result<Source, Fault> {
+unsafe fn read_proc(proc: &ring_proc_t) -> Result<(Source, GivenOptions), Fault> {
     // SAFETY: the caller's.
     let text = |view, what| unsafe { raw::text(view, what) };
     let dead_letter = text(proc.dead_letter, "a proc's dead_letter")?;
     let on_max_reclaims = match (proc.flags & !RING_PROC_EXISTING, dead_letter) {
-        (0, "") => OnMaxReclaims::Disable,
-        (0, topic) => OnMaxReclaims::DeadLetter(owned(topic)),
-        (RING_PROC_CONTINUE, "") => OnMaxReclaims::Continue,
+        (0, "") => None,
+        (0, topic) => Some(OnMaxReclaims::DeadLetter(owned(topic))),
+        (RING_PROC_CONTINUE, "") => Some(OnMaxReclaims::Continue),
         (RING_PROC_CONTINUE, _) => {
             return Err(Fault::invalid("a proc continues or has a dead-letter topic, not both"));
         }
         (flags, _) => return Err(Fault::invalid(format!("a proc's flags {flags:#x}: not known"))),
     };
-    let offset = parse(or_first(text(proc.offset, "a proc's offset")?))?;
-    let mut options = ProcOptions { offset, on_max_reclaims, ..ProcOptions::default() };
-    if proc.max_reclaims != 0 {
-        options.max_reclaims = proc.max_reclaims;
-    }
-    if proc.reclaim_timeout_ns != 0 {
-        options.reclaim_timeout = nanos(proc.reclaim_timeout_ns);
-    }
+    let offset = Some(text(proc.offset, "a proc's offset")?).filter(|offset| !offset.is_empty());
+    let timeout = proc.reclaim_timeout_ns;
+    let given = GivenOptions {
+        offset: offset.map(parse).transpose()?,
+        max_reclaims: Some(proc.max_reclaims).filter(|&count| count != 0),
+        reclaim_timeout: (timeout != 0).then(|| u64::try_from(timeout).ok()),
+        on_max_reclaims,
+    };
     let name = owned(text(proc.name, "a proc's name")?);
     let is_made = proc.flags & RING_PROC_EXISTING == 0 && !is_subscription(&name);
-    let create = is_made.then(|| (offset, options.into()));
-    Ok(Source { topic: owned(text(proc.topic, "a proc's topic")?), name, create })
+    let create =
+        is_made.then(|| (given.offset.unwrap_or_default(), given.over(&ProcRules::default())));
+    Ok((Source { topic: owned(text(proc.topic, "a proc's topic")?), name, create }, given))
 }
 
 /// Topic and name of the only proc, and what makes it.

@@ -2,7 +2,8 @@
 
 use crate::types::ring_bytes_t;
 
-/// A proc, and how it is made. Begin with ring_proc().
+/// A proc and its options. Begin with ring_proc(). An option that is 0 or empty is not given: a new
+/// proc and RING_OP_PROC_CREATE use its default, and RING_OP_CLAIM leaves it as the proc has it.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct ring_proc_t {
@@ -17,7 +18,7 @@ pub struct ring_proc_t {
     /// Its own name, unique in the cluster.
     pub name: ring_bytes_t,
     /// Where it begins. Empty or ">": at the first log. "$>": at the next commit. "MS-SEQ", "MS",
-    /// ":SEQ": after that place.
+    /// ":SEQ": after that place. It applies only to a new proc.
     pub offset: ring_bytes_t,
     /// If not empty, a log that has failed `max_reclaims` times moves to this topic, and the proc
     /// goes on.
@@ -59,7 +60,8 @@ pub const RING_OP_SUBSCRIBE: u16 = 36;
 /// Claims up to `limit` logs (0: 1) of one of `procs`, which take turns. It waits for `wait_ns`,
 /// and may take `timeout_ns` longer. DONE: see ring_event_claim() and ring_logs(). RING_NOT_FOUND:
 /// there was nothing to claim. RING_DISABLED, RING_NO_PROC, RING_NAME_TAKEN. After a failure the
-/// host holds nothing. A claim that lies in a queue when that is freed is given back.
+/// host holds nothing. A claim that lies in a queue when that is freed is given back. Options that
+/// are given also apply to a proc that exists.
 pub const RING_OP_CLAIM: u16 = 37;
 /// Acks the claim with token `key` and commits `logs`, if there are any, in one atomic step. DONE
 /// as with RING_OP_COMMIT. A claim that was acked before is RING_OK without ids, and nothing is

@@ -33,6 +33,7 @@ use ring_core::time::nanos;
 use crate::calls::wrong;
 use crate::error::Error;
 use crate::node::Node;
+use crate::proc_warnings;
 
 /// An ordered, replicated log. It begins with its first commit. Cheap to clone.
 ///
@@ -98,6 +99,11 @@ impl Node {
         let transaction = self.transaction();
         logs.into_iter().for_each(|(topic, body)| transaction.append(topic.as_ref(), body));
         transaction.commit_with_ids().await
+    }
+
+    /// Logs a warning about a proc to this node's logger, from the caller's task.
+    fn warn_of_proc(&self, text: &str) {
+        self.inner.shared.logger.run(|| proc_warnings::warn(text));
     }
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::ids::RequestId;
-use ring_core::io::{Action, ClaimWish, Claimed, Refused, Reply, Source, TopicAction};
+use ring_core::io::{
+    Action, ClaimWish, Claimed, GivenOptions, Refused, Reply, Source, TopicAction,
+};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, ProcRules, TopicError};
 use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, is_subscription};
@@ -18,6 +20,7 @@ use crate::calls::{Answer, wrong};
 use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::node::Node;
+use crate::proc_warnings::explain_ignored_offset;
 
 /// A named reader of a topic. It hands out the next logs to one holder at a time, and remembers
 /// which are acked. Its name is unique in the cluster. Cheap to clone.
@@ -27,10 +30,14 @@ pub struct Proc {
     source: Source,
 }
 
-/// How a proc is made.
+/// The options of a proc.
+///
+/// A claim or a processor applies the fields that differ from their defaults to a proc that exists,
+/// and the proc keeps its other options. A field that has its default value counts as not given.
+/// To restore a default, use [`Proc::create`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcOptions {
-    /// Where it begins. Default: at the first log.
+    /// Where a new proc begins. Default: at the first log.
     pub offset: Offset,
     /// After how many failed claims in a row `on_max_reclaims` applies. Default: 10.
     pub max_reclaims: u32,
@@ -76,6 +83,7 @@ struct Claiming {
 
 impl Topic {
     /// A proc of this topic. Its first claim makes it with these options, if it does not exist.
+    /// For a proc that exists see [`ProcOptions`].
     #[must_use]
     pub fn proc(&self, name: &str, options: ProcOptions) -> Proc {
         let mut proc = self.existing_proc(name);
@@ -201,13 +209,18 @@ impl Node {
 
     fn claim(&self, wish: ClaimWish, deadline: Duration) -> Result<Claiming, Error> {
         let deadline = Some(deadline.saturating_add(wish.wait));
+        let given = |source: &Source| {
+            let create = source.create.clone();
+            create.map(|(at, rules)| GivenOptions::non_default(at, rules)).unwrap_or_default()
+        };
+        let action = TopicAction::ClaimWith { given: wish.procs.iter().map(given).collect(), wish };
         let ((tell, answer), shared) = (oneshot::channel(), self.inner.shared.clone());
         let done = move |_, result| {
             if let Err(unheard) = tell.send(result) {
                 shared.calls.on_unheard(&unheard);
             }
         };
-        let request = self.submit("", Action::Topic(TopicAction::Claim(wish)), deadline, done)?;
+        let request = self.submit("", Action::Topic(action), deadline, done)?;
         Ok(Claiming { node: self.clone(), request, answer })
     }
 }
@@ -239,14 +252,12 @@ impl Proc {
     }
 
     /// Makes it now, so that it keeps logs from being removed. One that exists keeps its place, and
-    /// takes the other options.
+    /// takes all other options, including those that have their default values.
     ///
     /// # Errors
     /// [`TopicError::NameTaken`]; see [`Topic`].
     pub async fn create(&self) -> Result<(), Error> {
-        let create = self.source.create.clone().filter(|_| !is_subscription(&self.source.name));
-        let what = "a proc that is to be made without options, or with a name that begins with ~";
-        let (offset, rules) = create.ok_or(Refused::Invalid { what })?;
+        let (offset, rules) = self.options()?;
         self.change(ProcOp::Create { offset, rules, updates: true }).await
     }
 
@@ -297,6 +308,24 @@ impl Proc {
 
     pub(super) fn question(&self, waits: bool) -> TopicQuery {
         TopicQuery::Proc { name: self.source.name.clone(), waits }
+    }
+
+    /// Creates the proc of a processor. If it was `found`, it takes only the given options.
+    pub(super) async fn prepare(&self, found: Option<&ProcInfo>) -> Result<(), Error> {
+        let (offset, rules) = self.options()?;
+        let given = GivenOptions::non_default(offset, rules);
+        if let Some(offset) = found.and_then(|info| given.ignored_offset(info)) {
+            self.topic.node.warn_of_proc(&explain_ignored_offset(self.name(), offset));
+        }
+        let before = found.map(|info| info.rules.clone()).unwrap_or_default();
+        let rules = given.over(&before);
+        self.change(ProcOp::Create { offset, updates: rules != before, rules }).await
+    }
+
+    fn options(&self) -> Result<(Offset, ProcRules<Bytes>), Refused> {
+        let create = self.source.create.clone().filter(|_| !is_subscription(&self.source.name));
+        let what = "a proc that is to be made without options, or with a name that begins with ~";
+        create.ok_or(Refused::Invalid { what })
     }
 
     async fn change(&self, op: ProcOp<Bytes>) -> Result<(), Error> {

@@ -35,7 +35,7 @@ pub struct ProcessorOptions {
     pub count: u32,
     /// Most runs at once on this node. A proc has one at a time. Default: no other limit.
     pub concurrency: usize,
-    /// How its procs are made.
+    /// The options of its procs. For procs that exist see [`ProcOptions`].
     pub proc: ProcOptions,
 }
 
@@ -87,9 +87,9 @@ impl Node {
             let (usual, other) =
                 if options.from.len() > 1 { (&*long, name) } else { (name, &*long) };
             let known = self.topic(topic).procs().await?;
-            let exists = |name: &str| known.iter().any(|proc| proc.name == name);
-            let name = if exists(other) && !exists(usual) { other } else { usual };
-            self.topic(topic).proc(name, options.proc.clone()).create().await?;
+            let find = |name: &str| known.iter().find(|proc| proc.name == name);
+            let name = if find(other).is_some() && find(usual).is_none() { other } else { usual };
+            self.topic(topic).proc(name, options.proc.clone()).prepare(find(name)).await?;
             procs.push(self.topic(topic).existing_proc(name));
         }
         let lists = match options.concurrency {

@@ -39,14 +39,17 @@ def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFie
         raise ValueError(f'on_max_reclaims: "disable" or "continue" is wanted, not {then!r}')
     if then and dead_letter is not None:
         raise TypeError("dead_letter: it stands in place of `on_max_reclaims`")
+    tries = to_count(options.get("max_reclaims", 10), "max_reclaims", 1, 2**32 - 1)
+    timeout = to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout") or -1
     return ProcFields(
         topic,
         name,
         to_position(options.get("offset"), "offset"),
         b"" if dead_letter is None else to_text(dead_letter, "dead_letter"),
         lib.RING_PROC_CONTINUE if then == "continue" else 0,
-        to_count(options.get("max_reclaims", 10), "max_reclaims", 1, 2**32 - 1),
-        to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout") or -1,
+        # 0: not given, so a claim leaves the option as the proc has it.
+        tries if "max_reclaims" in options else 0,
+        timeout if "reclaim_timeout" in options else 0,
     )
 
 

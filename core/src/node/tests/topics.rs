@@ -4,7 +4,9 @@ use alloc::{format, vec};
 
 use super::transactions::{CALLER, MOMENT, SECOND, carries, of, replicates};
 use super::*;
-use crate::io::{ClaimWish, Claimed, Refused, Source, TopicAction, TransactionAction};
+use crate::io::{
+    ClaimWish, Claimed, GivenOptions, Refused, Source, TopicAction, TransactionAction,
+};
 use crate::shard::command::{ItemOutcome, Outcome, show_name};
 use crate::shard::topic::command::*;
 use crate::shard::topic::id::{LogId, Offset};
@@ -185,6 +187,35 @@ fn a_skipped_proc_is_reported_once_each_time_it_is_disabled() {
         change(&mut cluster, ProcOp::Resume);
     }
     assert!(!cluster.members[0].events.contains(&event), "it has no claim that waits");
+}
+
+#[test]
+fn a_claim_stores_the_options_that_it_gives_once_and_keeps_the_others() {
+    let mut cluster = Cluster::with_procs();
+    let minute = Some(60_000_000_000);
+    let (offset, max_reclaims) = (Some(Offset::Live), Some(3));
+    let given = GivenOptions { offset, max_reclaims, ..GivenOptions::default() };
+    let timed = GivenOptions { reclaim_timeout: Some(minute), ..given.clone() };
+    let claim = |it: &mut Cluster, given: &GivenOptions| {
+        let action = TopicAction::ClaimWith { wish: wish(&[1], ZERO), given: vec![given.clone()] };
+        let reply = it.on_topic(CALLER, 1, action);
+        let ProcRules { max_reclaims, reclaim_timeout, .. } = it.inspect(proc(1)).unwrap().rules;
+        (reply, max_reclaims, reclaim_timeout)
+    };
+    assert_eq!(claim(&mut cluster, &given), (Reply::Claimed(None), 3, None));
+    assert_eq!(claim(&mut cluster, &timed), (Reply::Claimed(None), 3, minute));
+
+    // The node does not read the proc again, so it leaves another node's change alone.
+    let other = ProcRules { max_reclaims: 7, reclaim_timeout: None, ..ProcRules::default() };
+    cluster.on_topic(0, 1, create(proc(1), other.clone()));
+    cluster.on_topic(0, 1, logs(&["a"]));
+    let (Reply::Claimed(Some(claimed)), 7, None) = claim(&mut cluster, &timed) else { panic!() };
+    assert!(claimed.until.is_some(), "the claim has the timeout that it gave");
+    let ignored = Event::OffsetIgnored { name: show_name(&proc(1)), offset: Offset::Live };
+    assert_eq!(cluster.members[CALLER].events.iter().filter(|it| **it == ignored).count(), 1);
+
+    cluster.on_topic(CALLER, 1, create(proc(1), other));
+    assert_eq!(claim(&mut cluster, &timed), (Reply::Claimed(None), 3, minute));
 }
 
 #[test]

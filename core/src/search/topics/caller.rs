@@ -103,7 +103,7 @@ impl Caller {
                     Vec::from([Source { topic: IN.into(), name: PROC.into(), create: None }]);
                 let wish = ClaimWish { procs, count: 1, wait, skips_disabled: false };
                 let request = note_call(&mut self.asked, Purpose::Script);
-                return self.consumer.claim(now, request, DEADLINE, wish);
+                return self.consumer.claim(now, request, DEADLINE, wish, Vec::new());
             }
             Act::Plain(body) => {
                 let command = TopicCommand::Commit { bodies: Vec::from([body.into()]) };
@@ -169,7 +169,9 @@ impl Program for Caller {
                     self.commit(now, Purpose::Claim(what), deadline, ops);
                 }
                 consumer::Step::Reply { request, result } => self.on_answer(now, request, result),
-                consumer::Step::Disabled(_) => panic!("no script causes {step:?}"),
+                consumer::Step::Disabled(_) | consumer::Step::OffsetIgnored { .. } => {
+                    panic!("no script causes {step:?}")
+                }
             }
         }
         for step in steps {

@@ -1,0 +1,67 @@
+//! Applies the options that a claim gives to a proc that exists.
+//!
+//! Before its first claim with some options, the node reads the proc and stores those that differ.
+//! It remembers that, so later claims with the same options cost no extra round trip.
+//!
+//! # Limits
+//!
+//! The read and the write are two steps. A change by another node between them is overwritten, and
+//! a proc that is destroyed between them is created again.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::{Consumer, Place, ProcKey, REMEMBERED_MAX, Step, key, ops_of};
+use crate::call::{GivenOptions, Source};
+use crate::shard::topic::command::ProcOp;
+use crate::shard::topic::query::ProcInfo;
+use crate::time::Instant;
+
+/// The options that a call gives for one proc.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Given {
+    pub(super) options: GivenOptions,
+    /// Whether this node has seen the proc with them.
+    pub(super) is_applied: bool,
+}
+
+impl Consumer {
+    /// The procs for which a call gives any option.
+    pub(super) fn given_of(
+        &self,
+        procs: &[Source],
+        given: Vec<GivenOptions>,
+    ) -> BTreeMap<ProcKey, Given> {
+        let given = procs.iter().zip(given).filter(|(_, options)| !options.is_empty());
+        let entry = |(source, options)| {
+            let proc = key(source);
+            let is_applied = self.applied.get(&proc) == Some(&options);
+            (proc, Given { options, is_applied })
+        };
+        given.map(entry).collect()
+    }
+
+    /// Stores the given options if the proc lacks them. Either way the call then looks again.
+    pub(super) fn on_inspected(&mut self, now: Instant, place: Place, info: &ProcInfo) {
+        let call = self.all.get_mut(&place.0).expect("it is under way");
+        let proc = key(&call.wish.procs[place.1]);
+        if let Some(Given { options, is_applied }) = call.given.get_mut(&proc) {
+            let rules = options.over(&info.rules);
+            if rules != info.rules {
+                let op = ProcOp::Create { offset: info.offset, rules, updates: true };
+                return self.repair(now, place, ops_of(proc, op));
+            }
+            *is_applied = true;
+            if self.applied.len() >= REMEMBERED_MAX {
+                self.applied.clear();
+            }
+            let before = self.applied.insert(proc, options.clone());
+            if let Some(offset) = options.ignored_offset(info)
+                && before.is_none_or(|before| before.offset != options.offset)
+            {
+                self.steps.push(Step::OffsetIgnored { name: info.name.clone(), offset });
+            }
+        }
+        self.look_again(now, place);
+    }
+}
