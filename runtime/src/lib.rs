@@ -191,6 +191,7 @@ pub use ring_core::shard::command::{Change, Changed, Expect};
 pub use ring_core::shard::semaphore::command::{
     Holder, Kind, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,
 };
+pub use ring_core::shard::topic::ProcCounts;
 pub use ring_core::shard::topic::command::{
     Excess, OnMaxReclaims, ProcOp, ProcRules, Retention, TopicCommand, TopicError, TopicOp,
     TopicOutcome,

@@ -14,6 +14,7 @@ use ring_core::ids::len_u64;
 use ring_core::io::Failure;
 use ring_core::membership::{self, State};
 use ring_core::node::View;
+use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::TransactionCounts;
 use ring_core::time::Instant;
 use ring_core::wire::message::{MemberStatus, Role};
@@ -62,6 +63,8 @@ pub struct Metrics {
     pub certificate_expires: Option<u64>,
     /// The transactions that are open in this member's replicas.
     pub transactions: TransactionCounts,
+    /// The procs of the shards that this member leads.
+    pub procs: ProcCounts,
 }
 
 /// What core says for a snapshot.
@@ -75,6 +78,7 @@ struct Measured {
     peer_faults: u64,
     batches_stored: u64,
     transactions: TransactionCounts,
+    procs: ProcCounts,
 }
 
 impl Measured {
@@ -88,6 +92,7 @@ impl Measured {
             peer_faults: view.peer_faults(),
             batches_stored: view.stored().0,
             transactions: view.transactions(),
+            procs: view.procs(),
         }
     }
 }
@@ -108,6 +113,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         peer_faults,
         batches_stored,
         transactions,
+        procs,
     } = measured;
     Ok(Metrics {
         status,
@@ -124,6 +130,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         batches_stored,
         certificate_expires: shared.keys.as_ref().map(|keys| keys.borrow().expires_at()),
         transactions,
+        procs,
     })
 }
 
@@ -163,6 +170,7 @@ impl Metrics {
             self.peer_faults,
         );
         self.transactions(&mut text);
+        self.procs(&mut text);
         self.network(&mut text);
         text.0
     }
@@ -196,6 +204,14 @@ impl Metrics {
         text.gauge("ring_transactions_decided", help, decided.into());
         let help = "Commands that met the lock of a transaction";
         text.counter("ring_transactions_turned_away_total", help, turned_away);
+    }
+
+    fn procs(&self, text: &mut Text) {
+        let ProcCounts { procs, disabled, lag, lag_max } = self.procs;
+        text.gauge("ring_procs", "Procs in the shards that this member leads", procs.into());
+        text.gauge("ring_procs_disabled", "Of those, disabled", disabled.into());
+        text.gauge("ring_procs_lag_records", "Records not acked, summed over those procs", lag);
+        text.gauge("ring_procs_lag_records_max", "The same of the worst proc", lag_max);
     }
 
     fn network(&self, text: &mut Text) {
@@ -427,6 +443,7 @@ mod tests {
             batches_stored: 5,
             certificate_expires: Some(9),
             transactions: TransactionCounts::default(),
+            procs: ProcCounts::default(),
         };
         let text = metrics.to_prometheus();
         let mut explained = Vec::new();

@@ -11,6 +11,7 @@ use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId};
 use crate::io::Peer;
 use crate::membership::Membership;
 use crate::raft::Raft;
+use crate::shard::topic::ProcCounts;
 use crate::shard::transaction::TransactionCounts;
 use crate::time::Instant;
 use crate::wire::message::MemberStatus;
@@ -142,6 +143,13 @@ impl<'a> View<'a> {
             decided: all.decided.saturating_add(one.decided),
             turned_away: all.turned_away + one.turned_away,
         })
+    }
+
+    /// The procs of the shards that this member leads.
+    #[must_use]
+    pub fn procs(&self) -> ProcCounts {
+        let led = self.0.groups.values().filter(|group| group.raft.is_leader());
+        led.map(|group| group.news.procs).fold(ProcCounts::default(), ProcCounts::plus)
     }
 
     /// Calls of the application under way.

@@ -287,13 +287,14 @@ impl<S: Store> Worker<S> {
         let state = state_of(&mut self.groups, group);
         let transactions = state.transactions.take_news(state.meta.stamp);
         let topic_ahead = state.topics.ahead.take().map(Box::new);
+        let (version, procs) = (state.meta.version, state.topics.count_procs());
         let answer = StoreDone::Applied {
             group,
             index: state.meta.index,
             outcomes,
             digest: state.meta.digest,
             stamp: state.meta.stamp,
-            news: News { version: state.meta.version, due: state.due(), transactions, topic_ahead },
+            news: News { version, due: state.due(), transactions, topic_ahead, procs },
         };
         state.history.forget(&self.reader.memory, state.meta.stamp);
         self.answers.push(answer);

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use crate::ids::{CursorId, Epoch, GroupId, LogIndex, ReadId, SnapshotId, Term};
 use crate::raft::message::{Entry, Membership};
 use crate::shard::command::{Answer, ItemOutcome, Query};
+use crate::shard::topic::ProcCounts;
 use crate::shard::transaction::TransactionNews;
 
 pub use map::{Map, Range};
@@ -338,4 +339,6 @@ pub struct News {
     pub transactions: TransactionNews,
     /// A topic whose ids are ahead of the leader's wall clock, and by how many milliseconds.
     pub topic_ahead: Option<Box<(Bytes, u64)>>,
+    /// Its procs, for metrics.
+    pub procs: ProcCounts,
 }

@@ -14,6 +14,7 @@
 //! | `apply` | commits and the removal of logs |
 //! | `ops` | operations of transactions, and time-outs |
 //! | `read` | questions |
+//! | `counts` | numbers about procs, for metrics |
 //! | `backup` | what a backup lists, and what a restore ends |
 
 pub mod command;
@@ -23,12 +24,14 @@ pub mod query;
 mod apply;
 mod backup;
 mod blocks;
+mod counts;
 mod ops;
 mod proc;
 mod read;
 
 pub(super) use apply::is_within_limits;
 pub(super) use blocks::is_block;
+pub use counts::ProcCounts;
 pub(super) use ops::{end_lock, fits, lock_of};
 pub(super) use read::{answer, locks_of};
 
@@ -40,6 +43,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use self::command::{PERIOD_MIN, Retention};
+use self::counts::Tally;
 use self::id::{is_proc, is_topic};
 use self::proc::Proc;
 use super::key::{self, TOPIC};
@@ -66,6 +70,8 @@ pub(super) struct Topics {
     pub(super) ahead: Option<(Bytes, u64)>,
     /// The shard time before which that is not told again.
     quiet_until: u64,
+    /// None until the first apply after a start or a snapshot.
+    tally: Option<Tally>,
 }
 
 /// One topic. Before its first log it exists only for the sake of procs and of a retention.

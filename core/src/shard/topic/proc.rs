@@ -15,7 +15,7 @@ pub(in crate::shard) struct Proc {
     number: u64,
     offset: Offset,
     pub(super) rules: ProcRules<Bytes>,
-    is_disabled: bool,
+    pub(super) is_disabled: bool,
     /// The first log that is not acked.
     pub(super) next: u64,
     /// Its offset is a time, and no log after it has come yet.

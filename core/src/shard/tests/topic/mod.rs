@@ -12,6 +12,7 @@ use core::ops::Bound;
 use super::install::install_all;
 use super::*;
 use crate::shard::key;
+use crate::shard::topic::ProcCounts;
 use crate::shard::topic::command::TopicError::*;
 use crate::shard::topic::command::*;
 use crate::shard::topic::id::*;
@@ -58,7 +59,8 @@ impl Bench {
         let twin = (self.has_twin && index > 1).then(|| copy_of(&mut self.worker));
         let mut done = run(&mut self.worker, [task.clone()]);
         if let Some(mut twin) = twin {
-            run(&mut twin, [task]);
+            // The twin counts all procs, and the worker only those of topics that have changed.
+            assert_eq!(counts_in(&run(&mut twin, [task])), counts_in(&done));
             assert_eq!(standing(&twin), standing(&self.worker));
         }
         self.woken = done.drain(1..).map(answer_in).collect();
@@ -155,6 +157,11 @@ fn copy_of(worker: &mut Worker<MemoryStore>) -> Worker<MemoryStore> {
     let (mut copy, id) = (start(MemoryStore::new()), worker.states()[0].index.0);
     install_all(&mut copy, id, &chunks(worker, id));
     copy
+}
+
+fn counts_in(done: &[StoreDone]) -> ProcCounts {
+    let [StoreDone::Applied { news, .. }, ..] = done else { panic!("{done:?}") };
+    news.procs
 }
 
 /// The digest, and the time of the next tick.

@@ -224,3 +224,27 @@ fn a_subscription_ends_one_lease_after_its_last_renewal_and_frees_its_logs() {
     assert_eq!(bench.transact(vec![change("~s", Keep)]), Err(NoProc));
     assert_eq!((bench.write(keep_last(0)), bench.news.due), (TopicOutcome::Collected(1), None));
 }
+
+#[test]
+fn each_apply_reports_the_procs_and_their_lag() {
+    let counts = |procs, disabled, lag, lag_max| ProcCounts { procs, disabled, lag, lag_max };
+    let mut bench = Bench::with_proc(rules(OnMaxReclaims::Disable));
+    assert_eq!(bench.news.procs, counts(1, 0, 3, 3));
+
+    let other = on("u", TopicOp::Proc { name: bytes("q"), op: make(Offset::All) });
+    let ahead = change("r", make(Offset::After(Position::Seq(100))));
+    bench.transact(Vec::from([other, ahead, append("u", &["x", "y"])])).unwrap();
+    assert_eq!(bench.news.procs, counts(3, 0, 5, 3));
+
+    let id = bench.claim(2).id;
+    bench.change(ProcOp::Ack(id)).unwrap();
+    assert_eq!(bench.news.procs, counts(3, 0, 3, 2));
+
+    for second in [10, 20] {
+        bench.claim(1);
+        bench.tick(second * 1_000_000_000);
+    }
+    assert_eq!(bench.news.procs, counts(3, 1, 3, 2));
+    bench.change(ProcOp::Destroy).unwrap();
+    assert_eq!(bench.news.procs, counts(2, 0, 2, 2));
+}
