@@ -10,6 +10,7 @@ use libring::{
 };
 use tokio::task::JoinSet;
 
+use crate::disabled::Disabled;
 use crate::follow::{self, Names};
 use crate::out;
 use crate::stop::{Code, Stop};
@@ -31,6 +32,7 @@ pub(crate) struct Report {
     pub(crate) contended: Option<Vec<SemaphoreInfo>>,
     /// Open transactions of the shards that answer. None among members of an older release.
     pub(crate) transactions: Option<Vec<OpenTransactions>>,
+    pub(crate) disabled: Option<Disabled>,
     pub(crate) names: Names,
 }
 
@@ -75,6 +77,7 @@ impl Report {
         let contended = tokio::spawn(async move { asked.contended().await });
         let (asked, time) = (node.clone(), patience / 3);
         let transactions = tokio::spawn(async move { asked.open_transactions(time).await });
+        let disabled = tokio::spawn(Disabled::of(node.clone(), time));
         let listed = node.members();
         let names = Names::of(&listed);
         let mut answers = ask(node, listed.iter().map(|member| member.id)).await;
@@ -107,6 +110,7 @@ impl Report {
             behind,
             contended,
             transactions,
+            disabled: disabled.await.ok().flatten(),
             names,
             directory,
             ring,
@@ -266,6 +270,7 @@ impl Report {
             )
         }));
         problems.extend(self.shard_problems());
+        problems.extend(self.disabled.iter().flat_map(Disabled::problems));
         problems
     }
 
@@ -590,6 +595,7 @@ pub(crate) mod tests {
             behind: BTreeMap::new(),
             contended: None,
             transactions: None,
+            disabled: None,
             names: Names::of(&members),
             members: members.iter().map(|member| (member.clone(), status(member))).collect(),
             directory: Some(Arc::new(Table {

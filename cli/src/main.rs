@@ -25,6 +25,7 @@ mod connect;
 mod countdown;
 mod dev;
 mod dev_state;
+mod disabled;
 mod elect;
 mod file;
 mod file_text;

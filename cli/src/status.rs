@@ -234,6 +234,9 @@ impl Report {
         if let Some(shards) = &self.transactions {
             report["transactions"] = Open::of(shards, true).json();
         }
+        if let Some(disabled) = &self.disabled {
+            report["procs"] = disabled.json();
+        }
         report
     }
 

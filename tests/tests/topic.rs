@@ -100,6 +100,34 @@ fn a_token_is_printed_with_escapes_and_read_back() {
     run(&format!("ack {token}")).ok();
 }
 
+#[test]
+fn the_status_names_disabled_procs() {
+    let mut members = Members::new(1, 2);
+    members.start_all();
+    let run = |words: &str| topic(&members, words);
+    // The time is for the query of procs on a loaded machine. Nothing waits for it.
+    let status = |json: &[&str]| members.run(&[&["status", "--timeout", "60s"], json].concat());
+    for proc in 0..9 {
+        run(&format!("configure idle p{proc}")).ok();
+        run(&format!("disable p{proc}")).ok();
+    }
+    run("configure other active").ok();
+    run("commit jobs a b").ok();
+    let claim = run("claim jobs worker --max-reclaims 1 --reclaim-timeout never");
+    run(&format!("reclaim {}", claim.ok().lines().next().expect("the token comes first"))).ok();
+
+    let text = status(&[]);
+    let is_about_procs = |line: &&str| line.starts_with('!') && line.contains("disabled");
+    let lines: Vec<&str> = text.ok().lines().filter(is_about_procs).collect();
+    assert!(lines[0].ends_with("`ring topic resume worker` (2 records not acked)"), "{text:?}");
+    assert_eq!(lines[8..], ["! 2 more disabled procs: `ring topic procs` lists all"]);
+    let report = parsed(&status(&["--json"]));
+    assert_eq!((&report["healthy"], &report["state"]), (&json!(true), &json!("at risk")));
+    assert_eq!(report["procs"]["disabled"].as_array().map(Vec::len), Some(10));
+    assert_eq!(report["procs"]["unanswered_shards"], json!([]));
+    run("resume ~0").refused(1, &["no such proc"]);
+}
+
 /// Kill -9 of one of three stages and of one member, `RING_CYCLES` times (3 without it).
 #[test]
 fn each_log_passes_a_pipeline_once_while_stages_and_members_are_killed() {

@@ -4,6 +4,8 @@ mod input;
 mod options;
 mod procs;
 
+pub(crate) use procs::json_of as json_of_proc;
+
 use std::ffi::OsString;
 use std::ops::Bound;
 use std::time::Duration;

@@ -159,7 +159,7 @@ async fn list(node: &Node, topic: Option<&str>, json: bool) -> Result<(), Stop> 
     )
 }
 
-fn json_of(info: &ProcInfo) -> Value {
+pub(crate) fn json_of(info: &ProcInfo) -> Value {
     let (on_max_reclaims, dead_letter) = match &info.rules.on_max_reclaims {
         OnMaxReclaims::Disable => ("disable", None),
         OnMaxReclaims::Continue => ("continue", None),

@@ -1,17 +1,22 @@
 //! What concerns all topics, or all procs.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::ids::GroupId;
-use ring_core::io::{Action, Refused, TopicAction};
+use ring_core::io::{Action, Failure, Refused, TopicAction};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::query::{LISTED_MAX, ProcInfo, TopicAnswer, TopicInfo, TopicQuery};
 use ring_core::time::Instant;
+use tokio::sync::oneshot;
 
 use super::{Proc, Prune, Topic, answer_in, wrong_answer};
+use crate::calls::Answer;
 use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::node::Node;
@@ -23,7 +28,7 @@ impl Node {
     /// See [`Topic`].
     pub async fn topics(&self) -> Result<Vec<TopicInfo>, Error> {
         let mut all = Vec::new();
-        self.list(TopicQuery::Topics, |answer| {
+        self.list(TopicQuery::Topics, None, |answer| {
             let TopicAnswer::Topics(page) = answer else { return wrong_answer(answer) };
             let next =
                 page.get(LISTED_MAX - 1).map(|last| (last.topic.clone(), TopicQuery::Topics));
@@ -40,16 +45,35 @@ impl Node {
     /// # Errors
     /// See [`Topic`].
     pub async fn procs(&self) -> Result<Vec<ProcInfo>, Error> {
+        Ok(self.list_procs(None).await?.0)
+    }
+
+    /// As [`Node::procs`], for monitoring: the procs that are listed within this time, and the
+    /// shards that have not answered in full by then.
+    ///
+    /// # Errors
+    /// See [`Topic`].
+    pub async fn procs_within(
+        &self,
+        within: Duration,
+    ) -> Result<(Vec<ProcInfo>, Vec<GroupId>), Error> {
+        self.list_procs(Some(self.inner.shared.clock.instant() + within)).await
+    }
+
+    async fn list_procs(
+        &self,
+        end: Option<Instant>,
+    ) -> Result<(Vec<ProcInfo>, Vec<GroupId>), Error> {
         let mut all = Vec::new();
-        self.list(TopicQuery::Procs { after: Bytes::new() }, |answer| {
+        let listed = self.list(TopicQuery::Procs { after: Bytes::new() }, end, |answer| {
             let TopicAnswer::Procs(page) = answer else { return wrong_answer(answer) };
             let last = page.get(LISTED_MAX - 1).cloned();
             all.extend(page);
             Ok(last.map(|last| (last.topic, TopicQuery::Procs { after: last.name })))
-        })
-        .await?;
+        });
+        let late = listed.await?;
         all.sort_by(|a, b| (&a.topic, &a.name).cmp(&(&b.topic, &b.name)));
-        Ok(all)
+        Ok((all, late))
     }
 
     /// As [`Topic::gc`], for every topic.
@@ -69,7 +93,7 @@ impl Node {
     /// disabled or does not exist counts as done. It waits through an outage.
     ///
     /// # Errors
-    /// [`Failure::Deadline`](crate::Failure::Deadline) after `within`; see [`Topic`].
+    /// [`Failure::Deadline`] after `within`; see [`Topic`].
     pub async fn wait_for_procs(&self, names: &[&str], within: Duration) -> Result<(), Error> {
         let end = self.inner.shared.clock.instant() + within;
         loop {
@@ -120,28 +144,34 @@ impl Node {
     }
 
     /// Asks all shards. `take` gets each page, and answers topic and question for the next one.
+    /// With an `end`, shards that are late cause no error, and are returned.
     async fn list(
         &self,
         first: TopicQuery,
+        end: Option<Instant>,
         mut take: impl FnMut(TopicAnswer) -> Result<Option<(Bytes, TopicQuery)>, Error>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<GroupId>, Error> {
         let shared = &self.inner.shared;
         let ask = |shard: GroupId, topic: &[u8], query| {
             let action = Action::Topic(TopicAction::Ask { query, shard: Some(shard) });
-            let answer = shared.calls.call(&show_name(topic), action, shared.options.deadline);
-            answer.map(|answer| (shard, answer))
+            let deadline = end.map_or(shared.options.deadline, |end| self.time_until(end));
+            shared.calls.call(&show_name(topic), action, deadline).map(|answer| (shard, answer))
         };
         let mut asked: VecDeque<_> = shared
             .shards()
             .map(|shard| ask(shard, b"", first.clone()))
             .collect::<Result<_, _>>()?;
-        while let Some((shard, answer)) = asked.pop_front() {
-            let reply = on_any_executor(answer).await.unwrap_or(Err(Refused::Halted.into()))?;
-            if let Some((topic, query)) = take(answer_in(reply)?)? {
+        let mut late = Vec::new();
+        while !asked.is_empty() {
+            let (shard, answer) = on_any_executor(take_answered(&mut asked)).await;
+            if end.is_some() && matches!(answer, Err(Error::Failed(Failure::Deadline))) {
+                late.push(shard);
+            } else if let Some((topic, query)) = take(answer_in(answer?)?)? {
                 asked.push_back(ask(shard, &topic, query)?);
             }
         }
-        Ok(())
+        late.sort();
+        Ok(late)
     }
 }
 
@@ -163,6 +193,24 @@ impl Topic {
             }
         }
     }
+}
+
+/// Removes the first call that ends, so that a silent shard delays the next page of no other.
+async fn take_answered(
+    asked: &mut VecDeque<(GroupId, oneshot::Receiver<Answer>)>,
+) -> (GroupId, Answer) {
+    poll_fn(|context| {
+        for at in 0..asked.len() {
+            let (shard, answer) = &mut asked[at];
+            if let Poll::Ready(answer) = Pin::new(answer).poll(context) {
+                let answered = (*shard, answer.unwrap_or(Err(Refused::Halted.into())));
+                asked.remove(at);
+                return Poll::Ready(answered);
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 fn unless_gone<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
