@@ -11,13 +11,15 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::task::Poll;
 use std::time::Duration;
 
-use common::{alone, members, open_all};
+use common::heard::Heard;
+use common::{alone, members, open_all, quick};
 use libring::Position::{Id, Ms, Seq};
 use libring::TopicError::{self, Acked, Disabled, Fenced, NameTaken, NoClaim, NoProc, NoTopic};
 use libring::{
-    Bytes, Claim, Data, Error, Failure, HandlerError, Log, Logs, Node, Offset, OnMaxReclaims,
-    Options, Proc, ProcOptions, ProcessorOptions, Prune, Refused,
+    Bytes, Claim, Data, Error, Event, Events, Failure, HandlerError, Log, Logs, Node, Offset,
+    OnMaxReclaims, Options, Proc, ProcCounts, ProcOptions, ProcessorOptions, Prune, Refused,
 };
+use tokio::task::JoinSet;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const NOW: Duration = Duration::ZERO;
@@ -212,6 +214,23 @@ async fn a_claim_whose_future_is_dropped_is_given_back() {
 }
 
 #[tokio::test]
+async fn a_list_for_monitoring_has_all_pages_and_names_the_shards_that_are_down() {
+    let mut nodes = open_all(&members(2, None)).await;
+    let (topic, mut created) = (nodes[0].topic("{p}t").with_deadline(MINUTE), JoinSet::new());
+    for number in 0..257 {
+        let proc = topic.proc(&format!("{{p}}{number}"), patient());
+        created.spawn(async move { proc.create().await.unwrap() });
+    }
+    created.join_all().await;
+    let (procs, late) = nodes[0].procs_within(MINUTE).await.unwrap();
+    assert_eq!((procs.len(), late.len()), (257, 0));
+
+    nodes.remove(1).close().await.unwrap();
+    let (procs, late) = nodes[0].procs_within(Duration::from_millis(50)).await.unwrap();
+    assert_eq!((procs.len(), late.len()), (0, 4));
+}
+
+#[tokio::test]
 async fn available_procs_take_turns() {
     let node = one(4).await;
     let procs = ["none", "a", "off", "b"].map(|name| node.topic(name).proc(name, patient()));
@@ -358,4 +377,104 @@ async fn a_stuck_processor_delays_no_other_and_concurrency_is_a_limit() {
     assert_eq!(counts[1].load(SeqCst), 1);
     let waited = node.wait_for_procs(&["stuck"], Duration::from_millis(50)).await;
     assert_eq!(waited, Err(Failure::Deadline.into()));
+}
+
+/// A node whose topic `jobs` has two records.
+async fn with_jobs() -> (Node, Heard) {
+    let heard = Heard::default();
+    let options =
+        Options { data: Data::Memory, deadline: MINUTE, logger: Some(heard.dispatch()), ..quick() };
+    let node = Node::open(options).await.unwrap();
+    node.topic("jobs").commit_all(["a", "b"]).await.unwrap();
+    (node, heard)
+}
+
+async fn next_disabled(events: &mut Events) -> String {
+    loop {
+        let event = tokio::time::timeout(MINUTE, events.next()).await.unwrap();
+        if let Event::ProcDisabled { name, .. } = event.unwrap() {
+            return name;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_proc_is_reported_to_each_kind_of_consumer() {
+    let (node, heard) = with_jobs().await;
+    let mut events = node.events();
+    let mut options = ProcessorOptions::new(&["jobs"], &[]);
+    options.proc.max_reclaims = 1;
+    // The first processor disables the proc, and the second starts on it.
+    for _ in 0..2 {
+        let fail = |_| async { Err(HandlerError::from(std::fmt::Error)) };
+        let processor = node.processor("work", options.clone(), fail).await.unwrap();
+        assert_eq!(next_disabled(&mut events).await, "work");
+        processor.stop().await;
+    }
+    heard.wait(
+        "proc \"work\" of topic \"jobs\" is disabled and delivers no records: fix the cause, then \
+         run `ring topic resume work`",
+    );
+    node.wait_for_procs(&["work", "typo"], MINUTE).await.unwrap();
+    let warnings = heard.lines("the wait for procs ");
+    assert!(warnings[0].contains("a lag of 2: proc \"work\""), "{warnings:?}");
+    assert!(warnings[1].contains("skips \"typo\"") && warnings.len() == 2, "{warnings:?}");
+
+    let subscription = node.topic("jobs").subscribe(Offset::Live, 1).await.unwrap();
+    subscription.proc().disable().await.unwrap();
+    tokio::select! {
+        claim = subscription.next() => panic!("{claim:?}"),
+        name = next_disabled(&mut events) => assert_eq!(name, subscription.proc().name()),
+    }
+    let counts = node.metrics().await.unwrap().procs;
+    assert_eq!(counts, ProcCounts { procs: 2, disabled: 2, lag: 2, lag_max: 2 });
+    node.wait_for_procs(&[], MINUTE).await.unwrap();
+    assert_eq!(heard.lines("the wait for procs ").len(), 3, "the subscription has no lag");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn processors_and_claims_keep_the_options_that_they_do_not_give() {
+    let (node, heard) = with_jobs().await;
+    let (topic, default) = (node.topic("idle"), ProcOptions::default);
+    let on_max_reclaims = OnMaxReclaims::DeadLetter("dead".into());
+    let mut expected = ProcOptions { on_max_reclaims, reclaim_timeout: None, ..default() };
+    let proc = topic.proc("work", expected.clone());
+    proc.create().await.unwrap();
+
+    let mut options = ProcessorOptions::new(&["idle"], &[]);
+    options.proc = ProcOptions { max_reclaims: 3, offset: Offset::Live, ..default() };
+    let processor = node.processor("work", options, |_| async { Ok(Vec::new()) }).await.unwrap();
+    processor.stop().await;
+    expected.max_reclaims = 3;
+    assert_eq!(proc.inspect().await.unwrap().rules, expected.clone().into());
+    assert_eq!(heard.lines("proc \"work\" exists and keeps its position").len(), 1);
+
+    let offset = Offset::After(Seq(7));
+    let timed = ProcOptions { reclaim_timeout: Some(MINUTE), offset, ..default() };
+    let procs = [topic.proc("other", default()), topic.proc("work", timed)];
+    assert!(node.available(&procs, 1, Duration::ZERO).await.unwrap().is_none());
+    expected.reclaim_timeout = Some(MINUTE);
+    assert_eq!(proc.inspect().await.unwrap().rules, expected.into());
+    heard.wait("proc \"work\" exists and keeps its position, so the offset :7 is ignored");
+
+    topic.proc("work", default()).create().await.unwrap();
+    assert_eq!(proc.inspect().await.unwrap().rules, default().into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_ack_is_no_failure_of_the_handler() {
+    let (node, heard) = with_jobs().await;
+    let mut options = ProcessorOptions::new(&["jobs"], &[]);
+    options.proc.reclaim_timeout = None;
+    let lose_first_claim = |claim: Claim| async move {
+        if claim.reclaims == 0 {
+            claim.reclaim().await.unwrap();
+        }
+        Ok(Vec::new())
+    };
+    let processor = node.processor("work", options, lose_first_claim).await.unwrap();
+    node.wait_for_procs(&["work"], MINUTE).await.unwrap();
+    processor.stop().await;
+    assert_eq!(heard.lines("a handler succeeded, but its ack did not").len(), 2);
+    assert_eq!([heard.lines("a processor failed"), heard.lines("the wait")], [[""; 0]; 2]);
 }

@@ -1,6 +1,6 @@
 //! What concerns all topics, or all procs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
@@ -20,6 +20,7 @@ use crate::calls::Answer;
 use crate::coop::on_any_executor;
 use crate::error::Error;
 use crate::node::Node;
+use crate::proc_warnings::explain_disabled;
 
 impl Node {
     /// All topics, by name. The list is not of one moment.
@@ -90,7 +91,8 @@ impl Node {
 
     /// Waits for a moment at which each of these procs has acked the last log of its topic, so also
     /// the logs that they give to each other. Without names it waits for all procs. One that is
-    /// disabled or does not exist counts as done. It waits through an outage.
+    /// disabled or does not exist counts as done, with a warning if a named proc is missing or a
+    /// disabled one has records left. It waits through an outage.
     ///
     /// # Errors
     /// [`Failure::Deadline`] after `within`; see [`Topic`].
@@ -111,22 +113,43 @@ impl Node {
         let mut before = None;
         // Two rounds that find all done, and at the same places, have such a moment between them.
         loop {
-            let mut places = Vec::new();
+            let mut found = Vec::new();
             for proc in &mut procs {
-                places.push(loop {
+                found.push(loop {
                     proc.topic.deadline = self.time_until(end);
                     let info = unless_gone(proc.inspect().await)?;
                     if info.as_ref().is_none_or(ProcInfo::is_done) {
-                        break info.map(|info| (info.next, info.is_disabled));
+                        break info;
                     }
                     proc.topic.deadline = self.time_until(end);
                     unless_gone(proc.topic.ask(proc.question(true)).await)?;
                 });
             }
+            let place = |info: &Option<ProcInfo>| info.as_ref().map(|it| (it.next, it.is_disabled));
+            let places: Vec<_> = found.iter().map(place).collect();
             if procs.len() < 2 || before.as_ref() == Some(&places) {
+                self.warn_of_unfinished(names, found.iter().flatten());
                 return Ok(());
             }
             before = Some(places);
+        }
+    }
+
+    fn warn_of_unfinished<'a>(&self, names: &[&str], found: impl Iterator<Item = &'a ProcInfo>) {
+        let mut missing: BTreeSet<&str> = names.iter().copied().collect();
+        for ProcInfo { topic, name, lag, .. } in found {
+            let (topic, name) = (show_name(topic), show_name(name));
+            missing.remove(&*name);
+            if *lag > 0 {
+                let why = explain_disabled(&topic, &name);
+                self.warn_of_proc(&format!("the wait for procs ends with a lag of {lag}: {why}"));
+            }
+        }
+        for name in missing {
+            self.warn_of_proc(&format!(
+                "the wait for procs skips {name:?}: there is no such proc. Check the name with \
+                 `ring topic procs`; a processor with several sources has procs named NAME__TOPIC"
+            ));
         }
     }
 

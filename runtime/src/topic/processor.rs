@@ -231,6 +231,15 @@ impl Work {
         };
         match result {
             Ok(_) | Err(Error::Topic(TopicError::NoProc)) => Ok(()),
+            Err(error) if !is_fault_of_output(&error) => {
+                self.node.give_back(&claim.token);
+                tracing::warn!(
+                    claim = %claim.token,
+                    %error,
+                    "a handler succeeded, but its ack did not: the records may be delivered again"
+                );
+                Ok(())
+            }
             Err(error) => Err(error.to_string()),
         }
     }
@@ -256,6 +265,18 @@ fn may_pass(error: &Error) -> bool {
         Error::Refused(Refused::Full { .. })
             | Error::Failed(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked)
     )
+}
+
+/// Whether an ack failed because of what the handler returned, and not because of an outage, the
+/// end of the claim or the end of the node.
+fn is_fault_of_output(error: &Error) -> bool {
+    let has_ended = matches!(
+        error,
+        Error::Topic(TopicError::Fenced)
+            | Error::Failed(Failure::Closed { .. })
+            | Error::Refused(Refused::Halted)
+    );
+    !has_ended && !may_pass(error)
 }
 
 /// The pause after a first failure. It doubles with each, up to 2.56 s.
