@@ -64,6 +64,58 @@ fn logs_are_committed_read_followed_claimed_and_removed() {
 }
 
 #[test]
+fn flags_change_a_proc_and_leave_its_other_options() {
+    let mut members = Members::new(1, 2);
+    members.start_all();
+    let run = |words: &str| topic(&members, words);
+    let rules = || {
+        let proc = &parsed(&run("procs --json"))["procs"][0];
+        json!([proc["reclaim_timeout_ms"], proc["max_reclaims"], proc["on_max_reclaims"]])
+    };
+    run("configure t p --max-reclaims 3 --dead-letter d --reclaim-timeout never").ok();
+    run("claim t p").refused(1, &["all logs are acked"]);
+    assert_eq!(rules(), json!([null, 3, "dead_letter"]));
+    run("claim t p --reclaim-timeout 10s").refused(1, &["all logs are acked"]);
+    assert_eq!(rules(), json!([10_000, 3, "dead_letter"]));
+    let moved = run("configure t p --on-max-reclaims disable --offset :5");
+    assert!(moved.stderr.contains("the offset :5 is ignored"), "{moved:?}");
+    assert_eq!(rules(), json!([10_000, 3, "disable"]));
+
+    run("configure t p --dead-letter t").refused(5, &["dead-letter topic"]);
+    run("configure t p --reclaim-timeout 5ms").refused(5, &["100 ms"]);
+    run("configure u p").refused(5, &["another topic"]);
+    run("configure t p --dead-letter d --on-max-reclaims continue").refused(2, &["--dead-letter"]);
+}
+
+#[test]
+fn the_status_names_disabled_procs() {
+    let mut members = Members::new(1, 2);
+    members.start_all();
+    let run = |words: &str| topic(&members, words);
+    // The time is for the query of procs on a loaded machine. Nothing waits for it.
+    let status = |json: &[&str]| members.run(&[&["status", "--timeout", "60s"], json].concat());
+    for proc in 0..9 {
+        run(&format!("configure idle p{proc}")).ok();
+        run(&format!("disable p{proc}")).ok();
+    }
+    run("configure other active").ok();
+    run("commit jobs a b").ok();
+    let claim = run("claim jobs worker --max-reclaims 1 --reclaim-timeout never");
+    run(&format!("reclaim {}", claim.ok().lines().next().expect("the token comes first"))).ok();
+
+    let text = status(&[]);
+    let is_about_procs = |line: &&str| line.starts_with('!') && line.contains("disabled");
+    let lines: Vec<&str> = text.ok().lines().filter(is_about_procs).collect();
+    assert!(lines[0].ends_with("`ring topic resume worker` (2 records not acked)"), "{text:?}");
+    assert_eq!(lines[8..], ["! 2 more disabled procs: `ring topic procs` lists all"]);
+    let report = parsed(&status(&["--json"]));
+    assert_eq!((&report["healthy"], &report["state"]), (&json!(true), &json!("at risk")));
+    assert_eq!(report["procs"]["disabled"].as_array().map(Vec::len), Some(10));
+    assert_eq!(report["procs"]["unanswered_shards"], json!([]));
+    run("resume ~0").refused(1, &["no such proc"]);
+}
+
+#[test]
 fn a_hyphen_reads_stdin_or_gets_a_warning() {
     let mut members = Members::new(1, 4);
     members.start_all();
@@ -98,34 +150,6 @@ fn a_token_is_printed_with_escapes_and_read_back() {
         assert!(!said.contains(['\u{1b}', '\u{202e}']), "{said:?}");
     }
     run(&format!("ack {token}")).ok();
-}
-
-#[test]
-fn the_status_names_disabled_procs() {
-    let mut members = Members::new(1, 2);
-    members.start_all();
-    let run = |words: &str| topic(&members, words);
-    // The time is for the query of procs on a loaded machine. Nothing waits for it.
-    let status = |json: &[&str]| members.run(&[&["status", "--timeout", "60s"], json].concat());
-    for proc in 0..9 {
-        run(&format!("configure idle p{proc}")).ok();
-        run(&format!("disable p{proc}")).ok();
-    }
-    run("configure other active").ok();
-    run("commit jobs a b").ok();
-    let claim = run("claim jobs worker --max-reclaims 1 --reclaim-timeout never");
-    run(&format!("reclaim {}", claim.ok().lines().next().expect("the token comes first"))).ok();
-
-    let text = status(&[]);
-    let is_about_procs = |line: &&str| line.starts_with('!') && line.contains("disabled");
-    let lines: Vec<&str> = text.ok().lines().filter(is_about_procs).collect();
-    assert!(lines[0].ends_with("`ring topic resume worker` (2 records not acked)"), "{text:?}");
-    assert_eq!(lines[8..], ["! 2 more disabled procs: `ring topic procs` lists all"]);
-    let report = parsed(&status(&["--json"]));
-    assert_eq!((&report["healthy"], &report["state"]), (&json!(true), &json!("at risk")));
-    assert_eq!(report["procs"]["disabled"].as_array().map(Vec::len), Some(10));
-    assert_eq!(report["procs"]["unanswered_shards"], json!([]));
-    run("resume ~0").refused(1, &["no such proc"]);
 }
 
 /// Kill -9 of one of three stages and of one member, `RING_CYCLES` times (3 without it).
