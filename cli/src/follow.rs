@@ -260,7 +260,9 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
             ms / 1000
         )),
         Event::ProcDisabled { topic, name } => Some(libring::explain_disabled(topic, name)),
-        Event::OffsetIgnored { name, offset } => Some(libring::explain_ignored_offset(name, *offset)),
+        Event::OffsetIgnored { name, offset } => {
+            Some(libring::explain_ignored_offset(name, *offset))
+        }
         Event::PeerRefused { member, address, reason, by_us } => {
             let other = other(member, address);
             let (from, to) =

@@ -7,8 +7,8 @@ use libring::{
     Error, GivenOptions, Offset, OnMaxReclaims, ProcOptions, ProcRules, Topic, TopicError,
 };
 
-use crate::args::parse_duration;
 use crate::out;
+use crate::time::parse_duration;
 
 /// A proc that exists keeps each option that is not given.
 #[derive(Debug, Args)]

@@ -10,7 +10,7 @@ use super::options::ProcFlags;
 use super::{failed, json_of_log, show_log};
 use crate::out;
 use crate::stop::{Code, Stop};
-use crate::time::{parse_duration, parse_wait};
+use crate::time::parse_wait;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
