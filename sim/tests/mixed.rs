@@ -7,7 +7,8 @@ use sim::swarm::{Options, Suite, run_many};
 #[test]
 fn every_seed_passes() {
     let mut table = Table::default();
-    run_many(0..8, 2, &Options { suite: Suite::Mixed, ..Options::default() }, |report| {
+    // Members join and leave in most of these plans.
+    run_many(32..40, 2, &Options { suite: Suite::Mixed, ..Options::default() }, |report| {
         assert!(report.passed() && report.unjudged.is_empty(), "{report}");
         table.add(&report.reached);
         true
