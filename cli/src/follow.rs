@@ -202,6 +202,8 @@ fn classify(event: &Event) -> (Level, &'static str) {
         Event::LeaseLost { .. } => (Level::WARN, "lease_lost"),
         Event::LeaseRenewed { .. } => (Level::INFO, "lease_renewed"),
         Event::TopicAhead { .. } => (Level::WARN, "topic_ahead"),
+        Event::ProcDisabled { .. } => (Level::WARN, "proc_disabled"),
+        Event::OffsetIgnored { .. } => (Level::WARN, "offset_ignored"),
         Event::PromiseLost { .. } => (Level::ERROR, "promise_lost"),
     }
 }
