@@ -280,22 +280,25 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
         }
         Event::DirectoryChanged { table } => Some(format!("{who}: {}", directory(table, names))),
         // Named by what it said: this may be the first that is heard of it.
-        Event::Member { peer, change } => Some(format!(
-            "{who}: {} {}",
-            peer.name,
-            match change {
-                MemberChange::Joined => "is alive",
-                MemberChange::Suspect => "does not answer somebody: it may be dead",
-                MemberChange::Recovered => "answers again",
-                MemberChange::Failed => "is dead: it did not answer in time",
-                // A member that shuts down says goodbye too, and stays registered.
-                MemberChange::Left if names.0.contains_key(&peer.id) => "has shut down",
-                MemberChange::Left => "has left",
-                MemberChange::Updated => "was started again, or says something else of itself",
-            }
-        )),
+        Event::Member { peer, change } => {
+            let is_registered = names.0.contains_key(&peer.id);
+            Some(format!("{who}: {} {}", peer.name, describe_change(change, is_registered)))
+        }
         Event::ChangeRefused { reason } => Some(format!("{who} is refused: {reason}")),
         Event::Left => Some(format!("{who} has left: it holds nothing any more")),
+    }
+}
+
+fn describe_change(change: &MemberChange, is_registered: bool) -> &'static str {
+    match change {
+        MemberChange::Joined => "is alive",
+        MemberChange::Suspect => "does not answer somebody: it may be dead",
+        MemberChange::Recovered => "answers again",
+        MemberChange::Failed => "is dead: it did not answer in time",
+        // A member that shuts down says goodbye too, and stays registered.
+        MemberChange::Left if is_registered => "has shut down",
+        MemberChange::Left => "has left",
+        MemberChange::Updated => "was started again, or says something else of itself",
     }
 }
 

@@ -1,5 +1,4 @@
 //! Nodes with a logger of their own: each is heard there, and nowhere else.
-#![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
 

@@ -280,9 +280,12 @@ mod tests {
     }
 
     fn wait_for(flusher: &Flusher, runs: impl Fn(usize) -> bool) {
-        let lacks = |state: &mut State| !runs(state.levels.tables.unmerged);
-        let (mut state, long) = (flusher.state.lock(), Duration::from_secs(60));
-        assert!(!flusher.changed.wait_while_for(&mut state, lacks, long).timed_out());
+        let deadline = std::time::Instant::now() + Duration::from_secs(60);
+        let mut state = flusher.state.lock();
+        while !runs(state.levels.tables.unmerged) {
+            assert!(std::time::Instant::now() < deadline, "the runs are not merged");
+            state = flusher.changed.wait(state, Some(deadline));
+        }
     }
 
     #[test]
