@@ -3,6 +3,7 @@
 //! - A holder repeats its acquire while it holds, through any node and with any deadline.
 //! - It cancels acquires, before or after their answer.
 //! - It uses its name again after a release or a failure, and presents tokens that are long over.
+//! - It uses one name as a lock, as an election and as semaphores of two sizes.
 //! - It takes leases that outlast the run, and does not clean up after a call that "did not
 //!   happen". Whatever such a call leaves behind stays visible to the oracle.
 
@@ -67,6 +68,9 @@ impl Repeater {
     pub(crate) async fn work(mut self, until: Nanos) {
         let mut seeker = self.new_seeker();
         while self.sim.now() < until {
+            if seeker.name == DISPUTED {
+                self.redefine().await;
+            }
             let is_settled = match self.acquire(&seeker).await {
                 Acquired::Held(token) => self.hold(&seeker, token, until).await,
                 Acquired::Failed => true,
@@ -155,6 +159,16 @@ impl Repeater {
         Some(if is_taken { Acquired::Failed } else { Acquired::Unknown })
     }
 
+    /// Creates or destroys the disputed name as a semaphore, whatever it is now.
+    async fn redefine(&mut self) {
+        let action = match self.rng.below(4) {
+            0 => SemaphoreAction::Create { permits: 1 },
+            1 => SemaphoreAction::Create { permits: 2 },
+            _ => SemaphoreAction::Destroy,
+        };
+        self.ask(DISPUTED, action).await;
+    }
+
     async fn renew(&mut self, seeker: &Seeker, token: Token) {
         let (holder, lease) = (seeker.holder.clone(), self.a_lease());
         self.ask(&seeker.name, SemaphoreAction::Renew { holder, token, lease }).await;
@@ -214,6 +228,12 @@ impl Repeater {
         self.count += 1;
         let name = self.names[len_usize(self.rng.below(len_u64(self.names.len())))].clone();
         let holder = Bytes::from(format!("{}.{}", self.mark, self.count));
+        if self.rng.chance(1, 6) {
+            let permit = |permits| Want::Permit { create: Some(permits) };
+            let wants = [Want::Exclusive, Want::Lead, permit(1), permit(2)];
+            let want = wants[len_usize(self.rng.below(len_u64(wants.len())))];
+            return Seeker { name: String::from(DISPUTED), holder, want };
+        }
         Seeker { want: a_want(&name, &mut self.rng), name, holder }
     }
 
@@ -250,6 +270,8 @@ impl Repeater {
     }
 }
 
+/// Callers disagree about the kind of this name. It never has more than two holders.
+const DISPUTED: &str = "s2.disputed";
 /// The timeout of a renewal or a release.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A lease that is not released blocks its name for the rest of the run.
