@@ -36,6 +36,7 @@ fn every_seed_passes() {
 }
 
 /// In 824 a commit that waited for a lock took a busy leader's room from the steps behind it.
+/// In 10 a claim found nothing in a proc that was created anew and had records.
 #[test]
 fn plans_that_failed_once_pass() {
     common::plans::every_plan_passes("topics");

@@ -110,6 +110,8 @@ struct Claiming {
     busy: BTreeSet<usize>,
     /// The procs that were not yet found to have nothing.
     unseen: BTreeSet<usize>,
+    /// The offers that were gone when the call tried to take them.
+    missed: BTreeMap<usize, ClaimId>,
     /// What the caller gets if the claim that is under way succeeds.
     taking: Option<Box<Claimed>>,
     /// How long that claim may keep the call from its other procs.
@@ -151,6 +153,7 @@ impl Consumer {
             look_at: now,
             busy: BTreeSet::new(),
             unseen: places.collect(),
+            missed: BTreeMap::new(),
             taking: None,
             patience: if wish.procs.len() > 1 { CLAIM_PATIENCE } else { STEP_TIME },
             due: None,
@@ -400,6 +403,10 @@ impl Consumer {
             return self.look_again(now, place);
         };
         let Offer { id, mut logs, reclaims, timeout, dead_letter } = offer;
+        // Unless the proc was created anew, another caller has had the missed claim.
+        if call.missed.remove(&place.1).is_some_and(|missed| missed.proc == id.proc) {
+            call.unseen.remove(&place.1);
+        }
         let proc = key(&call.wish.procs[place.1]);
         // The holder relies on its own timeout, even if another node has stored a different one.
         let given = call.given.get(&proc).and_then(|given| given.options.reclaim_timeout);
@@ -456,7 +463,7 @@ impl Consumer {
             call.patience = STEP_TIME.min(call.patience * 2);
         }
         if is_fresh && refusal_in(&result) == Some(TopicError::Fenced) {
-            call.unseen.remove(&place.1); // Another caller has had the claim since the look.
+            call.missed.extend(claimed.map(|claimed| (place.1, claimed.token.id)));
         }
         self.look_again(now, place);
     }
