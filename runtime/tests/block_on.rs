@@ -1,5 +1,4 @@
 //! Calls work under `block_on` inside a tokio task, as in `Drop` or a synchronous trait.
-#![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
 
