@@ -41,7 +41,7 @@ impl Transactors {
         }
         let mut all = Self { crowd: crowd.clone(), notes, tasks: Vec::new() };
         all.work(cluster, end);
-        if plan.workload.is_mixed {
+        if plan.workload.is_mixed && plan.workload.transactors > 0 {
             all.contend(cluster, end);
         }
         all
