@@ -98,14 +98,15 @@ async def on_topic(call: str, topic: Topic, args: Args) -> Pairs | None:
         case "subscribe":
             async with topic.subscribe(offset=offset, count=args.id("count")) as subscription:
                 return claimed(await anext(subscription))
-    proc = topic.proc(
-        args.text("name"),
-        offset=offset,
-        max_reclaims=args.number("max_reclaims") or 10,
-        reclaim_timeout=args.seconds("timeout_ms") or 10,
-        on_max_reclaims="continue" if args.has("continue") else None,
-        dead_letter=args.text("dead_letter") or None,
-    )
+    options: dict[str, Any] = {
+        "max_reclaims": args.number("max_reclaims"),
+        "reclaim_timeout": args.seconds("timeout_ms"),
+        "on_max_reclaims": "continue" if args.has("continue") else None,
+        "dead_letter": args.text("dead_letter"),
+    }
+    # A claim applies the options that it is given.
+    given = {name: value for name, value in options.items() if value}
+    proc = topic.proc(args.text("name"), offset=offset, **given)
     return await on_proc(call, proc, args)
 
 

@@ -211,6 +211,8 @@ async def test_a_lease_that_is_dropped_is_given_back() -> None:
 async def test_a_holder_that_names_itself() -> None:
     async with member_and_client() as (member, client):
         jobs, same = member.semaphore("jobs", 1, lease=5), client.semaphore("jobs", 1, lease=5)
+        with pytest.raises(ValueError, match="holder: the name is empty"):
+            await jobs.acquire_as("")
         token, left = await jobs.acquire_as("me")
         assert 4 < left < 5
         assert (await same.acquire_as(b"me")).token == token

@@ -193,7 +193,10 @@ class Semaphore(Claim):
         A holder that asks again gets what it has, also from another process. So two tasks must not
         share a name.
         """
-        return await self._hold(self._new_acquire(to_view(holder, "holder"), lib.RING_BY_HAND))
+        name = to_view(holder, "holder")
+        if not len(name):  # the library would generate another name for each call
+            raise ValueError("holder: the name is empty; use acquire() for a holder without a name")
+        return await self._hold(self._new_acquire(name, lib.RING_BY_HAND))
 
     async def renew(self, holder: Data, token: int) -> Holding:
         """Makes a lease last from now on; never shortens it. `NotHeld`: it is over."""
