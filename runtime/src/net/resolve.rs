@@ -1,4 +1,5 @@
-//! Repeated lookups of host names whose addresses core needs: those in `join`, and the member's own.
+//! Repeated lookups of host names whose addresses core needs: those in `join`, and the member's
+//! own.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
