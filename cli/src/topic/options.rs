@@ -13,8 +13,8 @@ use crate::time::parse_duration;
 /// A proc that exists keeps each option that is not given.
 #[derive(Debug, Args)]
 pub(super) struct ProcFlags {
-    /// Where a new proc begins: > at the first record, $> at the next, or after MS-SEQ, MS or :SEQ
-    /// [default: >]
+    /// Where a new proc begins: > at the first record (the default), $> at the next, or after
+    /// MS-SEQ, MS or :SEQ
     #[arg(long)]
     offset: Option<Offset>,
     /// When a claim fails by itself, or "never" [new proc: 10s]
