@@ -7,7 +7,7 @@ const addon = require('./addon.js');
 const check = require('./check.js');
 const { describe, isNamed, nameOf } = require('./describe.js');
 const { RingError, cancelled } = require('./error.js');
-const { addReader, drain, removeReader } = require('./dispatch.js');
+const { addReader, drain, removeReader, TURN } = require('./dispatch.js');
 const { attach, rejectAwaited, sample } = require('./origin.js');
 const { Record, numbers, ASKED } = require('./record.js');
 
@@ -195,6 +195,8 @@ class Calls {
    */
   consumers = new Set();
   #goesOn = false;
+  /** Records read since the event loop was last given a turn. */
+  #records = 0;
   isClosing = false;
   /** Told of the node's own events. @type {(record: Record) => void} */
   onEvent = () => {};
@@ -227,16 +229,21 @@ class Calls {
   }
 
   #drain() {
-    if (this.#goesOn || !drain(this.queue, this.#onRecord)) return;
+    if (this.#goesOn) return;
+    // Node.js delivers up to 1,000 wakes in one turn of the event loop, so records are counted
+    // across wakes.
+    if (this.#records < TURN && !drain(this.queue, this.#onRecord)) return;
     // Others have their turn before the rest is told.
     this.#goesOn = true;
     setImmediate(() => {
       this.#goesOn = false;
+      this.#records = 0;
       this.#drain();
     });
   }
 
   #onRecord = (/** @type {Record} */ record) => {
+    this.#records++;
     const kind = record.kind;
     if (kind === RING_EV_DONE) {
       const tag = record.tag;

@@ -98,3 +98,4 @@ exports.drain = drain;
 exports.removeReader = removeReader;
 exports.safely = safely;
 exports.EVENTS = EVENTS;
+exports.TURN = TURN;
