@@ -197,6 +197,7 @@ const PING_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// Bounds of everything that grows. Bytes where bytes are held.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Limits {
     /// Longest key.
     pub key_bytes: usize,
@@ -248,6 +249,9 @@ pub struct Limits {
     pub cursors: usize,
     /// Most reads waiting on this member, and as many that wait for changes.
     pub reads: usize,
+    /// Most bytes of responses to reads that wait to be sent on one connection. Further reads of
+    /// that peer wait before they reach the store. One response of any size always fits.
+    pub response_bytes: usize,
     /// Most connections that have not yet shaken hands, and most members that are connected and not registered.
     pub strangers: usize,
     /// Most clients connected to this member.
@@ -318,6 +322,7 @@ impl Default for Limits {
             transfer_bytes: 16 << 20,
             cursors: 1024,
             reads: 65_536,
+            response_bytes: 8 << 20,
             strangers: 128,
             clients: 1024,
             moves: 8,

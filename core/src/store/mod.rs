@@ -41,6 +41,39 @@ pub trait View {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError>;
+
+    /// As [`View::scan`], but stops after it has skipped `tombstones_max` tombstones, at least one.
+    /// It then returns the key of the last one, which is in the range: the scan is complete up to
+    /// and including that key. Returns `None` if the range or `visit` ended the scan.
+    ///
+    /// # Errors
+    /// As `scan`.
+    fn scan_step(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let _ = tombstones_max; // A store without tombstones skips nothing.
+        self.scan(from, to, reverse, visit).map(|()| None)
+    }
+
+    /// As [`View::scan_step`] in ascending order, with the length of each value in place of the
+    /// value. A store that keeps large values apart does not read them.
+    ///
+    /// # Errors
+    /// As `scan`.
+    fn scan_lengths(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.scan_step(from, to, false, tombstones_max, &mut |key, value| visit(key, value.len()))
+    }
 }
 
 /// An ordered map of byte strings. Keys are not empty.
@@ -95,6 +128,12 @@ pub trait Store: View {
 
     /// The present state, kept apart from later writes.
     fn snapshot(&self) -> Self::Snapshot;
+
+    /// A snapshot that is read only within `from..to`, so it need not pin anything else.
+    fn snapshot_range(&self, from: &[u8], to: &[u8]) -> Self::Snapshot {
+        let _ = (from, to);
+        self.snapshot()
+    }
 }
 
 /// Counts the syncs that a store has begun. Numbers never fall.
