@@ -15,9 +15,11 @@
 //! |---|---|
 //! | `mod.rs` | the calls, their deadlines and limits |
 //! | `route.rs` | the way to each group's leader: its session and what is numbered in it |
+//! | `burst.rs` | how many bytes of writes are sent at once |
 //! | `ask.rs` | questions: reads, pages of scans, a member's status |
 
 mod ask;
+mod burst;
 mod route;
 
 use alloc::collections::{BTreeMap, BTreeSet};

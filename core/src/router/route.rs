@@ -24,7 +24,7 @@ use crate::wire::message::Message;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Lane {
     group: GroupId,
-    never_waits: bool,
+    pub(super) never_waits: bool,
 }
 
 impl Lane {
@@ -93,6 +93,7 @@ impl Router {
         send: &mut Vec<(MemberId, Message)>,
     ) {
         let (group, window_max) = (lane.group, self.window_max);
+        let mut room = self.room_for(lane);
         let route = self.routes.get_mut(&lane).expect("an active route exists");
         if route.is_idle() || now < route.pause_until {
             return;
@@ -116,8 +117,10 @@ impl Router {
                     return;
                 }
                 while route.window.len() < window_max
+                    && room > 0
                     && let Some((request, command)) = route.queue.pop_front()
                 {
+                    room = room.saturating_sub(command.len());
                     let seq = route.next_seq;
                     route.next_seq = seq.next();
                     let write =
@@ -125,6 +128,10 @@ impl Router {
                     route.window.insert(seq, write);
                     let call = self.calls.get_mut(&request).expect("a queued call is under way");
                     call.at = At::Window(lane, seq);
+                }
+                if route.window.is_empty() {
+                    // There is no room, and no answer will drive this route again.
+                    route.pause_until = now + PAUSE;
                 }
                 let idle = !route.awaits();
                 let parts = route.take_unsent();

@@ -1,0 +1,95 @@
+//! Paces the writes of a node whose `limits.calls_bytes` is above the default.
+//!
+//! A connection queues 64 MiB at most, and is closed when it overflows. Up to the default,
+//! `calls_bytes` itself bounds what is sent at once. Above it, further writes wait in the queue of
+//! their route until earlier ones are answered.
+
+use super::Router;
+use super::route::Lane;
+
+impl Router {
+    /// Bytes of commands that a route may add to its window now. The last command may exceed them.
+    pub(super) fn room_for(&self, lane: Lane) -> usize {
+        if self.calls_bytes_max <= UNPACED_BYTES || self.calls_bytes <= SHARED_BYTES {
+            return usize::MAX;
+        }
+        let writes = self.routes.values().flat_map(|route| route.window.values());
+        let in_flight: usize = writes.map(|write| write.command.len()).sum();
+        // Busy routes leave half of the room to those with nothing in flight.
+        let is_busy = self.routes.get(&lane).is_some_and(|route| !route.window.is_empty());
+        let most = if is_busy { SHARED_BYTES } else { 2 * SHARED_BYTES };
+        let room = most.saturating_sub(in_flight);
+        // Lease renewals must not wait for large writes.
+        if lane.never_waits { room.max(STEP_BYTES) } else { room }
+    }
+}
+
+const UNPACED_BYTES: usize = 64 << 20;
+const SHARED_BYTES: usize = 16 << 20;
+const STEP_BYTES: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+    use alloc::vec::Vec;
+    use core::time::Duration;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::config::{Limits, Timers};
+    use crate::ids::{GroupId, MemberId, RequestId, Revision, SessionId};
+    use crate::rng::Rng;
+    use crate::router::{PAUSE, Reach};
+    use crate::shard::command::{Command, ItemOutcome, Outcome};
+    use crate::time::Instant;
+    use crate::wire::message::Message;
+
+    struct OneMember;
+
+    impl Reach for OneMember {
+        fn is_connected(&self, _: MemberId) -> bool {
+            true
+        }
+
+        fn replicas(&self, _: GroupId) -> Vec<MemberId> {
+            vec![MemberId(1)]
+        }
+
+        fn local_replica(&self, _: GroupId) -> Option<MemberId> {
+            None
+        }
+    }
+
+    #[test]
+    fn a_burst_above_the_default_is_sent_in_parts_and_completely() {
+        let limits = Limits { calls_bytes: 1 << 30, ..Limits::default() };
+        let mut router = Router::new(Timers::default(), &limits, Rng::new(1));
+        let (mut now, mut replies) = (Instant(1), Vec::new());
+        let (partition, key, value) = (Bytes::new(), Bytes::new(), vec![0; 4 << 20].into());
+        let put = Command::Put { partition, key, value };
+        for n in 1..=24 {
+            let deadline = now + Duration::from_secs(60);
+            router.write(now, RequestId(n.into()), deadline, GroupId(1 + n % 12), &put);
+        }
+        for _ in 0..20 {
+            let (mut sent, mut bytes) = (Vec::new(), 0);
+            router.drive(now, &OneMember, &mut sent, &mut replies);
+            router.check();
+            assert!(router.deadline().is_none_or(|due| due > now), "a waiting route spins");
+            for (to, message) in sent {
+                if let Message::Open { group, nonce } = message {
+                    router.on_opened(now, to, group, nonce, SessionId(1));
+                } else if let Message::Propose { group, session, commands, .. } = message {
+                    bytes += commands.iter().map(|(_, command)| command.len()).sum::<usize>();
+                    let done = || ItemOutcome::Done(Outcome::Written { revision: Revision(1) });
+                    let outcomes = commands.iter().map(|(seq, _)| (*seq, done())).collect();
+                    router.on_proposed(now, group, session, outcomes, &mut replies);
+                }
+            }
+            assert!(bytes <= 2 * SHARED_BYTES + (5 << 20), "{bytes} bytes at once");
+            now = now + PAUSE;
+        }
+        assert_eq!((replies.len(), router.len()), (24, 0));
+    }
+}
