@@ -172,6 +172,9 @@
 #define RING_REPLACE 1
 #define RING_EV_PROGRESS 33
 #define RING_ABI 0
+#define RING_UNIT_COUNT 1
+#define RING_UNIT_BYTES 2
+#define RING_UNIT_NS 3
 typedef struct ring_core_t ring_core_t;
 typedef struct ring_cq_t ring_cq_t;
 typedef struct ring_node_t ring_node_t;
@@ -180,6 +183,14 @@ typedef struct {
   const uint8_t *ptr;
   size_t len;
 } ring_bytes_t;
+typedef struct {
+  ring_bytes_t name;
+  uint32_t unit;
+  uint32_t reserved;
+  uint64_t lowest;
+  uint64_t highest;
+  uint64_t default_value;
+} ring_limit_info_t;
 typedef struct {
   uint32_t size;
   uint32_t flags;
@@ -207,6 +218,10 @@ typedef struct {
   ring_bytes_t name;
   ring_bytes_t value;
 } ring_pair_t;
+typedef struct {
+  ring_bytes_t name;
+  uint64_t value;
+} ring_limit_t;
 typedef struct {
   uint32_t size;
   uint32_t flags;
@@ -244,6 +259,8 @@ typedef struct {
   void (*log_free)(void *arg);
   int32_t log_level;
   uint32_t reserved4;
+  const ring_limit_t *limits;
+  size_t n_limits;
 } ring_options_t;
 typedef struct {
   uint32_t op;
@@ -394,6 +411,7 @@ uint32_t ring_abi(void);
 const char *ring_version(void);
 const char *ring_status_name(ring_status_t s);
 uint32_t ring_slot(ring_bytes_t key);
+ring_status_t ring_limit_info(uint32_t index, ring_limit_info_t *out);
 ring_status_t ring_cq_open(const ring_cq_options_t *o, ring_cq_t **out, ring_error_t *err);
 int32_t ring_cq_fd(const ring_cq_t *cq);
 ring_status_t ring_cq_wait(ring_cq_t *cq, int64_t timeout_ns);
@@ -416,6 +434,11 @@ ring_status_t ring_submit(ring_node_t *n,
                           ring_cq_t *cq,
                           const ring_op_t *op,
                           ring_id_t *id);
+ring_status_t ring_submit_explained(ring_node_t *n,
+                                    ring_cq_t *cq,
+                                    const ring_op_t *op,
+                                    ring_id_t *id,
+                                    ring_error_t *err);
 ring_status_t ring_cancel(ring_node_t *n, ring_id_t id);
 int64_t ring_lease_left(ring_node_t *n,
                         ring_bytes_t holder);

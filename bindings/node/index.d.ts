@@ -7,6 +7,7 @@ import type { Processor, ProcessorHandler, ProcessorOptions } from './topics.js'
 import type { PruneOptions, Topic, TopicInfo } from './topics.js';
 
 export * from './backups.js';
+export * from './limits.js';
 export * from './topics.js';
 
 /** A key or a value: bytes, or a text as UTF-8. */
@@ -63,6 +64,8 @@ export interface Options {
   replication?: number | undefined;
   /** Most calls under way. Default: 65,536. */
   maxInflight?: number | undefined;
+  /** Limits by name, such as `{ historyBytes: 16 << 20 }`. They override `maxInflight`. */
+  limits?: import('./limits.js').Limits | undefined;
   /** How long a call may take that does not say. Default: 10,000. */
   timeout?: number | undefined;
   /** How long opening may take. Default: a member waits without end, a client for `timeout`. */

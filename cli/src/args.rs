@@ -4,11 +4,11 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::ValueParser;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::file::{self, Origins};
+use crate::limits::Setting;
 use crate::stop::{Code, Stop};
 use crate::time::{parse_duration, parse_seconds, parse_seconds_above_zero, parse_ttl};
 use crate::{backup, elect, keys, lock, out, sem, topic, txn};
@@ -48,6 +48,10 @@ pub(crate) struct Common {
     /// How long to wait for an answer, like 500ms, 10s, 2m, 1h or 7d [default: 10s; for status 3s]
     #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
+    /// Limits of this client or member, like value_bytes=12MiB,cursor_ttl=5m
+    #[arg(long, global = true, value_name = "NAME=VALUE", value_delimiter = ',')]
+    #[arg(value_parser = Setting::parse)]
+    pub(crate) limits: Vec<Setting>,
     /// Answer with JSON, for programs
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -467,7 +471,7 @@ pub(crate) struct Bench {
     #[arg(long, default_value = "put", value_parser = parse_mix)]
     pub(crate) mix: Mix,
     /// Bytes of a value
-    #[arg(long, default_value_t = 64, value_parser = ValueParser::from(parse_value_size))]
+    #[arg(long, default_value_t = 64)]
     pub(crate) value_size: usize,
     /// Number of keys
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
@@ -675,15 +679,6 @@ fn parse_mix(text: &str) -> Result<Mix, String> {
         _ => return Err(String::from("must be put, get or mixed:PERCENT")),
     };
     Ok(Mix { puts_percent })
-}
-
-fn parse_value_size(text: &str) -> Result<usize, String> {
-    let most = libring::Limits::default().value_bytes;
-    match text.parse() {
-        Ok(bytes) if bytes <= most => Ok(bytes),
-        Ok(_) => Err(format!("the limit of a value is {most} bytes")),
-        Err(_) => Err(String::from("not a number of bytes")),
-    }
 }
 
 #[cfg(test)]

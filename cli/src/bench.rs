@@ -20,6 +20,11 @@ use crate::stop::{Code, Stop};
 
 /// Fills what is to be read, warms up, measures and tells.
 pub(crate) async fn run(common: &Common, args: &Bench) -> Result<(), Stop> {
+    let most = crate::limits::value_bytes();
+    if args.value_size > most {
+        let text = format!("--value-size: the limit is {most} bytes (limits.value_bytes)");
+        return Err(Stop::new(Code::Usage, text));
+    }
     let node = connect(common, common.timeout_or(Duration::from_secs(10))).await?;
     let load = Arc::new(Load::new(&node, args));
     if args.mix.puts_percent < 100 {

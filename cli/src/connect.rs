@@ -34,7 +34,7 @@ pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node,
         join: target.addresses.clone(),
         keys: target.keys.as_deref().map(read_keys).transpose()?,
         deadline,
-        ..Options::default()
+        ..crate::limits::options()
     };
     let probe = unreachable(&target.addresses);
     let node = tokio::select! {

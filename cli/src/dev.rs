@@ -145,7 +145,7 @@ impl Plan {
                 },
                 shards: self.shape.shards,
                 keys: keys(name)?,
-                ..Options::default()
+                ..crate::limits::options()
             })
         };
         members.iter().map(options).collect()

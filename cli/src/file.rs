@@ -17,6 +17,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::args::{self, Cli};
 use crate::file_text;
+use crate::limits::{self, Setting};
 use crate::stop::{self, Code, Stop};
 
 /// Where the file says what the command line does not.
@@ -64,6 +65,7 @@ fn merge(source: &Source<'_>, mut words: Vec<OsString>, typed: &ArgMatches) -> R
         matches!(source, Some(ValueSource::CommandLine | ValueSource::EnvVariable))
     };
     let ids: Vec<String> = command.get_arguments().map(|arg| arg.get_id().to_string()).collect();
+    let from_file: Vec<Setting> = entries.iter().flat_map(|entry| entry.limits.clone()).collect();
     let is_overruled = |entry: &Entry| {
         is_typed(&entry.id) || ids.iter().any(|id| is_typed(id) && exclude(command, id, &entry.id))
     };
@@ -79,6 +81,8 @@ fn merge(source: &Source<'_>, mut words: Vec<OsString>, typed: &ArgMatches) -> R
     words.extend(entries.iter().flat_map(|entry| &entry.words).map(OsString::from));
     let matches = args::matches(words)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| args::refusal(&error))?;
+    // A typed limit overrules only the same limit of the file.
+    cli.common.limits.splice(..0, from_file);
     if let args::Command::Serve(serve) = &mut cli.command {
         for entry in &mut entries {
             match entry.id.as_str() {
@@ -100,7 +104,7 @@ fn merge(source: &Source<'_>, mut words: Vec<OsString>, typed: &ArgMatches) -> R
 type Pairs = Vec<(usize, (String, String))>;
 
 /// One key of a file.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Entry {
     /// The flag's, as the parser of the command line calls it.
     id: String,
@@ -111,6 +115,7 @@ struct Entry {
     words: Vec<String>,
     /// Members and tags.
     pairs: Pairs,
+    limits: Vec<Setting>,
 }
 
 impl Entry {
@@ -157,7 +162,7 @@ impl<'a> Source<'a> {
             entries.push(entry);
         }
         // The rest says the same as if it were not there.
-        entries.retain(|entry| !entry.words.is_empty() || !entry.pairs.is_empty());
+        entries.retain(|entry| entry.words.len() + entry.pairs.len() + entry.limits.len() > 0);
         entries.sort_by_key(|entry| entry.line);
         Ok(entries)
     }
@@ -176,12 +181,14 @@ impl<'a> Source<'a> {
         let id = arg.get_id().to_string();
         let example = example(&id);
         let wrong = |problem: String| self.wrong(line, key, &format!("{problem}; write {example}"));
-        let mut entry =
-            Entry { id, key: key.to_owned(), line, words: Vec::new(), pairs: Vec::new() };
+        let mut entry = Entry { id, key: key.to_owned(), line, ..Entry::default() };
         if let ArgAction::SetTrue = arg.get_action() {
             let text = text(value).and_then(|text| text.parse::<bool>().ok());
             let is_on = text.ok_or_else(|| wrong(String::from("true or false is wanted")))?;
             entry.words.extend((is_on != negates).then(|| format!("--{word}")));
+        } else if entry.id == LIMITS {
+            let table = value.as_table().ok_or_else(|| wrong(String::from("a table is wanted")))?;
+            entry.limits = self.limits(table)?;
         } else if [MEMBERS, TAGS].contains(&&*entry.id) {
             entry.pairs = self.pairs(&entry, value, &wrong)?;
         } else {
@@ -199,6 +206,29 @@ impl<'a> Source<'a> {
             }
         }
         Ok(entry)
+    }
+
+    /// The table `[limits]`.
+    fn limits(&self, table: &DeTable<'_>) -> Result<Vec<Setting>, Stop> {
+        let mut settings: Vec<Setting> = Vec::new();
+        for (name, value) in table {
+            let (line, name) = (self.line(&name.span()), name.get_ref());
+            let wrong = |problem: String| self.wrong(line, &format!("{LIMITS}.{name}"), &problem);
+            let limit = limits::find(name).map_err(|problem| {
+                let is_key = self.arg(&name.replace('_', "-")).is_some();
+                let misplaced = || format!("not a limit: write {name} above the line [limits]");
+                wrong(if is_key { misplaced() } else { problem })
+            })?;
+            if settings.iter().any(|other| other.limit.name == limit.name) {
+                return Err(wrong(String::from("it is given twice, with a hyphen and without")));
+            }
+            let example = format!("write {name} = \"{}\"", limit.unit.show(limit.default_value()));
+            let text = text(value.get_ref())
+                .ok_or_else(|| wrong(format!("a whole number or a text is wanted; {example}")))?;
+            let setting = Setting::of(limit, &text);
+            settings.push(setting.map_err(|problem| wrong(format!("{text:?}: {problem}")))?);
+        }
+        Ok(settings)
     }
 
     /// Members or tags: a table, or a list of `NAME=VALUE` as the flag takes them.
@@ -258,7 +288,13 @@ impl<'a> Source<'a> {
         for entry in entries {
             for (line, (name, _)) in &entry.pairs {
                 let arg = self.arg(&name.replace('_', "-"));
-                if arg.is_some_and(|arg| !is_set(arg)) {
+                if limits::find(name).is_ok() {
+                    let (path, key) = (self.path.display(), &entry.key);
+                    lines.push(format!(
+                        "{path}:{line}: {name} stands below [{key}] and sets no limit: if that is \
+                         not meant write it below [limits]"
+                    ));
+                } else if arg.is_some_and(|arg| !is_set(arg)) {
                     let (path, key) = (self.path.display(), &entry.key);
                     lines.push(format!(
                         "{path}:{line}: {name} stands below [{key}] and sets nothing else: if that is not meant write it \
@@ -280,6 +316,9 @@ impl<'a> Source<'a> {
     }
 
     fn unknown(&self, key: &str, line: usize, word: &str) -> Stop {
+        if limits::find(key).is_ok() {
+            return self.wrong(line, key, "this is a limit: write it below a line [limits]");
+        }
         let words: Vec<&str> = self.args().filter_map(Arg::get_long).collect();
         let nearest = nearest(word, &words);
         let nearest = nearest.map_or_else(String::new, |word| format!("did you mean {word}? "));
@@ -293,8 +332,9 @@ impl<'a> Source<'a> {
         let written = self.text.lines().nth(line - 1).unwrap_or_default();
         let problem = error.message().trim();
         let Some((key, value)) = written.split_once('=') else {
-            let problem =
-                format!("{problem}; a line is KEY = VALUE, [members], [tags] or # a comment");
+            let problem = format!(
+                "{problem}; a line is KEY = VALUE, [members], [tags], [limits] or # a comment"
+            );
             return self.wrong(line, written.trim(), &problem);
         };
         let (key, value) = (key.trim(), value.trim());
@@ -356,7 +396,7 @@ fn check(flag: &str, id: &str, value: &str) -> Result<(), String> {
 }
 
 /// The word that was most likely meant.
-fn nearest<'a>(word: &str, words: &[&'a str]) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(word: &str, words: &[&'a str]) -> Option<&'a str> {
     let own = words.iter().map(|word| (*word, *word));
     let others = OTHER_WORDS.iter().copied();
     let known = others.chain(own).map(|(known, meant)| (distance(word, known), meant));
@@ -388,6 +428,7 @@ fn example(id: &str) -> &'static str {
 /// Keys of the addresses of nodes.
 const ADDRESSES: [&str; 4] = ["advertise", "join", "listen", "metrics"];
 
+const LIMITS: &str = "limits";
 const MEMBERS: &str = "members";
 const TAGS: &str = "tags";
 
@@ -407,7 +448,7 @@ const OTHER_WORDS: [(&str, &str); 8] = [
 ];
 
 /// Each key as it may stand in a file.
-const EXAMPLES: [(&str, &str); 25] = [
+const EXAMPLES: [(&str, &str); 26] = [
     ("advertise", "advertise = \"10.0.0.1:4701\""),
     ("cluster", "cluster = \"shop\""),
     ("data", "data = \"data/a\""),
@@ -416,6 +457,7 @@ const EXAMPLES: [(&str, &str); 25] = [
     ("join", "join = [\"10.0.0.1:4701\", \"10.0.0.2:4701\"]"),
     ("json", "json = true"),
     ("keys", "keys = \"keys/members/a\""),
+    (LIMITS, "limits = { history_bytes = \"16MiB\" }"),
     ("listen", "listen = \"10.0.0.1:4701\""),
     ("log", "log = \"info\""),
     (MEMBERS, "members = { a = \"10.0.0.1:4701\", b = \"10.0.0.2:4701\" }"),
@@ -549,6 +591,35 @@ mod tests {
         refused("listen = '10.0.0.1'", 1, &["listen", "no port"]);
         refused("[members]\na = 1.5", 2, &["members.a"]);
         refused("member = ['a']", 1, &["member", "NAME=ADDR"]);
+    }
+
+    #[test]
+    fn limits_are_read_and_a_typed_one_comes_last() {
+        let text = b"[limits]\nhistory-bytes = '16 MiB'\nclients = 2_000\ncursor_ttl = 90\n";
+        let (cli, _) = told(text, "--limits clients=5,reads=7").expect("good limits");
+        let mut read: Vec<_> = cli.common.limits.iter().map(|s| (s.limit.name, s.value)).collect();
+        assert_eq!(read.split_off(3), [("clients", 5), ("reads", 7)]);
+        read.sort_unstable();
+        let ttl = ("cursor_ttl", 90_000_000_000);
+        assert_eq!(read, [("clients", 2000), ttl, ("history_bytes", 16 << 20)]);
+    }
+
+    #[test]
+    fn a_wrong_limit_is_named_with_its_line_and_what_is_allowed() {
+        for (line, needles) in [
+            ("histroy_bytes = 1", ["limits.histroy_bytes", "did you mean history_bytes?"]),
+            ("key_bytes = 1", ["limits.key_bytes", "is fixed"]),
+            ("response_bytes = 0", ["\"0\": out of range", "1 to 1GiB are allowed"]),
+            ("history_bytes = '16MB'", ["not a size like", "1KiB to 64GiB"]),
+            ("clients = -1", ["not a whole number", "1 to 1048576"]),
+            ("cursor_ttl = 1.5", ["limits.cursor_ttl", "write cursor_ttl = \"30s\""]),
+            ("listen = 'h:1'", ["limits.listen", "above the line [limits]"]),
+        ] {
+            refused(&format!("[limits]\nreads = 9\n{line}"), 3, &needles);
+        }
+        refused("limits = { log_bytes = '1GiB', log-bytes = '2GiB' }", 1, &["twice"]);
+        refused("limits = 5", 1, &["a table is wanted"]);
+        refused("clients = 5", 1, &["below a line [limits]"]);
     }
 
     #[test]

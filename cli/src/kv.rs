@@ -202,7 +202,8 @@ impl Caller<'_> {
             ScanError::Interrupted { resume } => Stop::new(
                 Code::Unreachable,
                 format!(
-                    "{what}: its snapshot is gone; a newer one goes on with {} '{}'",
+                    "{what}: its snapshot is gone; a newer one goes on with {} '{}' (its replica \
+                     was lost, or the scan exceeded the limit cursor_ttl or cursors)",
                     if reverse { "--reverse --to" } else { "--from" },
                     out::show(resume)
                 ),
@@ -403,7 +404,7 @@ fn given_value<R: Read>(args: &Kv, stdin: impl FnOnce() -> R) -> Result<Option<B
         return Ok(Some(bytes_of(value)));
     }
     // One byte more than any value may have: enough for the cluster to refuse it with its words.
-    let most = ring_core::ids::len_u64(libring::Limits::default().value_bytes) + 1;
+    let most = ring_core::ids::len_u64(crate::limits::value_bytes()) + 1;
     let mut read = Vec::new();
     let result = stdin().take(most).read_to_end(&mut read);
     result.map_err(|e| Stop::io("stdin", &e))?;

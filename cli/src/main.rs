@@ -36,6 +36,7 @@ mod health;
 mod in_doubt;
 mod keys;
 mod kv;
+mod limits;
 mod lock;
 mod majority;
 mod members;
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<(), Stop> {
     let Cli { common, command } = cli;
+    limits::install(&common.limits, &command);
     match command {
         Command::Dev(args) => on_tokio(dev::run(&common, &args)),
         Command::Serve(args) => on_tokio(serve::run(&common, &args)),

@@ -208,7 +208,7 @@ pub(crate) fn raise_descriptor_limit() {
 }
 
 fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
-    let default = Options::default();
+    let default = crate::limits::options();
     let data = match (&args.data, args.memory) {
         (Some(dir), _) => Data::Dir(dir.clone()),
         (None, true) => Data::Memory,
@@ -224,6 +224,7 @@ fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
     timers.replace_after = args.replace_after.unwrap_or(timers.replace_after);
     Ok(Options {
         timers,
+        limits: default.limits,
         detector: detector(&args.detector),
         name: args.name.clone().unwrap_or(default.name),
         cluster: common.cluster.clone().unwrap_or(default.cluster),

@@ -12,6 +12,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use crate::config::Limit;
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision, Token};
 use crate::shard::backup::command::BackupStep;
 use crate::shard::command::{Change, Changed, Expect, Page, PartitionInfo};
@@ -472,11 +473,28 @@ pub enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Full { what, limit } => {
-                write!(f, "{what} is full (limit {limit}): wait for calls to end and try again")
-            }
+            Self::Full { what, limit } => match Limit::behind(what) {
+                Some(Limit { name, .. }) => write!(
+                    f,
+                    "{what} is full (limits.{name} = {limit}): wait for calls to end and try \
+                     again, or raise the limit on this node"
+                ),
+                None => {
+                    write!(f, "{what} is full (limit {limit}): wait for calls to end and try again")
+                }
+            },
             Self::TooLarge { what, len, limit } => {
-                write!(f, "{what} is {len} long, the limit is {limit}")
+                write!(f, "{what} is {len} long, the limit is {limit}")?;
+                match Limit::behind(what) {
+                    Some(Limit { name, unit, max, .. }) if limit < max => write!(
+                        f,
+                        " (limits.{name}): make it smaller, or raise the limit on this node, to at \
+                         most {}",
+                        unit.show(*max)
+                    ),
+                    Some(Limit { name, .. }) => write!(f, " (limits.{name}): make it smaller"),
+                    None => write!(f, ": make it smaller"),
+                }
             }
             Self::Invalid { what } => write!(f, "invalid: {what}"),
             Self::Halted => write!(f, "this member has halted; its log says why"),
@@ -491,7 +509,10 @@ impl fmt::Display for Failure {
         f.write_str(match self {
             Self::Deadline => "timed out; it did not happen",
             Self::OutcomeUnknown => "no answer: it may or may not have happened",
-            Self::Interrupted => "the scan's snapshot is gone: scan again from the last key seen",
+            Self::Interrupted => {
+                "the scan's snapshot is gone: scan again from the last key seen (its replica was \
+                 lost, or the scan exceeded the limit cursor_ttl or cursors)"
+            }
             Self::Older => {
                 "the cluster still has members of an older release, which cannot do this: upgrade or remove them"
             }

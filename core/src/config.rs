@@ -1,5 +1,6 @@
 //! What a member is told at its start: who it is, whom it knows, and every limit.
 
+mod limits;
 mod validate;
 
 use alloc::format;
@@ -11,6 +12,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use limits::{LIMITS, Limit, Scope, Unit};
 pub(crate) use validate::{EXPECT_MAX, REPLICAS, TEXT_MAX, validate};
 
 /// Shards of a new cluster whose founders were given no number.

@@ -56,6 +56,7 @@ pub(crate) struct Handle {
     pub(crate) deadline: Duration,
     /// Most operations of `own`.
     pub(crate) requests_max: usize,
+    pub(crate) tracks_max: usize,
     closer: Mutex<Option<JoinHandle<()>>>,
     /// Where the threads of this layer log, as the node's do.
     logger: Option<Dispatch>,
@@ -89,12 +90,14 @@ impl Handle {
     ) -> Result<Arc<Self>, Fault> {
         let logger = options.logger.clone();
         let (requests_max, deadline) = (options.limits.requests, options.deadline);
+        let tracks_max = options.limits.tracks;
         let audience = events.map(|queue| {
             let is_halt_told = AtomicBool::new(false);
             Arc::new(Audience { queue, is_halt_told })
         });
         let told = audience.clone();
         let open = move || -> Result<Node, Fault> {
+            crate::limits::warn_of_unused(&options);
             if let Some(dir) = keys_dir {
                 let keys =
                     Keys::read(&dir).map_err(|e| Fault::invalid(format!("keys_dir: {e}")))?;
@@ -132,6 +135,7 @@ impl Handle {
             audience,
             deadline,
             requests_max,
+            tracks_max,
             closer: Mutex::new(None),
             logger,
         }))

@@ -9,6 +9,7 @@
 //! | [`abi`] | what the library says of itself |
 //! | [`cq`] | exports: completion queues |
 //! | [`node`] | exports: nodes and their operations |
+//! | [`limits`] | exports: the limits that a host sets by name |
 //! | [`sans`] | exports: a member without input and output of its own |
 //! | [`sync`] | locks that a panic does not close |
 //! | [`raw`] | reading and writing through the host's pointers |
@@ -55,6 +56,7 @@ mod guard;
 mod guide;
 mod handle;
 mod layout;
+mod limits;
 mod log;
 mod machine;
 mod message;

@@ -228,6 +228,23 @@ pub unsafe extern "C" fn ring_submit(
     op: *const ring_op_t,
     id: *mut ring_id_t,
 ) -> ring_status_t {
+    // SAFETY: the caller's.
+    unsafe { ring_submit_explained(n, cq, op, id, std::ptr::null_mut()) }
+}
+
+/// As ring_submit(), and `err` says why an operation is refused: which limit, or which argument.
+/// `op` and all it points to are copied. `id` and `err` may be NULL.
+/// Any thread but a callback's; does not block.
+/// As ring_submit().
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_submit_explained(
+    n: *mut ring_node_t,
+    cq: *mut ring_cq_t,
+    op: *const ring_op_t,
+    id: *mut ring_id_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
     let submit = |handle: &Arc<Handle>| {
         // SAFETY: the caller's handle.
         let queue = Arc::clone(unsafe { cq::queue(cq)? });
@@ -239,7 +256,7 @@ pub unsafe extern "C" fn ring_submit(
         Ok(())
     };
     // SAFETY: the caller's handle.
-    unsafe { on_node(n, std::ptr::null_mut(), submit) }
+    unsafe { on_node(n, err, submit) }
 }
 
 /// Ends an operation early: its DONE says RING_CANCELLED, or of a write that may have happened
@@ -422,7 +439,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
     if let Some(replace_after) = nanos(o.replace_after_ns) {
         timers.replace_after = replace_after;
     }
-    let options = Options {
+    let mut options = Options {
         timers,
         detector: detector(o),
         name: given(text(o.name, "name")?).unwrap_or(defaults.name),
@@ -453,6 +470,8 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         limits,
         deadline: nanos(o.timeout_ns).unwrap_or(defaults.deadline),
     };
+    // SAFETY: as above.
+    unsafe { crate::limits::read(o.limits, o.n_limits, &mut options)? };
     Ok((options, keys_dir))
 }
 

@@ -163,12 +163,16 @@ impl Own {
 
     /// Whether so many requests of this node have not ended: RING_AGAIN.
     pub(crate) fn check_requests(&self, most: usize) -> Result<(), Fault> {
-        check_room(lock(&self.ops).requests, most)
+        check_room("the table of requests", lock(&self.ops).requests, most)
     }
 
     /// Whether too many handlers and tracked keys have not ended: RING_AGAIN.
-    pub(crate) fn check_lasting(&self) -> Result<(), Fault> {
-        check_room(lock(&self.ops).lasting, LASTING_MAX)
+    pub(crate) fn check_lasting(&self, tracks: usize) -> Result<(), Fault> {
+        check_room(
+            "the table of handlers and tracks",
+            lock(&self.ops).lasting,
+            LASTING_MAX.max(tracks),
+        )
     }
 
     pub(crate) fn add_op(&self, id: u64, entry: Entry) {
@@ -394,15 +398,15 @@ fn unknown() -> Fault {
     Fault::from(libring::Error::Failed(Failure::OutcomeUnknown))
 }
 
-fn check_room(count: usize, most: usize) -> Result<(), Fault> {
+fn check_room(what: &'static str, count: usize, most: usize) -> Result<(), Fault> {
     if count < most {
         return Ok(());
     }
-    let text = format!("{count} operations of this kind are under way; try again later");
-    Err(Fault::new(status::RING_AGAIN, text))
+    let limit = ring_core::ids::len_u64(most);
+    Err(libring::Error::from(libring::Refused::Full { what, limit }).into())
 }
 
-/// Handlers and tracked keys of a node.
+/// Handlers and tracked keys of a node, unless `limits.tracks` is higher.
 const LASTING_MAX: usize = 1 << 16;
 /// So many requests that were late are known as such.
 const LATE_MAX: usize = 1 << 16;

@@ -9,6 +9,7 @@ use std::mem::{MaybeUninit, align_of, offset_of, size_of};
 
 use crate::backup::types::ring_backup_t;
 use crate::fault::Fault;
+use crate::limits::ring_limit_t;
 use crate::topic::types::ring_proc_t;
 use crate::types::{
     ring_bytes_t, ring_change_t, ring_core_options_t, ring_cq_options_t, ring_error_t,
@@ -33,6 +34,7 @@ unsafe impl Sized32 for ring_options_t {
         offset_of!(ring_options_t, tags),
         offset_of!(ring_options_t, expect),
         offset_of!(ring_options_t, log),
+        offset_of!(ring_options_t, limits),
     ];
 }
 // SAFETY: as above.
@@ -136,6 +138,8 @@ unsafe impl Plain for ring_step_t {}
 unsafe impl Plain for ring_proc_t {}
 // SAFETY: views.
 unsafe impl Plain for ring_pair_t {}
+// SAFETY: a view and an integer.
+unsafe impl Plain for ring_limit_t {}
 // SAFETY: a view and integers.
 unsafe impl Plain for ring_stream_t {}
 

@@ -296,7 +296,7 @@ impl Handle {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let queue = sink.queue()?;
-        self.own.check_lasting()?;
+        self.own.check_lasting(self.tracks_max)?;
         let id = self.own.new_op(0);
         let (stop, stopped) = oneshot::channel();
         self.own.add_op(id, Entry { tag, sink, does: Does::Track(stop) });

@@ -70,7 +70,7 @@ impl Route {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let queue = sink.queue()?;
-        handle.own.check_lasting()?;
+        handle.own.check_lasting(handle.tracks_max)?;
         let id = handle.own.new_op(0);
         let route = Arc::new(Self {
             id,

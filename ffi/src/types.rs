@@ -319,6 +319,11 @@ pub struct ring_options_t {
     pub log_level: i32,
     /// 0.
     pub reserved4: u32,
+    /// Limits that differ from their defaults, each at most once. "calls" and "requests" override
+    /// `max_inflight`.
+    pub limits: *const crate::limits::ring_limit_t,
+    /// How many limits there are.
+    pub n_limits: usize,
 }
 
 /// The node cannot go on, or lost something.

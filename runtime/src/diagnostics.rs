@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ring_core::directory::Registered;
 use ring_core::io::{Failure, Refused};
 use ring_core::request::{Failure as RequestFailure, Waited};
+use ring_core::ring::TrackError;
 
 use crate::error::Error;
 use crate::inbox::Item;
@@ -128,6 +129,8 @@ impl Shared {
             (self.isolation(), "it was not handled")
         } else if *error == Error::Request(RequestFailure::OutcomeUnknown) {
             (self.isolation(), "it may or may not have been handled")
+        } else if *error == Error::Track(TrackError::Full) {
+            return format!("{error}, which is {}", self.options.limits.tracks);
         } else {
             return error.to_string();
         };

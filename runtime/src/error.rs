@@ -248,7 +248,8 @@ impl fmt::Display for ScanError {
         match self {
             Self::Interrupted { resume } => write!(
                 f,
-                "the scan's snapshot is gone: scan again from \"{}\"",
+                "the scan's snapshot is gone: scan again from \"{}\" (its replica was lost, or the \
+                 scan exceeded the limit cursor_ttl or cursors)",
                 resume.escape_ascii()
             ),
             Self::Call(error) => error.fmt(f),
@@ -469,7 +470,9 @@ pub fn explain(refusal: &Refusal) -> String {
                 .into()
         }
         Refusal::Full => {
-            "it has no room for more clients: try again later, or another member".into()
+            "it has no room for more clients: close some, or raise limits.clients (1024 by default) \
+             and the limit of open files on every member"
+                .into()
         }
         Refusal::Twin => {
             "this member runs elsewhere on a copy of the same data directory: give each member a directory of its own"

@@ -10,6 +10,7 @@ use std::os::fd::AsRawFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ring_core::config::{LIMITS, Limit, Unit};
 use ring_core::ids::len_u64;
 use ring_core::io::Failure;
 use ring_core::membership::{self, State};
@@ -29,6 +30,7 @@ use crate::descriptors::{Room, Shares};
 use crate::error::Error;
 use crate::inbox::Item;
 use crate::net::{Connections, DatagramCounts};
+use crate::options::Options;
 use crate::shared::Shared;
 
 /// Numbers about a node, all of one moment. Counters count from its start.
@@ -65,6 +67,8 @@ pub struct Metrics {
     pub transactions: TransactionCounts,
     /// The procs of the shards that this member leads.
     pub procs: ProcCounts,
+    /// Name and value of each limit that is an option by name. Times are in milliseconds.
+    pub limits: Vec<(&'static str, u64)>,
 }
 
 /// What core says for a snapshot.
@@ -131,7 +135,13 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         certificate_expires: shared.keys.as_ref().map(|keys| keys.borrow().expires_at()),
         transactions,
         procs,
+        limits: LIMITS.iter().map(|limit| (limit.name, value_of(limit, &shared.options))).collect(),
     })
+}
+
+fn value_of(limit: &Limit, options: &Options) -> u64 {
+    let value = limit.value(&options.limits, &options.timers);
+    if limit.unit == Unit::Nanos { value / 1_000_000 } else { value }
 }
 
 impl Metrics {
@@ -169,6 +179,10 @@ impl Metrics {
             "Messages that broke the protocol",
             self.peer_faults,
         );
+        text.head("ring_limit", "gauge", "Limits of this node; times in milliseconds");
+        for (name, value) in &self.limits {
+            text.sample("ring_limit", &format!("{{name=\"{name}\"}}"), *value);
+        }
         self.transactions(&mut text);
         self.procs(&mut text);
         self.network(&mut text);
@@ -444,6 +458,7 @@ mod tests {
             certificate_expires: Some(9),
             transactions: TransactionCounts::default(),
             procs: ProcCounts::default(),
+            limits: vec![("clients", 1024)],
         };
         let text = metrics.to_prometheus();
         let mut explained = Vec::new();

@@ -55,7 +55,9 @@ impl fmt::Display for WatchError {
         match self {
             Self::Compacted { first } => write!(
                 f,
-                "changes before revision {} are forgotten: scan the range, and watch after the scan's revision",
+                "changes before revision {} are forgotten: scan the range, and watch after the \
+                 scan's revision; to keep more, raise limits.history_bytes or limits.history_time \
+                 on members",
                 first.0
             ),
             Self::Call(error) => error.fmt(f),

@@ -45,7 +45,7 @@ AT(ring_event_t, b, 32);
 AT(ring_event_t, data, 40);
 AT(ring_event_t, owner, 56);
 
-SIZE(ring_options_t, 288);
+SIZE(ring_options_t, 304);
 AT(ring_options_t, size, 0);
 AT(ring_options_t, flags, 4);
 AT(ring_options_t, name, 8);
@@ -82,6 +82,20 @@ AT(ring_options_t, log_arg, 264);
 AT(ring_options_t, log_free, 272);
 AT(ring_options_t, log_level, 280);
 AT(ring_options_t, reserved4, 284);
+AT(ring_options_t, limits, 288);
+AT(ring_options_t, n_limits, 296);
+
+SIZE(ring_limit_t, 24);
+AT(ring_limit_t, name, 0);
+AT(ring_limit_t, value, 16);
+
+SIZE(ring_limit_info_t, 48);
+AT(ring_limit_info_t, name, 0);
+AT(ring_limit_info_t, unit, 16);
+AT(ring_limit_info_t, reserved, 20);
+AT(ring_limit_info_t, lowest, 24);
+AT(ring_limit_info_t, highest, 32);
+AT(ring_limit_info_t, default_value, 40);
 
 SIZE(ring_change_t, 40);
 AT(ring_change_t, op, 0);

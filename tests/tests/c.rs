@@ -22,7 +22,7 @@ struct Case {
     valgrind: bool,
 }
 
-const CASES: [Case; 23] = [
+const CASES: [Case; 24] = [
     Case { name: "arguments", arguments: &[], valgrind: true },
     Case { name: "backup", arguments: &["DIR"], valgrind: true },
     Case { name: "callback", arguments: &[], valgrind: true },
@@ -35,6 +35,7 @@ const CASES: [Case; 23] = [
     Case { name: "fork", arguments: &[], valgrind: false },
     Case { name: "forked", arguments: &["DIR", "ADDRESS"], valgrind: false },
     Case { name: "kv", arguments: &["DIR"], valgrind: false },
+    Case { name: "limits", arguments: &[], valgrind: false },
     Case { name: "log", arguments: &["DIR", "ADDRESS"], valgrind: true },
     Case { name: "many", arguments: &["200"], valgrind: false },
     Case { name: "panic", arguments: &[], valgrind: true },

@@ -17,7 +17,7 @@ const { ADDON, SOURCES, build } = require('../build.js');
  *   resource: object) => [slate: ArrayBuffer, records: ArrayBuffer, asked: number]} start
  * @property {(change: number) => number} hold
  * @property {(number: number, numbers: Float64Array, texts: string[],
- *   members: string[], join: string[], tags: string[]) =>
+ *   members: string[], join: string[], tags: string[], limits: Float64Array) =>
  *   Handle | [status: number, text: string]} openNode
  * @property {(queue: Handle) => [status: number, text: string] | undefined} opened
  * @property {(queue: Handle) => void} abandonNode
@@ -26,7 +26,8 @@ const { ADDON, SOURCES, build } = require('../build.js');
  * @property {(queue: Handle | undefined, number: number) => Handle | undefined} openQueue
  * @property {(queue: Handle) => void} freeQueue
  * @property {(queue: Handle, bodies: Buffer[]) => number} drain
- * @property {(queue: Handle, ...args: unknown[]) => number | string} submit
+ * @property {(queue: Handle, ...args: unknown[]) =>
+ *   number | [status: number, text: string]} submit
  * @property {(queue: Handle, key: string | Uint8Array | undefined, bodies: Buffer[]) => number} ask
  * @property {(queue: Handle, id: bigint) => number} cancel
  * @property {(queue: Handle, holder: string) => number} leaseLeft
@@ -40,6 +41,7 @@ const { ADDON, SOURCES, build } = require('../build.js');
  * @property {(key: string | Uint8Array) => number} slot
  * @property {(status: number) => string} statusName
  * @property {{ readonly [name: string]: number }} constants
+ * @property {[name: string, unit: number, lowest: number, highest: number][]} limits
  * @property {number} abi
  * @property {string} version
  */

@@ -11,8 +11,7 @@ const { addReader, drain, removeReader, TURN } = require('./dispatch.js');
 const { attach, rejectAwaited, sample } = require('./origin.js');
 const { Record, numbers, ASKED } = require('./record.js');
 
-const { RING_OK, RING_CANCELLED, RING_INVALID, RING_OUTCOME_UNKNOWN, RING_HANDLER_ERROR } =
-  addon.constants;
+const { RING_OK, RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_HANDLER_ERROR } = addon.constants;
 const { RING_INTERRUPTED, RING_COMPACTED, RING_CLOSED, RING_CONFLICT } = addon.constants;
 const {
   RING_EV_DONE,
@@ -176,8 +175,9 @@ function submit(queue, operation, tag, timeout, partition, key, value, more) {
   }
   if (status === RING_OK) return undefined;
   const call = describe(operation.op, partition, key, more);
-  if (typeof status !== 'string') return new RingError(status, undefined, call);
-  return new RingError(RING_INVALID, status, isNamed(status) ? undefined : call);
+  if (typeof status === 'number') return new RingError(status, undefined, call);
+  const [code, text] = status;
+  return new RingError(code, text, isNamed(text) ? undefined : call);
 }
 
 class Calls {

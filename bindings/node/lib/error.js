@@ -19,7 +19,9 @@ const MEANINGS = {
   RING_CONFLICT: 'the route has a handler on this node',
   RING_IO: 'the system refused a file, a socket or a thread',
   RING_HALTED: 'the node has halted; nothing happened',
-  RING_INTERRUPTED: "the scan's snapshot is gone: scan again from `resume`",
+  RING_INTERRUPTED:
+    "the scan's snapshot is gone: scan again from `resume` (its replica was lost, or the scan " +
+    'exceeded limits.cursorTtl or limits.cursors)',
   RING_RESET: 'the stream is broken',
   RING_NOT_HELD: 'the lease was released, or it is lost',
 };

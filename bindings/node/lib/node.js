@@ -115,8 +115,8 @@ function open(given) {
     if (signal?.aborted) throw cancelled('open', signal);
     const calls = new Calls(options.name, options.timeout);
     const node = new RingNode(calls, options.onGathering);
-    const { numbers, texts, members, join, tags, log } = options;
-    const queue = addon.openNode(calls.number, numbers, texts, members, join, tags);
+    const { numbers, texts, members, join, tags, limits, log } = options;
+    const queue = addon.openNode(calls.number, numbers, texts, members, join, tags, limits);
     if (Array.isArray(queue)) {
       calls.forget();
       throw new RingError(...queue);

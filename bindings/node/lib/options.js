@@ -4,6 +4,7 @@
 
 const addon = require('./addon.js');
 const check = require('./check.js');
+const limits = require('./limits.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 
@@ -73,7 +74,7 @@ const FLAGS = {
   holdRequests: [true, RING_HOLD],
 };
 
-const OTHERS = ['members', 'join', 'tags', 'log', 'signal', 'onGathering'];
+const OTHERS = ['members', 'join', 'tags', 'limits', 'log', 'signal', 'onGathering'];
 const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMBERS), ...OTHERS];
 
 /** @typedef {(level: string, line: string) => void} Log */
@@ -131,6 +132,7 @@ function read(given) {
     ),
     join: /** @type {string[]} */ (of('join', addresses) ?? []),
     tags: /** @type {string[]} */ ((of('tags', check.pairs) ?? []).flat()),
+    limits: limits.read(options.limits),
     log: log.write,
     signal: /** @type {AbortSignal | undefined} */ (of('signal', check.signal)),
     onGathering: /** @type {((event: object) => void) | undefined} */ (

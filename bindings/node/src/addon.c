@@ -24,6 +24,22 @@ static napi_value status_name(napi_env env, napi_callback_info info) {
   return make_text(env, ring_status_name(status), NAPI_AUTO_LENGTH);
 }
 
+/* [name, unit, lowest, highest] of each limit. */
+static napi_value make_limits(napi_env env) {
+  napi_value table, row;
+  ring_limit_info_t info;
+  napi_create_array(env, &table);
+  for (uint32_t i = 0; ring_limit_info(i, &info) == RING_OK; i++) {
+    napi_create_array(env, &row);
+    napi_set_element(env, row, 0, make_text(env, (const char *)info.name.ptr, info.name.len));
+    napi_set_element(env, row, 1, make_number(env, info.unit));
+    napi_set_element(env, row, 2, make_number(env, (double)info.lowest));
+    napi_set_element(env, row, 3, make_number(env, (double)info.highest));
+    napi_set_element(env, table, i, row);
+  }
+  return table;
+}
+
 NAPI_MODULE_INIT() {
   static const struct {
     const char *name;
@@ -54,6 +70,7 @@ NAPI_MODULE_INIT() {
   for (size_t i = 0; i < sizeof constants / sizeof *constants; i++)
     napi_set_named_property(env, numbers, constants[i].name, make_number(env, constants[i].value));
   napi_set_named_property(env, exports, "constants", numbers);
+  napi_set_named_property(env, exports, "limits", make_limits(env));
   napi_set_named_property(env, exports, "abi", make_number(env, ring_abi()));
   napi_set_named_property(env, exports, "version", make_text(env, ring_version(), NAPI_AUTO_LENGTH));
   return exports;

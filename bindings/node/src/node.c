@@ -54,6 +54,23 @@ enum {
 /* Its texts. */
 enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, TEXTS };
 
+/* `list` has a value for each limit, in the order of ring_limit_info(); 0: not given. */
+static bool read_limits(napi_env env, node_t *node, napi_value list) {
+  size_t count;
+  void *data;
+  napi_typedarray_type type;
+  if (napi_get_typedarray_info(env, list, &type, &count, &data, NULL, NULL) != napi_ok) return false;
+  ring_limit_t *limits = arena_take(&node->texts, count * sizeof *limits);
+  if (type != napi_float64_array || !limits) return false;
+  const double *values = data;
+  ring_limit_info_t info;
+  for (uint32_t i = 0; i < count && ring_limit_info(i, &info) == RING_OK; i++)
+    if (values[i] > 0)
+      limits[node->options.n_limits++] = (ring_limit_t){info.name, (uint64_t)values[i]};
+  node->options.limits = limits;
+  return true;
+}
+
 static bool read_options(napi_env env, node_t *node, napi_value *args) {
   ring_options_t *o = &node->options;
   ring_bytes_t *texts, *members, *join, *tags;
@@ -100,7 +117,7 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   o->join = join;
   o->tags = (const ring_pair_t *)tags; /* a pair is two views */
   o->n_tags = n_tags / 2;
-  return true;
+  return read_limits(env, node, args[5]);
 }
 
 static void on_collected(napi_env env, void *queue, void *hint) {
@@ -109,11 +126,11 @@ static void on_collected(napi_env env, void *queue, void *hint) {
   node_forget(((queue_t *)queue)->node);
 }
 
-/* (number, numbers, texts, members, join, tags) => the node's queue, or [status, text].
+/* (number, numbers, texts, members, join, tags, limits) => the node's queue, or [status, text].
  * MESSAGE_OPENED follows. */
 napi_value node_open(napi_env env, napi_callback_info info) {
-  size_t argc = 6;
-  napi_value args[6], queue;
+  size_t argc = 7;
+  napi_value args[7], queue;
   ring_error_t error = {.size = sizeof error, .code = RING_INVALID, .text = "the options cannot be read"};
   pthread_t thread;
   host_t *host = NULL;

@@ -131,41 +131,8 @@ static bool read_op(napi_env env, host_t *host, size_t argc, const napi_value *a
          read_logs(env, arena, args[LOGS], op) && read_procs(env, arena, args[PROCS], op);
 }
 
-/* ring_submit() says no more than that an operation is invalid. ring_call() refuses it too, and
- * says why. Operations that need a queue are left out: it would refuse them for that. The operation
- * must not be changed for the second call, or it may become valid and run. */
-static napi_value reason(napi_env env, node_t *node, const ring_op_t *op) {
-  ring_event_t event;
-  ring_error_t error = {.size = sizeof error};
-  if (op->n_streams != 0 || (op->op == RING_OP_REQUEST && (op->flags & RING_STREAMS)))
-    return make_number(env, RING_INVALID);
-  switch (op->op) {
-    case RING_OP_GET:
-    case RING_OP_PUT:
-    case RING_OP_DELETE:
-    case RING_OP_CAS:
-    case RING_OP_BATCH:
-    case RING_OP_TRANSACT:
-    case RING_OP_INFO:
-    case RING_OP_RESPOND:
-    case RING_OP_REQUEST:
-    case RING_OP_ACQUIRE:
-    case RING_OP_RENEW:
-    case RING_OP_RELEASE:
-    case RING_OP_CREATE:
-    case RING_OP_DESTROY:
-    case RING_OP_HOLDERS:
-    case RING_OP_SET_REPLICATION:
-    case RING_OP_COMMIT ... RING_OP_WAIT_FOR_PROCS: /* these are read before a queue is missed */
-      ring_call(node->handle, op, &event, &error);
-      ring_events_release(&event, 1);
-      if (error.code == RING_INVALID) return make_text(env, error.text, NAPI_AUTO_LENGTH);
-  }
-  return make_number(env, RING_INVALID);
-}
-
-/* The numbers are on the slate. => status, or the text of what is invalid. The id is on the slate
- * then. */
+/* The numbers are on the slate. => status, or [status, text] if an argument is invalid or a limit
+ * is reached. The id is on the slate then. */
 napi_value op_submit(napi_env env, napi_callback_info info) {
   size_t argc = ARGS;
   napi_value args[ARGS], result;
@@ -176,14 +143,19 @@ napi_value op_submit(napi_env env, napi_callback_info info) {
   host_t *host = queue->node->host;
   if (!read_op(env, host, argc, args, &op)) {
     arena_clear(&host->scratch);
-    return make_text(env, "an argument is neither text nor bytes", NAPI_AUTO_LENGTH);
+    ring_error_t wrong = {.code = RING_INVALID, .text = "an argument is neither text nor bytes"};
+    return make_failure(env, &wrong);
   }
-  ring_status_t status = ring_submit(queue->node->handle, queue->cq, &op, &host->slate->id);
+  ring_error_t error;
+  error.size = sizeof error;
+  ring_status_t status =
+      ring_submit_explained(queue->node->handle, queue->cq, &op, &host->slate->id, &error);
   if (status == RING_OK) {
     queue->pending++;
     host_hold(host, 1);
   }
-  result = status == RING_INVALID ? reason(env, queue->node, &op) : make_number(env, status);
+  bool has_text = status == RING_INVALID || status == RING_AGAIN;
+  result = has_text ? make_failure(env, &error) : make_number(env, status);
   arena_clear(&host->scratch);
   return result;
 }

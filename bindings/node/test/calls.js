@@ -16,11 +16,14 @@ const [ECHO, PANIC_HERE, PANIC_THERE] = [0xf001, 0xf002, 0xf003].map((op) => ({
 /** A node without the API on top of it. */
 async function openCalls() {
   const calls = new Calls();
-  const { numbers, texts, members, join, tags } = options.read({ memory: true, shards: 4 });
+  const { numbers, texts, members, join, tags, limits } = options.read({
+    memory: true,
+    shards: 4,
+  });
   await new Promise((resolve) => {
     calls.reader.onOpened = () => resolve(undefined);
     calls.queue = /** @type {any} */ (
-      addon.openNode(calls.number, numbers, texts, members, join, tags)
+      addon.openNode(calls.number, numbers, texts, members, join, tags, limits)
     );
     addon.hold(1);
   });

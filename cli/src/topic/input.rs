@@ -3,9 +3,10 @@
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::{mem, thread};
 
-use libring::{Bytes, Limits};
+use libring::Bytes;
 use tokio::sync::mpsc;
 
+use crate::limits::value_bytes;
 use crate::out;
 use crate::stop::{Code, Stop, say};
 
@@ -121,9 +122,12 @@ fn oddity(body: &[u8]) -> Option<&'static str> {
 }
 
 fn checked(body: &[u8], what: impl std::fmt::Display) -> Result<Bytes, Stop> {
-    let most = Limits::default().value_bytes;
+    let most = value_bytes();
     if body.len() > most {
-        let text = format!("{what} is longer than a log may be ({most} bytes): split it");
+        let text = format!(
+            "{what} is longer than a log may be ({most} bytes): split it, or raise \
+             limits.value_bytes with --limits"
+        );
         return Err(Stop::new(Code::Refused, text));
     }
     Ok(Bytes::copy_from_slice(body))
@@ -131,7 +135,7 @@ fn checked(body: &[u8], what: impl std::fmt::Display) -> Result<Bytes, Stop> {
 
 /// Enough to see that a body is too long, also with a mark before it and a line's end behind it.
 fn read_max() -> u64 {
-    u64::try_from(Limits::default().value_bytes).map_or(u64::MAX, |most| most + 6)
+    u64::try_from(value_bytes()).map_or(u64::MAX, |most| most + 6)
 }
 
 /// The lines in it are too few to pass the limit of a commit.
@@ -165,7 +169,7 @@ mod tests {
             assert_eq!(read(text.as_bytes()), (vec!["a".into(), "b".into()], String::new()));
         }
         let line = format!("{}\r", "x".repeat(99_999));
-        let count = Limits::default().value_bytes / line.len() + 2;
+        let count = value_bytes() / line.len() + 2;
         let (bodies, said) = read(line.repeat(count).as_bytes());
         assert_eq!((bodies.len(), said), (count, String::new()));
         assert!(bodies.iter().all(|body| body == line.trim_end()));

@@ -312,7 +312,7 @@ fn failed(call: &str, topic: &str) -> impl Fn(Error) -> Stop {
     move |error| Stop::call(&format!("{call} topic \"{topic}\""), &error)
 }
 
-fn parse_size(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
     let units = [("", 1), ("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
     scaled(text, &units).ok_or("not a size like 4096, 64KiB, 10MiB or 2GiB")
 }

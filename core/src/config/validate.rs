@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{Config, ConfigError, Limits, Timers};
+use crate::ids::len_usize;
 use crate::wire::bounded::MEMBERS_MAX;
 
 /// Most bytes of a name and of an address.
@@ -116,42 +117,35 @@ fn check_text(field: &'static str, text: &str) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// The bounds of the protocol. They are wider than the ranges of [`LIMITS`](super::LIMITS).
 fn validate_limits(limits: &Limits) -> Result<(), ConfigError> {
-    let wrong = |problem| Err(ConfigError { field: "limits", problem });
-    if !(1..=MEMBERS_MAX).contains(&limits.members) {
-        let problem = format!("members: {}; 1 to {MEMBERS_MAX} are allowed", limits.members);
-        return wrong(problem);
-    }
-    // More than this a peer refuses to decode.
-    let counts = [limits.append_entries, limits.batch_ops, limits.scan_keys];
-    if counts.iter().any(|&count| count == 0 || count > 65_536)
-        || !(1..=4096).contains(&limits.session_window)
-    {
-        let problem = String::from(
-            "append_entries, batch_ops and scan_keys must be 1 to 65536, session_window 1 to 4096",
-        );
-        return wrong(problem);
-    }
-    if limits.transfer_bytes < 4 << 10 {
-        let problem = format!("transfer_bytes: {}; at least 4096 a second", limits.transfer_bytes);
-        return wrong(problem);
-    }
-    let sizes = [
-        limits.key_bytes,
-        limits.value_bytes,
-        limits.batch_bytes,
-        limits.append_bytes,
-        limits.scan_bytes,
-        limits.chunk_bytes,
-        limits.body_bytes,
+    let (items, payload) = (65_536, 12 << 20); // a peer refuses to decode more
+    let ranges = [
+        ("members", limits.members, 1, MEMBERS_MAX),
+        ("append_entries", limits.append_entries, 1, items),
+        ("batch_ops", limits.batch_ops, 1, items),
+        ("scan_keys", limits.scan_keys, 1, items),
+        ("session_window", len_usize(limits.session_window), 1, 4096),
+        ("transfer_bytes", len_usize(limits.transfer_bytes), 4 << 10, usize::MAX),
+        ("response_bytes", limits.response_bytes, 1, usize::MAX),
+        ("key_bytes", limits.key_bytes, 0, payload),
+        ("value_bytes", limits.value_bytes, 0, payload),
+        ("batch_bytes", limits.batch_bytes, 0, payload),
+        ("append_bytes", limits.append_bytes, 0, payload),
+        ("scan_bytes", limits.scan_bytes, 0, payload),
+        ("chunk_bytes", limits.chunk_bytes, 0, payload),
+        ("body_bytes", limits.body_bytes, 0, payload),
+        ("headers_bytes", limits.headers_bytes, 0, 1 << 20),
+        ("name_bytes", limits.name_bytes, 0, 255),
     ];
-    let large = sizes.iter().any(|&size| size > 12 << 20) || limits.headers_bytes > 1 << 20;
-    if large || limits.name_bytes > 255 {
-        let problem = String::from(
-            "lengths of keys, values, batches, appends, pages, chunks and bodies may be 12 MiB, headers 1 MiB, names \
-             255",
-        );
-        return wrong(problem);
+    for (name, value, min, max) in ranges {
+        if !(min..=max).contains(&value) {
+            let problem = match max {
+                usize::MAX => format!("{name}: {value}; it must be at least {min}"),
+                _ => format!("{name}: {value}; {min} to {max} are allowed"),
+            };
+            return Err(ConfigError { field: "limits", problem });
+        }
     }
     Ok(())
 }

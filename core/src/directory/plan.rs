@@ -95,7 +95,10 @@ impl fmt::Display for ChangeRefused {
         f.write_str(match self {
             Self::NameTaken => "another member of this name is there: give this one another name, or stop the other",
             Self::IdTaken => "another directory's member has this id: start on an empty data directory",
-            Self::Full => "the cluster has as many members as it may have",
+            Self::Full => {
+                "the cluster has as many members as it may have: remove one, or raise \
+                 limits.members (255 by default) on every member"
+            }
             Self::LastMember => {
                 "it is the only member that holds the data: close it instead, or let another one join first, \
                  and start those that are away"

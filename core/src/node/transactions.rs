@@ -116,7 +116,8 @@ impl Node {
 
 /// Checks every length of a transaction; returns the bytes it holds.
 pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused> {
-    within("transaction (operations)", ops.len(), limits.batch_ops.min(OPS_MAX))?;
+    within("transaction (operations)", ops.len(), OPS_MAX)?;
+    within("batch (operations)", ops.len(), limits.batch_ops)?;
     within("commit (topics)", ops.iter().filter(|op| op.is_append()).count(), APPENDS_MAX)?;
     within("commit (logs)", ops.iter().map(Op::logs).sum(), LOGS_MAX)?;
     let mut range_keys: usize = 0;

@@ -195,11 +195,17 @@ impl Large {
         match self {
             Self::Key => "key of a request",
             Self::Name => "route, header name or stream name",
-            Self::Headers => "headers",
-            Self::Body => "body",
+            Self::Headers => "size of the headers",
+            Self::Body => "body of a request or response",
             Self::Streams => "number of streams",
             Self::Text => "text of an error",
         }
+    }
+
+    /// The same, given the limit that was exceeded: headers have one for their number, too.
+    pub(super) fn what_at(self, limit: u64) -> &'static str {
+        let is_number = self == Self::Headers && limit == crate::ids::len_u64(super::HEADERS_MAX);
+        if is_number { "number of headers" } else { self.what() }
     }
 }
 

@@ -365,7 +365,11 @@ impl fmt::Display for Failure {
             Self::Handler { code, text } => write!(f, "the handler answered error {code}: {text}"),
             Self::NoRoute => f.write_str("nobody handles this route on the member that was asked"),
             Self::TooLarge { what, limit } => {
-                write!(f, "the {} is longer than the other side's limit of {limit}", what.what())
+                let what = what.what_at(*limit);
+                write!(f, "the {what} is longer than the other side's limit of {limit}")?;
+                crate::config::Limit::behind(what).map_or(Ok(()), |limit| {
+                    write!(f, ": make it smaller, or raise limits.{} there", limit.name)
+                })
             }
             Self::Deadline { waited } => write!(
                 f,
@@ -745,7 +749,7 @@ struct TooLarge {
 impl From<TooLarge> for Refused {
     fn from(large: TooLarge) -> Self {
         Self::TooLarge {
-            what: large.what.what(),
+            what: large.what.what_at(len_u64(large.limit)),
             len: len_u64(large.len),
             limit: len_u64(large.limit),
         }

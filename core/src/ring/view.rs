@@ -124,7 +124,9 @@ impl fmt::Display for TrackError {
             }
             Self::NotMine(None) => f.write_str("the key has no owner: the ring has no member"),
             Self::Mine => f.write_str("the key belongs to this member already"),
-            Self::Full => f.write_str("too many keys are tracked: end some of the tracks"),
+            Self::Full => {
+                f.write_str("too many keys are tracked: end some tracks, or raise limits.tracks")
+            }
         }
     }
 }

@@ -124,10 +124,10 @@ impl Router {
     /// Which limit a call of this size would pass, if any.
     pub(crate) fn full(&self, bytes: usize) -> Option<(&'static str, usize)> {
         if self.calls.len() >= self.calls_max {
-            return Some(("calls in flight", self.calls_max));
+            return Some(("the table of calls", self.calls_max));
         }
         if !self.calls.is_empty() && self.calls_bytes + bytes > self.calls_bytes_max {
-            return Some(("bytes of calls in flight", self.calls_bytes_max));
+            return Some(("the room for calls' bytes", self.calls_bytes_max));
         }
         None
     }

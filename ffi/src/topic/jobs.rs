@@ -116,7 +116,7 @@ impl Handle {
         sink: Sink,
         work: impl FnOnce(u64) -> F,
     ) -> Result<u64, Fault> {
-        self.own.check_lasting()?;
+        self.own.check_lasting(self.tracks_max)?;
         let (id, (stop, stopped)) = (self.own.new_op(0), oneshot::channel());
         self.own.add_op(id, Entry { tag, sink, does: Does::Track(stop) });
         let (this, work) = (Arc::clone(self), work(id));

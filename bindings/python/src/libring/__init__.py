@@ -70,6 +70,7 @@ from libring._errors import (
 from libring._events import Event, Events
 from libring._jobs import Progress
 from libring._leases import Lease
+from libring._limits import Limits
 from libring._logs import Batch, Log, LogBody, LogId
 from libring._messages import Request, Response
 from libring._node import Member, Node, Opening, Track, open, slot
@@ -142,6 +143,7 @@ __all__ = [
     "Leader",
     "Lease",
     "LeaseLost",
+    "Limits",
     "Local",
     "Lock",
     "Locked",

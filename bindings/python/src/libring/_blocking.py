@@ -84,7 +84,7 @@ class Blocking:
         return answer
 
     def refused(self, tag: int, id: int, op: Op | None = None) -> RingError:
-        return refusal(self.node, id, op)
+        return refusal(id, op)
 
     async def perform(self, op: Op) -> Answer:
         tag, queue, turn = self.begin()

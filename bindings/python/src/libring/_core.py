@@ -132,7 +132,7 @@ class Feed(Inbox):
         self._node = node
         self._id = lib.py_submit(node, self.queue, op.c)
         if self._id >= REFUSED:
-            raise refusal(node, self._id, op)
+            raise refusal(self._id, op)
 
     def cancel(self) -> None:
         """Ends the operation early; an event tells that to who waits."""
@@ -212,7 +212,7 @@ class Core:
         """Why an operation was not begun. `id` is what submitting it returned."""
         self.futures.pop(tag, None)
         self.listeners.pop(tag, None)
-        return refusal(self.node, id, op)
+        return refusal(id, op)
 
     async def perform(self, op: Op) -> Answer:
         """Makes an operation that one event tells."""
@@ -354,18 +354,13 @@ def runs_here(loop: AbstractEventLoop) -> bool:
         return False
 
 
-def refusal(node: Any, id: int, op: Op | None) -> RingError:
-    """The exception for an operation that the library refused."""
-    status = id - 2**64
-    text = b""
-    if status == lib.RING_INVALID and op is not None:
-        # It is refused again, before anything happens, and here the library says why.
-        out, error = ffi.new("ring_event_t *"), new_error()
-        lib.py_call(node, op.c, out, error)
-        lib.ring_events_release(out, 1)
-        text = ffi.string(error.text)
-    if text or op is None:
-        return error_of(status, text or CAUSES.get(status, ""))
+def refusal(id: int, op: Op | None) -> RingError:
+    """The exception for the operation that the library has just refused on this thread."""
+    status, error = id - 2**64, lib.py_refusal()
+    if status in (lib.RING_INVALID, lib.RING_AGAIN) and status == error.code:
+        return error_of(status, ffi.string(error.text))
+    if op is None:
+        return error_of(status, CAUSES.get(status, ""))
     return error_of(status, f"{describe(op)}: {CAUSES.get(status) or error_of(status)}")
 
 

@@ -31,7 +31,7 @@ class RingTimeout(RingError, TimeoutError):
 
 
 class RingBusy(RingError):
-    """Too many operations are under way: try again later."""
+    """A limit is reached, which the message names: try again later."""
 
 
 class RingClosed(RingError):

@@ -224,7 +224,7 @@ class Request(Message):
         request = self._request
         id = lib.py_respond(core.node, core.queue, NOBODY, request, flags, code, view, len(view))
         if id >= REFUSED:
-            raise refusal(core.node, id, None)
+            raise refusal(id, None)
         self._end()
 
     def _end(self) -> None:

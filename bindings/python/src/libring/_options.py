@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias, TypedDict
 
 from libring._errors import InvalidArgument
+from libring._limits import Limits, to_limits
 from libring._ring import ffi, lib
 from libring._values import Data, Duration, to_count, to_nanos, to_text, to_view
 
@@ -62,6 +63,8 @@ class Options(TypedDict, total=False):
     """Replicas of each shard of a new cluster. Default: 3."""
     max_inflight: int
     """Most operations under way; one more is `RingBusy`. Default: 65,536."""
+    limits: Limits
+    """Limits by name, such as `{"history_bytes": 16 << 20}`. They override `max_inflight`."""
     timeout: Duration
     """How long a call may take that does not say. Default: 10."""
     open_timeout: Duration
@@ -117,6 +120,7 @@ class NodeOptions:
         addresses = [join] if isinstance(join, str) else list(join)
         self.c.join, self.c.n_join = self._views(addresses, "join"), len(addresses)
         self._set_tags()
+        self._set_limits()
         self._log = self._check_log()
 
     def _set_flags(self) -> None:
@@ -183,6 +187,15 @@ class NodeOptions:
             self._view(pair.value, to_view(value, "tags"))
         self._kept.append(array)
         self.c.tags, self.c.n_tags = array, len(tags)
+
+    def _set_limits(self) -> None:
+        limits = to_limits(self._given.get("limits", {}))
+        array = ffi.new("ring_limit_t[]", len(limits))
+        for limit, (name, value) in zip(array, limits.items(), strict=True):
+            self._view(limit.name, name.encode())
+            limit.value = value
+        self._kept.append(array)
+        self.c.limits, self.c.n_limits = array, len(limits)
 
     def _check_log(self) -> tuple[int, Callable[[int, str], object]]:
         log = self._given.get("log", logging.getLogger("libring"))

@@ -386,7 +386,10 @@ class Scan(Pages):
                 continue
             self._end()
             if told.status == lib.RING_INTERRUPTED:
-                text = f"{describe(self._op)}: it lost its snapshot; scan again from `key` on"
+                text = (
+                    f"{describe(self._op)}: it lost its snapshot; scan again from `key` on (its"
+                    " replica was lost, or the scan exceeded limits.cursor_ttl or limits.cursors)"
+                )
                 raise Interrupted(text, code=told.status, key=told.data)
             if told.status:
                 raise error_of(told.status, told.data)

@@ -75,8 +75,7 @@ def start(core: Core, op: Op, streams: Mapping[str, int]) -> PendingRequest:
     op.c.tag = tag
     id = lib.py_submit(core.node, queue, op.c)
     if id >= REFUSED:
-        # `refused` repeats an invalid operation to get its text, and a repeat takes no streams.
-        raise core.refused(tag, id, None if id - 2**64 == lib.RING_INVALID else op)
+        raise core.refused(tag, id, op)
     ends = {
         name: End(core, id + at, bool(ways & lib.RING_DOWN), bool(ways & lib.RING_UP))
         for at, (name, ways) in enumerate(streams.items(), 1)

@@ -59,14 +59,22 @@ static ring_status_t py_node_close(py_node_t *n, ring_cq_t *cq, uint64_t tag,
   return status;
 }
 
+static _Thread_local ring_error_t refusal;
+
+/* Why the library last refused an operation of this thread. */
+static const ring_error_t *py_refusal(void) {
+  return &refusal;
+}
+
 /* The operation's id, or the status of a refusal as a uint64_t: no id is that high. */
 static uint64_t py_submit(py_node_t *n, ring_cq_t *cq, const ring_op_t *op) {
   ring_id_t id = 0;
-  CALL(n, ring_submit(n->node, cq, op, &id));
+  refusal.size = sizeof refusal;
+  CALL(n, ring_submit_explained(n->node, cq, op, &id, &refusal));
   return status == RING_OK ? id : (uint64_t)(int64_t)status;
 }
 
-/* For operations that end at once, and for the text of a refusal. */
+/* For operations that end at once. */
 static ring_status_t py_call(py_node_t *n, const ring_op_t *op, ring_event_t *out, ring_error_t *err) {
   CALL(n, ring_call(n->node, op, out, err));
   return status;

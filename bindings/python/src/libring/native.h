@@ -8,6 +8,7 @@ void py_node_free(py_node_t *n);
 ring_status_t py_node_close(py_node_t *n, ring_cq_t *cq, uint64_t tag,
                             int64_t timeout_ns);
 uint64_t py_submit(py_node_t *n, ring_cq_t *cq, const ring_op_t *op);
+const ring_error_t *py_refusal(void);
 ring_status_t py_call(py_node_t *n, const ring_op_t *op, ring_event_t *out, ring_error_t *err);
 ring_status_t py_backup_start(py_node_t *n, ring_cq_t *cq, const ring_backup_t *job,
                               ring_error_t *err);

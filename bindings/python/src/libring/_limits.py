@@ -1,0 +1,104 @@
+"""The limits that are set by name. The library has the table of their units and ranges."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple, TypedDict
+
+from libring._ring import ffi, lib
+from libring._values import Duration, to_count, to_nanos
+
+
+class Limits(TypedDict, total=False):
+    """Limits of a node. Sizes are in bytes, times in seconds.
+
+    The manual's page on configuration has the ranges. Those from `cursors` on have an effect only
+    on members.
+    """
+
+    value_bytes: int
+    """Longest value or record that this node writes. Default: 8 MiB."""
+    batch_ops: int
+    """Most operations in a batch. Default: 4,096."""
+    batch_bytes: int
+    """Most bytes in a batch, a transaction or a commit of records. Default: 12 MiB."""
+    calls: int
+    """Most calls under way, and most leases and claims held. Default: 65,536."""
+    calls_bytes: int
+    """Most bytes of keys and values in calls under way. Default: 64 MiB."""
+    requests: int
+    """Most requests that wait for a response. Default: 65,536."""
+    requests_bytes: int
+    """Most bytes in requests that wait for a response. Default: 64 MiB."""
+    tracks: int
+    """Most tracked keys. Default: 65,536."""
+    body_bytes: int
+    """Longest body of a request or a response. Default: 8 MiB."""
+    headers_bytes: int
+    """Most bytes of headers in a request or a response. Default: 64 KiB."""
+    streams: int
+    """Most open ends of streams. Default: 1,024."""
+    cursor_ttl: Duration
+    """Time after which an idle scan is interrupted. Default: 30."""
+    cursors: int
+    """Most open scans. Default: 1,024."""
+    reads: int
+    """Most pending reads, and most waiting watches. Default: 65,536."""
+    response_bytes: int
+    """Most bytes of responses queued on a connection. Default: 8 MiB."""
+    history_bytes: int
+    """Bytes of changes kept in memory for watches, for each shard. Default: 1 MiB."""
+    history_time: Duration
+    """How long changes are kept for watches. Default: 600."""
+    handlers: int
+    """Most requests handled at once. Default: 16,384."""
+    handlers_bytes: int
+    """Most bytes in requests being handled and in their responses. Default: 64 MiB."""
+    clients: int
+    """Most connected clients. Default: 1,024."""
+    members: int
+    """Most members of the cluster. Default: 255."""
+    log_bytes: int
+    """Size of the WAL at which it is compacted. Default: 256 MiB."""
+    transfer_bytes: int
+    """Bytes per second sent to replicas that move. Default: 16 MiB."""
+
+
+class Allowed(NamedTuple):
+    """The values of a limit; those of a time are in nanoseconds."""
+
+    is_time: bool
+    lowest: int
+    highest: int
+
+
+def to_limits(given: Mapping[str, Any]) -> dict[str, int]:
+    """Checks limits, and converts their values to the units of C."""
+    if not isinstance(given, Mapping):
+        raise TypeError(f"limits: a dict is wanted, not {type(given).__name__}")
+    return {name: to_limit(name, value) for name, value in given.items()}
+
+
+def to_limit(name: str, value: Any) -> int:
+    if name not in TABLE:
+        raise TypeError(f"limits: there is no limit {name!r}; there are {', '.join(TABLE)}")
+    field, (is_time, lowest, highest) = f"limits.{name}", TABLE[name]
+    if not is_time:
+        return to_count(value, field, lowest, highest)
+    nanos = to_nanos(value, field)
+    if not lowest <= nanos <= highest:
+        allowed = f"{lowest / 1e9:g} and {highest / 1e9:g} seconds"
+        raise ValueError(f"{field}: {value} is not between {allowed}")
+    return nanos
+
+
+def read_table() -> dict[str, Allowed]:
+    table: dict[str, Allowed] = {}
+    info = ffi.new("ring_limit_info_t *")
+    while lib.ring_limit_info(len(table), info) == lib.RING_OK:
+        name = ffi.buffer(info.name.ptr, info.name.len)[:].decode()
+        table[name] = Allowed(info.unit == lib.RING_UNIT_NS, info.lowest, info.highest)
+    return table
+
+
+TABLE: Final = read_table()
