@@ -14,6 +14,7 @@ mod recovery;
 mod report;
 mod requests;
 mod ring;
+mod scale;
 mod simulator;
 mod topics;
 mod transactions;
@@ -59,7 +60,7 @@ struct Common {
 
 #[derive(Subcommand)]
 enum What {
-    /// Everything, one after another.
+    /// Everything except `scale`, one after another.
     All,
     /// Raft alone: three replicas in one thread, beside raft-rs.
     Raft(RaftArguments),
@@ -104,6 +105,8 @@ enum What {
         #[arg(long)]
         mib: Option<u64>,
     },
+    /// How cost grows with work, and bounds under heavy load.
+    Scale(scale::Arguments),
     /// Print what an earlier run wrote with `--json`.
     Report {
         /// That file.
@@ -221,6 +224,7 @@ fn main() -> ExitCode {
         | What::Idle
         | What::Move { .. }
         | What::Backup { .. }
+        | What::Scale(_)
         | What::Recovery { .. } => run(&arguments),
     };
     match result {
@@ -270,6 +274,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
         | What::Idle
         | What::Move { .. }
         | What::Backup { .. }
+        | What::Scale(_)
         | What::Recovery { .. }
         | What::Report { .. }
         | What::RunServer { .. }
@@ -317,6 +322,7 @@ impl Common {
             What::Backup { mib } => {
                 backup::run(&data, mib.unwrap_or(self.pick(10_240, 512)) << 20)?
             }
+            What::Scale(given) => scale::run(given, data)?,
             What::Sim => simulator::run(self.pick(40, 10))?,
             What::Ring => ring::run(&ring::Plan {
                 members: vec![3, 10, 100, 1000],

@@ -73,6 +73,24 @@ impl Server {
         cpu_of(&format!("/proc/{}/stat", self.child.id()))
     }
 
+    /// CPU time of its living threads. Finer than [`Self::cpu`], which counts in clock ticks.
+    pub(crate) fn thread_cpu(&self) -> Duration {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()));
+        let nanos = |thread: fs::DirEntry| {
+            let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            text.split(' ').next()?.parse::<u64>().ok()
+        };
+        Duration::from_nanos(threads.into_iter().flatten().flatten().filter_map(nanos).sum())
+    }
+
+    /// The most that it has had in memory, in KiB.
+    pub(crate) fn peak_rss(&self) -> u64 {
+        let text = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
+        let (text, field) = (text.unwrap_or_default(), "VmHWM:");
+        let line = text.lines().find_map(|line| line.strip_prefix(field));
+        line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+    }
+
     pub(crate) fn memory(&self) -> Memory {
         let path = format!("/proc/{}/smaps_rollup", self.child.id());
         let text = fs::read_to_string(path).unwrap_or_default();
