@@ -470,8 +470,8 @@ pub fn explain(refusal: &Refusal) -> String {
                 .into()
         }
         Refusal::Full => {
-            "it has no room for more clients: close some, or raise limits.clients (1024 by default) \
-             and the limit of open files on every member"
+            "it has no room for more clients: close some, or raise limits.clients (1024 by \
+             default) and the limit of open files on every member"
                 .into()
         }
         Refusal::Twin => {

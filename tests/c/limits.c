@@ -43,7 +43,8 @@ static void every_listed_limit_is_accepted_at_both_ends(void) {
 }
 
 static void wrong_limits_are_named(void) {
-  ring_limit_t limits[] = {limit("size", 1), limit("calls", 0), limit("reads", 1), limit("reads", 2)};
+  ring_limit_t limits[] = {limit("size", 1), limit("calls", 0), limit("reads", 1),
+                           limit("reads", 2)};
   ring_node_t *node;
   CHECK_STATUS(open_with(limits, 1, &node), RING_INVALID);
   CHECK(strstr(err.text, "unknown name \"size\""));

@@ -59,7 +59,8 @@ static bool read_limits(napi_env env, node_t *node, napi_value list) {
   size_t count;
   void *data;
   napi_typedarray_type type;
-  if (napi_get_typedarray_info(env, list, &type, &count, &data, NULL, NULL) != napi_ok) return false;
+  if (napi_get_typedarray_info(env, list, &type, &count, &data, NULL, NULL) != napi_ok)
+    return false;
   ring_limit_t *limits = arena_take(&node->texts, count * sizeof *limits);
   if (type != napi_float64_array || !limits) return false;
   const double *values = data;
