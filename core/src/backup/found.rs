@@ -21,7 +21,7 @@ pub struct NewCluster {
     pub cluster: String,
     /// The name of its first member.
     pub name: String,
-    /// As many as the old cluster had.
+    /// As many as the old cluster had, unless a [`Resharder`](super::Resharder) filled the store.
     pub shards: u32,
     /// Replicas of each shard, once there are enough members.
     pub replication: u32,

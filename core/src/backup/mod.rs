@@ -18,4 +18,4 @@ pub use found::{Founded, NewCluster, found};
 pub use salvage::{Remains, Salvage};
 pub use take::{Asked, TakeError, Taker};
 
-pub use crate::shard::backup::{Contents, Found, Piece, Settled};
+pub use crate::shard::backup::{Contents, Found, Piece, Resharder, Settled};

@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use super::{Node, leases, topics, transactions};
 use crate::config::{Limits, REPLICAS};
-use crate::ids::{GroupId, RequestId};
+use crate::ids::RequestId;
 use crate::io::{
     Action, BackupAction, Call, Consistency, Failure, Output, Refused, SemaphoreAction,
     TopicAction, TransactionAction,
 };
 use crate::leases::LivingKey;
-use crate::ring::shard_of;
+use crate::ring::{home_shard, shard_of};
 use crate::shard::command::{Command, Query, Scan, Watch};
 use crate::time::{Instant, Now};
 use crate::wire::message::Leave;
@@ -163,15 +163,6 @@ fn needs_shards(action: &Action) -> bool {
             | Action::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
             | Action::Topic(TopicAction::Cancel(_) | TopicAction::Close)
     )
-}
-
-/// The shard of a semaphore, a topic or the name of a proc: `{partition}rest` lives in the shard of
-/// that partition, any other name by itself.
-pub(super) fn home_shard(name: &[u8], shards: u32) -> GroupId {
-    match (name.first(), name.iter().position(|&byte| byte == b'}')) {
-        (Some(b'{'), Some(end @ 2..)) => shard_of(&name[1..end], shards),
-        _ => shard_of(name, shards),
-    }
 }
 
 /// A length, if it is within its limit.

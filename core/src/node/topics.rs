@@ -96,7 +96,7 @@ impl Node {
             match step {
                 Step::Ask { topic, query, deadline, what } => {
                     let request = self.own_call(Purpose::Claim(what));
-                    let group = super::calls::home_shard(&topic, self.shards());
+                    let group = crate::ring::home_shard(&topic, self.shards());
                     let query = Query::Topic { topic, query: query.into() };
                     self.router.query(now, request, deadline, group, query, true);
                 }

@@ -4,14 +4,14 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::calls::{home_shard, within};
+use super::calls::within;
 use super::{Node, Purpose, topics};
 use crate::config::Limits;
 use crate::coordinator::{STEP_TIME, Step};
 use crate::ids::{RequestId, len_usize};
 use crate::io::{Output, Refused, TransactionAction};
 use crate::resolver;
-use crate::ring::shard_of;
+use crate::ring::{home_shard, shard_of};
 use crate::shard::command::{Command, Expect, Query};
 use crate::shard::semaphore::command::HOLDER_BYTES_MAX;
 use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX};

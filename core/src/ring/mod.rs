@@ -69,6 +69,15 @@ pub fn shard_of(partition: &[u8], shards: u32) -> GroupId {
     GroupId(u32::try_from(place).expect("a slot is less than SLOTS")).next()
 }
 
+/// The shard of a semaphore, a topic or the name of a proc: `{partition}rest` lives in the shard of
+/// that partition, any other name by itself.
+pub(crate) fn home_shard(name: &[u8], shards: u32) -> GroupId {
+    match (name.first(), name.iter().position(|&byte| byte == b'}')) {
+        (Some(b'{'), Some(end @ 2..)) => shard_of(&name[1..end], shards),
+        _ => shard_of(name, shards),
+    }
+}
+
 /// A number that is the same in two members if they place slots and shards alike. Compared in the handshake.
 #[must_use]
 pub fn parameters() -> u64 {

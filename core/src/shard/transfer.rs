@@ -378,6 +378,11 @@ impl Serialize for Raw<'_> {
     }
 }
 
+pub(super) fn encode_pair(data: &mut Vec<u8>, suffix: &[u8], value: &[u8]) {
+    let pair = postcard::to_extend(&(Raw(suffix), Raw(value)), core::mem::take(data));
+    *data = pair.expect("memory does not fail");
+}
+
 pub(super) fn decode_pair(data: &[u8]) -> Result<(Pair<'_>, &[u8]), String> {
     postcard::take_from_bytes(data).map_err(|_| String::from("a chunk is damaged"))
 }

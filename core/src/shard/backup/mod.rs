@@ -10,15 +10,18 @@
 //! | `pinned` | the snapshots that a replica keeps |
 //! | `piece` | a shard's keys outside of a cluster: how they are checked, and what they mean |
 //! | `refound` | what makes them the state of a new cluster |
+//! | `reshard` | what moves them to another number of shards |
 
 pub mod command;
 
 mod piece;
 mod pinned;
 mod refound;
+mod reshard;
 
 pub use piece::{Contents, Found, Piece};
 pub use refound::Settled;
+pub use reshard::Resharder;
 
 pub(crate) use piece::{Intake, read_pairs, stored_state};
 pub(super) use pinned::Pinned;

@@ -27,10 +27,10 @@ pub(super) const EPOCH: Epoch = Epoch(1);
 /// Some neighbouring keys of one shard. They were checked.
 #[derive(Clone, Debug)]
 pub struct Piece {
-    shard: GroupId,
+    pub(super) shard: GroupId,
     /// The shard's time.
-    stamp: u64,
-    pairs: Bytes,
+    pub(super) stamp: u64,
+    pub(super) pairs: Bytes,
 }
 
 /// What a key means to a user.
@@ -174,7 +174,7 @@ impl Piece {
         })
     }
 
-    fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let mut rest = &self.pairs[..];
         iter::from_fn(move || {
             let pair;

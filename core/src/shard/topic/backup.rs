@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::id::is_subscription;
-use super::{TopicRecord, Topics};
+use super::{Head, TopicRecord, Topics};
 use crate::shard::backup::Found;
 use crate::shard::key;
+use crate::shard::records::encode;
 
 impl Topics {
     /// Ends all claims and subscriptions. `raise` moves a counter past all that callers may know.
@@ -25,6 +26,25 @@ impl Topics {
 }
 
 impl TopicRecord {
+    /// The name that decides its shard, and the word for records of its kind.
+    pub(in crate::shard) fn home(&self) -> (&[u8], &'static str) {
+        match self {
+            Self::Head(topic, _) => (topic, "topics"),
+            Self::Proc(both, _) => (key::split_name(both).expect("it was decoded").0, "procs"),
+            Self::Name(name, _) => (name, "names of procs"),
+        }
+    }
+
+    /// Its value after its shard times have passed through `moved`. Those of a proc stay:
+    /// [`Topics::end_claims`] removes them.
+    pub(in crate::shard) fn moved(&self, moved: impl Fn(u64) -> u64) -> Vec<u8> {
+        match self {
+            Self::Head(_, head) => encode(&Head { due: head.due.map(moved), ..*head }),
+            Self::Proc(_, proc) => encode(proc),
+            Self::Name(_, topic) => encode(topic),
+        }
+    }
+
     pub(in crate::shard) fn found(self) -> Option<Found<'static>> {
         match self {
             Self::Head(name, head) if head.next > 0 => {

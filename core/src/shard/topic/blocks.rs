@@ -19,6 +19,7 @@ use crate::ids::len_u64;
 use crate::shard::command::show_name;
 use crate::shard::key;
 use crate::shard::pending::Pending;
+use crate::shard::records::encode;
 use crate::shard::state::COUNTER_MAX;
 use crate::store::{StoreError, View};
 use crate::wire::bounded;
@@ -201,6 +202,13 @@ pub(in crate::shard) fn is_block(suffix: &[u8], value: &[u8]) -> bool {
     let last = suffix.get(1..).and_then(key::split_name).map(|(_, last)| last);
     Header::decode(value)
         .is_some_and(|(header, _)| last == Some(&(header.seqs().end - 1).to_be_bytes()))
+}
+
+/// A block whose shard time has passed through `moved`. None when it is damaged.
+pub(in crate::shard) fn moved_block(stored: &[u8], moved: impl Fn(u64) -> u64) -> Option<Vec<u8>> {
+    let (mut header, bodies) = Header::decode(stored)?;
+    header.first.stamp = moved(header.first.stamp);
+    Some([&encode(&header)[..], bodies].concat())
 }
 
 /// A read of one small log copies this much at most.

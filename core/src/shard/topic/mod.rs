@@ -30,7 +30,7 @@ mod proc;
 mod read;
 
 pub(super) use apply::is_within_limits;
-pub(super) use blocks::is_block;
+pub(super) use blocks::{is_block, moved_block};
 pub use counts::ProcCounts;
 pub(super) use ops::{end_lock, fits, lock_of};
 pub(super) use read::{answer, locks_of};
@@ -232,4 +232,4 @@ const HEAD: u8 = 0;
 const PROC: u8 = 1;
 const NAME: u8 = 2;
 /// Most topics of a group, most procs, and most names: all are in memory.
-const RECORDS_MAX: usize = 65_536;
+pub(super) const RECORDS_MAX: usize = 65_536;

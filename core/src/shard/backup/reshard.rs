@@ -1,0 +1,210 @@
+//! Moves the contents of a backup to another number of shards, one piece at a time.
+//!
+//! | what a shard stores | where it goes |
+//! |---|---|
+//! | keys, and the rows that say when they expire | the shard of their partition |
+//! | semaphores, topics, names of procs | the shard of their name |
+//! | records and procs | the shard of their topic |
+//! | the last revision and the last token | all shards get the greatest of the backup |
+//! | shard time | all shards begin at [`STAMP`], and every stored time moves with its shard's |
+//! | sessions, holders, decisions, backups under way | nowhere: every restore drops them |
+//!
+//! The result depends on the backup and the number of shards alone, not on the order in which the
+//! pieces of different shards arrive.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::vec::Vec;
+
+use super::piece::{EPOCH, Piece};
+use crate::config::ConfigError;
+use crate::ids::{GroupId, Revision, Token, len_usize};
+use crate::ring::{home_shard, shard_of};
+use crate::shard::ending::End;
+use crate::shard::pending::Pending;
+use crate::shard::state::{Meta, State};
+use crate::shard::topic::{self, RECORDS_MAX, TopicRecord};
+use crate::shard::transaction::Record;
+use crate::shard::{key, transfer};
+use crate::store::WriteBatch;
+use crate::wire::bounded::GROUPS_MAX;
+
+/// Turns the pieces of a backup into the store of a cluster with another number of shards. It
+/// keeps a few numbers for each shard, and no data.
+///
+/// Pass every piece to [`batch`](Self::batch) or [`split`](Self::split), write the results and then
+/// [`finish`](Self::finish), and call [`found`](crate::backup::found()).
+#[derive(Debug)]
+pub struct Resharder {
+    placer: Placer,
+    pending: Pending,
+}
+
+#[derive(Debug)]
+struct Placer {
+    old_shards: u32,
+    shards: u32,
+    /// The greatest of the old shards so far.
+    revision: Revision,
+    token: Token,
+    /// By new shard and kind, the records that a shard holds in memory.
+    counts: BTreeMap<(GroupId, &'static str), usize>,
+}
+
+impl Resharder {
+    /// For a backup of `old_shards` shards and a new cluster of `shards`.
+    ///
+    /// # Errors
+    /// No cluster can have that number of shards.
+    pub fn new(old_shards: u32, shards: u32) -> Result<Self, ConfigError> {
+        if !(1..=GROUPS_MAX).contains(&len_usize(shards.into())) {
+            let problem = format!("{shards}; 1 to {GROUPS_MAX} are allowed");
+            return Err(ConfigError { field: "shards", problem });
+        }
+        let (revision, token, counts) = (Revision(0), Token(0), BTreeMap::new());
+        let placer = Placer { old_shards, shards, revision, token, counts };
+        Ok(Self { placer, pending: Pending::default() })
+    }
+
+    /// Whether each new shard is a part of one old shard. Only then do keys rise through all the
+    /// pieces that [`split`](Self::split) returns for a shard.
+    #[must_use]
+    pub fn keeps_order(&self) -> bool {
+        self.placer.shards.is_multiple_of(self.placer.old_shards)
+    }
+
+    /// The contents of a piece as writes to the new store.
+    ///
+    /// # Errors
+    /// A new shard would exceed a limit, or the piece holds something that cannot move.
+    pub fn batch(&mut self, piece: &Piece) -> Result<WriteBatch, ConfigError> {
+        self.placer.place(piece, |shard, suffix, value| {
+            self.pending.put(&[&key::epoch(shard, EPOCH), suffix], Some(&[value]));
+        })?;
+        Ok(self.pending.take(true))
+    }
+
+    /// The contents of a piece as pieces of the new shards.
+    ///
+    /// # Errors
+    /// As [`batch`](Self::batch).
+    pub fn split(&mut self, piece: &Piece) -> Result<Vec<Piece>, ConfigError> {
+        let mut all: BTreeMap<GroupId, Vec<u8>> = BTreeMap::new();
+        self.placer.place(piece, |shard, suffix, value| {
+            transfer::encode_pair(all.entry(shard).or_default(), suffix, value);
+        })?;
+        let piece = |(shard, pairs): (GroupId, Vec<u8>)| Piece {
+            shard,
+            stamp: STAMP,
+            pairs: pairs.into_boxed_slice().into(),
+        };
+        Ok(all.into_iter().map(piece).collect())
+    }
+
+    /// The state of every new shard, once all pieces have passed.
+    #[must_use]
+    pub fn finish(mut self) -> WriteBatch {
+        let Placer { shards, revision, token, .. } = self.placer;
+        for shard in (1..=shards).map(GroupId) {
+            let mut state = State::new(shard, EPOCH, Default::default());
+            (state.meta.revision, state.meta.stamp) = (revision, STAMP);
+            state.semaphores.raise_tokens(|last| *last = token.0);
+            state.write(&mut self.pending);
+        }
+        self.pending.take(true)
+    }
+}
+
+impl Placer {
+    /// Shows `put` the new shard, suffix and value of each pair that stays.
+    fn place(
+        &mut self,
+        piece: &Piece,
+        mut put: impl FnMut(GroupId, &[u8], &[u8]),
+    ) -> Result<(), ConfigError> {
+        let shards = self.shards;
+        for (suffix, value) in piece.pairs() {
+            if let Some((partition, _)) = key::split_data(suffix) {
+                put(shard_of(partition, shards), suffix, value);
+            } else if let Some(record) = TopicRecord::decode(suffix, value) {
+                let (name, kind) = record.home();
+                let shard = home_shard(name, shards);
+                self.count(shard, kind)?;
+                put(shard, suffix, &record.moved(|time| moved_or_nearest(time, piece.stamp)));
+            } else if self.place_other(piece.stamp, suffix, value, &mut put).is_none() {
+                let problem = format!(
+                    "shard {} of the backup holds an entry that cannot move (key {:02x?}): \
+                     restore it with its own {} shards, and take a backup of that cluster",
+                    piece.shard.0,
+                    &suffix[..suffix.len().min(SHOWN_BYTES)],
+                    self.old_shards
+                );
+                return Err(ConfigError { field: "shards", problem });
+            }
+        }
+        Ok(())
+    }
+
+    /// None: no backup has such a pair, and dropping it could lose data.
+    fn place_other(
+        &mut self,
+        stamp: u64,
+        suffix: &[u8],
+        value: &[u8],
+        put: &mut impl FnMut(GroupId, &[u8], &[u8]),
+    ) -> Option<()> {
+        match suffix {
+            [key::META] => self.revision = self.revision.max(Meta::decode(value).ok()?.revision),
+            [key::SEMAPHORE] => self.token = self.token.max(postcard::from_bytes(value).ok()?),
+            [key::SEMAPHORE, name @ ..] => put(home_shard(name, self.shards), suffix, value),
+            [key::BLOCK, both @ ..] => {
+                let block = topic::moved_block(value, |time| moved_or_nearest(time, stamp))?;
+                put(home_shard(key::split_name(both)?.0, self.shards), suffix, &block);
+            }
+            [key::END | key::BOUND, ..] => {
+                let (end, both) = key::split_end(suffix)?;
+                // A key with a lease keeps its row, so that the founding removes it.
+                let end = if let End::At(at) = end { End::At(moved(at, stamp)?) } else { end };
+                let suffix = [&key::end_begin(end)[..], both].concat();
+                put(shard_of(key::split_name(both)?.0, self.shards), &suffix, value);
+            }
+            // A shard is pinned only while it has no prepared part, so decisions concern nobody.
+            [key::TRANSACTION, ..]
+                if !matches!(Record::decode(suffix, value)?, Record::Part(..)) => {}
+            [key::SESSION | key::HOLDER | key::BACKUP, ..] => {}
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn count(&mut self, shard: GroupId, kind: &'static str) -> Result<(), ConfigError> {
+        let count = self.counts.entry((shard, kind)).or_default();
+        *count += 1;
+        if *count <= RECORDS_MAX {
+            return Ok(());
+        }
+        let problem = format!(
+            "with {} shards, shard {} would hold more than {RECORDS_MAX} {kind}: take more shards",
+            self.shards, shard.0
+        );
+        Err(ConfigError { field: "shards", problem })
+    }
+}
+
+/// The time that is as far from [`STAMP`] as `time` is from `stamp`, if there is one.
+fn moved(time: u64, stamp: u64) -> Option<u64> {
+    STAMP.checked_add_signed(time.checked_signed_diff(stamp)?)
+}
+
+fn moved_or_nearest(time: u64, stamp: u64) -> u64 {
+    moved(time, stamp).unwrap_or(if time < stamp { 0 } else { u64::MAX })
+}
+
+/// The shard time at which all new shards begin: 36 years, so that every record keeps its age. It
+/// is fixed because data is written before the times of all old shards have been read.
+const STAMP: u64 = 1 << 60;
+/// Bytes of a key that an error shows.
+const SHOWN_BYTES: usize = 16;
+
+#[cfg(test)]
+mod tests;
