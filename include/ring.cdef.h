@@ -340,6 +340,8 @@ typedef struct {
   ring_bytes_t source;
   const ring_bytes_t *dirs;
   size_t n_dirs;
+  uint32_t shards;
+  uint32_t reserved;
 } ring_backup_t;
 typedef struct {
   uint32_t size;

@@ -49,6 +49,11 @@ pub(crate) fn run(data: &Path, bytes: u64) -> Result<Section, String> {
         rows.insert(0, timed("cp", &["sh", "-c", cp, &file, &copy]).await?);
         fs::remove_file(&copy).map_err(|e| e.to_string())?;
         rows.push(timed("restore", &[&ring, "restore", &file, "--data", &new]).await?);
+        for (name, shards) in [("restore --shards 64", "64"), ("restore --shards 4", "4")] {
+            fs::remove_dir_all(&new).map_err(|e| e.to_string())?;
+            let restore = [&ring, "restore", &file, "--data", &new, "--shards", shards];
+            rows.push(timed(name, &restore).await?);
+        }
         fs::remove_dir_all(&new)
             .and_then(|()| fs::remove_file(&file))
             .map_err(|e| e.to_string())?;

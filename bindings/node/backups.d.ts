@@ -27,6 +27,11 @@ export interface RestoreOptions extends BackupOptions {
   replication?: number | undefined;
 }
 
+export interface ClusterRestoreOptions extends RestoreOptions {
+  /** The number of shards of the new cluster, 1 to 65536. Default: as in the old cluster. */
+  shards?: number | undefined;
+}
+
 export interface PartitionRestoreOptions extends BackupOptions {
   /** The partition's name in the backup. Default: the same. */
   source?: string | undefined;
@@ -87,6 +92,6 @@ export function checkBackup(file: Path, options?: BackupOptions): Promise<Backup
 /** Checks a backup, and says what is in it. */
 export function listBackup(file: Path, options?: BackupOptions): Promise<BackupListing>;
 /** Founds a cluster of one member from a backup. */
-export function restore(file: Path, options: RestoreOptions): Promise<BackupSummary>;
+export function restore(file: Path, options: ClusterRestoreOptions): Promise<BackupSummary>;
 /** Founds one from the directories of stopped members, which do not change. */
 export function recover(dirs: readonly Path[], options: RestoreOptions): Promise<Recovered>;

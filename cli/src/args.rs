@@ -206,7 +206,8 @@ pub(crate) struct Serve {
     /// proves who they are
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// Number of shards, fixed when the cluster is made [default: the cluster's; 16 if it is new]
+    /// Number of shards of a new cluster; `ring restore --shards` changes it later [default: the
+    /// cluster's; 16 if it is new]
     #[arg(long, value_name = "S")]
     pub(crate) shards: Option<u32>,
     /// Replicas of each shard of a new cluster; `ring replicas` changes them later [default: 3]

@@ -29,7 +29,7 @@ layout!(ring_change_t, 40, op: 0, reserved: 4, key: 8, value: 24);
 layout!(ring_step_t, 64, kind: 0, flags: 2, keys: 4, expect: 8, partition: 16, key: 32, value: 48);
 layout!(ring_op_t, 272, size: 0, op: 4, flags: 6, tag: 8, timeout_ns: 16, target: 24, expect: 32, limit: 40, partition: 48, key: 64, value: 80, compare: 96, changes: 112, n_changes: 120, route: 128, headers: 144, n_headers: 152, streams: 160, n_streams: 168, code: 176, reserved: 180, more_flags: 184, reserved2: 188, lease_ns: 192, steps: 200, n_steps: 208, logs: 216, n_logs: 224, procs: 232, n_procs: 240, wait_ns: 248, age_ns: 256, max_bytes: 264);
 layout!(ring_proc_t, 80, flags: 0, max_reclaims: 4, reclaim_timeout_ns: 8, topic: 16, name: 32, offset: 48, dead_letter: 64);
-layout!(ring_backup_t, 136, size: 0, kind: 4, tag: 8, flags: 16, replication: 20, file: 24, data_dir: 40, name: 56, cluster: 72, partition: 88, source: 104, dirs: 120, n_dirs: 128);
+layout!(ring_backup_t, 144, size: 0, kind: 4, tag: 8, flags: 16, replication: 20, file: 24, data_dir: 40, name: 56, cluster: 72, partition: 88, source: 104, dirs: 120, n_dirs: 128, shards: 136, reserved: 140);
 layout!(ring_core_options_t, 96, size: 0, flags: 4, name: 8, cluster: 24, members: 40, n_members: 48, join: 56, n_join: 64, shards: 72, replication: 76, seed: 80, now_ns: 88);
 layout!(ring_input_t, 40, size: 0, kind: 4, peer: 8, token: 16, data: 24);
 layout!(ring_effect_t, 104, size: 0, kind: 4, peer: 8, token: 16, data: 24, event: 40);

@@ -51,7 +51,9 @@ unsafe impl Sized32 for ring_core_options_t {}
 // SAFETY: as above.
 unsafe impl Sized32 for ring_input_t {}
 // SAFETY: as above.
-unsafe impl Sized32 for ring_backup_t {}
+unsafe impl Sized32 for ring_backup_t {
+    const FORMER: &'static [usize] = &[offset_of!(ring_backup_t, shards)];
+}
 
 /// Reads a struct that the host filled. One of a later version is longer: what this version does
 /// not know must be zero. One of a former version is shorter: what it lacks is zero.

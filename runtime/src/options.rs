@@ -68,8 +68,8 @@ pub struct Options {
     /// Where this node logs, and nothing else does but what the application runs on the node's own threads, as its
     /// listeners. A subscriber may not wait for a call of the node, nor for who does. None: to the subscriber of the process.
     pub logger: Option<Dispatch>,
-    /// Number of shards; fixed when the cluster is created. Default: 0, which means what the
-    /// cluster has, and 16 for a new one.
+    /// Number of shards of a new cluster. Default: 0, which means what the cluster has, and 16 for
+    /// a new one. Only a [restore](crate::backup::restore_with_shards) changes it later.
     pub shards: u32,
     /// Replicas of each shard of a new cluster, at most; [`crate::Node::set_replication`] changes
     /// the number later. Default: 3.

@@ -61,6 +61,11 @@ static void bad_input(ring_node_t *node, ring_cq_t *cq) {
   CHECK(refused(cq, new_job(RING_BACKUP_LIST, "\xff"), "UTF-8"));
   CHECK(refused(cq, new_job(RING_BACKUP_RECOVER, ""), "dirs"));
   CHECK(refused(cq, ring_backup(RING_BACKUP_RESTORE, job.file), "data_dir"));
+  job.shards = 2;
+  CHECK(refused(cq, job, "shards"));
+  job.size = offsetof(ring_backup_t, shards); /* a program of release 0.2.0 has no such field */
+  CHECK_STATUS(end(cq, start(NULL, cq, job)), RING_OK);
+  job = new_job(RING_BACKUP_CHECK, "saved");
   job.flags = RING_REPLACE;
   CHECK(refused(cq, job, "flags"));
   job.size = 8;
@@ -166,6 +171,26 @@ static void numbers_rise_after_a_restore(ring_cq_t *cq, uint64_t old) {
   ring_node_free(node);
 }
 
+static void a_restore_changes_the_number_of_shards(ring_cq_t *cq, uint64_t revision) {
+  ring_backup_t job = new_job(RING_BACKUP_RESTORE, "saved");
+  job.data_dir = ring_text("resharded");
+  job.shards = 65537;
+  CHECK_STATUS(end(cq, start(NULL, cq, job)), RING_INVALID);
+  CHECK(strstr(text, "shards"));
+  job.shards = 7;
+  CHECK_STATUS(end(cq, start(NULL, cq, job)), RING_OK);
+
+  ring_node_t *node = NULL;
+  ring_options_t options;
+  ring_options_init(&options, sizeof options);
+  options.data_dir = job.data_dir;
+  CHECK_STATUS(ring_node_open(&options, NULL, &node, NULL), RING_OK);
+  CHECK(call(node, new_op(RING_OP_GET, 0, "ada", NULL)) == revision);
+  CHECK_STATUS(run(node, cq, RING_BACKUP_TAKE, "again"), RING_OK);
+  CHECK(strstr(text, "\"shards\":7"));
+  ring_node_free(node);
+}
+
 int main(int argc, char **argv) {
   CHECK(argc == 2 && mkdir(argv[1], 0700) == 0 && chdir(argv[1]) == 0);
   ring_cq_t *cq = new_queue();
@@ -182,6 +207,7 @@ int main(int argc, char **argv) {
 
   nothing_outlives_its_owner(cq);
   numbers_rise_after_a_restore(cq, revision);
+  a_restore_changes_the_number_of_shards(cq, revision);
   close_all(node, cq);
   return 0;
 }

@@ -146,7 +146,7 @@ AT(ring_op_t, wait_ns, 248);
 AT(ring_op_t, age_ns, 256);
 AT(ring_op_t, max_bytes, 264);
 
-SIZE(ring_backup_t, 136);
+SIZE(ring_backup_t, 144);
 AT(ring_backup_t, size, 0);
 AT(ring_backup_t, kind, 4);
 AT(ring_backup_t, tag, 8);
@@ -160,6 +160,8 @@ AT(ring_backup_t, partition, 88);
 AT(ring_backup_t, source, 104);
 AT(ring_backup_t, dirs, 120);
 AT(ring_backup_t, n_dirs, 128);
+AT(ring_backup_t, shards, 136);
+AT(ring_backup_t, reserved, 140);
 
 SIZE(ring_proc_t, 80);
 AT(ring_proc_t, flags, 0);

@@ -117,6 +117,28 @@ fn three_members_under_load_are_backed_up_and_destroyed_and_five_are_restored() 
     acknowledged.is_in(&new);
 }
 
+#[test]
+fn sixteen_shards_under_load_are_restored_as_64_and_as_4() {
+    let mut old = Members::new(3, 16);
+    old.start_all();
+    let (load, file) = (load(&old), old.dir().join("file"));
+    let acknowledged = Acknowledged::of(&old, &load);
+    let taken = back_up(&old, &file);
+    (0..3).for_each(|k| destroy(&mut old, k));
+    drop(load);
+
+    for shards in [64, 4] {
+        let mut new = Members::joining(3, shards);
+        let (name, data, number) = (new.name(0), new.data(0), shards.to_string());
+        let words = ["restore", text(&file), "--name", &name, "--data", text(&data), "--json"];
+        let restored = parsed(&run_ring(&[&words[..], &["--shards", &number]].concat()));
+        assert_eq!((&restored["shards"], &restored["backup"]), (&json!(shards), &taken));
+        new.start_all();
+        run(&new, "replicas 3").ok();
+        acknowledged.is_in(&new);
+    }
+}
+
 /// The second is destroyed under load too, and until then every write has needed the third.
 #[test]
 fn two_of_three_members_are_destroyed_and_the_third_is_recovered() {

@@ -95,10 +95,15 @@ async fn format_5_opens_whole_and_its_backup_is_restored() {
     }
     let dir = unpacked(5);
     let (file, new) = (archive(5).with_file_name("5.ring"), dir.path().join("new"));
-    let restored = backup::restore(file, NewMember::at(new.join("data")), Control::default());
+    let restored = backup::restore(&file, NewMember::at(new.join("data")), Control::default());
     restored.await.expect("it is a backup");
-    for (dir, is_restored) in [(dir.path(), false), (&new, true)] {
-        let node = Node::open(options(dir)).await.expect("it opens");
+    let mut all = vec![(options(dir.path()), false), (options(&new), true)];
+    for shards in [1, 16] {
+        let new = dir.path().join(shards.to_string());
+        all.push((resharded(&file, &new, shards).await, true));
+    }
+    for (options, is_restored) in all {
+        let node = Node::open(options).await.expect("it opens");
         let found =
             node.partition("fruit").get("apple").await.expect("it runs").expect("it is there");
         assert_eq!((&found.value[..], found.revision.0), (&b"red"[..], 1));
@@ -112,6 +117,29 @@ async fn format_5_opens_whole_and_its_backup_is_restored() {
         count(&node, 0, 1).await.expect("no hold stays");
         node.close().await.expect("it closes");
     }
+}
+
+/// The shards of release 0.1.0 move too, though only later releases can write their backup.
+#[tokio::test]
+async fn a_backup_of_format_4_is_restored_with_more_shards() {
+    let dir = unpacked(4);
+    let (file, new) = (dir.path().join("file"), dir.path().join("new"));
+    let old = Node::open(options(dir.path())).await.expect("it opens");
+    old.backup(&file, Control::default()).await.expect("its transactions end");
+    let node = Node::open(resharded(&file, &new, 16).await).await.expect("it opens");
+
+    assert_eq!(node.topic("orders").info().await, old.topic("orders").info().await);
+    let proc = node.find_proc("billing").await.expect("its name leads to it");
+    let claim = proc.claim(9, Duration::ZERO).await.expect("it is active").expect("two are left");
+    assert_eq!((claim.logs.len(), &claim.logs[1].body[..]), (2, &b"fig"[..]));
+}
+
+/// Restores a backup below `dir`, and returns the options of its member.
+async fn resharded(file: &Path, dir: &Path, shards: u32) -> Options {
+    let member = NewMember::at(dir.join("data"));
+    let restored = backup::restore_with_shards(file, member, shards, Control::default());
+    restored.await.expect("it is a backup");
+    options(dir)
 }
 
 async fn write_5() {

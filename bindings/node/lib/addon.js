@@ -35,7 +35,7 @@ const { ADDON, SOURCES, build } = require('../build.js');
  * @property {(queue: Handle, id: bigint, bytes: number) => number} credit
  * @property {(queue: Handle, id: bigint, ways: number) => number} reset
  * @property {(queue: Handle, node: Handle | undefined, kind: number, flags: number,
- *   replication: number, texts: (string | undefined)[]) =>
+ *   replication: number, shards: number, texts: (string | undefined)[]) =>
  *   number | [status: number, text: string]} startJob
  * @property {(queue: Handle, id: number) => void} cancelJob
  * @property {(key: string | Uint8Array) => number} slot

@@ -21,11 +21,14 @@ const { RING_BACKUP_RESTORE, RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_RECOVER 
 /** @typedef {import('../index.js').RestoreOptions} RestoreOptions */
 /**
  * As `ring_backup_t` has it.
- * @typedef {{ kind: number, node?: Handle, flags?: number, replication?: number, dirs?: string[] }
+ * @typedef {{ kind: number, node?: Handle, flags?: number, replication?: number, shards?: number }
+ *   & { dirs?: string[] }
  *   & { [text in 'file' | 'data' | 'name' | 'cluster' | 'partition' | 'source']?: string }} Job
  */
 
 const COMMON = ['signal', 'onProgress'];
+const FOUNDING = [...COMMON, 'data', 'name', 'cluster', 'replication'];
+const SHARDS_MAX = 65536;
 const CALLS = {
   [RING_BACKUP_TAKE]: 'backup to',
   [RING_BACKUP_CHECK]: 'check of',
@@ -51,9 +54,12 @@ async function listBackup(file, options) {
   return run({ kind: RING_BACKUP_LIST, file: path('file', file) }, check.options(options, COMMON));
 }
 
-/** @param {Path} file @param {RestoreOptions} options */
+/** @param {Path} file @param {import('../index.js').ClusterRestoreOptions} options */
 async function restore(file, options) {
-  return found({ kind: RING_BACKUP_RESTORE, file: path('file', file) }, options);
+  const job = { kind: RING_BACKUP_RESTORE, file: path('file', file) };
+  const { shards, ...rest } = check.options(options, [...FOUNDING, 'shards']);
+  if (shards !== undefined) check.positive('shards', shards, SHARDS_MAX);
+  return found({ ...job, shards }, rest);
 }
 
 /** @param {Path[]} dirs @param {RestoreOptions} options */
@@ -79,8 +85,7 @@ async function restorePartition(node, partition, file, options) {
 
 /** @param {Job} job @param {RestoreOptions} options */
 function found(job, options) {
-  const known = [...COMMON, 'data', 'name', 'cluster', 'replication'];
-  const { data, name, cluster, replication, ...rest } = check.options(options, known);
+  const { data, name, cluster, replication, ...rest } = check.options(options, FOUNDING);
   if (name !== undefined) check.filled('name', name);
   if (cluster !== undefined) check.filled('cluster', cluster);
   if (replication !== undefined) check.positive('replication', replication);
@@ -126,9 +131,9 @@ async function run(job, { signal, onProgress }) {
 }
 
 /** @param {Handle} queue @param {Job} job @returns {number} its id */
-function start(queue, { kind, node, flags = 0, replication = 0, dirs = [], ...job }) {
+function start(queue, { kind, node, flags = 0, replication = 0, shards = 0, dirs = [], ...job }) {
   const texts = [job.file, job.data, job.name, job.cluster, job.partition, job.source, ...dirs];
-  const id = addon.startJob(queue, node, kind, flags, replication, texts);
+  const id = addon.startJob(queue, node, kind, flags, replication, shards, texts);
   if (Array.isArray(id)) throw new RingError(...id);
   return id;
 }

@@ -2,7 +2,7 @@
 #include "addon.h"
 
 /* Arguments of `startJob`. */
-enum { QUEUE, NODE, KIND, FLAGS, REPLICATION, TEXTS, ARGS };
+enum { QUEUE, NODE, KIND, FLAGS, REPLICATION, SHARDS, TEXTS, ARGS };
 /* Its texts, in the order of lib/backup.js. The directories are last. */
 enum { BACKUP, DATA, NAME, CLUSTER, PARTITION, SOURCE, DIRS };
 
@@ -20,7 +20,8 @@ static bool read_job(napi_env env, arena_t *arena, const napi_value *args, ring_
   job->n_dirs = count - DIRS;
   return napi_get_value_uint32(env, args[KIND], &job->kind) == napi_ok &&
          napi_get_value_uint32(env, args[FLAGS], &job->flags) == napi_ok &&
-         napi_get_value_uint32(env, args[REPLICATION], &job->replication) == napi_ok;
+         napi_get_value_uint32(env, args[REPLICATION], &job->replication) == napi_ok &&
+         napi_get_value_uint32(env, args[SHARDS], &job->shards) == napi_ok;
 }
 
 /* NODE is the queue of a node, or undefined. => the job's id, or [status, text]. */

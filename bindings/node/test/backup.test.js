@@ -43,6 +43,19 @@ test('a backup says what it holds, also to a process without a node', async (t) 
   assert.equal(await runAlone(program, { file }), `${summary.checksum}\n`);
 });
 
+test('a restore changes the number of shards', async (t) => {
+  const { folder, file, revision } = await saved(t);
+  const data = `${folder}/new`;
+  for (const shards of [0, 1.5, 65537])
+    await assert.rejects(restore(file, { data, shards }), { code: 'RING_INVALID' });
+  await assert.rejects(recover([folder], any({ data, shards: 7 })), { code: 'RING_INVALID' });
+  await restore(file, { data, shards: 7 });
+  const node = await open({ data });
+  assert.equal((await node.backup(file)).shards, 7);
+  assert.equal((await node.partition('users').get('ada'))?.revision, revision);
+  await node.close();
+});
+
 test('the large numbers of a restored cluster stay exact, and it can be recovered', async (t) => {
   const { folder, file, revision } = await saved(t);
   const first = { data: `${folder}/new`, name: 'a', cluster: 'second' };

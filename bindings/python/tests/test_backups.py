@@ -35,6 +35,18 @@ async def test_a_backup_says_what_it_holds(tmp_path: Path) -> None:
     assert told[0].bytes > 0
 
 
+async def test_a_restore_changes_the_number_of_shards(tmp_path: Path) -> None:
+    file, data = tmp_path / "saved", tmp_path / "new"
+    await save(file)
+    for shards in (0, 65537):
+        with pytest.raises(ValueError, match="shards"):
+            await libring.restore(file, data=data, shards=shards)
+    await libring.restore(file, data=data, shards=7)
+    async with libring.open(data=data) as node:
+        assert (await node.backup(file)).shards == 7
+        assert (await node.partition("users").info()).keys == 1
+
+
 async def test_a_restored_cluster_has_large_numbers_and_can_be_recovered(tmp_path: Path) -> None:
     file, data, third = tmp_path / "saved", tmp_path / "new", tmp_path / "third"
     await save(file)

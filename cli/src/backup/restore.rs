@@ -24,6 +24,9 @@ pub(crate) struct Restore {
     data: Option<PathBuf>,
     #[command(flatten)]
     first: First,
+    /// Number of shards of the new cluster, 1 to 65536 [default: as in the old cluster]
+    #[arg(long, value_name = "S", conflicts_with = "partition")]
+    shards: Option<u32>,
     /// Restore only this partition, into a running cluster
     #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "name", "replication"])]
     partition: Option<String>,
@@ -71,12 +74,27 @@ pub(crate) async fn restore(common: &Common, args: &Restore) -> Result<(), Stop>
     raise_descriptor_limit();
     let (source, member) = (source(&args.file)?, args.first.member(common, data));
     let what = format!("restore {}", args.file.display());
-    let summary = watched(what, |control| backup::restore(source, member.clone(), control)).await?;
+    let restore = async |control| match args.shards {
+        Some(shards) => backup::restore_with_shards(source, member.clone(), shards, control).await,
+        None => backup::restore(source, member.clone(), control).await,
+    };
+    let summary = watched(what, restore).await?;
     let cluster = member.cluster.as_ref().unwrap_or(&summary.header.cluster);
+    let (old, shards) = (summary.header.shards, args.shards.unwrap_or(summary.header.shards));
+    let moved = match shards == old {
+        true => String::new(),
+        false => format!("the number of shards has changed from {old} to {shards}\n"),
+    };
     out::tell(
         common.json,
-        || format!("restored: {}\n{}", super::text(&summary), how_to_start(cluster, &member)),
-        || json!({ "cluster": cluster, "name": member.name, "backup": summary }),
+        || {
+            format!(
+                "restored: {}\n{moved}{}",
+                super::text(&summary),
+                how_to_start(cluster, &member)
+            )
+        },
+        || json!({ "cluster": cluster, "name": member.name, "shards": shards, "backup": summary }),
     )
 }
 

@@ -77,7 +77,7 @@ unsafe fn read(n: *const ring_node_t, job: &ring_backup_t) -> Result<Work, Fault
         RING_BACKUP_TAKE => Kind::Take(handle()?),
         RING_BACKUP_CHECK => Kind::Check,
         RING_BACKUP_LIST => Kind::List,
-        RING_BACKUP_RESTORE => Kind::Restore(first()?),
+        RING_BACKUP_RESTORE => Kind::Restore(first()?, (job.shards != 0).then_some(job.shards)),
         RING_BACKUP_RESTORE_PARTITION => {
             let (from, replace) = (given(job.source, "source")?, job.flags & RING_REPLACE != 0);
             let into = text(job.partition, "partition")?;
@@ -108,6 +108,10 @@ fn check_fields(job: &ring_backup_t) -> Result<(), Fault> {
         "partition: needed to restore a partition, and only there"
     } else if !founds && (job.name.len != 0 || job.cluster.len != 0 || job.replication != 0) {
         "name, cluster, replication: only to found a cluster"
+    } else if job.kind != RING_BACKUP_RESTORE && job.shards != 0 {
+        "shards: only to restore a whole backup"
+    } else if job.reserved != 0 {
+        "reserved: must be 0"
     } else if !fills && (job.source.len != 0 || job.flags != 0) {
         "source, flags: only to restore a partition"
     } else if job.flags & !RING_REPLACE != 0 {

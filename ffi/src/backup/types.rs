@@ -33,6 +33,11 @@ pub struct ring_backup_t {
     pub dirs: *const ring_bytes_t,
     /// How many directories there are.
     pub n_dirs: usize,
+    /// RING_BACKUP_RESTORE: the number of shards of the new cluster, at most 65536; 0: as in the
+    /// old one.
+    pub shards: u32,
+    /// Must be 0.
+    pub reserved: u32,
 }
 
 /// Copies the node's cluster to `file`, which appears when it is whole. DONE: `data` is the
@@ -45,14 +50,16 @@ pub const RING_BACKUP_CHECK: u32 = 2;
 /// partitions (name, keys, bytes), semaphores (name, permits), topics (name, logs, bytes) and
 /// procs (name, topic).
 pub const RING_BACKUP_LIST: u32 = 3;
-/// Founds a cluster of one member from `file`, with `data_dir`, `name`, `cluster` and
-/// `replication`. Open it with these names and without `members`. DONE: `data` is the summary.
+/// Founds a cluster of one member from `file`, with `data_dir`, `name`, `cluster`, `replication`
+/// and `shards`. Open it with these names and without `members`. DONE: `data` is the summary of
+/// the backup.
 pub const RING_BACKUP_RESTORE: u32 = 4;
 /// Writes the keys of `source` in `file` into `partition` of the node's cluster, with new
 /// revisions. DONE: `a` is their number. RING_OUTCOME_UNKNOWN: it has ended in the middle, and
 /// some keys may have changed; repeat it with RING_REPLACE.
 pub const RING_BACKUP_RESTORE_PARTITION: u32 = 5;
 /// As RING_BACKUP_RESTORE, from the newest state of each shard in `dirs`, which do not change.
+/// The number of shards stays the same.
 /// DONE: `data` is a JSON object: cluster, and the array shards (shard, source, index, last_ms,
 /// missing, dropped). `missing` is "nothing", "last_writes" or "all".
 pub const RING_BACKUP_RECOVER: u32 = 6;

@@ -26,7 +26,8 @@ pub(super) enum Kind {
     Take(Arc<Handle>),
     Check,
     List,
-    Restore(NewMember),
+    /// With another number of shards, or with that of the backup.
+    Restore(NewMember, Option<u32>),
     RestorePartition(Arc<Handle>, String, PartitionRestore),
     Recover(Vec<String>, NewMember),
 }
@@ -36,7 +37,7 @@ impl Work {
     pub(super) fn handle(&self) -> Option<&Arc<Handle>> {
         match &self.kind {
             Kind::Take(handle) | Kind::RestorePartition(handle, ..) => Some(handle),
-            Kind::Check | Kind::List | Kind::Restore(_) | Kind::Recover(..) => None,
+            Kind::Check | Kind::List | Kind::Restore(..) | Kind::Recover(..) => None,
         }
     }
 
@@ -55,7 +56,12 @@ impl Work {
             Kind::Take(handle) => json!(handle.node.backup(file, control).await?),
             Kind::Check => json!(backup::check(file, control).await?),
             Kind::List => listing(&backup::list(file, control).await?),
-            Kind::Restore(first) => json!(backup::restore(file, first.clone(), control).await?),
+            Kind::Restore(first, None) => {
+                json!(backup::restore(file, first.clone(), control).await?)
+            }
+            Kind::Restore(first, Some(shards)) => {
+                json!(backup::restore_with_shards(file, first.clone(), *shards, control).await?)
+            }
             Kind::Recover(dirs, first) => {
                 recovered(&backup::recover(dirs, first.clone(), control).await?)
             }
@@ -100,7 +106,7 @@ impl Work {
             Kind::RestorePartition(handle, name, _) => {
                 handle.fault(error).of(&Operation::on("restore into", name))
             }
-            Kind::Check | Kind::List | Kind::Restore(_) | Kind::Recover(..) => error.into(),
+            Kind::Check | Kind::List | Kind::Restore(..) | Kind::Recover(..) => error.into(),
         }
     }
 }

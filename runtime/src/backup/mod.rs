@@ -5,6 +5,7 @@
 //! | [`Node::backup`](crate::Node::backup) | copies a running cluster |
 //! | [`check`], [`list`] | read a whole backup, and say what is in it |
 //! | [`restore()`] | founds a cluster from a backup |
+//! | [`restore_with_shards`] | the same with another number of shards |
 //! | [`recover()`] | founds one from the directories of lost members |
 //! | [`Partition::restore`](crate::Partition::restore) | brings one partition back |
 //!
@@ -45,6 +46,6 @@ pub use error::BackupError;
 pub use partition::PartitionRestore;
 pub use read::{Listing, Size, Source, check, list};
 pub use recover::{Missing, Recovered, RecoveredShard, recover};
-pub use restore::{NewMember, restore};
+pub use restore::{NewMember, restore, restore_with_shards};
 pub use ring_core::backup::{Contents, FileError, Header, Summary, TakeError};
 pub use target::Target;

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use ring_core::backup::{Founded, NewCluster, Settled, Summary, found};
+use ring_core::backup::{Founded, NewCluster, Resharder, Settled, Summary, found};
 use ring_core::ids::GroupId;
 use ring_core::raft::message::Entry;
 use ring_core::storage::{encode_batch, segment_name};
+use ring_core::store::Store;
 use ring_core::{Config, Node, Restored};
 
 use super::control::Job;
@@ -19,7 +20,7 @@ use crate::clock::Clock;
 use crate::closed;
 use crate::directory::{Unfinished, create_private, sync_directory};
 use crate::error::OpenError;
-use crate::store::{Loader, store_error};
+use crate::store::{DiskStore, Loader, store_error};
 
 /// The first member of a new cluster. It is started with these names and without a list of
 /// `members`; others then `join` it.
@@ -49,15 +50,69 @@ pub async fn restore(
     control: Control,
 ) -> Result<Summary, BackupError> {
     let source = from.into();
+    control.run(move |job| load(Input::open(source)?, member, job)).await
+}
+
+/// As [`restore()`], for a cluster of 1 to 65,536 `shards`. Everything moves to its new shard, and
+/// keeps its revision, its id and its remaining TTL. The summary describes the backup.
+///
+/// # Errors
+/// As [`restore()`]. [`OpenError::Config`] if the number is out of range, or so small that a shard
+/// would exceed its limit of topics or procs.
+pub async fn restore_with_shards(
+    from: impl Into<Source>,
+    member: NewMember,
+    shards: u32,
+    control: Control,
+) -> Result<Summary, BackupError> {
+    let source = from.into();
     let restore = move |job: &mut Job<'_>| {
         let input = Input::open(source)?;
-        let old = input.reader.summary().header;
-        let mut site = Site::open(member, old.cluster, old.shards, old.replication)?;
-        let summary = input.read(job, |piece, _| Ok(site.loader.add(piece)?))?;
-        site.found(BTreeMap::new())?;
-        Ok(summary)
+        match input.reader.summary().header.shards == shards {
+            true => load(input, member, job),
+            false => reshard(input, member, shards, job),
+        }
     };
     control.run(restore).await
+}
+
+fn load(input: Input, member: NewMember, job: &mut Job<'_>) -> Result<Summary, BackupError> {
+    let old = input.reader.summary().header;
+    let mut site = Site::open(member, old.cluster, old.shards, old.replication)?;
+    let summary = input.read(job, |piece, _| Ok(site.loader.add(piece)?))?;
+    site.found(BTreeMap::new())?;
+    Ok(summary)
+}
+
+fn reshard(
+    input: Input,
+    member: NewMember,
+    shards: u32,
+    job: &mut Job<'_>,
+) -> Result<Summary, BackupError> {
+    let old = input.reader.summary().header;
+    let mut resharder = Resharder::new(old.shards, shards).map_err(OpenError::Config)?;
+    let mut site = Site::open(member, old.cluster, shards, old.replication)?;
+    let (summary, _) = if resharder.keeps_order() && shards <= LOADED_SHARDS_MAX {
+        let summary = input.read(job, |piece, _| {
+            let pieces = resharder.split(&piece).map_err(OpenError::Config)?;
+            Ok(pieces.into_iter().try_for_each(|piece| site.loader.add(piece))?)
+        })?;
+        site.found_after(BTreeMap::new(), |store, path| {
+            store.write(resharder.finish()).map_err(store_error(path)).map(|()| summary)
+        })?
+    } else {
+        // The store sorts the keys, as it does those of a running member.
+        site.found_after(BTreeMap::new(), |store, path| -> Result<_, BackupError> {
+            let mut write = |batch| store.write(batch).map_err(store_error(path));
+            let summary = input.read(job, |piece, _| {
+                Ok(write(resharder.batch(&piece).map_err(OpenError::Config)?)?)
+            })?;
+            write(resharder.finish())?;
+            Ok(summary)
+        })?
+    };
+    Ok(summary)
 }
 
 impl NewMember {
@@ -76,7 +131,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// With name and numbers of the old cluster.
+    /// With the name and the replication of the old cluster, unless `member` has others.
     pub(super) fn open(
         member: NewMember,
         cluster: String,
@@ -99,8 +154,20 @@ impl Site {
         self,
         tails: BTreeMap<GroupId, Vec<Entry>>,
     ) -> Result<Vec<Settled>, OpenError> {
-        let founded = found(&mut self.loader.finish()?, &self.new, tails);
-        let Founded { log, shards } = founded.map_err(store_error(&self.directory.store()))?;
+        self.found_after(tails, |_, _| Ok(())).map(|((), shards)| shards)
+    }
+
+    /// As [`Site::found`], after `fill` has written more to the store at that path.
+    fn found_after<T, E: From<OpenError>>(
+        self,
+        tails: BTreeMap<GroupId, Vec<Entry>>,
+        fill: impl FnOnce(&mut DiskStore, &Path) -> Result<T, E>,
+    ) -> Result<(T, Vec<Settled>), E> {
+        let (mut store, path) = (self.loader.finish()?, self.directory.store());
+        let filled = fill(&mut store, &path)?;
+        let founded = found(&mut store, &self.new, tails);
+        drop(store);
+        let Founded { log, shards } = founded.map_err(store_error(&path))?;
         let (dir, mut bytes) = (self.directory.log(), Vec::new());
         encode_batch(&log, &mut bytes);
         let write = || -> io::Result<()> {
@@ -112,6 +179,10 @@ impl Site {
             closed::mark(self.directory.path(), &dir)
         };
         write().map_err(OpenError::directory(&dir, "write to"))?;
-        self.directory.finish().map(|()| shards)
+        self.directory.finish()?;
+        Ok((filled, shards))
     }
 }
+
+/// The loader divides a fixed buffer among the shards, so more of them would make tiny tables.
+const LOADED_SHARDS_MAX: u32 = 256;

@@ -106,10 +106,18 @@ async def list_backup(file: Path, *, progress: OnProgress = None) -> BackupListi
 
 
 async def restore(
-    file: Path, *, progress: OnProgress = None, **member: Unpack[NewMember]
+    file: Path,
+    *,
+    shards: int | None = None,
+    progress: OnProgress = None,
+    **member: Unpack[NewMember],
 ) -> BackupSummary:
-    """Founds a cluster of one member from a backup. The keywords are those of `NewMember`."""
-    return await restore_job(file, member).run(progress)
+    """Founds a cluster of one member from a backup, and returns the summary of the backup.
+
+    `shards` is 1 to 65536; by default as in the old cluster. The other keywords are those of
+    `NewMember`.
+    """
+    return await restore_job(file, shards, member).run(progress)
 
 
 async def recover(
@@ -131,8 +139,9 @@ def list_job(file: Path) -> Job[BackupListing]:
     return Job(read_listing, kind=lib.RING_BACKUP_LIST, file=to_path(file, "file"))
 
 
-def restore_job(file: Path, member: NewMember) -> Job[BackupSummary]:
+def restore_job(file: Path, shards: int | None, member: NewMember) -> Job[BackupSummary]:
     fields = new_member(**member)
+    fields["shards"] = 0 if shards is None else to_count(shards, "shards", 1, 65536)
     return Job(read_summary, kind=lib.RING_BACKUP_RESTORE, file=to_path(file, "file"), **fields)
 
 

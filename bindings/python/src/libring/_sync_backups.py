@@ -29,10 +29,14 @@ def list_backup(file: Path, *, progress: OnProgress = None) -> BackupListing:
 
 
 def restore(
-    file: Path, *, progress: OnProgress = None, **member: Unpack[NewMember]
+    file: Path,
+    *,
+    shards: int | None = None,
+    progress: OnProgress = None,
+    **member: Unpack[NewMember],
 ) -> BackupSummary:
     """Founds a cluster of one member from a backup. See `libring.restore`."""
-    return restore_job(file, member).wait(progress)
+    return restore_job(file, shards, member).wait(progress)
 
 
 def recover(
