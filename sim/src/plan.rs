@@ -53,6 +53,12 @@ pub struct Plan {
     pub clients: usize,
     /// Shards.
     pub shards: u32,
+    /// Shards of the cluster that is restored from a backup of this one. None: the same number.
+    #[serde(default)]
+    pub restored_shards: Option<u32>,
+    /// Shards of the cluster that this one was restored from, if it had another number.
+    #[serde(default)]
+    pub former_shards: Option<u32>,
     /// Replicas of each.
     pub replication: u32,
     /// Timers of every node.

@@ -29,7 +29,7 @@ use crate::history::{self, Key};
 use crate::lock;
 use crate::net::nanos;
 use crate::plan::Plan;
-use crate::transactors::{burst_every, partition_of};
+use crate::transactors::burst_every;
 use crate::world::Sim;
 
 mod procs;
@@ -71,7 +71,7 @@ pub(crate) struct Scene {
 impl Scene {
     pub(crate) fn new(plan: &Plan) -> Self {
         let mut rng = Rng::new(plan.seed).fork(81);
-        let partitions: Vec<String> = (0..4).map(|n| partition_of(n, plan.shards)).collect();
+        let partitions: Vec<String> = (0..4).map(|n| plan.partition(n)).collect();
         let name = |n: usize| {
             let place = n + usize::from(rng.chance(1, 4));
             Bytes::from(format!("{{{}}}t{n}", partitions[place % 4]))

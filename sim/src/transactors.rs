@@ -112,7 +112,7 @@ impl Transactor {
             round_trip: 2 * plan.latency.1 + Duration::from_nanos(plan.pace.sync),
             home: 0,
             timeout,
-            partitions: (0..PARTITIONS).map(|n| partition_of(n, plan.shards)).collect(),
+            partitions: (0..PARTITIONS).map(|n| plan.partition(n)).collect(),
             first_value: workload.first_value,
             is_quiet,
             is_mixed: workload.is_mixed,

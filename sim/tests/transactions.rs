@@ -71,6 +71,8 @@ fn every_seed_with_backups_passes() {
         Rare::HeirOfBackup,
         Rare::HeirOfDisks,
         Rare::HeirOfTooFewDisks,
+        Rare::Heir16To64,
+        Rare::Heir16To4,
         Rare::HeirCarriedOut,
         Rare::HeirDropped,
     ];

@@ -6,6 +6,7 @@
 //! | RESTORE | exactly the parts without a decision are reported as dropped |
 //! | | no token and no claim of the old cluster counts (asked by `swarm/heir.rs`) |
 //! | | new revisions and tokens are above all of the old cluster, and no claim gets an old id |
+//! | | with another number of shards, above those of every old shard |
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -14,13 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::backup::Settled;
 use ring_core::genesis::Genesis;
-use ring_core::ids::Term;
+use ring_core::ids::{GroupId, Term, len_u64};
 use ring_core::io::{Action, Consistency, SemaphoreAction, TopicAction};
 use ring_core::shard::semaphore::command::Want;
 use ring_core::shard::topic::command::ProcOp;
 use ring_core::shard::topic::id::Position;
 use ring_core::shard::topic::query::TopicQuery;
 
+use super::truth::Shard;
 use super::{Legacy, Oracle};
 use crate::client::parse;
 use crate::history::{Key, Value};
@@ -47,15 +49,24 @@ impl Oracle {
         }
         self.on_up(0, genesis);
         self.on_born_alone(genesis);
+        let is_resharded = len_u64(legacy.shards.len()) != u64::from(genesis.shards);
+        for group in legacy.shards.keys() {
+            self.former.insert(*group, legacy.last.remove(group).unwrap_or_default());
+        }
+        if is_resharded {
+            legacy.shards = Shard::reshard(legacy.shards, genesis.shards);
+        }
         for (group, mut shard) in legacy.shards {
             shard.refound(group, &decided, wall_ms)?;
-            let old = legacy.last.remove(&group).unwrap_or_default();
-            if shard.revision() < old.revision() || shard.queues().last() < old.queues().last() {
+            let is_ahead = |old: &Shard| {
+                shard.revision() < old.revision() || shard.queues().last() < old.queues().last()
+            };
+            if self.former.iter().any(|(its, old)| (is_resharded || *its == group) && is_ahead(old))
+            {
                 return Err(format!("{group} counts on below the old cluster"));
             }
             self.groups.entry(group).or_default().ledger.push((Term(1), 0));
             self.answers.shards.insert(group, shard);
-            self.former.insert(group, old);
         }
         Ok(())
     }
@@ -81,8 +92,12 @@ impl Oracle {
     /// Questions about all that either cluster has had, each with its name. TRUTH judges them.
     pub(crate) fn inventory(&self) -> Vec<(Bytes, Action)> {
         let mut all = Vec::new();
-        for (group, old) in &self.former {
-            let new = &self.answers.shards[group];
+        let (none, count) = (Shard::default(), self.answers.count);
+        let last = self.former.keys().last().map_or(0, |last| last.0.max(count));
+        for group in (1..=last).map(GroupId) {
+            // Only one of the clusters may have a shard of this number.
+            let [old, new] =
+                [&self.former, &self.answers.shards].map(|all| all.get(&group).unwrap_or(&none));
             let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
             let partitions: BTreeSet<Bytes> = keys.iter().map(|key| key.0.clone()).collect();
             all.extend(partitions.into_iter().map(|partition| (partition, Action::Info)));
@@ -96,8 +111,10 @@ impl Oracle {
             let mut ask = |name: &Bytes, query, shard| {
                 all.push((name.clone(), Action::Topic(TopicAction::Ask { query, shard })));
             };
-            ask(&Bytes::new(), TopicQuery::Topics, Some(*group));
-            ask(&Bytes::new(), TopicQuery::Procs { after: Bytes::new() }, Some(*group));
+            if group.0 <= count {
+                ask(&Bytes::new(), TopicQuery::Topics, Some(group));
+                ask(&Bytes::new(), TopicQuery::Procs { after: Bytes::new() }, Some(group));
+            }
             new.topics().now.names.keys().for_each(|name| ask(name, TopicQuery::Find, None));
             for topic in new.topics().logs.keys() {
                 // A page may end after any log.
@@ -129,8 +146,8 @@ impl Oracle {
 
     /// A claim of this cluster whose id the old one has given, too.
     pub(crate) fn repeated_claim(&self) -> Option<String> {
-        self.former.iter().find_map(|(group, old)| {
-            let mut claims = self.answers.shard(*group)?.topics().claims.iter();
+        self.former.values().find_map(|old| {
+            let mut claims = self.answers.shards.values().flat_map(|new| &new.topics().claims);
             let again =
                 claims.find(|(id, new)| new.index > 0 && old.topics().claims.contains_key(id));
             again.map(|claim| format!("both clusters have given {claim:?}"))

@@ -24,6 +24,7 @@ pub(super) mod backups;
 pub(super) mod parts;
 pub(super) mod queues;
 mod refound;
+mod reshard;
 pub(super) mod topics;
 
 use backups::Backups;

@@ -6,7 +6,9 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 use super::{Change, Fault, MS, Name, Plan, SECOND, Scheduled, Who, pick, steady};
+use crate::backups::Origin;
 use crate::net::nanos;
+use crate::transactors::partition_of;
 
 impl Plan {
     /// A plan about transactions or topics, with operators, holders and keys that end beside them.
@@ -19,15 +21,45 @@ impl Plan {
             (plan.workload.holders, plan.workload.keepers) = (3, 2);
         }
         plan.limits.chunk_bytes = *pick(rng, &[256, 1 << 10, plan.limits.chunk_bytes]);
+        // These seeds restore a backup: see `ORIGINS` in `swarm/backups.rs`.
+        if seed.is_multiple_of(5) {
+            let other = *pick(rng, &[1, 2, 3, 4, 5, 6, 8, 12]);
+            let (old, new) = match seed / 5 % 4 {
+                0 => (16, 64),
+                1 => (16, 4),
+                _ => (plan.shards, if other == plan.shards { 7 } else { other }),
+            };
+            plan.resize(old);
+            plan.restored_shards = Some(new);
+        }
         plan
+    }
+
+    /// Sets the number of shards. A WAL segment must stay larger than the checkpoint of all shards
+    /// with which it begins.
+    fn resize(&mut self, shards: u32) {
+        let (limits, least) = (&mut self.limits, 768 * u64::from(shards));
+        limits.segment_bytes = limits.segment_bytes.max(least);
+        limits.log_bytes = limits.log_bytes.max(4 * least);
+        self.shards = shards;
+    }
+
+    /// The name of a partition for transactions and topics. A restored cluster keeps the names.
+    pub(crate) fn partition(&self, number: u64) -> String {
+        partition_of(number, self.former_shards.unwrap_or(self.shards))
     }
 
     /// The plan of a cluster that one machine founds from what this one has left. Others join it,
     /// processes die, and the founder may leave. Unless all transactions are whole, neither the
     /// bank nor the pipeline can go on.
-    pub(crate) fn heir(&self, is_whole: bool) -> Self {
+    pub(crate) fn heir(&self, origin: Origin) -> Self {
+        let is_whole = origin != Origin::TooFewDisks;
         let rng = &mut Rng::new(self.seed).fork(93);
         let mut plan = Self { members: 1, chaos: Duration::from_secs(5), ..self.clone() }.calm();
+        if let Some(shards) = plan.restored_shards.take().filter(|_| origin == Origin::Backup) {
+            plan.resize(shards);
+            plan.former_shards = Some(self.shards);
+        }
         (plan.spares, plan.replication) = *pick(rng, &[(1, 3), (2, 3), (2, 3), (3, 3), (4, 5)]);
         plan.clocks = (0..=plan.spares + plan.clients).map(|_| steady::clock(rng)).collect();
         let workload = &mut plan.workload;

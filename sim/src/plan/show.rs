@@ -24,6 +24,9 @@ impl fmt::Display for Plan {
             Duration::from_nanos(self.pace.sync),
             Duration::from_nanos(self.pace.store),
         )?;
+        if let Some(shards) = self.restored_shards {
+            writeln!(f, "  a backup is restored with {shards} shards")?;
+        }
         writeln!(
             f,
             "  turns of {}, window {} B, queue {} B; {} clients ({} only read; {} watch, \

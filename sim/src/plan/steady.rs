@@ -58,6 +58,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         birth: None,
         clients,
         shards,
+        restored_shards: None,
+        former_shards: None,
         replication,
         timers,
         limits,

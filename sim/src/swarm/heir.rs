@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::backup::{NewCluster, Piece, found};
+use ring_core::backup::{NewCluster, Piece, Resharder, found};
+use ring_core::config::ConfigError;
 use ring_core::io::{Action, Reply};
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::command::{TopicError, TopicOutcome};
@@ -35,7 +36,13 @@ pub(super) fn run(report: &mut Report, estate: Estate, options: &Options) {
     });
     report.reached.add_if(Rare::HeirCarriedOut, !legacy.parts(true).is_empty());
     report.reached.add_if(Rare::HeirDropped, !legacy.parts(false).is_empty());
-    let plan = report.plan.heir(origin != Origin::TooFewDisks);
+    let plan = report.plan.heir(origin);
+    if let Some(old) = plan.former_shards {
+        let is_split = plan.shards.is_multiple_of(old);
+        report.reached.add(if is_split { Rare::HeirSplit } else { Rare::HeirMerged });
+        report.reached.add_if(Rare::Heir16To64, (old, plan.shards) == (16, 64));
+        report.reached.add_if(Rare::Heir16To4, (old, plan.shards) == (16, 4));
+    }
     let (heir, _) = run_world(&plan, options, &mut Some(estate));
     report.trace_hash ^= heir.trace_hash;
     report.simulated += heir.simulated;
@@ -93,10 +100,12 @@ fn restore(cluster: &mut Cluster, estate: Estate) -> Result<(), String> {
         // A machine without a clock has only the gap to go by.
         wall_ms: cluster.rng.below(2) * lock(&machine.clock).now(0).wall_ms,
     };
-    let writes = estate.pieces.iter().flat_map(Piece::writes);
-    let writes = writes.map(|(key, value)| (key, Some(value))).collect();
+    let batches = match cluster.plan().former_shards.filter(|old| *old != new.shards) {
+        Some(old) => reshard(&estate.pieces, old, new.shards).map_err(|error| error.to_string())?,
+        None => vec![batch_of(&estate.pieces)],
+    };
     let (mut store, disk) = (machine.store.open(), &mut *lock(&machine.disk));
-    store.write(WriteBatch { writes, whole: true }).map_err(|error| error.0)?;
+    batches.into_iter().try_for_each(|batch| store.write(batch)).map_err(|error| error.0)?;
     let founded = found(&mut store, &new, estate.tails).map_err(|error| error.0)?;
     store.cut(&mut cluster.rng);
     begin_log(disk, founded.log, &mut cluster.rng).map_err(|error| error.to_string())?;
@@ -104,6 +113,24 @@ fn restore(cluster: &mut Cluster, estate: Estate) -> Result<(), String> {
     let made = (&log.genesis.ok_or("the log names no cluster")?, &founded.shards[..]);
     *lock(&machine.joins) = Some(Joins { name: new.name, through: Vec::new() });
     cluster.sim.oracle(|oracle| oracle.inherit(estate.legacy, made, new.wall_ms))
+}
+
+/// The writes that fill the store of a cluster with another number of shards.
+fn reshard(pieces: &[Piece], old: u32, new: u32) -> Result<Vec<WriteBatch>, ConfigError> {
+    let (mut resharder, mut batches) = (Resharder::new(old, new)?, Vec::new());
+    for piece in pieces {
+        batches.push(match resharder.keeps_order() {
+            true => batch_of(&resharder.split(piece)?),
+            false => resharder.batch(piece)?,
+        });
+    }
+    batches.push(resharder.finish());
+    Ok(batches)
+}
+
+fn batch_of(pieces: &[Piece]) -> WriteBatch {
+    let writes = pieces.iter().flat_map(Piece::writes).map(|(key, value)| (key, Some(value)));
+    WriteBatch { writes: writes.collect(), whole: true }
 }
 
 /// The checkers' history begins with the writes that made the inherited keys.

@@ -13,7 +13,6 @@ use crate::holders::Holder;
 use crate::keepers::Keeper;
 use crate::plan::Plan;
 use crate::repeaters::Repeater;
-use crate::transactors::partition_of;
 
 /// Starts the clients that hold something, and those whose keys expire. They work until `end`.
 pub(super) fn hold(
@@ -53,7 +52,7 @@ fn names(plan: &Plan, own: &[&str]) -> Vec<String> {
     if !plan.workload.is_mixed {
         return own.iter().map(|name| String::from(*name)).collect();
     }
-    let beside = |number, name| format!("{{{}}}{name}", partition_of(number, plan.shards));
+    let beside = |number, name| format!("{{{}}}{name}", plan.partition(number));
     vec![beside(0, "l"), beside(1, "l"), beside(0, "s3.0"), beside(1, "s2.0"), String::from("e0")]
 }
 

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Stuck};
 use crate::history::Recorder;
 use crate::net::nanos;
 use crate::plan::Workload;
-use crate::transactors::{Notes, PARTITIONS, Transactor, partition_of};
+use crate::transactors::{Notes, PARTITIONS, Transactor};
 use crate::watch::Watcher;
 
 /// The transactors of a run.
@@ -36,7 +36,7 @@ impl Transactors {
         let plan = cluster.plan();
         if plan.workload.transactors.min(plan.workload.watchers) > 0 {
             let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(73));
-            let partition = partition_of(0, plan.shards);
+            let partition = plan.partition(0);
             crowd.spawn(Watcher::of(sim, rng, 0, &plan.workload, &partition).work());
         }
         let mut all = Self { crowd: crowd.clone(), notes, tasks: Vec::new() };
@@ -52,7 +52,7 @@ impl Transactors {
     fn contend(&mut self, cluster: &Cluster, end: Nanos) {
         let plan = cluster.plan();
         let workload = Workload { clients: CONTENDERS, rate: 30, ..plan.workload.clone() };
-        let partitions = (0..PARTITIONS).map(|n| partition_of(n, plan.shards)).collect();
+        let partitions = (0..PARTITIONS).map(|n| plan.partition(n)).collect();
         let keys = Arc::new(Mutex::new(Keys::shared(partitions, workload.first_value)));
         for number in 0..CONTENDERS {
             let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(153));

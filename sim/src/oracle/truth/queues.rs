@@ -134,6 +134,11 @@ impl Queues {
         *self = Self { base: raised(self.last()), permits: permits.collect(), ..Self::default() };
     }
 
+    /// The next token follows this one. There must be no place yet.
+    pub(super) fn skip_to(&mut self, token: u64) {
+        self.base = token;
+    }
+
     /// Whether somebody holds this now.
     pub(super) fn is_held(&self, token: Token) -> bool {
         self.place(token).is_some_and(|place| place.stage().is_held())
@@ -166,7 +171,7 @@ impl Queues {
         self.permits.get(name).and_then(|all| all.last()).map_or(0, |(_, permits)| *permits)
     }
 
-    fn set_permits(&mut self, name: &[u8], permits: u32) {
+    pub(super) fn set_permits(&mut self, name: &[u8], permits: u32) {
         let name = Bytes::copy_from_slice(name);
         self.permits.entry(name).or_default().push((self.index, permits));
     }

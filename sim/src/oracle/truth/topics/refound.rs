@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ring_core::backup::Found as Item;
 
-use super::{Fate, Topics};
+use super::{Fate, Topic, Topics};
 use crate::rare::Reached;
 
 impl Topics {
@@ -17,6 +17,33 @@ impl Topics {
         });
         let procs = self.now.procs.keys().filter(|(_, name)| !name.starts_with(b"~")).cloned();
         topics.chain(procs.map(|(topic, name)| Item::Proc { name, topic }))
+    }
+
+    /// Copies the topics and names for which `is_here` holds, with their shard times `moved`.
+    pub(in crate::oracle) fn adopt(
+        &mut self,
+        from: &Self,
+        is_here: impl Fn(&[u8]) -> bool,
+        moved: impl Fn(u64) -> u64,
+    ) {
+        self.stamp = self.stamp.max(moved(from.stamp));
+        for (name, topic) in from.now.topics.iter().filter(|(name, _)| is_here(name)) {
+            let collected_at = topic.collected_at.map(&moved);
+            *self.topic(name) = Topic { collected_at, ..topic.clone() };
+        }
+        for (name, logs) in from.logs.iter().filter(|(name, _)| is_here(name)) {
+            let logs = logs.iter().map(|(log, since)| (log.clone(), moved(*since)));
+            self.logs.insert(name.clone(), logs.collect());
+        }
+        for (key, claim) in from.claims.iter().filter(|((topic, _), _)| is_here(topic)) {
+            self.claims.insert(key.clone(), claim.clone());
+        }
+        for (key, proc) in from.now.procs.iter().filter(|((topic, _), _)| is_here(topic)) {
+            self.state().procs.insert(key.clone(), proc.clone());
+        }
+        for (name, topic) in from.now.names.iter().filter(|(name, _)| is_here(name)) {
+            self.state().names.insert(name.clone(), topic.clone());
+        }
     }
 
     /// What follows happens outside of any entry.
