@@ -37,6 +37,8 @@ export interface Limits {
   historyBytes?: number | undefined;
   /** How long changes are kept for watches. Default: 600,000. */
   historyTime?: number | undefined;
+  /** Bytes of changes that open watches have yet to fetch, over all shards. Default: 64 MiB. */
+  watchBytes?: number | undefined;
   /** Most requests handled at once. Default: 16,384. */
   handlers?: number | undefined;
   /** Most bytes in requests being handled and in their responses. Default: 64 MiB. */

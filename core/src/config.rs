@@ -240,6 +240,9 @@ pub struct Limits {
     pub history_bytes: usize,
     /// ... and for how long, in shard time.
     pub history_time: Duration,
+    /// Most bytes of changes that a member keeps for open watches that have not fetched them, over
+    /// all groups. Past it, the watches that are furthest behind depend on the history alone.
+    pub watch_bytes: usize,
     /// Bytes of one chunk of a snapshot.
     pub chunk_bytes: usize,
     /// Most bytes a second of snapshots that a member sends to replicas that move, over all groups that it leads, while it is
@@ -281,6 +284,14 @@ pub struct Limits {
     pub streams: usize,
 }
 
+impl Timers {
+    /// How long a scan may be idle after a page of this many keys. The replica cannot see its
+    /// reader work through the page, so each 32 keys add a `cursor_ttl`.
+    pub(crate) fn cursor_idle(&self, keys: usize) -> Duration {
+        self.cursor_ttl.saturating_mul(u32::try_from(1 + keys / 32).unwrap_or(u32::MAX))
+    }
+}
+
 impl Default for Timers {
     fn default() -> Self {
         Self {
@@ -320,6 +331,7 @@ impl Default for Limits {
             log_bytes: 256 << 20,
             history_bytes: 1 << 20,
             history_time: Duration::from_secs(600),
+            watch_bytes: 64 << 20,
             chunk_bytes: 256 << 10,
             transfer_bytes: 16 << 20,
             cursors: 1024,

@@ -248,6 +248,14 @@ impl Group {
         time >= due || time.saturating_sub(self.stamp) >= (left / 10).max(SECOND)
     }
 
+    /// Whether the next entry is to be written at once, because expired keys remain. Also under
+    /// load: an entry of commands may add more keys than it removes.
+    pub(crate) fn wants_expiry_tick(&self) -> bool {
+        self.news.is_expiring
+            && self.raft.is_leader()
+            && self.proposed.iter().all(|proposed| !proposed.waiters.is_empty())
+    }
+
     /// Writes an entry without commands, of this version at least.
     pub(crate) fn tick(&mut self, now: Instant, version: u8, fx: &mut Effects) {
         self.version = self.version.max(version);

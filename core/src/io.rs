@@ -52,6 +52,11 @@ pub enum Input {
         /// The connection.
         conn: ConnId,
     },
+    /// Answers [`Output::AwaitSent`].
+    Sent {
+        /// The connection.
+        conn: ConnId,
+    },
     /// A datagram arrived. It may be late, repeated or anybody's; the world has dropped what was changed on the way.
     Datagram {
         /// Where it came from: an answer goes there.
@@ -90,12 +95,19 @@ pub enum Output {
         /// The connection.
         conn: ConnId,
     },
-    /// Send a message; dropped silently if the connection is gone. A connection whose queue is full is closed.
+    /// Send a message; dropped silently if the connection is gone. When its queue is full, a world may
+    /// drop a proposal, an append or a snapshot chunk, which are retransmitted, or close the connection.
     Send {
         /// The connection.
         conn: ConnId,
         /// The message.
         message: Message,
+    },
+    /// Answered with [`Input::Sent`] when the messages so far have left the connection's queue.
+    /// Not answered if the connection ends first.
+    AwaitSent {
+        /// The connection.
+        conn: ConnId,
     },
     /// Send a datagram. It may be lost, also on purpose when too many wait. Not answered.
     Datagram {
@@ -136,6 +148,8 @@ pub trait World {
     fn disconnect(&mut self, conn: ConnId);
     /// See [`Output::Send`].
     fn send(&mut self, conn: ConnId, message: Message);
+    /// See [`Output::AwaitSent`].
+    fn await_sent(&mut self, conn: ConnId);
     /// See [`Output::Datagram`].
     fn datagram(&mut self, to: SocketAddr, bytes: Vec<u8>);
     /// See [`Output::Append`].
@@ -181,6 +195,7 @@ pub fn carry_out(outbox: &mut Outbox, world: &mut impl World) {
             Output::Connect { dial, address } => world.connect(dial, address),
             Output::Disconnect { conn } => world.disconnect(conn),
             Output::Send { conn, message } => world.send(conn, message),
+            Output::AwaitSent { conn } => world.await_sent(conn),
             Output::Datagram { to, bytes } => world.datagram(to, bytes),
             Output::Append(batch) => world.append(batch),
             Output::Discard { below } => world.discard(below),

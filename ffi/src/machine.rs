@@ -504,6 +504,11 @@ impl World for Desk {
         }
     }
 
+    fn await_sent(&mut self, conn: ConnId) {
+        // The host owns the queue: this turn hands it all frames.
+        self.next.push(Input::Sent { conn });
+    }
+
     fn datagram(&mut self, _to: SocketAddr, _bytes: Vec<u8>) {
         // Only a member that was given an address for datagrams sends any, and none is given here.
     }

@@ -98,12 +98,15 @@ fn apply(tasks: Vec<Vec<Entry>>, queries: &[Query]) -> Applied {
 
 /// The answers to those questions that do not wait.
 fn ask(worker: &mut Worker<MemoryStore>, queries: &[Query]) -> Vec<Answer> {
-    let task = |(n, query)| StoreTask::Read { read: ReadId(n), group: GROUP, query };
+    let task = |(n, query)| StoreTask::Read { read: ReadId(n), group: GROUP, peer: None, query };
     let mut done = Vec::new();
     worker.run((1..).zip(queries.iter().cloned()).map(task), &mut done);
+    while done.pop_if(|done| *done == StoreDone::Unfinished).is_some() {
+        worker.run([StoreTask::Step], &mut done);
+    }
     let answer = |done| match done {
         StoreDone::Read { answer, .. } => Some(answer),
-        StoreDone::Locked { .. } => None,
+        StoreDone::Locked { .. } | StoreDone::Deferred { .. } => None,
         other => panic!("no answer to a question: {other:?}"),
     };
     done.into_iter().filter_map(answer).collect()

@@ -99,7 +99,7 @@ impl Play {
                 } else {
                     Query::Info { partition: scan.partition }
                 };
-                StoreTask::Read { read: ReadId(1), group: GROUP, query }
+                StoreTask::Read { read: ReadId(1), group: GROUP, peer: None, query }
             }
             3 if u.ratio(1, 8)? => {
                 self.carry_out(StoreTask::Drop { group: GROUP });
@@ -142,6 +142,10 @@ impl Play {
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }
                 | StoreDone::Locked { .. }
+            | StoreDone::Deferred { .. }
+            | StoreDone::Cancelled { .. }
+            | StoreDone::AwaitSent { .. }
+            | StoreDone::Unfinished
                 | StoreDone::InstallRefused { .. } => {}
             }
         }

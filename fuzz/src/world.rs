@@ -373,6 +373,7 @@ impl World for Lone {
         }
         self.sent.push((conn, message));
     }
+    fn await_sent(&mut self, _conn: ConnId) {} // Its peers never read.
     fn datagram(&mut self, _to: SocketAddr, _bytes: Vec<u8>) {}
     fn append(&mut self, batch: Batch) {
         encode_batch(&batch, self.segments.entry(batch.segment).or_default());

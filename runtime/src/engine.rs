@@ -324,6 +324,10 @@ impl World for Host {
         });
     }
 
+    fn await_sent(&mut self, conn: ConnId) {
+        self.written.extend(self.links.get(&conn).filter(|link| link.await_sent()).cloned());
+    }
+
     fn datagram(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         if let Some(datagrams) = self.shared.datagrams.get() {
             datagrams.send(to, bytes);

@@ -12,6 +12,7 @@ use ring_core::node::StartError;
 use ring_core::request;
 use ring_core::rights::Denied;
 use ring_core::ring::TrackError;
+use ring_core::shard::ending::{ENDING_MAX, ENDING_MAX_BEFORE_6};
 use ring_core::shard::semaphore::command::{Kind, SemaphoreOutcome};
 use ring_core::shard::topic::command::TopicError;
 use ring_core::storage::RecoveryError;
@@ -63,7 +64,7 @@ pub enum SemaphoreError {
     Fenced,
     /// The holder has nothing there: it was released before, or its lease had ended.
     NotHeld,
-    /// There are too many holders and waiters.
+    /// There are too many holders and waiters, or for a put, too many keys with a TTL in its shard.
     Full,
     /// The lease was lost while something ran under it, which was cancelled.
     Lost,
@@ -113,7 +114,14 @@ impl fmt::Display for SemaphoreError {
             }
             Self::Fenced => "the lease had ended, and another holder has had its turn since",
             Self::NotHeld => "the holder has nothing there",
-            Self::Full => "too many holders and waiters",
+            Self::Full => {
+                return write!(
+                    f,
+                    "too many holders and waiters, or too many keys with a TTL: a shard takes \
+                     {ENDING_MAX} such keys ({ENDING_MAX_BEFORE_6} until all members run 0.3.0); \
+                     spread them over more partitions, or shorten the TTL"
+                );
+            }
             Self::Lost => "the lease was lost: what ran under it was cancelled",
         })
     }

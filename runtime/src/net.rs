@@ -15,6 +15,7 @@
 //! core hears of it when that is done. Without, its bytes are the socket's.
 
 mod access;
+mod backlog;
 mod carry;
 mod client_ids;
 pub(crate) mod counters;
@@ -154,7 +155,7 @@ impl Net {
             let secured = net.secure(socket, peer, false).await;
             if let Some((stream, mut peer)) = secured {
                 peer.must_be_member = room == Room::Members;
-                let link = Arc::new(Link::new(net.conn(), Some(stranger)));
+                let link = net.link(Some(stranger));
                 net.serve(stream, link, None, Some(place), peer).await;
             }
         });
@@ -181,7 +182,7 @@ impl Net {
                 Ok(Ok(socket)) => match net.secure(socket, address.clone(), true).await {
                     Some((stream, peer)) => {
                         net.unreached.lock().remove(&address);
-                        let link = Arc::new(Link::new(net.conn(), None));
+                        let link = net.link(None);
                         return net.serve(stream, link, Some(dial), None, peer).await;
                     }
                     None => None,
@@ -279,8 +280,9 @@ impl Net {
         None
     }
 
-    fn conn(&self) -> ConnId {
-        ConnId(self.next_conn.fetch_add(1, Ordering::Relaxed))
+    fn link(&self, stranger: Option<OwnedSemaphorePermit>) -> Arc<Link> {
+        let conn = ConnId(self.next_conn.fetch_add(1, Ordering::Relaxed));
+        Arc::new(Link::new(conn, stranger, self.shared.options.limits.response_bytes))
     }
 
     /// Serves a connection until it ends, and tells core of both.
@@ -335,6 +337,7 @@ where
         end = read(shared, link, &mut from, peer) => end,
         end = &mut writer => end.unwrap_or(End::Dropped),
         () = link.over() => End::Dropped,
+        end = confirm(shared, link) => end,
         end = shared.outdated(peer) => end,
     };
     link.kill();
@@ -494,6 +497,14 @@ async fn read(
         if let Some(end) = end {
             return end;
         }
+    }
+}
+
+/// Tells core each time that the messages which it awaits have been written.
+async fn confirm(shared: &Shared, link: &Link) -> End {
+    loop {
+        link.sent().await;
+        shared.inbox.tell(Input::Sent { conn: link.conn() });
     }
 }
 

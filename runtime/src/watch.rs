@@ -17,10 +17,11 @@ use crate::partition::Partition;
 /// The changes of a range of keys, in the order in which they were committed, each once and none left out. A future of
 /// [`Watch::next`] may be dropped and called again without loss.
 ///
-/// A replica remembers the changes of the last minutes, up to some bytes ([`crate::Limits::history_time`],
-/// [`crate::Limits::history_bytes`]), and forgets them when it is started anew. A watch that has fallen behind, or that
-/// goes on at a replica which does not remember far enough, ends with [`WatchError::Compacted`]: scan the range, and
-/// watch after the scan's revision.
+/// A replica keeps the changes that open watches have yet to fetch, up to
+/// [`crate::Limits::watch_bytes`], and a history for watches that begin in the past or come from
+/// another replica ([`crate::Limits::history_bytes`]). Both are in memory. A watch whose changes are
+/// in neither ends with [`WatchError::Compacted`]: scan the range, and watch after the scan's
+/// revision.
 ///
 /// A watch waits through an outage of any length, and resumes where it was.
 #[derive(Debug)]
@@ -56,8 +57,8 @@ impl fmt::Display for WatchError {
             Self::Compacted { first } => write!(
                 f,
                 "changes before revision {} are forgotten: scan the range, and watch after the \
-                 scan's revision; to keep more, raise limits.history_bytes or limits.history_time \
-                 on members",
+                 scan's revision; to keep more, raise limits.watch_bytes, limits.history_bytes or \
+                 limits.history_time on members",
                 first.0
             ),
             Self::Call(error) => error.fmt(f),

@@ -501,6 +501,11 @@ impl Process {
             }
             Due::Delivery(delivery) => self.on_delivery(delivery),
             Due::Pump(conn) => self.world.pump(conn),
+            Due::Sent(conn) => {
+                self.scratch
+                    .inputs
+                    .extend(self.world.has_sent(conn).then_some(Input::Sent { conn }));
+            }
             Due::Chore(chore) => self.on_chore(chore),
         }
     }
@@ -635,6 +640,7 @@ impl Process {
                     Input::Message { conn, .. } => conn.0 ^ 3 << 60,
                     Input::Disconnected { conn } => conn.0 ^ 4 << 60,
                     Input::Datagram { bytes, .. } => ring_core::ids::len_u64(bytes.len()) ^ 9 << 60,
+                    Input::Sent { conn } => conn.0 ^ 10 << 60,
                     Input::Wakeup => 5 << 60,
                     Input::Stored { upto } => upto.0 ^ 6 << 60,
                     Input::LogFailed { .. } => 7 << 60,
@@ -648,7 +654,12 @@ impl Process {
 fn trace_done(done: &StoreDone) -> u64 {
     match done {
         StoreDone::Applied { index, digest, .. } => digest ^ index.0,
-        StoreDone::Read { read, .. } | StoreDone::Locked { read } => read.0,
+        StoreDone::Read { read, .. }
+        | StoreDone::Locked { read }
+        | StoreDone::Deferred { read }
+        | StoreDone::Cancelled { read } => read.0,
+        StoreDone::AwaitSent { peer } => peer.0,
+        StoreDone::Unfinished => 3,
         StoreDone::Persisted { groups } => ring_core::ids::len_u64(groups.len()),
         StoreDone::Loaded { chunk, .. } => *chunk,
         StoreDone::Staged { next, .. } => *next,

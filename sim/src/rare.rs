@@ -127,6 +127,8 @@ rare! {
     TxnBarred: "transaction: a decision came after an inquiry, or in another session",
     InquiryAborts: "transaction: an inquiry found no decision",
     InquiryCommits: "transaction: an inquiry found it committed",
+    ReadDeferred: "read: deferred for its response budget, or run in steps",
+    ReadCancelled: "read: cancelled while it was deferred",
     ReadLocked: "transaction: a read waited for its lock",
     ScanReserved: "transaction: a scan reserved a partition",
     WriteLocked: "transaction: a plain write waited for its lock",
@@ -565,6 +567,9 @@ impl Lookout {
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
             | StoreTask::CloseLocked { .. }
+            | StoreTask::CancelRead { .. }
+            | StoreTask::Sent { .. }
+            | StoreTask::Step
             | StoreTask::Persist
             | StoreTask::Load { .. } => {}
         }
@@ -595,12 +600,16 @@ impl Lookout {
                 self.reached.add_if(Rare::SnapshotInSplit, split());
             }
             StoreDone::Locked { .. } => self.reached.add(Rare::ReadLocked),
+            StoreDone::Deferred { .. } => self.reached.add(Rare::ReadDeferred),
+            StoreDone::Cancelled { .. } => self.reached.add(Rare::ReadCancelled),
             StoreDone::InstallRefused { .. } => self.reached.add(Rare::SnapshotRefused),
             StoreDone::Read { answer: Answer::NoCursor, .. } => {
                 self.reached.add(Rare::CursorLost);
             }
             StoreDone::Dropped { .. }
             | StoreDone::Read { .. }
+            | StoreDone::AwaitSent { .. }
+            | StoreDone::Unfinished
             | StoreDone::Applied { .. }
             | StoreDone::Persisted { .. }
             | StoreDone::Loaded { .. }

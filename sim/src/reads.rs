@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ring_core::ids::{GroupId, LogIndex, ReadId};
-use ring_core::shard::command::Query;
+use ring_core::shard::command::{Answer, Query};
 use ring_core::store::{StoreDone, StoreState, StoreTask};
 
 use crate::world::Sim;
@@ -13,19 +13,21 @@ use crate::world::Sim;
 pub(crate) struct StoreReads {
     applied: BTreeMap<GroupId, LogIndex>,
     open: BTreeMap<ReadId, (GroupId, Query)>,
+    /// What was applied when a read was last deferred. A count in steps shows that moment.
+    deferred: BTreeMap<ReadId, LogIndex>,
 }
 
 impl StoreReads {
     /// Of a store that a process finds like this.
     pub(crate) fn of(states: &[StoreState]) -> Self {
         let applied = states.iter().map(|state| (state.group, state.index));
-        Self { applied: applied.collect(), open: BTreeMap::new() }
+        Self { applied: applied.collect(), ..Self::default() }
     }
 
     /// These tasks are about to be carried out.
     pub(crate) fn on_tasks(&mut self, tasks: &[StoreTask]) {
         for task in tasks {
-            if let StoreTask::Read { read, group, query } = task
+            if let StoreTask::Read { read, group, query, .. } = task
                 && !matches!(query, Query::Watch(_))
             {
                 self.open.insert(*read, (*group, query.clone()));
@@ -48,10 +50,20 @@ impl StoreReads {
                 }
                 StoreDone::Read { read, answer } => {
                     let Some((group, query)) = self.open.remove(read) else { continue };
-                    let applied = self.applied.get(&group).copied().unwrap_or_default();
+                    let is_counted = |begun: &LogIndex| matches!(answer, Answer::Info(info) if info.applied == *begun);
+                    let applied = self.deferred.remove(read).filter(is_counted);
+                    let applied = applied.or(self.applied.get(&group).copied()).unwrap_or_default();
                     sim.oracle(|oracle| oracle.on_store_read(me, (group, applied), &query, answer));
                 }
+                StoreDone::Deferred { read } => {
+                    let applied =
+                        self.open.get(read).and_then(|(group, _)| self.applied.get(group));
+                    self.deferred.insert(*read, applied.copied().unwrap_or_default());
+                }
                 StoreDone::Persisted { .. }
+                | StoreDone::Cancelled { .. }
+                | StoreDone::AwaitSent { .. }
+                | StoreDone::Unfinished
                 | StoreDone::Locked { .. }
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }

@@ -250,6 +250,9 @@ impl Sim {
                 | StoreTask::CloseCursor { .. }
                 | StoreTask::CloseWatch { .. }
                 | StoreTask::CloseLocked { .. }
+                | StoreTask::CancelRead { .. }
+                | StoreTask::Sent { .. }
+                | StoreTask::Step
                 | StoreTask::Persist
                 | StoreTask::Load { .. }
                 | StoreTask::CloseSnapshot { .. }
@@ -339,6 +342,8 @@ pub(crate) enum Due {
     Delivery(Delivery),
     /// A connection with a backlog may have room again.
     Pump(ConnId),
+    /// What core awaits of a connection may have been sent.
+    Sent(ConnId),
     /// It does something about its requests.
     Chore(Chore),
 }
@@ -497,6 +502,16 @@ impl SimWorld {
         }
     }
 
+    /// Whether a connection has sent all that was queued. If not, it is looked at again later.
+    pub(crate) fn has_sent(&mut self, id: ConnId) -> bool {
+        let Some(conn) = self.conns.get(&id) else { return false };
+        let has_sent = !conn.backlog;
+        if !has_sent {
+            self.at(self.now + PUMP_EVERY, Due::Sent(id));
+        }
+        has_sent
+    }
+
     pub(crate) fn connected(&mut self, id: ConnId, wire: Wire) {
         let decoding = match (wire.wild, wire.dialled) {
             (true, _) => Decoding::Frames(Assembler::new()),
@@ -635,6 +650,11 @@ impl World for SimWorld {
         } else {
             self.stage(conn);
         }
+    }
+
+    fn await_sent(&mut self, conn: ConnId) {
+        let wait = self.latency(PUMP_EVERY);
+        self.at(self.now + wait, Due::Sent(conn));
     }
 
     fn datagram(&mut self, to: SocketAddr, bytes: Vec<u8>) {

@@ -199,6 +199,7 @@ pub static LIMITS: &[Limit] = table! {
     limits.response_bytes: Bytes, 1, GIB, Member, [];
     limits.history_bytes: Bytes, KIB, MEMORY_MAX, Member, [];
     limits.history_time: Nanos, SECOND, 7 * 86_400 * SECOND, Member, [];
+    limits.watch_bytes: Bytes, KIB, MEMORY_MAX, Member, [];
     limits.handlers: Count, 1, COUNT_MAX, Member, [];
     limits.handlers_bytes: Bytes, KIB, MEMORY_MAX, Member, [];
     limits.clients: Count, 1, 1 << 20, Member, [];

@@ -306,6 +306,9 @@ impl Node {
             if proposes {
                 group.propose_staged(clocks, append_bytes, version, fx);
             }
+            if group.wants_expiry_tick() {
+                group.tick(now, version, fx);
+            }
             group.raft.flush(fx);
         });
         self.dirty.remove(id);
@@ -326,7 +329,7 @@ impl Node {
                 pending.stage = ReadStage::Stored;
                 pending.since = now;
             }
-            self.outputs.0.push(Output::Store(StoreTask::Read { read, group: id, query }));
+            self.read_from_store(read, id, query);
         }
         self.note_freshness(now, id);
         let group = self.groups.get_mut(&id).expect("driven just now");

@@ -16,9 +16,7 @@ use core::time::Duration;
 use super::Node;
 use super::reads::{PendingRead, ReadStage};
 use crate::ids::{GroupId, LogIndex, ReadId};
-use crate::io::Output;
 use crate::shard::command::Query;
-use crate::store::StoreTask;
 use crate::time::Instant;
 
 /// A replica asks its leader at least this often.
@@ -179,6 +177,6 @@ impl Node {
             group.confirming.remove(&read);
             pending.known = group.freshness.known();
         }
-        self.outputs.0.push(Output::Store(StoreTask::Read { read, group, query }));
+        self.read_from_store(read, group, query);
     }
 }

@@ -16,6 +16,7 @@
 //! | `names.rs` | host names in `join`, and the members behind them |
 //! | `reads.rs` | questions that were asked of this member |
 //! | `replication.rs` | the number of replicas: calls that read and set it |
+//! | `responses.rs` | responses on their way out, and repeated queries |
 //! | `ring.rs` | who owns a key |
 //! | `requests.rs` | requests to owners and leaders |
 //! | `rounds.rs` | when the leaders on this member make their entries |
@@ -42,6 +43,7 @@ mod peers;
 mod reads;
 mod replication;
 mod requests;
+mod responses;
 mod ring;
 mod rounds;
 mod shards;
@@ -61,7 +63,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use self::reads::Reads;
+use self::reads::{OpenScan, Reads};
+use self::responses::Responses;
 use crate::config::{Config, ConfigError, validate};
 use crate::consumer::{self, Consumer, Subscriptions};
 use crate::coordinator::{self, Coordinator};
@@ -81,7 +84,6 @@ use crate::resolver::{self, Resolver};
 use crate::ring::RingView;
 use crate::rng::Rng;
 use crate::router::Router;
-use crate::shard::command::Answer;
 use crate::storage::record::{Checkpoint, GroupCheckpoint, Record};
 use crate::storage::{Log, Recovered};
 use crate::store::{StoreDone, StoreState};
@@ -194,12 +196,13 @@ pub struct Node {
     next_beat: Instant,
     next_hand_over: Instant,
     reads: Reads,
+    responses: Responses,
     next_read: ReadId,
     /// When the replicas ask how fresh they are.
     next_confirm: Instant,
     transfers: Transfers,
-    /// Scans that the store may keep a snapshot for, and when they are given up.
-    cursors: BTreeMap<CursorId, Instant>,
+    /// Scans that the store may keep a snapshot for.
+    cursors: BTreeMap<CursorId, OpenScan>,
     /// Batches that are not stored, with their bytes.
     unstored_batches: VecDeque<(LogSeq, u64)>,
     unstored_bytes: u64,
@@ -388,6 +391,7 @@ impl Node {
             next_beat: now.instant,
             next_hand_over: now.instant + config.timers.election_max,
             reads: Reads::default(),
+            responses: Responses::default(),
             // Drawn: a late answer of the leader to this member's last life must find no read of this one.
             next_read: ReadId(rng.next() >> 2),
             next_confirm: now.instant,
@@ -505,6 +509,7 @@ impl Node {
             Input::ConnectFailed { dial } => self.on_connect_failed(now, dial),
             Input::Message { conn, message } => self.on_message(now, conn, message),
             Input::Disconnected { conn } => self.on_disconnected(now, conn),
+            Input::Sent { conn } => self.on_sent(now, conn),
             Input::Datagram { from, bytes } => self.on_datagram(now, from, &bytes),
             // What is due is done at the end of every turn.
             Input::Wakeup => {}
@@ -609,22 +614,11 @@ impl Node {
             StoreDone::Applied { group, index, outcomes, digest, stamp, news } => {
                 self.on_applied(now, group, index, outcomes, (digest, stamp, news));
             }
-            StoreDone::Read { read, answer } => {
-                if let Some(read) = self.reads.remove(read) {
-                    let ends = !matches!(&answer, Answer::Page(page) if page.more);
-                    if let Some(cursor) = read.cursor.filter(|_| ends) {
-                        self.cursors.remove(&cursor);
-                    }
-                    let call = read.call;
-                    let answer = if read.is_local {
-                        let age = read.known.map(|known| crate::time::nanos(now.since(known)));
-                        Message::LocalAnswer { call, answer, age }
-                    } else {
-                        Message::Answer { call, result: Ok(answer) }
-                    };
-                    self.send(read.asker, answer);
-                }
-            }
+            StoreDone::Read { read, answer } => self.on_read_done(now, read, answer),
+            StoreDone::Deferred { read } => self.on_read_deferred(now, read),
+            StoreDone::Cancelled { read } => self.on_read_cancelled(read),
+            StoreDone::AwaitSent { peer } => self.await_sent(now, peer),
+            StoreDone::Unfinished => self.on_store_unfinished(now),
             StoreDone::Locked { read } => self.on_read_locked(now, read),
             StoreDone::Persisted { groups } => self.on_persisted(now, &groups),
             StoreDone::Loaded { id, chunk, data, last, state } => {

@@ -8,7 +8,7 @@ use core::mem;
 use super::Node;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId};
 use crate::io::Output;
-use crate::shard::command::{Query, WATCH_WAIT};
+use crate::shard::command::{Answer, Query, WATCH_WAIT};
 use crate::store::StoreTask;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Message};
@@ -24,6 +24,9 @@ impl Node {
         query: Query,
         linearizable: bool,
     ) {
+        if self.absorb_repeat(now, asker, call) {
+            return;
+        }
         let is_watch = query.may_wait() || matches!(query, Query::Watch(_));
         // What its group has forgotten is shown to nobody; see rule 5 of `raft/doubts.rs`.
         let refuse = if self.groups.get(&id).is_none_or(|group| group.raft.is_cast_off()) {
@@ -54,7 +57,8 @@ impl Node {
             | Query::Transactions => None,
         };
         if let Some(cursor) = cursor {
-            self.cursors.insert(cursor, now + self.config.timers.cursor_ttl);
+            self.cursors
+                .insert(cursor, OpenScan { asker, until: now + self.config.timers.cursor_ttl });
         }
         let waits = query.may_wait();
         if waits && matches!(query, Query::Topic { .. }) {
@@ -72,6 +76,7 @@ impl Node {
             waits,
             is_local,
             is_locked: false,
+            is_deferred: false,
             known,
             stage,
         };
@@ -83,8 +88,13 @@ impl Node {
             self.with_group(now, id, |group, fx| group.raft.read_index(read.0, fx));
         } else {
             self.reads.insert(read, pending);
-            self.outputs.0.push(Output::Store(StoreTask::Read { read, group: id, query }));
+            self.read_from_store(read, id, query);
         }
+    }
+
+    pub(super) fn read_from_store(&mut self, read: ReadId, group: GroupId, query: Query) {
+        let peer = self.reads.get(read).map(|read| read.asker).filter(|&asker| asker != self.me);
+        self.outputs.0.push(Output::Store(StoreTask::Read { read, group, peer, query }));
     }
 
     /// The leader has told which index a read must wait for.
@@ -192,7 +202,7 @@ impl Node {
     /// A read waits for a transaction's lock.
     pub(super) fn on_read_locked(&mut self, now: Instant, read: ReadId) {
         let Some(pending) = self.reads.get_mut(read) else { return };
-        (pending.is_locked, pending.since) = (true, now);
+        (pending.is_locked, pending.is_deferred, pending.since) = (true, false, now);
         if let PendingRead { asker, call, group, is_local: false, .. } = *pending {
             self.name_leader(asker, call, group);
         }
@@ -234,15 +244,44 @@ impl Node {
         }
     }
 
+    /// The store has answered a query of a scan.
+    pub(super) fn on_page_done(
+        &mut self,
+        now: Instant,
+        asker: MemberId,
+        cursor: CursorId,
+        answer: &Answer,
+    ) {
+        // After `NoCursor` the store may still have the scan: the query was a repeated one.
+        let Answer::Page(page) = answer else { return };
+        if page.more {
+            let until = now + self.config.timers.cursor_idle(page.items.len());
+            self.cursors.insert(cursor, OpenScan { asker, until });
+        } else {
+            self.cursors.remove(&cursor);
+        }
+    }
+
     /// Scans that nobody continues: their snapshots would keep old versions of the store's data alive.
     pub(super) fn close_idle_cursors(&mut self, now: Instant) {
-        let idle: Vec<CursorId> =
-            self.cursors.iter().filter(|&(_, &until)| until <= now).map(|(&id, _)| id).collect();
-        for cursor in idle {
-            self.cursors.remove(&cursor);
+        let is_idle = |_: &CursorId, scan: &mut OpenScan| {
+            if scan.asker != self.me && self.links.conn_of(scan.asker).is_none() {
+                scan.until = scan.until.min(now + self.config.timers.cursor_ttl);
+            }
+            scan.until <= now
+        };
+        for (cursor, _) in self.cursors.extract_if(.., is_idle) {
             self.outputs.0.push(Output::Store(StoreTask::CloseCursor { cursor }));
         }
     }
+}
+
+/// A scan between two pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct OpenScan {
+    asker: MemberId,
+    /// When it is closed.
+    until: Instant,
 }
 
 /// A read asked of this member and not answered.
@@ -262,12 +301,19 @@ pub(super) struct PendingRead {
     pub(super) is_local: bool,
     /// Whether the store lets it wait for a transaction's lock.
     pub(super) is_locked: bool,
+    /// Whether it waits in the store for its budget, or takes several steps.
+    pub(super) is_deferred: bool,
     /// Of a local read: everything that was acknowledged before this moment was handed to the store before it.
     pub(super) known: Option<Instant>,
     pub(super) stage: ReadStage,
 }
 
 impl PendingRead {
+    /// Whether the store has it, and it waits neither for a change nor for a lock.
+    fn is_running(&self) -> bool {
+        self.is_deferred || (self.stage == ReadStage::Stored && !self.is_watch && !self.is_locked)
+    }
+
     /// True when it was asked of a group and the store has not been asked yet.
     pub(super) fn is_waiting_for(&self, group: GroupId) -> bool {
         self.group == group && self.stage != ReadStage::Stored
@@ -293,6 +339,8 @@ pub(super) enum ReadStage {
 pub(super) struct Reads {
     all: BTreeMap<ReadId, PendingRead>,
     watches: usize,
+    /// By caller and call, those that the store is slow to answer. Most reads never get here.
+    running: BTreeMap<(MemberId, u64), ReadId>,
 }
 
 impl Reads {
@@ -311,7 +359,29 @@ impl Reads {
     pub(super) fn remove(&mut self, id: ReadId) -> Option<PendingRead> {
         let read = self.all.remove(&id)?;
         self.watches -= usize::from(read.is_watch);
+        if self.running.get(&(read.asker, read.call)) == Some(&id) {
+            self.running.remove(&(read.asker, read.call));
+        }
         Some(read)
+    }
+
+    /// From now on, [`Reads::running`] finds this read.
+    pub(super) fn note_running(&mut self, id: ReadId) {
+        if let Some(read) = self.all.get(&id) {
+            self.running.insert((read.asker, read.call), id);
+        }
+    }
+
+    /// The same for all reads that the store works on.
+    pub(super) fn note_all_running(&mut self) {
+        for (&id, read) in self.all.iter().filter(|(_, read)| read.is_running()) {
+            self.running.insert((read.asker, read.call), id);
+        }
+    }
+
+    /// The read of this call that the store works on.
+    pub(super) fn running(&self, asker: MemberId, call: u64) -> Option<&PendingRead> {
+        self.all.get(self.running.get(&(asker, call))?).filter(|read| read.is_running())
     }
 
     pub(super) fn get(&self, id: ReadId) -> Option<&PendingRead> {

@@ -18,6 +18,7 @@ mod leases;
 mod local;
 mod names;
 mod requests;
+mod responses;
 mod ring;
 mod rounds;
 mod shards;
@@ -93,6 +94,10 @@ struct Net {
     old_version: Option<u16>,
     /// Which messages get lost.
     loses: Option<fn(&Message) -> bool>,
+    /// While set, connections confirm nothing as sent. It holds the confirmations that are awaited.
+    unconfirmed: Option<Vec<(usize, ConnId)>>,
+    /// Bytes of all responses to reads so far.
+    response_bytes: usize,
 }
 
 impl Net {
@@ -150,9 +155,18 @@ impl World for Effects<'_> {
             self.deliver.push((to, Input::Disconnected { conn: there }));
         }
     }
+    fn await_sent(&mut self, conn: ConnId) {
+        match &mut self.net.unconfirmed {
+            Some(held) => held.push((self.from, conn)),
+            None => self.deliver.push((self.from, Input::Sent { conn })),
+        }
+    }
     fn send(&mut self, conn: ConnId, message: Message) {
         let encoded = crate::wire::Encoder::new().push(&message);
         encoded.expect("no message is larger than the wire allows");
+        if let Message::Answer { result: Ok(answer), .. } = &message {
+            self.net.response_bytes += answer.size();
+        }
         if let Some(&(to, conn)) = self.net.ends.get(&conn)
             && self.net.links(self.from, to)
             && !self.net.loses.is_some_and(|loses| loses(&message))

@@ -131,6 +131,7 @@ impl Node {
         self.drive_local_reads(now);
         self.give_up_old_reads(now);
         self.give_up_locked_reads(now);
+        self.drive_responses(now);
         self.let_blocked_writes_go(now);
         self.close_idle_cursors(now);
         if now >= self.next_hand_over {

@@ -21,7 +21,7 @@ pub(super) struct Ask {
     pub(super) what: What,
     pub(super) turn: usize,
     pub(super) target: Option<MemberId>,
-    /// The leader, if the last target has said that the question is better asked there.
+    /// Where the last target has said to ask next: the leader, or itself.
     pub(super) hint: Option<MemberId>,
     pub(super) begun: Instant,
     pub(super) due: Instant,
@@ -95,7 +95,7 @@ impl Router {
     ) -> bool {
         let Some(known) = self.cursors.get_mut(&cursor) else { return false };
         known.page += 1;
-        known.idle_until = now + self.timers.cursor_ttl;
+        known.idle_until = deadline.max(now + self.timers.cursor_ttl);
         let (group, member) = (known.group, known.member);
         let (page, revision) = (known.page, known.revision);
         let query = match limit {
@@ -181,8 +181,9 @@ impl Router {
             }
             What::Page { group, member, cursor, query } => {
                 let (group, member, cursor) = (*group, *member, *cursor);
-                // Asked a second time it would skip a page, so it is asked once.
-                if ask.turn > 0 || !reach.is_connected(member) {
+                // Asked a second time it would skip a page, so it is asked again only while
+                // the replica says that the first query is pending.
+                if (ask.turn > 0 && ask.hint.take().is_none()) || !reach.is_connected(member) {
                     let request = ask.request;
                     self.cursors.remove(&cursor);
                     self.asks.remove(&id);
@@ -236,11 +237,17 @@ impl Router {
                 result = Err(AskError::NotReplica);
             }
         }
+        if matches!(result, Err(AskError::Pending)) {
+            if ask.target == Some(from) {
+                ask.hint = Some(from);
+            }
+            return;
+        }
         let Ok(answer) = result else {
             // Another replica, a little later; an answer of one that is not asked any more changes nothing.
             if ask.target == Some(from) && matches!(ask.what, What::Query { .. }) {
                 self.ask_due.remove(&(ask.due, id));
-                ask.due = now + PAUSE;
+                (ask.hint, ask.due) = (None, now + PAUSE);
                 if let Err(AskError::Locked { leader }) = result {
                     (ask.hint, ask.due) = (Some(leader), now);
                 }
@@ -333,14 +340,17 @@ impl Router {
         page: &Page,
     ) -> Option<CursorId> {
         let (more, revision) = (page.more, page.revision);
-        let idle_until = now + self.timers.cursor_ttl;
+        let idle_until = now + self.timers.cursor_idle(page.items.len());
         match what {
             What::Query { group, query: Query::Scan(scan), .. } if more => {
                 let cursor = Cursor { group: *group, member: from, page: 0, revision, idle_until };
                 self.cursors.insert(scan.cursor, cursor);
                 Some(scan.cursor)
             }
-            What::Page { cursor, .. } if more => Some(*cursor),
+            What::Page { cursor, .. } if more => {
+                self.cursors.entry(*cursor).and_modify(|known| known.idle_until = idle_until);
+                Some(*cursor)
+            }
             What::Page { cursor, .. } => {
                 self.cursors.remove(cursor);
                 None

@@ -1,6 +1,6 @@
 //! Paces the writes of a node whose `limits.calls_bytes` is above the default.
 //!
-//! A connection queues 64 MiB at most, and is closed when it overflows. Up to the default,
+//! A connection drops large writes beyond 80 MiB, which are then repeated. Up to the default,
 //! `calls_bytes` itself bounds what is sent at once. Above it, further writes wait in the queue of
 //! their route until earlier ones are answered.
 

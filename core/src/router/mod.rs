@@ -276,7 +276,8 @@ impl Router {
         for (due, id) in asked {
             self.ask_due.remove(&(due, id));
             self.ask_due.insert((now, id));
-            self.asks.get_mut(&id).expect("just listed").due = now;
+            let ask = self.asks.get_mut(&id).expect("just listed");
+            (ask.due, ask.hint) = (now, ask.hint.filter(|&hint| hint != member));
         }
     }
 

@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
+use core::time::Duration;
 
 use bytes::Bytes;
 use postcard::ser_flavors::Size;
@@ -83,6 +84,9 @@ pub(super) struct Write {
 
 /// About how many bytes of commands one message holds; a longer command has one to itself.
 const PROPOSE_BYTES: usize = 1 << 20;
+/// Commands of at least this size postpone the retry, by `LARGE_TIME` for each multiple of it.
+const LARGE_BYTES: usize = 256 << 10;
+const LARGE_TIME: Duration = Duration::from_millis(32);
 
 impl Router {
     pub(super) fn drive_route(
@@ -141,6 +145,11 @@ impl Router {
                 if idle {
                     route.retry_at = now + self.timers.retry;
                 }
+                // To repeat large commands that are still being sent would only slow them down.
+                let lengths = parts.iter().flatten().map(|(_, command)| command.len());
+                let large = lengths.filter(|&len| len >= LARGE_BYTES).sum::<usize>() / LARGE_BYTES;
+                let transfer = LARGE_TIME.saturating_mul(u32::try_from(large).unwrap_or(u32::MAX));
+                route.retry_at = (route.retry_at + transfer).min(now + self.timers.retry * 8);
                 let first = *route.window.keys().next().expect("just sent from it");
                 for commands in parts {
                     send.push((target, Message::Propose { group, session, first, commands }));
@@ -188,7 +197,7 @@ impl Router {
             return;
         };
         route.used = now;
-        route.retry_at = now + self.timers.retry;
+        route.retry_at = route.retry_at.max(now + self.timers.retry);
         let mut done: Vec<(RequestId, Result<Reply, Failure>)> = Vec::new();
         let mut resend_from = None;
         let mut expired = false;

@@ -104,7 +104,7 @@ impl Group {
                 let until = now + WATCH_WAIT;
                 let question = Question { query: query.clone(), asker: from, call, until };
                 self.questions.insert(read, question);
-                self.run(StoreTask::Read { read, group, query }, send);
+                self.run(StoreTask::Read { read, group, peer: None, query }, send);
             }
             other => panic!("no client says {other:?}"),
         }

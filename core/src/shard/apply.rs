@@ -70,6 +70,8 @@ pub(super) struct Applier<'a, V> {
     pub(super) pending: &'a mut Pending,
     /// The leader's wall clock in the present entry.
     pub(super) wall_ms: u64,
+    /// Whether the present entry began with expired keys that gets hide.
+    pub(super) has_hidden_keys: bool,
     /// Of the present entry.
     outcomes: Vec<ItemOutcome>,
     /// Sessions that the present entry ended.
@@ -81,7 +83,7 @@ pub(super) struct Applier<'a, V> {
 impl<'a, V: View> Applier<'a, V> {
     pub(super) fn new(state: &'a mut State, view: &'a V, pending: &'a mut Pending) -> Self {
         let (outcomes, gone, trail) = Default::default();
-        Self { state, view, pending, wall_ms: 0, outcomes, gone, trail }
+        Self { state, view, pending, wall_ms: 0, has_hidden_keys: false, outcomes, gone, trail }
     }
 
     fn apply_entry(&mut self, entry: &Entry) -> Result<(), Stop> {
@@ -144,7 +146,7 @@ impl<'a, V: View> Applier<'a, V> {
         self.state.transactions.expire(meta.stamp);
         self.state.backups.expire(meta.stamp);
         self.expire_semaphores();
-        self.expire_keys();
+        self.has_hidden_keys = self.expire_keys() && self.state.hides_expired();
         self.expire_procs();
         self.collect_due()?;
         self.outcomes.reserve(payload.items.len());

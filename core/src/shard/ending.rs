@@ -4,6 +4,10 @@
 //! takes the row away. A key that is over is removed as any other is, at a revision of its own, so
 //! that watchers see it end. It is never gone early, and may be there a little longer: until the
 //! next entry, or until no transaction has it locked.
+//!
+//! An entry removes a bounded number of keys. While more have expired, the leader writes one entry
+//! after another, and no read shows them. From format 6 on, a get hides such a key and a command
+//! that reads it removes it first. Other reads wait for the removal (`locked.rs`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -16,6 +20,7 @@ use super::apply::Applier;
 use super::command::Outcome;
 use super::key;
 use super::semaphore::command::SemaphoreOutcome;
+use super::state::State;
 use crate::ids::Token;
 use crate::store::View;
 
@@ -60,7 +65,7 @@ impl Endings {
 
     /// Of the leases with keys those that are over: to be asked when all is taken up.
     pub(super) fn restore_over(&mut self, is_held: impl Fn(Token) -> bool) {
-        for (end, _) in &self.order {
+        for (end, _) in self.order.range((End::With(Token(0)), Bytes::new())..) {
             if let End::With(token) = end
                 && !is_held(*token)
             {
@@ -101,6 +106,16 @@ impl Endings {
         self.keys.is_empty()
     }
 
+    /// Frees some of its memory. Returns whether any is left: to drop millions of keys takes seconds.
+    pub(super) fn discard_some(&mut self) -> bool {
+        for _ in 0..DISCARDED_MAX {
+            if self.keys.pop_first().is_none() && self.order.pop_first().is_none() {
+                return false;
+            }
+        }
+        true
+    }
+
     /// When the keys of a range end.
     pub(super) fn within(&self, names: (Bound<&[u8]>, Bound<&[u8]>)) -> impl Iterator<Item = End> {
         self.keys.range::<[u8], _>(names).map(|(_, &end)| end)
@@ -138,22 +153,61 @@ impl Endings {
     }
 }
 
+impl State {
+    /// Whether keys have expired that the last entry has not removed.
+    pub(super) fn is_expiring(&self) -> bool {
+        self.endings.due().is_some_and(|due| due <= self.meta.stamp)
+    }
+
+    /// Whether a key, named by partition and key, has expired and waits only for its removal.
+    pub(super) fn is_expired(&self, name: &[u8]) -> bool {
+        let has_ended = |end: &End| match *end {
+            End::At(at) => at <= self.meta.stamp,
+            End::With(token) => !self.semaphores.is_held(token),
+        };
+        self.endings.keys.get(name).is_some_and(has_ended)
+            && self.transactions.locks.holders(name).next().is_none()
+    }
+
+    /// Whether commands treat an expired key as absent, so that a get may do so too.
+    pub(super) fn hides_expired(&self) -> bool {
+        self.meta.version >= 6
+    }
+
+    /// The next expired key that is not locked. The result is the same on all replicas, whichever
+    /// locked keys they have postponed so far.
+    pub(super) fn next_expired(&mut self) -> Option<Bytes> {
+        let locks = &self.transactions.locks;
+        self.endings.next_free(self.meta.stamp, |key| locks.holders(key).next().is_some())
+    }
+}
+
 impl<V: View> Applier<'_, V> {
-    /// Removes keys that are over: some in each entry, so that none grows without bounds.
-    pub(super) fn expire_keys(&mut self) {
-        let now = self.state.meta.stamp;
-        if self.state.endings.due().is_none_or(|due| due > now) {
-            return;
+    /// Removes keys that are over: some in each entry, so that none grows without bounds. Returns
+    /// whether others remain.
+    pub(super) fn expire_keys(&mut self) -> bool {
+        if !self.state.is_expiring() {
+            return false;
         }
         for _ in 0..REMOVED_MAX {
-            let locks = &self.state.transactions.locks;
-            let is_locked = |key: &[u8]| locks.holders(key).next().is_some();
-            let Some(key) = self.state.endings.next_free(now, is_locked) else { return };
-            let (partition, key) = key::split_name(&key).expect("only such keys end");
-            let revision = self.next_revision();
-            // This takes its row away, too.
-            self.write(partition, key, None, revision);
+            let Some(name) = self.state.next_expired() else { return false };
+            self.remove_expired(&name);
         }
+        self.state.next_expired().is_some()
+    }
+
+    /// Removes a key ahead of its turn, if a get may have hidden it.
+    pub(super) fn expire_key(&mut self, name: &[u8]) {
+        if self.has_hidden_keys && self.state.is_expired(name) {
+            self.remove_expired(name);
+        }
+    }
+
+    fn remove_expired(&mut self, name: &[u8]) {
+        let (partition, key) = key::split_name(name).expect("only such keys end");
+        let revision = self.next_revision();
+        // This takes its row away, too.
+        self.write(partition, key, None, revision);
     }
 
     pub(super) fn put_living(
@@ -169,9 +223,8 @@ impl<V: View> Applier<'_, V> {
             Life::While(_) => return Outcome::Semaphore(SemaphoreOutcome::NotHeld),
         };
         let full = Bytes::from(key::name(partition, key));
-        if self.state.endings.keys.len() >= ENDING_MAX
-            && !self.state.endings.keys.contains_key(&full)
-        {
+        let most = if self.state.meta.version >= 6 { ENDING_MAX } else { ENDING_MAX_BEFORE_6 };
+        if self.state.endings.keys.len() >= most && !self.state.endings.keys.contains_key(&full) {
             return Outcome::Semaphore(SemaphoreOutcome::Full);
         }
         let outcome = self.put(partition, key, value);
@@ -202,7 +255,11 @@ pub(super) fn is_life(life: Life) -> bool {
 
 /// Most keys that are removed in one entry.
 const REMOVED_MAX: usize = 1000;
-/// Most keys of a group that end.
-const ENDING_MAX: usize = 1 << 20;
+/// Most keys whose memory is freed in one step.
+const DISCARDED_MAX: usize = 4096;
+/// Most keys of a shard that have a TTL or end with a lease.
+pub const ENDING_MAX: usize = 1 << 24;
+/// The same before format 6.
+pub const ENDING_MAX_BEFORE_6: usize = 1 << 20;
 /// The longest life: ten years.
 pub const LIFE_MAX: u64 = 10 * 365 * 24 * 3600 * 1_000_000_000;

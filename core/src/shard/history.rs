@@ -1,18 +1,20 @@
 //! The last changes of a group, for those who watch it.
 //!
 //! Kept in memory by every replica, beside what the entries do to the data and no part of it: replicas that have applied
-//! the same entries may remember more or less of them. Whoever wants changes from before is told where the memory
-//! begins, and reads the data anew.
+//! the same entries may remember more or less of them. A watch needs it to begin in the past, or to
+//! continue at another replica; after that it has a backlog of its own (`watches.rs`).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use twox_hash::XxHash64;
 
-use super::command::{Changed, Watch};
+use super::command::Changed;
 use crate::config::Limits;
-use crate::ids::{Revision, len_usize};
+use crate::ids::{Revision, len_u64, len_usize};
+use crate::time::nanos;
 
 /// What a group remembers.
 #[derive(Clone, Debug)]
@@ -21,18 +23,23 @@ pub(super) struct History {
     bytes: usize,
     /// Every change from this revision on is here.
     first: Revision,
+    /// The revision at which the history began.
+    begun: Revision,
+    /// By hash of a partition's name, its newest change that is forgotten. Empty until one is.
+    forgotten: Vec<Revision>,
     /// Room for the next short texts. They are forgotten in order, so they can share allocations.
     chunk: BytesMut,
 }
 
+const FORGOTTEN_SLOTS: usize = 1024;
 const CHUNK: usize = 2 << 10;
 /// A longer text has its own allocation, so that little of a chunk stays unused.
 const SHORT_MAX: usize = CHUNK / 8;
 
 /// One change.
 #[derive(Clone, Debug)]
-struct Past {
-    revision: Revision,
+pub(super) struct Past {
+    pub(super) revision: Revision,
     /// Shard time.
     stamp: u64,
     /// The partition's name, the key and the value, one after the other.
@@ -47,16 +54,23 @@ struct Past {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Memory {
     bytes: usize,
-    time: Duration,
-    page: usize,
-    page_bytes: usize,
+    pub(super) time: Duration,
+    pub(super) watch_bytes: usize,
+    /// The limit of one range's backlog.
+    pub(super) backlog_bytes: usize,
+    pub(super) page: usize,
+    pub(super) page_bytes: usize,
 }
 
 impl Memory {
     pub(super) fn new(limits: &Limits) -> Self {
+        // A program that has lowered the history relies on it to bound each watch's lag.
+        let is_lowered = limits.history_bytes < Limits::default().history_bytes;
         Self {
             bytes: limits.history_bytes,
+            backlog_bytes: if is_lowered { limits.history_bytes } else { usize::MAX },
             time: limits.history_time,
+            watch_bytes: limits.watch_bytes,
             page: limits.scan_keys,
             page_bytes: limits.scan_bytes,
         }
@@ -64,18 +78,22 @@ impl Memory {
 }
 
 impl Past {
-    fn of(&self, watch: &Watch) -> Option<Changed> {
+    pub(super) fn partition(&self) -> &[u8] {
+        &self.text[..len_usize(self.name_end.into())]
+    }
+
+    pub(super) fn key(&self) -> &[u8] {
+        &self.text[len_usize(self.name_end.into())..len_usize(self.key_end.into())]
+    }
+
+    pub(super) fn changed(&self) -> Changed {
         let (name_end, key_end) = (len_usize(self.name_end.into()), len_usize(self.key_end.into()));
-        let key = &self.text[name_end..key_end];
-        let is_meant = self.text[..name_end] == watch.partition[..]
-            && *key >= watch.from[..]
-            && watch.to.as_ref().is_none_or(|to| *key < to[..]);
-        let text = is_meant.then(|| self.own_text())?;
-        Some(Changed {
+        let text = self.own_text();
+        Changed {
             revision: self.revision,
             key: text.slice(name_end..key_end),
             value: (!self.is_removal).then(|| text.slice(key_end..)),
-        })
+        }
     }
 
     /// A watcher that keeps a short change must not keep its whole chunk.
@@ -90,8 +108,9 @@ impl Past {
 
 impl History {
     /// Nothing is known of what happened up to this revision.
-    pub(super) fn after(revision: Revision) -> Self {
-        Self { changes: VecDeque::new(), bytes: 0, first: revision.next(), chunk: BytesMut::new() }
+    pub(super) fn new(revision: Revision) -> Self {
+        let (changes, forgotten, chunk) = Default::default();
+        Self { changes, bytes: 0, first: revision.next(), begun: revision, forgotten, chunk }
     }
 
     /// A change, the latest so far.
@@ -128,54 +147,47 @@ impl History {
         self.chunk.split().freeze()
     }
 
-    /// Forgets what is too much or too old. A revision is forgotten as a whole.
-    pub(super) fn forget(&mut self, memory: &Memory, stamp: u64) {
-        let time = u64::try_from(memory.time.as_nanos()).unwrap_or(u64::MAX);
+    /// Forgets what is too much or too old, except the revision `kept`. A revision is forgotten as
+    /// a whole.
+    pub(super) fn forget(&mut self, memory: &Memory, stamp: u64, kept: Option<Revision>) {
         while let Some(oldest) = self.changes.front() {
-            let is_old = stamp.saturating_sub(oldest.stamp) > time;
+            let is_old = stamp.saturating_sub(oldest.stamp) > nanos(memory.time);
             let is_part = oldest.revision < self.first;
-            if self.bytes <= memory.bytes && !is_old && !is_part {
+            let is_excess = self.bytes > memory.bytes && Some(oldest.revision) != kept;
+            if !is_excess && !is_old && !is_part {
                 return;
             }
+            self.forgotten.resize(FORGOTTEN_SLOTS, Revision(0));
+            self.forgotten[slot(oldest.partition())] = oldest.revision;
             self.first = oldest.revision.next();
             self.bytes -= oldest.bytes();
             self.changes.pop_front();
         }
     }
 
-    /// What a watcher has yet to see, and up to which revision that is everything.
-    ///
-    /// # Errors
-    /// Some of it is forgotten: the first revision that is not.
-    pub(super) fn since(
-        &self,
-        watch: &Watch,
-        after: Revision,
-        now: Revision,
-        memory: &Memory,
-    ) -> Result<(Vec<Changed>, Revision), Revision> {
-        if after.next() < self.first {
-            return Err(self.first);
-        }
-        let limit = memory.page.min(len_usize(watch.limit.max(1).into())).max(1);
-        let mut page: Vec<Changed> = Vec::new();
-        let mut bytes = 0;
-        let begin = self.changes.partition_point(|past| past.revision <= after);
-        for past in self.changes.range(begin..) {
-            let Some(changed) = past.of(watch) else { continue };
-            let is_full = page.len() >= limit || bytes >= memory.page_bytes;
-            // One revision stays on one page.
-            if let Some(last) = page.last().map(|last| last.revision)
-                && is_full
-                && last != changed.revision
-            {
-                return Ok((page, last));
-            }
-            bytes += changed.key.len() + changed.value.as_ref().map_or(0, Bytes::len);
-            page.push(changed);
-        }
-        Ok((page, now.max(after)))
+    pub(super) fn is_oversized(&self, memory: &Memory) -> bool {
+        self.bytes > memory.bytes
     }
+
+    /// The first revision from which it has the changes of all partitions.
+    pub(super) fn first(&self) -> Revision {
+        self.first
+    }
+
+    /// Whether it has every change of a partition after a revision.
+    pub(super) fn covers(&self, partition: &[u8], after: Revision) -> bool {
+        let forgotten = self.forgotten.get(slot(partition)).copied().unwrap_or_default();
+        after >= self.begun.max(forgotten)
+    }
+
+    /// The changes after a revision, in order.
+    pub(super) fn after(&self, revision: Revision) -> impl Iterator<Item = &Past> {
+        self.changes.range(self.changes.partition_point(|past| past.revision <= revision)..)
+    }
+}
+
+fn slot(partition: &[u8]) -> usize {
+    len_usize(XxHash64::oneshot(0, partition) % len_u64(FORGOTTEN_SLOTS))
 }
 
 #[cfg(test)]
@@ -183,79 +195,56 @@ mod tests {
     use super::*;
 
     fn memory() -> Memory {
-        Memory { bytes: 1 << 20, time: Duration::from_secs(10), page: 3, page_bytes: 1 << 10 }
+        Memory::new(&Limits { history_time: Duration::from_secs(10), ..Limits::default() })
     }
 
-    fn watch(partition: &'static str, from: &'static str, to: Option<&'static str>) -> Watch {
-        Watch {
-            partition: Bytes::from(partition),
-            from: Bytes::from(from),
-            to: to.map(Bytes::from),
-            after: None,
-            limit: 100,
-            wait: false,
-        }
-    }
-
-    /// Revisions 1 to 6: keys a to f, the third in another partition, the fifth a removal.
+    /// Revisions 1 to 6, a second apart; the third is in another partition.
     fn history() -> History {
-        let mut history = History::after(Revision(0));
-        for (revision, key) in (1..).zip([b"a", b"b", b"c", b"d", b"e", b"f"]) {
+        let mut history = History::new(Revision(0));
+        for revision in 1..=6 {
             let partition: &[u8] = if revision == 3 { b"q" } else { b"p" };
-            let value = (revision != 5).then_some(&b"value"[..]);
-            history.push((Revision(revision), revision * 1_000_000_000), partition, key, value);
+            history.push((Revision(revision), revision * 1_000_000_000), partition, b"k", None);
         }
         history
     }
 
-    fn seen(history: &History, watch: &Watch, after: u64) -> Result<(Vec<u64>, u64), u64> {
-        let found = history.since(watch, Revision(after), Revision(6), &memory());
-        let numbers = |(page, upto): (Vec<Changed>, Revision)| {
-            (page.iter().map(|changed| changed.revision.0).collect(), upto.0)
-        };
-        found.map(numbers).map_err(|first| first.0)
+    fn revisions(history: &History) -> Vec<u64> {
+        history.after(Revision(0)).map(|past| past.revision.0).collect()
     }
 
     #[test]
-    fn a_watcher_sees_its_range_in_order_and_page_by_page() {
-        let history = history();
-        let all = watch("p", "", None);
-        assert_eq!(seen(&history, &all, 0), Ok((alloc::vec![1, 2, 4], 4)));
-        assert_eq!(seen(&history, &all, 4), Ok((alloc::vec![5, 6], 6)));
-        assert_eq!(seen(&history, &all, 6), Ok((alloc::vec![], 6)));
-        assert_eq!(seen(&history, &watch("p", "b", Some("e")), 0), Ok((alloc::vec![2, 4], 6)));
-        assert_eq!(seen(&history, &watch("q", "", None), 0), Ok((alloc::vec![3], 6)));
-        assert_eq!(seen(&history, &watch("r", "", None), 0), Ok((alloc::vec![], 6)));
-        let (page, _) = history.since(&all, Revision(4), Revision(6), &memory()).unwrap();
-        assert_eq!((&page[0].key[..], &page[0].value), (&b"e"[..], &None));
-        assert_eq!(page[1].value.as_deref(), Some(&b"value"[..]));
-    }
-
-    #[test]
-    fn one_revision_stays_on_one_page_and_is_forgotten_as_one() {
-        let mut history = History::after(Revision(6));
+    fn one_revision_is_forgotten_as_one_unless_it_is_kept() {
+        let mut history = History::new(Revision(6));
         for key in 0..9 {
             history.push((Revision(7), 0), b"p", &[key], Some(b"v"));
         }
         history.push((Revision(8), 0), b"p", b"k", Some(b"v"));
-        let all = watch("p", "", None);
-        let (page, upto) = history.since(&all, Revision(6), Revision(8), &memory()).unwrap();
-        assert_eq!((page.len(), upto), (9, Revision(7)));
-        let few = Memory { bytes: history.bytes - 1, ..memory() };
-        history.forget(&few, 0);
-        assert_eq!(history.changes.len(), 1, "all of revision 7 is gone");
-        assert_eq!(history.since(&all, Revision(6), Revision(8), &memory()), Err(Revision(8)));
-        assert_eq!(history.since(&all, Revision(7), Revision(8), &memory()).unwrap().0.len(), 1);
+        history.forget(&Memory { bytes: history.bytes - 1, ..memory() }, 0, None);
+        assert_eq!((revisions(&history), history.first()), (alloc::vec![8], Revision(8)));
+
+        let none = Memory { bytes: 0, ..memory() };
+        history.forget(&none, 0, Some(Revision(8)));
+        assert!(history.is_oversized(&none) && history.covers(b"p", Revision(7)));
+        history.forget(&none, 0, None);
+        assert!(!history.is_oversized(&none) && !history.covers(b"p", Revision(7)));
     }
 
     #[test]
     fn what_is_too_old_is_forgotten() {
         let mut history = history();
-        history.forget(&memory(), 12_500_000_000);
-        assert_eq!(seen(&history, &watch("p", "", None), 1), Err(3));
-        assert_eq!(seen(&history, &watch("p", "", None), 2), Ok((alloc::vec![4, 5, 6], 6)));
-        history.forget(&memory(), u64::MAX);
+        history.forget(&memory(), 12_500_000_000, None);
+        assert_eq!(revisions(&history), [3, 4, 5, 6]);
+        history.forget(&memory(), u64::MAX, Some(Revision(6)));
         assert_eq!((history.bytes, history.first), (0, Revision(7)));
-        assert_eq!(seen(&history, &watch("p", "", None), 6), Ok((alloc::vec![], 6)));
+    }
+
+    #[test]
+    fn forgotten_changes_of_other_partitions_do_not_count() {
+        let mut history = history();
+        history.forget(&memory(), 15_500_000_000, None);
+        let first_covered =
+            |partition: &[u8]| (0..).find(|&after| history.covers(partition, Revision(after)));
+        assert_eq!([b"p", b"q", b"r"].map(|name| first_covered(name)), [5, 3, 0].map(Some));
+        assert!(!History::new(Revision(6)).covers(b"r", Revision(5)), "before its beginning");
     }
 }

@@ -108,6 +108,12 @@ pub(super) fn epoch(group: GroupId, epoch: Epoch) -> [u8; PREFIX] {
     key
 }
 
+/// The least key after this one.
+pub(super) fn next(mut key: Vec<u8>) -> Vec<u8> {
+    key.push(0);
+    key
+}
+
 /// A key from its suffix.
 pub(super) fn join(prefix: &[u8; PREFIX], suffix: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(PREFIX + suffix.len());

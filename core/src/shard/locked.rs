@@ -6,10 +6,14 @@
 //! 2. A scan waits for a moment without such a lock in its whole range. Keys of different moments
 //!    could show a transaction and miss an earlier one.
 //! 3. A question about a topic or a proc waits for the parts that were prepared before it came.
+//!
+//! Reads also wait here while they would show keys that have expired and are not removed yet.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::ops::Bound;
 
+use super::admission::{Peer, Read};
 use super::command::{Query, Scan};
 use super::partition::KEY_BYTES_MAX;
 use super::state::State;
@@ -22,11 +26,13 @@ use crate::ids::{GroupId, ReadId};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct LockedReads {
     all: BTreeMap<(GroupId, ReadId), Locked>,
+    expiring: BTreeMap<(GroupId, ReadId), Read>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Locked {
     query: Query,
+    peer: Peer,
     /// The part that it met first, and at which shard time.
     txn: TxnId,
     since: u64,
@@ -34,16 +40,33 @@ struct Locked {
 
 impl LockedReads {
     /// Keeps a read if it has to wait.
-    pub(super) fn keep(&mut self, read: ReadId, query: &Query, state: &State) -> bool {
-        let Some(txn) = writer(query, state) else { return false };
-        let locked = Locked { query: query.clone(), txn, since: state.meta.stamp };
-        self.all.insert((state.meta.group, read), locked);
+    pub(super) fn keep(&mut self, read: &Read, state: &State) -> bool {
+        let Some(txn) = writer(&read.query, state) else { return false };
+        let (query, peer) = (read.query.clone(), read.peer);
+        self.all
+            .insert((read.group, read.id), Locked { query, peer, txn, since: state.meta.stamp });
         true
+    }
+
+    /// Keeps a read if it may show an expired key.
+    pub(super) fn keep_for_expiry(&mut self, read: &Read, state: &State) -> bool {
+        let waits = may_show_expired(&read.query, state);
+        if waits {
+            self.expiring.insert((read.group, read.id), read.clone());
+        }
+        waits
+    }
+
+    /// Takes out the reads of a group whose expired keys are removed.
+    pub(super) fn take_expired(&mut self, state: &State) -> Vec<Read> {
+        let all = (state.meta.group, ReadId(0))..=(state.meta.group, ReadId(u64::MAX));
+        let free = self.expiring.extract_if(all, |_, read| !may_show_expired(&read.query, state));
+        free.map(|(_, read)| read).collect()
     }
 
     /// Takes out the reads of a group that can be answered now. Scans that have waited for long
     /// ask for a reservation.
-    pub(super) fn take_free(&mut self, state: &mut State) -> Vec<(ReadId, Query)> {
+    pub(super) fn take_free(&mut self, state: &mut State) -> Vec<Read> {
         let (group, now) = (state.meta.group, state.meta.stamp);
         let is_free = |_: &(GroupId, ReadId), locked: &mut Locked| {
             let Some(txn) = writer(&locked.query, state) else { return true };
@@ -58,19 +81,47 @@ impl LockedReads {
             false
         };
         let free = self.all.extract_if((group, ReadId(0))..=(group, ReadId(u64::MAX)), is_free);
-        free.map(|((_, read), locked)| (read, locked.query)).collect()
+        free.map(|((_, id), locked)| locked.into_read(id, group)).collect()
     }
 
-    pub(super) fn remove(&mut self, group: GroupId, read: ReadId) -> Option<Query> {
-        self.all.remove(&(group, read)).map(|locked| locked.query)
+    pub(super) fn remove(&mut self, group: GroupId, read: ReadId) -> Option<Read> {
+        let locked = self.all.remove(&(group, read)).map(|locked| locked.into_read(read, group));
+        locked.or_else(|| self.expiring.remove(&(group, read)))
     }
 
     pub(super) fn remove_group(&mut self, group: GroupId) {
         self.all.retain(|&(of, _), _| of != group);
+        self.expiring.retain(|&(of, _), _| of != group);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.all.is_empty() && self.expiring.is_empty()
+    }
+}
+
+impl Locked {
+    fn into_read(self, id: ReadId, group: GroupId) -> Read {
+        Read { id, group, peer: self.peer, query: self.query }
+    }
+}
+
+/// A scan or a count reads a snapshot, which does not say which of its keys have expired. So it
+/// waits if its range has any key with a TTL. A get waits only where it may not hide the key.
+fn may_show_expired(query: &Query, state: &State) -> bool {
+    if !state.is_expiring() {
+        return false;
+    }
+    let has_endings = |Span { from, to }: Span| {
+        state.endings.within((Bound::Included(&from), Bound::Excluded(&to))).next().is_some()
+    };
+    if let Query::Get { partition, key } = query {
+        !state.hides_expired() && is_name(partition) && state.is_expired(&key::name(partition, key))
+    } else if let Query::Scan(scan) = query {
+        span(scan).is_some_and(has_endings)
+    } else if let Query::Info { partition } = query {
+        is_name(partition) && has_endings(Span::new(partition, &[], None))
+    } else {
+        false
     }
 }
 

@@ -18,10 +18,11 @@
 //! | [`backup`] | snapshots for backups, and shards for a new cluster |
 //! | `session` | exactly once: what a group remembers of each client |
 //! | `state` | what a group has in memory, and how it stands in the store |
-//! | `read` | questions, and the snapshots of scans |
+//! | `read` | questions, the snapshots of scans, and long reads in steps |
+//! | `admission`, `size` | response budgets, and the reads that wait for them |
 //! | `waits` | questions that wait for what is yet to happen |
-//! | `locked` | reads that wait for a transaction |
-//! | `history` | the last changes, for those who watch |
+//! | `locked` | reads that wait for a transaction, or for the removal of expired keys |
+//! | `history`, `watches` | the last changes; the watched ranges and their backlogs |
 //! | `transfer` | a group's state on its way to another replica, and its installation |
 //! | `key` | the layout of keys in the store |
 //! | `pending`, `records`, `kept` | the batch in the making; tables in memory; caches |
@@ -43,8 +44,7 @@
 //!
 //! # Limits
 //!
-//! - `Info` counts a partition's keys by reading them: on a large partition it holds the store
-//!   thread up.
+//! - An entry is applied in one piece. A transaction's check of a range skips all tombstones in it.
 //! - Every variant added to a command or an item needs a new payload version
 //!   ([`Command::since`](command::Command::since)): an older library calls a command that it cannot
 //!   read malformed, and that must be what all replicas say.
@@ -58,6 +58,7 @@ pub mod semaphore;
 pub mod topic;
 pub mod transaction;
 
+mod admission;
 mod apply;
 mod history;
 mod kept;
@@ -68,14 +69,17 @@ mod pending;
 mod read;
 mod records;
 mod session;
+mod size;
 mod state;
 mod transfer;
 mod waits;
+mod watches;
 mod worker;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use admission::is_large;
 pub use apply::PAYLOAD_VERSION;
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 pub use worker::Worker;

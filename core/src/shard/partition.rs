@@ -80,6 +80,9 @@ impl<V: View> Applier<'_, V> {
         partition: &[u8],
         key: &[u8],
     ) -> Result<Option<(Revision, Bytes)>, Stop> {
+        if self.has_hidden_keys {
+            self.expire_key(&key::name(partition, key));
+        }
         let full = self.key(partition, key);
         let Some(stored) = self.pending.get(self.view, &full)? else {
             return Ok(None);

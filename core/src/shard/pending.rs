@@ -59,6 +59,20 @@ impl Pending {
         }
     }
 
+    /// The length of that value; 0 if there is none. A store need not read a large value for it.
+    pub(super) fn value_len(&mut self, view: &impl View, key: &[u8]) -> Result<usize, StoreError> {
+        self.index_all();
+        if let Some(place) = self.index.get(key) {
+            return Ok(self.writes[*place].1.as_ref().map_or(0, Bytes::len));
+        }
+        let mut found = 0;
+        view.scan_lengths(key, &[key, &[0]].concat(), usize::MAX, &mut |_, len| {
+            found = len;
+            false
+        })?;
+        Ok(found)
+    }
+
     /// Shows the keys in `from..to` as they will be, in no order, until `visit` answers false.
     pub(super) fn visit(
         &mut self,

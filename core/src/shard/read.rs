@@ -1,22 +1,28 @@
 //! Questions to a partition, and the snapshots of scans that go on.
+//!
+//! One step of a read examines a bounded number of keys and tombstones. A read that needs more
+//! becomes a [`Job`] on a snapshot of its range, and jobs take turns, one step at a time.
 
 use alloc::boxed::Box;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
 
+use super::admission::{Peer, Read};
 use super::backup::Pinned;
-use super::command::{Answer, Page, PartitionInfo, Query, Scan, Watch};
-use super::history::Memory;
+use super::command::{Answer, Page, PartitionInfo, Query, Scan};
 use super::kept::Kept;
 use super::key;
 use super::partition::damaged;
 use super::pending::Pending;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
+use super::transfer::Filling;
 use super::{semaphore, topic};
 use crate::config::Limits;
-use crate::ids::{CursorId, GroupId, Revision, len_u64, len_usize};
+use crate::ids::{CursorId, GroupId, ReadId, Revision, len_u64, len_usize};
 use crate::store::{Store, StoreError, View};
 
 /// Answers questions; keeps the snapshots of scans that go on.
@@ -25,8 +31,37 @@ pub(super) struct Reader<S: Store> {
     pub(super) pinned: Pinned<S::Snapshot>,
     page_keys: u32,
     page_bytes: usize,
-    /// How much the groups remember for those who watch.
-    pub(super) memory: Memory,
+    /// Most keys, and most tombstones, that one step examines.
+    pub(super) step_keys: usize,
+    jobs: VecDeque<(ReadId, Peer, Job<S::Snapshot>)>,
+}
+
+/// What became of a read.
+pub(super) enum Progress {
+    Done(Answer),
+    /// [`Reader::step`] will answer it.
+    Unfinished,
+    /// Too many long reads are under way.
+    Refused,
+}
+
+/// A read that needs further steps.
+enum Job<V> {
+    Count {
+        snapshot: V,
+        rest: Range,
+        info: PartitionInfo,
+    },
+    /// A page that has found only tombstones so far.
+    Page {
+        id: CursorId,
+        cursor: Cursor<V>,
+        limit: u32,
+    },
+    Backup {
+        of: (GroupId, u64),
+        pairs: Filling,
+    },
 }
 
 /// A scan between two pages.
@@ -55,7 +90,8 @@ impl<S: Store> Reader<S> {
             pinned: Pinned::new(limits.chunk_bytes),
             page_keys: u32::try_from(limits.scan_keys).unwrap_or(u32::MAX),
             page_bytes: limits.scan_bytes,
-            memory: Memory::new(limits),
+            step_keys: limits.scan_keys.div_ceil(4),
+            jobs: VecDeque::new(),
         }
     }
 
@@ -66,52 +102,100 @@ impl<S: Store> Reader<S> {
         state: &State,
         store: &S,
         pending: &mut Pending,
-        query: &Query,
-    ) -> Result<Answer, StoreError> {
-        match query {
-            Query::Get { partition, key } => get(state, store, pending, partition, key),
-            Query::Scan(scan) => self.scan(state, store, scan),
+        read: &Read,
+    ) -> Result<Progress, StoreError> {
+        let step = match &read.query {
+            Query::Get { partition, key } => Break(get(state, store, pending, partition, key)?),
+            Query::Scan(scan) => self.scan(state, store, scan)?,
             Query::ScanNext { cursor, page, revision, limit } => {
-                self.scan_next(state, *cursor, (*page, *revision), *limit)
+                self.scan_next(state, *cursor, (*page, *revision), *limit)?
             }
             Query::ScanClose { cursor } => {
                 self.close(*cursor);
-                Ok(Answer::Page(Page { revision: state.meta.revision, ..Page::default() }))
+                Break(Answer::Page(Page { revision: state.meta.revision, ..Page::default() }))
             }
-            Query::Info { partition } => info(state, store, partition),
-            Query::Watch(watch) => Ok(self.watch(state, watch, watch.after)),
+            Query::Info { partition } => self.info(state, store, partition)?,
+            Query::Watch(_) => unreachable!("the worker answers watches from their backlogs"),
             Query::Topic { topic, query } => {
                 let page = (self.page_keys, self.page_bytes);
-                Ok(Answer::Topic(topic::answer(state, store, (topic, query), page)?.into()))
+                Break(Answer::Topic(topic::answer(state, store, (topic, query), page)?.into()))
             }
-            Query::Backup { id, after } => self.pinned.read(state.meta.group, *id, after),
+            Query::Backup { id, after } => match self.pinned.begin((read.group, *id), after) {
+                Some(pairs) => self.advance(Job::Backup { of: (read.group, *id), pairs })?,
+                None => Break(Answer::NoCursor),
+            },
             Query::Transactions => {
                 let open = state.transactions.show(state.meta.group, state.meta.stamp);
-                Ok(Answer::Transactions(Box::new(open)))
+                Break(Answer::Transactions(Box::new(open)))
             }
             Query::Semaphore(query) => {
-                Ok(Answer::Semaphore(Box::new(about_semaphore(state, store, pending, query)?)))
+                Break(Answer::Semaphore(Box::new(about_semaphore(state, store, pending, query)?)))
             }
-        }
+        };
+        // A later page cannot be asked for again; the limit of cursors bounds those.
+        let may_refuse = !matches!(read.query, Query::ScanNext { .. });
+        Ok(match step {
+            Break(answer) => Progress::Done(answer),
+            Continue(_) if may_refuse && self.jobs.len() >= JOBS_MAX => Progress::Refused,
+            Continue(job) => {
+                self.jobs.push_back((read.id, read.peer, job));
+                Progress::Unfinished
+            }
+        })
     }
 
-    /// What changed after a revision; without one only which revision it is.
-    pub(super) fn watch(&self, state: &State, watch: &Watch, after: Option<Revision>) -> Answer {
-        let now = state.meta.revision;
-        match state.history.since(watch, after.unwrap_or(now), now, &self.memory) {
-            Ok((changes, upto)) => Answer::Changes { changes, upto },
-            Err(first) => Answer::Compacted { first },
+    /// The next job whose response would fit. `has_room` is told whether that may be large.
+    pub(super) fn next_job(&self, has_room: impl Fn(Peer, bool) -> bool) -> Option<usize> {
+        self.jobs
+            .iter()
+            .position(|(_, peer, job)| has_room(*peer, !matches!(job, Job::Count { .. })))
+    }
+
+    /// One step of [`Reader::next_job`]. Returns its answer if that was the last.
+    pub(super) fn step(
+        &mut self,
+        has_room: impl Fn(Peer, bool) -> bool,
+    ) -> Result<Option<(ReadId, Peer, Answer)>, StoreError> {
+        let next = self.next_job(has_room).and_then(|place| self.jobs.remove(place));
+        let Some((read, peer, job)) = next else { return Ok(None) };
+        match self.advance(job)? {
+            Break(answer) => return Ok(Some((read, peer, answer))),
+            Continue(job) => self.jobs.push_back((read, peer, job)),
         }
+        Ok(None)
+    }
+
+    fn advance(&mut self, job: Job<S::Snapshot>) -> Step<S::Snapshot> {
+        Ok(match job {
+            Job::Count { snapshot, rest, mut info } => {
+                match self.count(&snapshot, rest, &mut info)? {
+                    Some(rest) => Continue(Job::Count { snapshot, rest, info }),
+                    None => Break(Answer::Info(info)),
+                }
+            }
+            Job::Page { id, cursor, limit } => {
+                let Cursor { group, snapshot, rest, revision, page } = cursor;
+                let (items, rest) = self.page(&snapshot, rest, limit)?;
+                let cursor = rest.map(|rest| Cursor { group, snapshot, rest, revision, page });
+                self.end_step(id, (items, revision), cursor, limit)
+            }
+            Job::Backup { of, mut pairs } => {
+                match self.pinned.step(of, &mut pairs, self.step_keys)? {
+                    Some(answer) => Break(answer),
+                    None => Continue(Job::Backup { of, pairs }),
+                }
+            }
+        })
     }
 
     pub(super) fn close(&mut self, cursor: CursorId) {
         self.cursors.remove(cursor);
     }
 
-    fn scan(&mut self, state: &State, store: &S, scan: &Scan) -> Result<Answer, StoreError> {
+    fn scan(&mut self, state: &State, store: &S, scan: &Scan) -> Step<S::Snapshot> {
         let revision = state.meta.revision;
         let Some(partition) = key::data(&state.prefix, &scan.partition, &[]) else {
-            return Ok(Answer::Page(Page { revision, ..Page::default() }));
+            return Ok(Break(Answer::Page(Page { revision, ..Page::default() })));
         };
         let bound = |key: &[u8]| [&partition[..], key].concat();
         let range = Range {
@@ -124,14 +208,12 @@ impl<S: Store> Reader<S> {
             strip: partition.len(),
         };
         let (items, rest) = self.page(store, range, scan.limit)?;
-        let more = rest.is_some();
-        if let Some(rest) = rest {
-            let snapshot = store.snapshot(); // nothing was written since the page was read
-            let group = state.meta.group;
-            let cursor = Cursor { group, snapshot, rest, revision, page: 1 };
-            self.cursors.insert(scan.cursor, cursor);
-        }
-        Ok(Answer::Page(Page { items, more, revision }))
+        let cursor = rest.map(|rest| {
+            // Nothing was written since the page was read.
+            let snapshot = store.snapshot_range(&rest.from, &rest.to);
+            Cursor { group: state.meta.group, snapshot, rest, revision, page: 0 }
+        });
+        Ok(self.end_step(scan.cursor, (items, revision), cursor, scan.limit))
     }
 
     fn scan_next(
@@ -140,25 +222,80 @@ impl<S: Store> Reader<S> {
         id: CursorId,
         (number, shown): (u32, Revision),
         limit: u32,
-    ) -> Result<Answer, StoreError> {
+    ) -> Step<S::Snapshot> {
         // A question that was repeated on its way must not skip a page: its number gives it away.
         let is_wanted = |cursor: &Cursor<S::Snapshot>| {
             cursor.group == state.meta.group && cursor.page == number && cursor.revision == shown
         };
         let Some(cursor) = self.cursors.take_if(id, is_wanted) else {
-            return Ok(Answer::NoCursor);
+            return Ok(Break(Answer::NoCursor));
         };
-        let Cursor { group, snapshot, rest, revision, page } = cursor;
-        let (items, rest) = self.page(&snapshot, rest, limit)?;
-        let more = rest.is_some();
-        if let Some(rest) = rest {
-            let cursor = Cursor { group, snapshot, rest, revision, page: page + 1 };
-            self.cursors.insert(id, cursor);
-        }
-        Ok(Answer::Page(Page { items, more, revision }))
+        self.advance(Job::Page { id, cursor, limit })
     }
 
-    /// One page of a range, at least one key of it; what is left of the range, if anything.
+    /// Answers a page, unless it is empty and the scan goes on.
+    fn end_step(
+        &mut self,
+        id: CursorId,
+        (items, revision): (Vec<Item>, Revision),
+        cursor: Option<Cursor<S::Snapshot>>,
+        limit: u32,
+    ) -> ControlFlow<Answer, Job<S::Snapshot>> {
+        let more = cursor.is_some();
+        match cursor {
+            Some(cursor) if items.is_empty() => return Continue(Job::Page { id, cursor, limit }),
+            Some(cursor) => self.cursors.insert(id, Cursor { page: cursor.page + 1, ..cursor }),
+            None => {}
+        }
+        Break(Answer::Page(Page { items, more, revision }))
+    }
+
+    fn info(&self, state: &State, store: &S, partition: &[u8]) -> Step<S::Snapshot> {
+        let mut info = PartitionInfo {
+            keys: 0,
+            bytes: 0,
+            revision: state.meta.revision,
+            applied: state.meta.index,
+            applied_term: state.meta.term,
+            group: state.meta.group,
+        };
+        let Some(from) = key::data(&state.prefix, partition, &[]) else {
+            return Ok(Break(Answer::Info(info)));
+        };
+        let range = Range { to: key::after(&from), strip: from.len(), from, reverse: false };
+        Ok(match self.count(store, range, &mut info)? {
+            Some(rest) => {
+                let snapshot = store.snapshot_range(&rest.from, &rest.to);
+                Continue(Job::Count { snapshot, rest, info })
+            }
+            None => Break(Answer::Info(info)),
+        })
+    }
+
+    /// Counts one step of a range. Returns what is left of it, if anything.
+    fn count(
+        &self,
+        view: &impl View,
+        range: Range,
+        info: &mut PartitionInfo,
+    ) -> Result<Option<Range>, StoreError> {
+        let (mut keys, mut bytes, mut last) = (0, 0, None);
+        let paused =
+            view.scan_lengths(&range.from, &range.to, self.step_keys, &mut |full, len| {
+                keys += 1;
+                bytes += full.len() - range.strip + len.saturating_sub(key::REVISION);
+                if keys >= self.step_keys || bytes >= STEP_BYTES {
+                    last = Some(full.to_vec());
+                }
+                last.is_none()
+            })?;
+        info.keys += len_u64(keys);
+        info.bytes += len_u64(bytes);
+        Ok(last.or(paused).map(|last| range.beyond(last)))
+    }
+
+    /// One step of a page: its keys, and what is left of the range, if anything. It has no key only
+    /// at the end of the range, or after a step of tombstones.
     fn page(
         &self,
         view: &impl View,
@@ -170,7 +307,8 @@ impl<S: Store> Reader<S> {
         let mut bytes = 0;
         let mut stopped_at = None;
         let mut problem = None;
-        view.scan(&range.from, &range.to, range.reverse, &mut |full, stored| {
+        let Range { from, to, reverse, .. } = &range;
+        let paused = view.scan_step(from, to, *reverse, self.step_keys, &mut |full, stored| {
             let Some((revision, value)) = key::split_value(stored) else {
                 problem = Some(damaged(full));
                 return false;
@@ -188,6 +326,9 @@ impl<S: Store> Reader<S> {
         if let Some(problem) = problem {
             return Err(problem);
         }
+        if let Some(last) = paused {
+            return Ok((items, Some(range.beyond(last))));
+        }
         let rest = stopped_at.map(|mut key| {
             if range.reverse {
                 key.push(0); // the end is exclusive: this is the least key behind the one meant
@@ -201,6 +342,29 @@ impl<S: Store> Reader<S> {
     }
 }
 
+impl Range {
+    /// What is left after the key `last`.
+    fn beyond(self, last: Vec<u8>) -> Self {
+        if self.reverse {
+            Self { to: last, ..self }
+        } else {
+            Self { from: key::next(last), ..self }
+        }
+    }
+}
+
+/// The length of a key's value; 0 if it has none.
+pub(super) fn value_len(
+    state: &State,
+    store: &impl View,
+    pending: &mut Pending,
+    partition: &[u8],
+    key: &[u8],
+) -> Result<usize, StoreError> {
+    let Some(full) = key::data(&state.prefix, partition, key) else { return Ok(0) };
+    Ok(pending.value_len(store, &full)?.saturating_sub(key::REVISION))
+}
+
 fn get(
     state: &State,
     store: &impl View,
@@ -211,31 +375,14 @@ fn get(
     let Some(full) = key::data(&state.prefix, partition, key) else {
         return Ok(Answer::Value(None));
     };
+    if state.is_expiring() && state.hides_expired() && state.is_expired(&full[key::PREFIX + 1..]) {
+        return Ok(Answer::Value(None));
+    }
     let Some(stored) = pending.get(store, &full)? else {
         return Ok(Answer::Value(None));
     };
     let (revision, _) = key::split_value(&stored).ok_or_else(|| damaged(&full))?;
     Ok(Answer::Value(Some((stored.slice(key::REVISION..), revision))))
-}
-
-fn info(state: &State, store: &impl View, partition: &[u8]) -> Result<Answer, StoreError> {
-    let mut info = PartitionInfo {
-        keys: 0,
-        bytes: 0,
-        revision: state.meta.revision,
-        applied: state.meta.index,
-        applied_term: state.meta.term,
-        group: state.meta.group,
-    };
-    if let Some(from) = key::data(&state.prefix, partition, &[]) {
-        store.scan(&from, &key::after(&from), false, &mut |full, stored| {
-            info.keys += 1;
-            let value = stored.len().saturating_sub(key::REVISION);
-            info.bytes += len_u64(full.len() - from.len() + value);
-            true
-        })?;
-    }
-    Ok(Answer::Info(info))
 }
 
 fn about_semaphore(
@@ -263,3 +410,10 @@ fn about_semaphore(
 }
 
 type Item = (Bytes, Bytes, Revision);
+/// The answer of a read, or what is left of it.
+type Step<V> = Result<ControlFlow<Answer, Job<V>>, StoreError>;
+
+/// Bytes of values that one step of a count passes: a store may have to read them.
+const STEP_BYTES: usize = 4 << 20;
+/// Most long reads under way. Each has a snapshot.
+const JOBS_MAX: usize = 256;

@@ -116,6 +116,16 @@ impl State {
 
     /// Reads an epoch of a group.
     pub(super) fn load(view: &impl View, group: GroupId, epoch: Epoch) -> Result<Self, StoreError> {
+        Self::load_with(view, (group, epoch), None)
+    }
+
+    /// The same, with the `endings` that were gathered while the epoch was written: there may be
+    /// millions.
+    pub(super) fn load_with(
+        view: &impl View,
+        (group, epoch): (GroupId, Epoch),
+        endings: Option<Endings>,
+    ) -> Result<Self, StoreError> {
         let prefix = key::epoch(group, epoch);
         let damaged = |what: &str| StoreError(format!("{group} epoch {epoch}: {what}"));
         let meta = view
@@ -130,7 +140,11 @@ impl State {
             Some(())
         })?;
         state.load_semaphores(view)?;
-        state.load_endings(view)?;
+        match endings {
+            Some(endings) => state.endings = endings,
+            None => state.load_endings(view)?,
+        }
+        state.endings.restore_over(|token| state.semaphores.is_held(token));
         state.load_all(view, key::TRANSACTION, "a transaction", |state, suffix, value| {
             Record::decode(suffix, value).map(|record| state.transactions.restore(record))
         })?;
@@ -140,6 +154,7 @@ impl State {
         state.load_all(view, key::BACKUP, "a backup", |state, suffix, value| {
             Backup::decode(suffix, value).map(|(id, backup)| state.backups.all.restore(id, backup))
         })?;
+        state.next_expired(); // Postpones the locked ones, so that `is_expiring` is exact.
         Ok(state)
     }
 
@@ -196,7 +211,6 @@ impl State {
                 Some(())
             })?;
         }
-        self.endings.restore_over(|token| self.semaphores.is_held(token));
         Ok(())
     }
 
@@ -257,7 +271,7 @@ impl State {
             transactions: Transactions::default(),
             topics: Topics::default(),
             backups: Backups::default(),
-            history: History::after(meta.revision),
+            history: History::new(meta.revision),
             prefix: key::epoch(meta.group, epoch),
             meta,
             epoch,

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
 
 use super::backup::Backup;
+use super::ending::Endings;
 use super::kept::Kept;
 use super::key;
 use super::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -49,6 +50,35 @@ struct Head {
 pub(super) struct Sender<S: Store> {
     snapshots: Kept<SnapshotId, Sending<S::Snapshot>>,
     chunk_bytes: usize,
+    loading: Option<Loading<S::Snapshot>>,
+}
+
+/// A chunk that takes several steps, because it spans many tombstones.
+struct Loading<V> {
+    id: SnapshotId,
+    sending: Sending<V>,
+    filling: Filling,
+    is_closed: bool,
+}
+
+/// Pairs of a group's state, gathered in steps.
+pub(super) struct Filling {
+    pub(super) data: Vec<u8>,
+    /// Where the pairs begin in `data`.
+    begin: usize,
+    /// The first key that was not examined.
+    from: Vec<u8>,
+}
+
+/// How far a [`Filling`] has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Filled {
+    /// It needs another step.
+    Paused,
+    /// The next pair has no room.
+    Full,
+    /// No pair follows.
+    End,
 }
 
 struct Sending<V> {
@@ -65,7 +95,7 @@ struct Sending<V> {
 
 impl<S: Store> Sender<S> {
     pub(super) fn new(chunk_bytes: usize) -> Self {
-        Self { snapshots: Kept::new(SNAPSHOTS_MAX), chunk_bytes }
+        Self { snapshots: Kept::new(SNAPSHOTS_MAX), chunk_bytes, loading: None }
     }
 
     /// Whether that chunk is read from the snapshot that is open; else it begins anew.
@@ -76,21 +106,16 @@ impl<S: Store> Sender<S> {
         })
     }
 
-    /// Reads a chunk of the snapshot `id`. Nothing of the group may wait to be written when it begins.
-    pub(super) fn load(
-        &mut self,
-        state: &State,
-        store: &S,
-        id: SnapshotId,
-        chunk: u64,
-    ) -> Result<StoreDone, StoreError> {
+    /// Begins to read a chunk of the snapshot `id`; [`Sender::step`] reads it. No other is being read.
+    /// Nothing of the group may wait to be written when the snapshot begins.
+    pub(super) fn load(&mut self, state: &State, store: &S, id: SnapshotId, chunk: u64) {
         let group = state.meta.group;
         let has_chunk = self.has(id, group, chunk);
         if has_chunk {
             self.snapshots.get_mut(id).expect("just found").go_to(chunk);
         } else {
             let sending = Sending {
-                snapshot: store.snapshot(),
+                snapshot: store.snapshot_range(&state.prefix, &key::after(&state.prefix)),
                 state: state.store_state(),
                 chunk: 0,
                 from: state.prefix.to_vec(),
@@ -99,19 +124,37 @@ impl<S: Store> Sender<S> {
             };
             self.snapshots.insert(id, sending);
         }
-        let sending = self.snapshots.get_mut(id).expect("just found or made");
-        let data = sending.read(self.chunk_bytes)?;
-        Ok(StoreDone::Loaded {
-            id,
-            chunk: sending.chunk,
-            data,
-            last: sending.next.is_none(),
-            state: Box::new(sending.state.clone()),
-        })
+        let sending = self.snapshots.take_if(id, |_| true).expect("just found or made");
+        let filling = Filling::new(sending.head(), sending.from.clone());
+        self.loading = Some(Loading { id, sending, filling, is_closed: false });
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        self.loading.is_some()
+    }
+
+    /// Continues the chunk that is being read, and returns it when it is complete.
+    pub(super) fn step(&mut self, tombstones_max: usize) -> Result<Option<StoreDone>, StoreError> {
+        let Some(Loading { sending, filling, .. }) = &mut self.loading else { return Ok(None) };
+        let filled = filling.step(&sending.snapshot, self.chunk_bytes, tombstones_max)?;
+        let Some(loaded) = self.loading.take_if(|_| filled != Filled::Paused) else {
+            return Ok(None);
+        };
+        let Loading { id, mut sending, filling: Filling { data, from, .. }, is_closed } = loaded;
+        let last = filled == Filled::End;
+        sending.next = (!last).then(|| (from, XxHash64::oneshot(sending.chain, &data)));
+        let (chunk, state) = (sending.chunk, Box::new(sending.state.clone()));
+        if !is_closed {
+            self.snapshots.insert(id, sending);
+        }
+        Ok(Some(StoreDone::Loaded { id, chunk, data: data.into(), last, state }))
     }
 
     pub(super) fn close(&mut self, id: SnapshotId) {
         self.snapshots.remove(id);
+        if let Some(loading) = self.loading.as_mut().filter(|loading| loading.id == id) {
+            loading.is_closed = true;
+        }
     }
 }
 
@@ -129,8 +172,8 @@ impl<V: View> Sending<V> {
         }
     }
 
-    /// The chunk at which it stands.
-    fn read(&mut self, chunk_bytes: usize) -> Result<Bytes, StoreError> {
+    /// The beginning of the chunk at which it stands.
+    fn head(&self) -> Vec<u8> {
         let head = Head {
             version: VERSION,
             group: self.state.group,
@@ -138,38 +181,48 @@ impl<V: View> Sending<V> {
             digest: self.state.digest,
             chain: self.chain,
         };
-        let mut data = postcard::to_allocvec(&head).expect("memory does not fail");
-        let stopped_at = fill(&mut data, chunk_bytes, &self.snapshot, &self.from)?;
-        self.next = stopped_at.map(|key| (key, XxHash64::oneshot(self.chain, &data)));
-        Ok(Bytes::from(data))
+        postcard::to_allocvec(&head).expect("memory does not fail")
     }
 }
 
-/// Adds a group's pairs from the key `from` on, at least one. Answers the first key without room.
-pub(super) fn fill(
-    data: &mut Vec<u8>,
-    chunk_bytes: usize,
-    view: &impl View,
-    from: &[u8],
-) -> Result<Option<Vec<u8>>, StoreError> {
-    let begin = data.len();
-    let mut stopped_at = None;
-    let end = key::after(&from[..key::PREFIX]);
-    view.scan(from, &end, false, &mut |full, value| {
-        let suffix = &full[key::PREFIX..];
-        // Ten bytes are more than the two lengths take. A pair beyond all bounds goes
-        // alone.
-        let size = suffix.len() + value.len() + 10;
-        if data.len() > begin && data.len() + size > chunk_bytes {
-            stopped_at = Some(full.to_vec());
-            return false;
-        }
-        let pair = (Raw(suffix), Raw(value));
-        let pair = postcard::to_extend(&pair, core::mem::take(data));
-        *data = pair.expect("memory does not fail");
-        true
-    })?;
-    Ok(stopped_at)
+impl Filling {
+    /// Appends to `data` a group's pairs from the key `from` on.
+    pub(super) fn new(data: Vec<u8>, from: Vec<u8>) -> Self {
+        Self { begin: data.len(), data, from }
+    }
+
+    /// Adds pairs up to `chunk_bytes`, at least one, until it has skipped `tombstones_max`.
+    pub(super) fn step(
+        &mut self,
+        view: &impl View,
+        chunk_bytes: usize,
+        tombstones_max: usize,
+    ) -> Result<Filled, StoreError> {
+        let Self { data, begin, from } = self;
+        let mut stopped_at = None;
+        let end = key::after(&from[..key::PREFIX]);
+        let paused = view.scan_step(from, &end, false, tombstones_max, &mut |full, value| {
+            let suffix = &full[key::PREFIX..];
+            // Ten bytes are more than the two lengths take. A pair beyond all bounds goes
+            // alone.
+            let size = suffix.len() + value.len() + 10;
+            if data.len() > *begin && data.len() + size > chunk_bytes {
+                stopped_at = Some(full.to_vec());
+                return false;
+            }
+            let pair = (Raw(suffix), Raw(value));
+            let pair = postcard::to_extend(&pair, core::mem::take(data));
+            *data = pair.expect("memory does not fail");
+            true
+        })?;
+        let (next, filled) = match (stopped_at, paused) {
+            (Some(next), _) => (next, Filled::Full),
+            (None, Some(last)) => (key::next(last), Filled::Paused),
+            (None, None) => return Ok(Filled::End),
+        };
+        *from = next;
+        Ok(filled)
+    }
 }
 
 /// An installation under way: what was written aside under its own epoch.
@@ -182,6 +235,7 @@ pub(super) struct Receiving {
     /// Hash of all chunks before.
     chain: u64,
     checker: Checker,
+    pub(super) endings: Endings,
 }
 
 /// Checks the pairs of a group's state, which come from a peer or a file.
@@ -208,7 +262,8 @@ impl Receiving {
         pending: &mut Pending,
     ) -> Result<Self, String> {
         let checker = Checker::begin(group, decode_head(data)?.1)?;
-        let mut receiving = Self { id, epoch, next: 0, chain: 0, checker };
+        let mut receiving =
+            Self { id, epoch, next: 0, chain: 0, checker, endings: Endings::default() };
         receiving.accept(data, pending)?;
         Ok(receiving)
     }
@@ -228,6 +283,11 @@ impl Receiving {
         }
         let prefix = key::epoch(head.group, self.epoch);
         self.checker.accept(pairs, |suffix, value| {
+            if matches!(suffix.first(), Some(&(key::END | key::BOUND)))
+                && let Some((end, name)) = key::split_end(suffix)
+            {
+                self.endings.restore(end, Bytes::copy_from_slice(name));
+            }
             pending.push(key::join(&prefix, suffix), Some(Bytes::copy_from_slice(value)));
         })?;
         self.chain = XxHash64::oneshot(self.chain, data);

@@ -1,5 +1,4 @@
-//! Questions that wait for what is yet to happen: a change in a partition, a turn at a semaphore,
-//! another leader, logs.
+//! Questions that wait for what is yet to happen: a turn at a semaphore, another leader, logs.
 //!
 //! Each is answered with the apply that decides it. One that has waited for long is answered with
 //! what there is, and its asker asks again. A replica keeps them in memory, and loses none that
@@ -11,23 +10,21 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::command::{Answer, Query, Watch};
-use super::read::Reader;
+use super::admission::Read;
+use super::command::{Answer, Query};
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
-use super::topic::query::{TopicAnswer, TopicQuery};
-use crate::ids::{ReadId, Revision, Token};
-use crate::store::{Store, StoreDone};
+use super::topic::query::TopicAnswer;
+use crate::ids::{ReadId, Token};
+use crate::store::StoreDone;
 
 /// The questions to one group that wait.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waits {
-    /// Each with the revision up to which nothing was to tell.
-    watches: BTreeMap<ReadId, (Watch, Revision)>,
     turns: BTreeMap<(Token, ReadId), ()>,
     elections: BTreeMap<(Bytes, ReadId), Option<Token>>,
-    topics: BTreeMap<(Bytes, ReadId), Box<TopicQuery>>,
-    /// What each of the last three kinds waits for.
+    topics: BTreeMap<(Bytes, ReadId), Read>,
+    /// What each of them waits for.
     asked: BTreeMap<ReadId, Asked>,
 }
 
@@ -42,11 +39,6 @@ impl Waits {
     /// Keeps a question if there is nothing to tell yet.
     pub(super) fn keep(&mut self, read: ReadId, query: &Query, answer: &Answer) -> bool {
         match (query, answer) {
-            (Query::Watch(watch), Answer::Changes { changes, upto })
-                if watch.wait && watch.after.is_some() && changes.is_empty() =>
-            {
-                self.watches.insert(read, (Watch::clone(watch), *upto));
-            }
             (Query::Semaphore(SemaphoreQuery::Await { token }), Answer::Semaphore(answer))
                 if **answer == SemaphoreAnswer::Waiting =>
             {
@@ -66,9 +58,9 @@ impl Waits {
     }
 
     /// Keeps a question about a topic that has nothing to tell yet.
-    pub(super) fn keep_topic(&mut self, read: ReadId, topic: &Bytes, query: &TopicQuery) {
-        self.topics.insert((topic.clone(), read), Box::new(query.clone()));
-        self.asked.insert(read, Asked::Topic(topic.clone()));
+    pub(super) fn keep_topic(&mut self, topic: Bytes, read: Read) {
+        self.asked.insert(read.id, Asked::Topic(topic.clone()));
+        self.topics.insert((topic, read.id), read);
     }
 
     /// Takes out the questions about the `changed` topics, or about any, that can be answered now.
@@ -76,42 +68,26 @@ impl Waits {
         &mut self,
         state: &State,
         changed: Option<BTreeSet<Bytes>>,
-    ) -> Vec<(ReadId, Query)> {
+    ) -> Vec<Read> {
         let all = || self.topics.keys().map(|(topic, _)| topic.clone()).collect();
         let mut woken = Vec::new();
         for topic in changed.unwrap_or_else(all) {
             let its = (topic.clone(), ReadId(0))..=(topic.clone(), ReadId(u64::MAX));
-            let free =
-                self.topics.extract_if(its, |_, query| !state.topics.must_wait(&topic, query));
-            for ((topic, read), query) in free {
-                self.asked.remove(&read);
-                woken.push((read, Query::Topic { topic, query }));
+            let is_free = |_: &(Bytes, ReadId), read: &mut Read| {
+                let Query::Topic { query, .. } = &read.query else { return true };
+                !state.topics.must_wait(&topic, query)
+            };
+            for (_, read) in self.topics.extract_if(its, is_free) {
+                self.asked.remove(&read.id);
+                woken.push(read);
             }
         }
         woken
     }
 
     /// Answers those for whom what a group has just done decides it.
-    pub(super) fn tell<S: Store>(
-        &mut self,
-        state: &mut State,
-        reader: &Reader<S>,
-        answers: &mut Vec<StoreDone>,
-    ) {
+    pub(super) fn tell(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
         let news = state.semaphores.take_news();
-        if !self.watches.is_empty() {
-            self.watches.retain(|&read, (watch, seen)| {
-                let answer = reader.watch(state, watch, Some(*seen));
-                if let Answer::Changes { changes, upto } = &answer
-                    && changes.is_empty()
-                {
-                    *seen = *upto;
-                    return true;
-                }
-                answers.push(StoreDone::Read { read, answer });
-                false
-            });
-        }
         if self.asked.is_empty() {
             return;
         }
@@ -125,13 +101,8 @@ impl Waits {
 
     /// Answers all that a state which came as a whole decides: nobody has told what happened on the
     /// way to it.
-    pub(super) fn tell_all<S: Store>(
-        &mut self,
-        state: &mut State,
-        reader: &Reader<S>,
-        answers: &mut Vec<StoreDone>,
-    ) {
-        self.tell(state, reader, answers);
+    pub(super) fn tell_all(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
+        self.tell(state, answers);
         for asked in self.asked.clone().into_values() {
             match asked {
                 Asked::Turn(token) => self.tell_turn(token, state, answers),
@@ -171,9 +142,6 @@ impl Waits {
 
     /// A question has waited for long enough.
     pub(super) fn close(&mut self, read: ReadId, state: Option<&State>) -> Option<Answer> {
-        if let Some((_, upto)) = self.watches.remove(&read) {
-            return Some(Answer::Changes { changes: Vec::new(), upto });
-        }
         Some(match self.asked.remove(&read)? {
             Asked::Turn(token) => {
                 self.turns.remove(&(token, read));
@@ -194,11 +162,7 @@ impl Waits {
 
     /// All questions that wait.
     pub(super) fn reads(&self) -> Vec<ReadId> {
-        self.watches.keys().chain(self.asked.keys()).copied().collect()
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.watches.is_empty() && self.asked.is_empty()
+        self.asked.keys().copied().collect()
     }
 }
 

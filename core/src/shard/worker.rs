@@ -16,6 +16,7 @@
 //!    serves the first groups while others still arrive. One sync covers all that are complete when it begins.
 
 mod backups;
+mod reads;
 #[cfg(test)]
 mod search;
 mod topics;
@@ -27,8 +28,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use self::reads::Turn;
+use super::admission::{Admission, Read};
 use super::apply::{self, Stop};
-use super::command::Query;
+use super::ending::Endings;
+use super::history::Memory;
 use super::key::{self, Pointer};
 use super::locked::LockedReads;
 use super::pending::Pending;
@@ -36,8 +40,9 @@ use super::read::Reader;
 use super::state::State;
 use super::transfer::{self, Receiving, Sender};
 use super::waits::Waits;
+use super::watches::Watches;
 use crate::config::Limits;
-use crate::ids::{Epoch, GroupId, ReadId, SnapshotId};
+use crate::ids::{Epoch, GroupId, SnapshotId};
 use crate::raft::message::{Entry, Membership};
 use crate::store::{
     News, Store, StoreDone, StoreError, StoreState, StoreTask, SyncNumber, WriteBatch,
@@ -60,10 +65,19 @@ pub struct Worker<S: Store> {
     reader: Reader<S>,
     /// Questions that wait for what is yet to happen.
     waits: BTreeMap<GroupId, Waits>,
+    watches: BTreeMap<GroupId, Watches>,
+    memory: Memory,
+    /// Groups whose history may exceed its limit, oldest first.
+    oversized: VecDeque<GroupId>,
     locked: LockedReads,
+    admission: Admission,
+    /// A [`StoreDone::Unfinished`] has not been followed by its [`StoreTask::Step`] yet.
+    awaits_step: bool,
     sender: Sender<S>,
     /// Ranges of keys that no longer count.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
+    /// Memory of states that no longer count, freed in steps.
+    discarded: Vec<Endings>,
     /// Keys and bytes written since some were last dropped. As many more are dropped, to keep up.
     written: (usize, usize),
     failed: bool,
@@ -93,7 +107,7 @@ struct Closing {
 impl<S: Store> Worker<S> {
     /// Reads the groups that the store holds, and says where each stands, durably: what a process wrote that
     /// was killed can be read and may still be lost in a power cut, so the store is synced first. Of `limits`
-    /// it takes those of scans, cursors and snapshot chunks.
+    /// it takes those of reads, watches and snapshot chunks.
     ///
     /// # Errors
     /// The store could not be read or synced, or what it holds is damaged.
@@ -134,9 +148,15 @@ impl<S: Store> Worker<S> {
             closing: Vec::new(),
             reader: Reader::new(limits),
             waits: BTreeMap::new(),
+            watches: BTreeMap::new(),
+            memory: Memory::new(limits),
+            oversized: VecDeque::new(),
             locked: LockedReads::default(),
+            admission: Admission::new(limits),
+            awaits_step: false,
             sender: Sender::new(limits.chunk_bytes),
             garbage,
+            discarded: Vec::new(),
             written: (0, 0),
             failed: false,
         };
@@ -176,6 +196,7 @@ impl<S: Store> Worker<S> {
     /// Panics when a task cannot be right: entries out of order, a group that the store does not
     /// have.
     pub fn run(&mut self, tasks: impl IntoIterator<Item = StoreTask>, done: &mut Vec<StoreDone>) {
+        self.admission.begin_run();
         for task in tasks {
             if !self.failed
                 && let Err(stop) = self.carry_out(task, done)
@@ -184,11 +205,25 @@ impl<S: Store> Worker<S> {
             }
         }
         if !self.failed
-            && let Err(stop) =
-                self.flush(done).and_then(|()| self.settle(done)).and_then(|()| self.tidy())
+            && let Err(stop) = self.end_run(done)
         {
             self.fail(stop, done);
         }
+    }
+
+    fn end_run(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        self.resume_reads(done)?;
+        self.flush(done)?;
+        self.settle(done)?;
+        self.admission.await_sent(done);
+        let has_room = |peer, is_large| self.admission.has_room_for(peer, is_large);
+        let has_steps = self.admission.can_resume()
+            || self.reader.next_job(has_room).is_some()
+            || self.sender.is_loading();
+        if has_steps && !core::mem::replace(&mut self.awaits_step, true) {
+            done.push(StoreDone::Unfinished);
+        }
+        self.tidy()
     }
 
     /// True while a `Persist` or a complete snapshot waits for its sync.
@@ -200,7 +235,7 @@ impl<S: Store> Worker<S> {
     /// True while keys wait to be dropped. A run drops some, also one without tasks.
     #[must_use]
     pub fn has_garbage(&self) -> bool {
-        !self.garbage.is_empty()
+        !self.garbage.is_empty() || !self.discarded.is_empty()
     }
 
     /// Waits for the syncs under way and answers the tasks that asked for them.
@@ -223,14 +258,29 @@ impl<S: Store> Worker<S> {
             StoreTask::Apply { group, entries, answers } => {
                 return self.apply(group, &entries, answers, done);
             }
-            StoreTask::Read { read, group, query } => return self.read(read, group, &query, done),
+            StoreTask::Read { read, group, peer, query } => {
+                return self.read(Read { id: read, group, peer, query }, Turn::New, done);
+            }
+            StoreTask::CancelRead { read, group } => {
+                self.cancel_read(read, group);
+                return Ok(());
+            }
+            StoreTask::Sent { peer } => {
+                self.admission.on_sent(peer);
+                return Ok(());
+            }
+            StoreTask::Step => {
+                self.awaits_step = false;
+                done.extend(self.sender.step(self.reader.step_keys)?);
+                return self.step_read();
+            }
             StoreTask::CloseWatch { read, group } => {
                 self.close_wait(read, group);
                 return Ok(());
             }
             StoreTask::CloseLocked { read, group, answers } => {
-                let query = self.locked.remove(group, read).filter(|_| answers);
-                return query.map_or(Ok(()), |query| self.answer(read, group, &query, done));
+                let read = self.locked.remove(group, read).filter(|_| answers);
+                return read.map_or(Ok(()), |read| self.admit(read, Turn::New, done));
             }
             StoreTask::CloseCursor { cursor } => {
                 self.reader.close(cursor);
@@ -243,11 +293,14 @@ impl<S: Store> Worker<S> {
                 return self.settle(done);
             }
             StoreTask::Load { group, id, chunk } => {
+                done.extend(self.sender.step(usize::MAX)?); // Core asks for one chunk at a time.
                 if !self.sender.has(id, group, chunk) {
                     self.flush_group(group, done)?;
                 }
                 let state = state_of(&mut self.groups, group);
-                self.sender.load(state, &self.store, id, chunk)?
+                self.sender.load(state, &self.store, id, chunk);
+                done.extend(self.sender.step(self.reader.step_keys)?);
+                return Ok(());
             }
             StoreTask::CloseSnapshot { id } => {
                 self.sender.close(id);
@@ -288,19 +341,17 @@ impl<S: Store> Worker<S> {
         let transactions = state.transactions.take_news(state.meta.stamp);
         let topic_ahead = state.topics.ahead.take().map(Box::new);
         let (version, procs) = (state.meta.version, state.topics.count_procs());
+        let (due, is_expiring) = (state.due(), state.is_expiring());
         let answer = StoreDone::Applied {
             group,
             index: state.meta.index,
             outcomes,
             digest: state.meta.digest,
             stamp: state.meta.stamp,
-            news: News { version, due: state.due(), transactions, topic_ahead, procs },
+            news: News { version, due, is_expiring, transactions, topic_ahead, procs },
         };
-        state.history.forget(&self.reader.memory, state.meta.stamp);
         self.answers.push(answer);
-        self.follow_topics(group, false, done)?;
-        self.tell_waits(group, false);
-        self.answer_freed(group, done)?;
+        self.wake_reads(group, false, done)?;
         if self.pending.bytes() >= BATCH_BYTES || self.pending.writes().len() >= BATCH_KEYS {
             self.flush(done)?;
         }
@@ -324,11 +375,7 @@ impl<S: Store> Worker<S> {
 
     /// The pointer stays and says that no epoch counts: an epoch that was in use is never used again.
     fn drop_group(&mut self, group: GroupId) -> Result<StoreDone, Stop> {
-        self.locked.remove_group(group);
-        self.reader.pinned.follow(group, None);
-        for read in self.waits.get(&group).map(Waits::reads).unwrap_or_default() {
-            self.close_wait(read, group);
-        }
+        self.end_reads(group);
         let Some(slot) = self.groups.get_mut(&group) else {
             return Ok(StoreDone::Dropped { group });
         };
@@ -337,7 +384,7 @@ impl<S: Store> Worker<S> {
         let closing = closing.map(|place| self.closing.swap_remove(place));
         let closed = closing.map(|closing| closing.before);
         let current = core::mem::replace(&mut slot.pointer.current, Epoch(0));
-        slot.state = None;
+        self.discarded.extend(slot.state.take().map(|state| state.endings));
         slot.installed = None;
         // What a sync under way will have made durable of it says nothing about a state that comes after.
         for (_, states) in &mut self.syncing {
@@ -349,91 +396,6 @@ impl<S: Store> Worker<S> {
         let epochs = epochs.filter(|&epoch| epoch != Epoch(0));
         self.garbage.extend(epochs.map(|epoch| epoch_range(group, epoch)));
         Ok(StoreDone::Dropped { group })
-    }
-
-    fn read(
-        &mut self,
-        read: ReadId,
-        group: GroupId,
-        query: &Query,
-        done: &mut Vec<StoreDone>,
-    ) -> Result<(), Stop> {
-        if let Query::Topic { topic, query } = query
-            && state_of(&mut self.groups, group).topics.must_wait(topic, query)
-        {
-            self.waits.entry(group).or_default().keep_topic(read, topic, query);
-            return Ok(());
-        }
-        if self.locked.keep(read, query, state_of(&mut self.groups, group)) {
-            self.answers.push(StoreDone::Locked { read });
-            return Ok(());
-        }
-        self.answer(read, group, query, done)
-    }
-
-    /// Answers the reads of a group whose locks are freed.
-    fn answer_freed(&mut self, group: GroupId, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
-        if !self.locked.is_empty() {
-            for (read, query) in self.locked.take_free(state_of(&mut self.groups, group)) {
-                self.answer(read, group, &query, done)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn answer(
-        &mut self,
-        read: ReadId,
-        group: GroupId,
-        query: &Query,
-        done: &mut Vec<StoreDone>,
-    ) -> Result<(), Stop> {
-        // A get sees through the pending writes, so that one between two puts does not part them.
-        if !matches!(query, Query::Get { .. }) {
-            self.flush(done)?;
-        }
-        let state = state_of(&mut self.groups, group);
-        let answer = self.reader.answer(state, &self.store, &mut self.pending, query)?;
-        if query.may_wait() {
-            let waits = self.waits.entry(group).or_default();
-            if waits.keep(read, query, &answer) {
-                return Ok(());
-            }
-            if waits.is_empty() {
-                self.waits.remove(&group);
-            }
-        }
-        self.answers.push(StoreDone::Read { read, answer });
-        Ok(())
-    }
-
-    /// Answers the questions that what a group has just done decides; `as_whole`: its state came as a whole.
-    fn tell_waits(&mut self, group: GroupId, as_whole: bool) {
-        let state = state_of(&mut self.groups, group);
-        let Some(waits) = self.waits.get_mut(&group) else {
-            state.semaphores.take_news();
-            return;
-        };
-        if as_whole {
-            waits.tell_all(state, &self.reader, &mut self.answers);
-        } else {
-            waits.tell(state, &self.reader, &mut self.answers);
-        }
-        if waits.is_empty() {
-            self.waits.remove(&group);
-        }
-    }
-
-    /// A question has waited for long enough.
-    fn close_wait(&mut self, read: ReadId, group: GroupId) {
-        let Some(waits) = self.waits.get_mut(&group) else { return };
-        let state = self.groups.get(&group).and_then(|group| group.state.as_ref());
-        if let Some(answer) = waits.close(read, state) {
-            self.answers.push(StoreDone::Read { read, answer });
-        }
-        if waits.is_empty() {
-            self.waits.remove(&group);
-        }
     }
 
     /// Writes what is pending, then answers what waited for it.
@@ -485,7 +447,7 @@ impl<S: Store> Worker<S> {
             }
             let is_done = |closing: &mut Closing| closing.sync.is_some_and(|sync| sync <= synced);
             let ready: Vec<Closing> = self.closing.extract_if(.., is_done).collect();
-            for closing in &ready {
+            for closing in ready {
                 self.close(closing, done)?;
             }
             // One sync for all that have come while the last one went on.
@@ -502,20 +464,19 @@ impl<S: Store> Worker<S> {
     }
 
     /// A complete snapshot is durable: from now on it is its group's state.
-    fn close(&mut self, closing: &Closing, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+    fn close(&mut self, closing: Closing, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         let Closing { group, receiving, before, .. } = closing;
-        let (group, id) = (*group, receiving.id);
-        let state = State::load(&self.store, group, receiving.epoch)?;
+        let (id, hash) = (receiving.id, receiving.hash());
+        let state =
+            State::load_with(&self.store, (group, receiving.epoch), Some(receiving.endings))?;
         done.push(StoreDone::Installed { state: Box::new(state.store_state()), id });
         self.reader.pinned.follow(group, Some(&state));
         let slot = self.groups.get_mut(&group).expect("a dropped group closes nothing");
-        slot.state = Some(state);
-        slot.installed = Some((id, receiving.hash()));
-        self.follow_topics(group, true, done)?;
-        self.tell_waits(group, true);
-        self.answer_freed(group, done)?;
-        if *before != Epoch(0) {
-            self.garbage.push_back(epoch_range(group, *before));
+        self.discarded.extend(slot.state.replace(state).map(|state| state.endings));
+        slot.installed = Some((id, hash));
+        self.wake_reads(group, true, done)?;
+        if before != Epoch(0) {
+            self.garbage.push_back(epoch_range(group, before));
         }
         self.flush(done)
     }
@@ -603,19 +564,21 @@ impl<S: Store> Worker<S> {
         let (keys_max, bytes_max) = (TIDY_KEYS + written.0, TIDY_BYTES + written.1);
         let mut bytes = 0;
         while let Some((from, to)) = self.garbage.front_mut() {
-            self.store.scan(from, to, false, &mut |key, value| {
+            let paused = self.store.scan_lengths(from, to, keys_max, &mut |key, len| {
                 batch.writes.push((Bytes::copy_from_slice(key), None));
-                bytes += value.len();
+                bytes += len;
                 batch.writes.len() < keys_max && bytes < bytes_max
             })?;
-            if batch.writes.len() >= keys_max || bytes >= bytes_max {
+            let is_full = batch.writes.len() >= keys_max || bytes >= bytes_max;
+            let last = batch.writes.last().filter(|_| is_full).map(|(last, _)| last.to_vec());
+            if let Some(last) = last.or(paused) {
                 // The next step does not go through the removed keys once more.
-                let (last, _) = batch.writes.last().expect("some were removed");
-                *from = [last, &[0][..]].concat();
+                *from = key::next(last);
                 break;
             }
             self.garbage.pop_front();
         }
+        self.discarded.pop_if(|endings| !endings.discard_some());
         if !batch.writes.is_empty() {
             self.store.write(batch)?;
         }

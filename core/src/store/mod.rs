@@ -12,7 +12,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::ids::{CursorId, Epoch, GroupId, LogIndex, ReadId, SnapshotId, Term};
+use crate::ids::{CursorId, Epoch, GroupId, LogIndex, MemberId, ReadId, SnapshotId, Term};
 use crate::raft::message::{Entry, Membership};
 use crate::shard::command::{Answer, ItemOutcome, Query};
 use crate::shard::topic::ProcCounts;
@@ -189,15 +189,32 @@ pub enum StoreTask {
         /// Whether the outcomes are wanted (this member leads the group).
         answers: bool,
     },
-    /// Asks a question. Answered with [`StoreDone::Read`].
+    /// Asks a question. Answered with [`StoreDone::Read`], perhaps after tasks that came later.
     Read {
         /// Names the question.
         read: ReadId,
         /// The group.
         group: GroupId,
+        /// The node whose response budget it uses. `None`: this node, which has none.
+        peer: Option<MemberId>,
         /// The question.
         query: Query,
     },
+    /// Answered with [`StoreDone::Cancelled`] if the read still waits for its budget. Nothing
+    /// happens otherwise.
+    CancelRead {
+        /// The read.
+        read: ReadId,
+        /// Its group.
+        group: GroupId,
+    },
+    /// Answers a [`StoreDone::AwaitSent`].
+    Sent {
+        /// As there.
+        peer: MemberId,
+    },
+    /// Answers a [`StoreDone::Unfinished`]: takes the next step of long work.
+    Step,
     /// Forgets a scan's snapshot. Not answered.
     CloseCursor {
         /// The cursor.
@@ -289,8 +306,26 @@ pub enum StoreDone {
         /// The answer.
         answer: Answer,
     },
-    /// A question waits for a transaction's lock. It is answered when that is freed, unless it is
-    /// closed or its group is dropped before.
+    /// A read waits for its budget, or takes several steps. It will be answered or cancelled.
+    Deferred {
+        /// The read.
+        read: ReadId,
+    },
+    /// A read will not be answered. Its caller may ask again.
+    Cancelled {
+        /// The read.
+        read: ReadId,
+    },
+    /// Asks for a [`StoreTask::Sent`] when the responses so far have left for a peer, or are lost.
+    /// At most one is open for each peer.
+    AwaitSent {
+        /// The peer.
+        peer: MemberId,
+    },
+    /// Asks for a [`StoreTask::Step`]. At most one is open.
+    Unfinished,
+    /// A question waits for a transaction's lock, or for the removal of expired keys. It is answered
+    /// after that, unless it is closed or its group is dropped before.
     Locked {
         /// The question.
         read: ReadId,
@@ -374,6 +409,8 @@ pub struct News {
     pub version: u8,
     /// The shard time at which something ends next: an entry must come then.
     pub due: Option<u64>,
+    /// Expired keys remain: the next entry should come at once.
+    pub is_expiring: bool,
     /// What transactions need.
     pub transactions: TransactionNews,
     /// A topic whose ids are ahead of the leader's wall clock, and by how many milliseconds.

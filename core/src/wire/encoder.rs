@@ -56,6 +56,21 @@ impl Encoder {
         if message.urgent() { self.urgent.push(message) } else { self.bulk.push(message) }
     }
 
+    /// As [`Encoder::push`], into the urgent lane. For a small message whose order against the
+    /// queued bulk does not matter.
+    ///
+    /// # Errors
+    /// As `push`.
+    pub fn push_ahead(&mut self, message: &Message) -> Result<(), WireError> {
+        self.urgent.push(message)
+    }
+
+    /// The number of bulk messages that are not completely in frames.
+    #[must_use]
+    pub fn bulk_messages(&self) -> usize {
+        self.bulk.lens.len()
+    }
+
     /// Appends a frame of this one message to `out`, which saves a message that nearly fills a frame
     /// a copy. False: messages are queued before it, or it does not fit; nothing was done.
     pub fn frame_alone(&mut self, message: &Message, out: &mut Vec<u8>) -> bool {

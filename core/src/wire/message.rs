@@ -355,6 +355,9 @@ pub enum AskError {
         /// The member that knows first when the lock is freed.
         leader: MemberId,
     },
+    /// The read waits here for its turn, or its response is being sent: repeat it here and not
+    /// elsewhere. Since version 6.
+    Pending,
 }
 
 /// Whether a member is told to leave the cluster.

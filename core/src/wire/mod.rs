@@ -32,7 +32,8 @@
 //! What keeps a cluster alive (beats, votes, acknowledgements, handshakes: [`Message::urgent`])
 //! must not wait behind a value of megabytes. Urgent messages go out before all bulk that is
 //! queued, also between two chunks of one bulk message. Inside a lane the order is kept, so at most
-//! one message of each lane is ever incomplete at the receiver.
+//! one message of each lane is ever incomplete at the receiver. A sender may also put other small
+//! messages in the urgent lane ([`Encoder::push_ahead`]).
 //!
 //! # What a sender cannot do
 //!
@@ -49,7 +50,7 @@
 //! # Limits
 //!
 //! The CRC finds accidents, not forgeries: that is the work of TLS below. A bulk message of 16 MiB
-//! delays the bulk behind it by its own length.
+//! delays what must stay behind it by its own length.
 
 pub mod bounded;
 pub mod frame;

@@ -58,7 +58,7 @@ fn a_line_is_heard_wherever_it_was_reached_first() {
     assert!(!started.is_empty());
 
     let conn = ConnId(u64::MAX);
-    let link = Arc::new(Link::new(conn, None));
+    let link = Arc::new(Link::new(conn, None, 1));
     shared.inbox.put_here(Item::Connected { link, dial: None }, 0).unwrap();
     // Nobody begins with that: it is refused.
     let messages = vec![Message::Beats(Vec::new())];

@@ -8,12 +8,14 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use ring_core::ids::ConnId;
+use ring_core::raft::message::Body;
 use ring_core::wire::message::Identity;
-use ring_core::wire::{Message, WireError};
+use ring_core::wire::{MESSAGE_BYTES_MAX, Message, WireError};
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::sleep;
 
+use super::backlog::PASSING_BYTES_MAX;
 use super::outlet::{Outlet, Sent};
 use super::size::size;
 use crate::locks::Mutex;
@@ -35,10 +37,14 @@ pub(crate) struct Link {
     more: Notify,
     /// The connection is to end.
     over: Notify,
+    /// What core awaits has been sent.
+    sent: Notify,
     /// Bytes that the writer has taken and not sent.
     backlog: AtomicUsize,
     /// Most bytes in queue and backlog.
     most: AtomicUsize,
+    /// See [`Limits::response_bytes`](crate::Limits::response_bytes).
+    response_bytes: usize,
     /// Set when the two sides have shaken hands.
     welcome: AtomicBool,
     /// What a member has first said of itself, and the certificate that fits it.
@@ -53,6 +59,8 @@ struct Queue {
     bytes: usize,
     /// The writer was not told of some of them.
     is_untold: bool,
+    /// Core wants to know when they have been sent.
+    is_awaited: bool,
     phase: Phase,
 }
 
@@ -98,12 +106,17 @@ pub(super) enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Took {
     pub(super) bytes: usize,
+    pub(super) is_awaited: bool,
     /// Nothing will follow.
     pub(super) last: bool,
 }
 
 impl Link {
-    pub(crate) fn new(conn: ConnId, stranger: Option<OwnedSemaphorePermit>) -> Self {
+    pub(crate) fn new(
+        conn: ConnId,
+        stranger: Option<OwnedSemaphorePermit>,
+        response_bytes: usize,
+    ) -> Self {
         Self {
             conn,
             queue: Mutex::default(),
@@ -111,7 +124,9 @@ impl Link {
             spare: Mutex::default(),
             more: Notify::new(),
             over: Notify::new(),
+            sent: Notify::new(),
             backlog: AtomicUsize::new(0),
+            response_bytes,
             most: AtomicUsize::new(STRANGER_QUEUE_BYTES),
             welcome: AtomicBool::new(false),
             proven: OnceLock::new(),
@@ -131,8 +146,11 @@ impl Link {
         Ok(())
     }
 
-    /// Queues a message. True for the first since [`Link::flush`], which is to be called. A queue that overflows is
-    /// emptied and its connection dies: what is lost in the middle of a connection could not be made good.
+    /// Queues a message. True for the first since [`Link::flush`], which is to be called.
+    ///
+    /// Responses and requests have budgets that fit the queue. Large writes have none, and their
+    /// senders retransmit them, so they are dropped when they would take the queue's reserve. Only a
+    /// peer that asks without reading can overflow it, which empties it and closes the connection.
     pub(crate) fn put(&self, message: Message) -> Result<bool, Overflow> {
         if matches!(message, Message::Welcome(_)) {
             self.shake_hands();
@@ -143,7 +161,14 @@ impl Link {
         if queue.phase != Phase::Open {
             return Ok(false);
         }
-        if queue.bytes + self.backlog.load(Ordering::Relaxed) + bytes > most {
+        let total = queue.bytes + self.backlog.load(Ordering::Relaxed) + bytes;
+        if bytes > PASSING_BYTES_MAX
+            && total > self.room_for_writes(most)
+            && is_retransmitted(&message)
+        {
+            return Ok(false);
+        }
+        if total > most {
             drop(queue);
             self.kill();
             return Err(Overflow { most });
@@ -151,6 +176,32 @@ impl Link {
         queue.bytes += bytes;
         queue.messages.push(message);
         Ok(!std::mem::replace(&mut queue.is_untold, true))
+    }
+
+    /// Asks for [`Link::sent`] to return when all that is queued has been written. The result is
+    /// that of [`Link::put`].
+    pub(crate) fn await_sent(&self) -> bool {
+        let mut queue = self.queue.lock();
+        queue.is_awaited = true;
+        !std::mem::replace(&mut queue.is_untold, true)
+    }
+
+    pub(super) fn tell_sent(&self) {
+        self.sent.notify_one();
+    }
+
+    pub(super) async fn sent(&self) {
+        self.sent.notified().await;
+    }
+
+    /// The reserve of a queue: both budgets of responses, the one response that may exceed them,
+    /// and one message of any other kind.
+    fn reserve(&self) -> usize {
+        self.response_bytes.saturating_add(MESSAGE_BYTES_MAX).saturating_mul(2)
+    }
+
+    fn room_for_writes(&self, most: usize) -> usize {
+        most.checked_sub(self.reserve()).unwrap_or(most)
     }
 
     /// Has sent what was put in: here and now if `here`, it is little, and nothing else is on its way.
@@ -250,13 +301,14 @@ impl Link {
         let bytes = std::mem::take(&mut queue.bytes);
         // Counted as backlog until the writer says how long they are encoded.
         self.backlog.fetch_add(bytes, Ordering::Relaxed);
-        Took { bytes, last: queue.phase != Phase::Open }
+        let is_awaited = std::mem::take(&mut queue.is_awaited);
+        Took { bytes, is_awaited, last: queue.phase != Phase::Open }
     }
 
     /// True when nothing is queued and the connection goes on.
     pub(super) fn is_empty(&self) -> bool {
         let queue = self.queue.lock();
-        queue.messages.is_empty() && queue.phase == Phase::Open
+        queue.messages.is_empty() && !queue.is_awaited && queue.phase == Phase::Open
     }
 
     pub(super) fn set_backlog(&self, bytes: usize) {
@@ -290,7 +342,7 @@ impl Link {
             self.proven.get_or_init(|| Box::new((who.clone(), proof.clone())));
         }
         let most = if who.member.is_client() { CLIENT_QUEUE_BYTES } else { MEMBER_QUEUE_BYTES };
-        self.most.store(most, Ordering::Relaxed);
+        self.most.store(most.saturating_add(self.reserve()), Ordering::Relaxed);
     }
 
     pub(super) fn is_welcome(&self) -> bool {
@@ -303,10 +355,19 @@ impl Link {
     }
 }
 
+fn is_retransmitted(message: &Message) -> bool {
+    if let Message::Raft(message) = message {
+        matches!(message.body, Body::Append { .. } | Body::Snapshot { .. })
+    } else {
+        matches!(message, Message::Propose { .. })
+    }
+}
+
 /// A genesis of many members, with room to spare.
 const STRANGER_QUEUE_BYTES: usize = 2 << 20;
+/// These two are in addition to the reserve.
 const CLIENT_QUEUE_BYTES: usize = 16 << 20;
-const MEMBER_QUEUE_BYTES: usize = 64 << 20;
+const MEMBER_QUEUE_BYTES: usize = 80 << 20;
 /// As much is sent by who works for core: about what costs no more than to wake the writer.
 const HERE_BYTES: usize = 16 << 10;
 /// While core works off one the reader fills another.

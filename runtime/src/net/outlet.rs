@@ -1,6 +1,5 @@
 //! The sending side of a connection: from messages to the bytes that its socket took.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::pin::Pin;
@@ -9,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use ring_core::wire::{Encoder, FRAME_BYTES_MAX, Message};
 use tokio::io::AsyncWrite;
 
+use super::backlog::Backlog;
 use super::link::{End, Link};
 use super::size::size;
 use crate::security::Fault;
@@ -18,8 +18,9 @@ pub(super) struct Outlet {
     encoder: Encoder,
     messages: Vec<Message>,
     /// Bulk messages that are not encoded yet: encoded buffers hold about as much as goes into one write.
-    waiting: VecDeque<Message>,
-    waiting_bytes: usize,
+    waiting: Backlog,
+    /// Core is told when the bulk message of this number has been written.
+    awaited: Option<usize>,
     /// Frames, of which `sent` bytes are gone.
     buffer: Vec<u8>,
     sent: usize,
@@ -44,8 +45,8 @@ impl Outlet {
         Self {
             encoder: Encoder::new(),
             messages: Vec::new(),
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
+            waiting: Backlog::default(),
+            awaited: None,
             buffer: Vec::new(),
             sent: 0,
             end: None,
@@ -65,7 +66,7 @@ impl Outlet {
 
     /// Bytes that were taken off the queue and are not gone.
     fn backlog(&self) -> usize {
-        self.encoder.queued_bytes() + self.buffer.len() + self.waiting_bytes
+        self.encoder.queued_bytes() + self.buffer.len() + self.waiting.bytes()
     }
 
     /// The connection is to end for this reason: its writer says so.
@@ -81,6 +82,7 @@ impl Outlet {
         if self.buffer.is_empty() {
             let last = self.fill(link)?;
             if self.buffer.is_empty() {
+                self.tell_sent(link);
                 return Poll::Ready(Ok(if last { Sent::Last } else { Sent::All }));
             }
         }
@@ -92,7 +94,15 @@ impl Outlet {
             self.buffer = Vec::new();
         }
         link.set_backlog(self.backlog());
+        self.tell_sent(link);
         Poll::Ready(Ok(if self.has_more() || !link.is_empty() { Sent::Some } else { Sent::All }))
+    }
+
+    /// All frames have been written.
+    fn tell_sent(&mut self, link: &Link) {
+        if self.awaited.take_if(|last| *last <= self.waiting.framed(&self.encoder)).is_some() {
+            link.tell_sent();
+        }
     }
 
     /// Takes what is queued and makes the next frames; true when nothing will follow.
@@ -101,27 +111,32 @@ impl Outlet {
         let mut messages = std::mem::take(&mut self.messages);
         let encoded = self.encoder.queued_bytes();
         if self.waiting.is_empty() && encoded + taken.bytes <= WRITE_BYTES {
+            self.waiting.note_encoded(messages.len());
             for message in messages.drain(..) {
                 self.encode(&message)?;
             }
         } else {
+            // Passing messages take at most half of a write, so that the backlog moves too.
+            let mut passed = 0;
             for message in messages.drain(..) {
                 if message.urgent() {
                     self.encode(&message)?;
+                } else if passed < WRITE_BYTES / 2 && self.waiting.may_pass(&message, &self.encoder)
+                {
+                    passed += size(&message);
+                    self.encoder.push_ahead(&message).map_err(End::TooLong)?;
                 } else {
-                    self.waiting_bytes += size(&message);
-                    self.waiting.push_back(message);
+                    self.waiting.push(message, &self.encoder);
                 }
             }
             while self.buffer.len() + self.encoder.queued_bytes() < WRITE_BYTES
-                && let Some(message) = self.waiting.pop_front()
+                && let Some(message) = self.waiting.pop()
             {
-                self.waiting_bytes -= size(&message);
                 self.encode(&message)?;
             }
-            if self.waiting.capacity() > WAITING_SPARE && self.waiting.is_empty() {
-                self.waiting = VecDeque::new();
-            }
+        }
+        if taken.is_awaited {
+            self.awaited = Some(self.waiting.newest());
         }
         self.messages = messages;
         self.frame();
@@ -174,5 +189,3 @@ impl fmt::Debug for Outlet {
 
 /// About as many bytes go into one write.
 const WRITE_BYTES: usize = 256 << 10;
-/// Places for messages that wait are kept for as many.
-const WAITING_SPARE: usize = 1024;

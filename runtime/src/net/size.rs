@@ -6,11 +6,8 @@ use ring_core::genesis::Genesis;
 use ring_core::ids::{Seq, len_usize};
 use ring_core::membership::{SyncMessage, Update};
 use ring_core::raft::message::{Body, Entry, Replica};
-use ring_core::shard::command::{Answer, ItemOutcome, Outcome, Query};
-use ring_core::shard::semaphore::command::{
-    Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreQuery,
-};
-use ring_core::shard::topic::query::{Offer, TopicAnswer};
+use ring_core::shard::command::{ItemOutcome, Outcome, Query};
+use ring_core::shard::semaphore::command::SemaphoreQuery;
 use ring_core::wire::Message;
 use ring_core::wire::message::{Identity, MemberStatus, Refusal};
 
@@ -60,7 +57,7 @@ pub(super) fn size(message: &Message) -> usize {
                 | Query::Transactions => 0,
             },
             Message::Answer { result: Ok(found), .. }
-            | Message::LocalAnswer { answer: found, .. } => answer(found),
+            | Message::LocalAnswer { answer: found, .. } => found.size(),
             Message::Table(table) => {
                 let members = table.members.iter();
                 let replicas = |group: &Assignment| size_of::<Replica>() * group.replicas().count();
@@ -144,58 +141,6 @@ fn body(body: &Body) -> usize {
         | Body::TimeoutNow
         | Body::ReadIndex { .. }
         | Body::ReadIndexAnswer { .. } => 0,
-    }
-}
-
-fn answer(answer: &Answer) -> usize {
-    match answer {
-        Answer::Value(value) => value.as_ref().map_or(0, |(value, _)| value.len()),
-        Answer::Page(page) => {
-            page.items.iter().map(|(k, v, r)| bytes(k) + bytes(v) + size_of_val(r)).sum()
-        }
-        Answer::Changes { changes, .. } => {
-            let value = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-            changes.iter().map(|c| size_of_val(c) + c.key.len() + value(&c.value)).sum()
-        }
-        Answer::Transactions(open) => {
-            let keys = open.locked.iter().map(|l| size_of_val(l) + l.partition.len() + l.key.len());
-            size_of_val(&*open.in_doubt) + keys.sum::<usize>()
-        }
-        Answer::Semaphore(answer) => {
-            let holder = |h: &Holder| size_of_val(h) + h.holder.len() + h.value.len();
-            let info = |info: &SemaphoreInfo| {
-                size_of_val(info) + info.name.len() + info.holders.iter().map(holder).sum::<usize>()
-            };
-            match &**answer {
-                SemaphoreAnswer::Info(found) => found.as_ref().map_or(0, info),
-                SemaphoreAnswer::Leader(leader) => leader.as_ref().map_or(0, holder),
-                SemaphoreAnswer::Busiest(all) => all.iter().map(info).sum(),
-                SemaphoreAnswer::Held { .. } | SemaphoreAnswer::Waiting | SemaphoreAnswer::Over => {
-                    0
-                }
-            }
-        }
-        Answer::Topic(answer) => size_of_val(&**answer) + topic(answer),
-        Answer::Pairs { pairs, .. } => pairs.len(),
-        Answer::NoCursor | Answer::Info(_) | Answer::Compacted { .. } => 0,
-    }
-}
-
-fn topic(answer: &TopicAnswer) -> usize {
-    match answer {
-        TopicAnswer::Logs { logs, .. } | TopicAnswer::Offer(Offer { logs, .. }) => {
-            logs.iter().map(|log| size_of_val(log) + log.body.len()).sum()
-        }
-        TopicAnswer::Topics(all) => all.iter().map(|t| size_of_val(t) + t.topic.len()).sum(),
-        TopicAnswer::Procs(all) => {
-            all.iter().map(|p| size_of_val(p) + p.topic.len() + p.name.len()).sum()
-        }
-        TopicAnswer::Topic(_)
-        | TopicAnswer::Idle(_)
-        | TopicAnswer::Proc(_)
-        | TopicAnswer::Found(_)
-        | TopicAnswer::Again
-        | TopicAnswer::Refused(_) => 0,
     }
 }
 

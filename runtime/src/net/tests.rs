@@ -1,10 +1,12 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use ring_core::ids::{Boot, GroupId, MemberId, Seq, SessionId};
+use ring_core::ids::{Boot, GroupId, MemberId, Revision, Seq, SessionId};
 use ring_core::io::Event;
+use ring_core::shard::command::Answer;
 use ring_core::wire::Encoder;
 use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN, Welcome};
+use tokio::io::DuplexStream;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
@@ -92,6 +94,11 @@ fn bulk(bytes: usize) -> Message {
         first: Seq(1),
         commands: vec![(Seq(1), Bytes::from(vec![7; bytes]))],
     }
+}
+
+fn response(call: u64, bytes: usize) -> Message {
+    let value = (Bytes::from(vec![7; bytes]), Revision(1));
+    Message::Answer { call, result: Ok(Answer::Value(Some(value))) }
 }
 
 fn frames(messages: &[Message]) -> Vec<u8> {
@@ -231,13 +238,13 @@ async fn a_peer_that_never_reads_is_cut_off() {
     let mut sent = 0;
     let overflow = loop {
         tokio::task::yield_now().await;
-        match link.send(bulk(256 << 10)) {
+        match link.send(response(0, 256 << 10)) {
             Ok(()) => sent += 256 << 10,
             Err(overflow) => break overflow,
         }
-        assert!(sent < 64 << 20, "it must end");
+        assert!(sent < 128 << 20, "it must end");
     };
-    assert_eq!(overflow.most, 16 << 20);
+    assert_eq!(overflow.most, 64 << 20);
     world.until_disconnected(link.conn()).await;
     link.send(Message::Ping).unwrap(); // silently dropped
 }
@@ -309,14 +316,76 @@ async fn a_closed_connection_that_is_not_read_is_dropped_after_a_while() {
     drop(peer);
 }
 
+/// A link to a member, and the other end of its connection.
+fn open_link() -> (Link, DuplexStream) {
+    let link = Link::new(ConnId(1), None, 1);
+    link.note(&hello(MemberId(2)), None);
+    let (near, far) = tokio::io::duplex(128 << 20);
+    link.open(near);
+    (link, far)
+}
+
+/// Sends all that is queued, and returns what arrives.
+async fn received(link: &Link, mut far: DuplexStream) -> Vec<Message> {
+    while link.send_some().await.unwrap() == Sent::Some {}
+    link.end();
+    let mut bytes = Vec::new();
+    far.read_to_end(&mut bytes).await.unwrap();
+    let mut decoder = ring_core::wire::Decoder::dialled();
+    decoder.authenticated();
+    decoder.feed(&bytes);
+    std::iter::from_fn(|| decoder.next().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn small_messages_of_other_flows_pass_large_ones() {
+    let (link, far) = open_link();
+    let (group, first, commands) = (GroupId(1), Seq(1), Vec::new());
+    let renewal = Message::Propose { group, session: SessionId(2), first, commands };
+    let messages = [response(1, 1 << 20), bulk(1 << 20), bulk(1), response(2, 1), renewal];
+    link.send(messages[0].clone()).unwrap();
+    assert_eq!(link.send_some().await.unwrap(), Sent::Some);
+    for message in &messages[1..] {
+        link.send(message.clone()).unwrap();
+    }
+    let place = |message| messages.iter().position(|sent| sent == message).unwrap();
+    assert_eq!(received(&link, far).await.iter().map(place).collect::<Vec<_>>(), [3, 4, 0, 1, 2]);
+}
+
+#[tokio::test]
+async fn what_is_awaited_is_confirmed_after_its_last_byte() {
+    let (link, _far) = open_link();
+    link.send(response(1, 900 << 10)).unwrap();
+    link.await_sent();
+    let is_confirmed = async || timeout(Duration::ZERO, link.sent()).await.is_ok();
+    for _ in 0..3 {
+        assert_eq!(link.send_some().await.unwrap(), Sent::Some);
+        link.send(response(2, 1 << 20)).unwrap();
+        assert!(!is_confirmed().await);
+    }
+    assert_eq!(link.send_some().await.unwrap(), Sent::Some);
+    assert!(is_confirmed().await, "later messages do not count");
+}
+
+/// Their sender repeats them, and its leases keep their connection.
+#[test]
+fn large_writes_beyond_the_queue_are_dropped_and_the_connection_stays() {
+    let (link, _far) = open_link();
+    let large = bulk(8 << 20);
+    for _ in 0..20 {
+        link.send(large.clone()).unwrap();
+    }
+    link.send(bulk(1)).unwrap();
+    let mut queued = Vec::new();
+    link.take(&mut queued);
+    assert_eq!((queued.len(), queued.last()), (10, Some(&bulk(1))));
+}
+
 /// More than goes into one write: bulk messages keep their order, whatever their lengths, and what is urgent overtakes those
 /// that are in no frame yet.
 #[tokio::test]
 async fn what_waits_keeps_its_order_and_is_overtaken_by_what_is_urgent() {
-    let link = Link::new(ConnId(1), None);
-    link.note(&hello(MemberId(2)), None);
-    let (near, mut far) = tokio::io::duplex(64 << 20);
-    link.open(near);
+    let (link, far) = open_link();
     let lengths = [10, 700, 20_000, 65_000, 65_536, 3_000, 400_000];
     let numbered = |number: usize| {
         let Message::Propose { group, session, commands, .. } =
@@ -336,18 +405,7 @@ async fn what_waits_keeps_its_order_and_is_overtaken_by_what_is_urgent() {
     for number in sent {
         link.send(numbered(number)).unwrap();
     }
-    while link.send_some().await.unwrap() == Sent::Some {}
-    link.end();
-
-    let mut bytes = Vec::new();
-    far.read_to_end(&mut bytes).await.unwrap();
-    let mut decoder = ring_core::wire::Decoder::dialled();
-    decoder.authenticated();
-    decoder.feed(&bytes);
-    let mut got = Vec::new();
-    while let Some(message) = decoder.next().unwrap() {
-        got.push(message);
-    }
+    let mut got = received(&link, far).await;
     let overtakes = got.iter().position(|message| *message == Message::Ping);
     assert!(overtakes.is_some_and(|place| (1..20).contains(&place)), "{overtakes:?}");
     got.retain(|message| *message != Message::Ping);
@@ -360,7 +418,7 @@ async fn what_waits_keeps_its_order_and_is_overtaken_by_what_is_urgent() {
 /// Two vectors for messages go round between a connection's reader and core; what is longer than need be is not kept.
 #[test]
 fn vectors_for_messages_go_round() {
-    let link = Link::new(ConnId(1), None);
+    let link = Link::new(ConnId(1), None, 1);
     assert_eq!(link.spare().capacity(), 0, "the first is new");
     let of = |capacity| Vec::<Message>::with_capacity(capacity);
     let (one, two) = (of(10), of(20));

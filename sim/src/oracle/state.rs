@@ -61,6 +61,9 @@ impl Oracle {
             | StoreTask::CloseCursor { .. }
             | StoreTask::CloseWatch { .. }
             | StoreTask::CloseLocked { .. }
+            | StoreTask::CancelRead { .. }
+            | StoreTask::Sent { .. }
+            | StoreTask::Step
             | StoreTask::Persist
             | StoreTask::Load { .. }
             | StoreTask::CloseSnapshot { .. } => {}
@@ -194,6 +197,10 @@ impl Oracle {
             | StoreDone::Read { .. }
             | StoreDone::Persisted { .. }
             | StoreDone::Locked { .. }
+            | StoreDone::Deferred { .. }
+            | StoreDone::Cancelled { .. }
+            | StoreDone::AwaitSent { .. }
+            | StoreDone::Unfinished
             | StoreDone::Loaded { .. }
             | StoreDone::Failed { .. } => None,
         };
@@ -248,6 +255,10 @@ impl Oracle {
             }
             StoreDone::Read { .. }
             | StoreDone::Locked { .. }
+            | StoreDone::Deferred { .. }
+            | StoreDone::Cancelled { .. }
+            | StoreDone::AwaitSent { .. }
+            | StoreDone::Unfinished
             | StoreDone::Loaded { .. }
             | StoreDone::Staged { .. }
             | StoreDone::InstallRefused { .. }

@@ -26,6 +26,7 @@ impl Plan {
         (plan.members, plan.spares) = *pick(rng, &[(3, 0), (3, 0), (4, 0), (3, 2), (4, 2)]);
         (plan.replication, plan.shards, plan.clients) = (3, *pick(rng, &[2, 2, 3]), 1);
         plan.limits = limits(rng);
+        steady::budget_responses(&mut plan.limits, &mut Rng::new(seed).fork(155));
         // The other plans change voters by hand, which must not meet a replacement.
         if plan.churns() {
             plan.timers.replace_after = Duration::from_secs(3 + rng.below(6));

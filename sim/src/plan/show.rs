@@ -60,7 +60,7 @@ impl fmt::Display for Plan {
         writeln!(
             f,
             "  limits: segment {} log {} tail {} chunk {} transfer {} append {}/{} flight {} window {} page {}/{} \
-             cursors {} proposals {} reads {} calls {}/{}; drift {:?}",
+             cursors {} proposals {} reads {} responses {} calls {}/{}; drift {:?}",
             l.segment_bytes,
             l.log_bytes,
             l.log_tail_bytes,
@@ -75,6 +75,7 @@ impl fmt::Display for Plan {
             l.cursors,
             l.proposal_bytes,
             l.reads,
+            l.response_bytes,
             l.calls,
             l.calls_bytes,
             self.clocks.iter().map(|c| c.0).collect::<Vec<_>>()

@@ -37,6 +37,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     let mut limits = limits(theme, &mut root.fork(2));
     remember(&mut limits, &mut root.fork(53));
     pace_transfers(&mut limits, &mut root.fork(54));
+    budget_responses(&mut limits, &mut root.fork(155));
     let machines = members + clients;
     let clocks = (0..machines).map(|_| clock(&mut rng)).collect();
     let latency =
@@ -221,6 +222,16 @@ fn remember(limits: &mut Limits, rng: &mut Rng) {
     }
     if rng.chance(1, 3) {
         limits.history_time = Duration::from_secs(*pick(rng, &[1, 5, 20]));
+    }
+}
+
+/// Budgets that a few responses, or a few changes, use up.
+pub(super) fn budget_responses(limits: &mut Limits, rng: &mut Rng) {
+    if rng.chance(1, 3) {
+        limits.response_bytes = *pick(rng, &[1, 256, 2 << 10]);
+    }
+    if rng.chance(1, 3) {
+        limits.watch_bytes = *pick(rng, &[0, 1 << 10]);
     }
 }
 

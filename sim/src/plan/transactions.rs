@@ -46,6 +46,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan.clients = len_usize(rng.below(2));
     plan.wild = rng.chance(1, 2);
     plan.limits = limits(rng);
+    super::steady::budget_responses(&mut plan.limits, &mut Rng::new(plan.seed).fork(155));
     plan.pace.queue_bytes = 64 << 20;
     plan.pace.requests = if seed.is_multiple_of(15) { 300 * MS } else { 0 };
     plan.chaos = Duration::from_secs(11);

@@ -50,6 +50,8 @@ class Limits(TypedDict, total=False):
     """Bytes of changes kept in memory for watches, for each shard. Default: 1 MiB."""
     history_time: Duration
     """How long changes are kept for watches. Default: 600."""
+    watch_bytes: int
+    """Bytes of changes that open watches have yet to fetch, over all shards. Default: 64 MiB."""
     handlers: int
     """Most requests handled at once. Default: 16,384."""
     handlers_bytes: int

@@ -213,10 +213,19 @@ pub(crate) fn read_pairs(
     after: &[u8],
     bytes: usize,
 ) -> Result<(Bytes, bool), StoreError> {
+    let mut pairs = pairs_after((group, epoch), after, bytes);
+    let filled = pairs.step(view, bytes, usize::MAX)?;
+    Ok((pairs.data.into(), filled != transfer::Filled::End))
+}
+
+/// Begins to gather about `bytes` of the pairs that follow the suffix `after`.
+pub(super) fn pairs_after(
+    (group, epoch): (GroupId, Epoch),
+    after: &[u8],
+    bytes: usize,
+) -> transfer::Filling {
     let from = [&key::epoch(group, epoch), after, &[0]].concat();
-    let mut pairs = Vec::with_capacity(if after.is_empty() { 0 } else { bytes });
-    let next = transfer::fill(&mut pairs, bytes, view, &from)?;
-    Ok((pairs.into(), next.is_some()))
+    transfer::Filling::new(Vec::with_capacity(if after.is_empty() { 0 } else { bytes }), from)
 }
 
 /// Where a store has a group, if it has it.

@@ -3,10 +3,11 @@
 use alloc::collections::BTreeMap;
 
 use super::command::PIN_TIME;
-use super::read_pairs;
+use super::piece::pairs_after;
 use crate::ids::{Epoch, GroupId};
 use crate::shard::command::Answer;
 use crate::shard::state::State;
+use crate::shard::transfer::{Filled, Filling};
 use crate::store::{StoreError, View};
 use crate::time::nanos;
 
@@ -46,15 +47,25 @@ impl<V: View> Pinned<V> {
         }
     }
 
-    /// Some of the pairs that follow the suffix `after`.
-    pub(in crate::shard) fn read(
+    /// Begins to read the pairs that follow the suffix `after`, if the snapshot is here.
+    pub(in crate::shard) fn begin(&self, of: (GroupId, u64), after: &[u8]) -> Option<Filling> {
+        let (_, epoch) = self.all.get(&of)?;
+        Some(pairs_after((of.0, *epoch), after, self.chunk_bytes))
+    }
+
+    /// Continues that read. Returns the answer when it is complete.
+    pub(in crate::shard) fn step(
         &self,
-        group: GroupId,
-        id: u64,
-        after: &[u8],
-    ) -> Result<Answer, StoreError> {
-        let Some((view, epoch)) = self.all.get(&(group, id)) else { return Ok(Answer::NoCursor) };
-        let (pairs, more) = read_pairs(view, (group, *epoch), after, self.chunk_bytes)?;
-        Ok(Answer::Pairs { pairs, more })
+        of: (GroupId, u64),
+        pairs: &mut Filling,
+        tombstones_max: usize,
+    ) -> Result<Option<Answer>, StoreError> {
+        let Some((view, _)) = self.all.get(&of) else { return Ok(Some(Answer::NoCursor)) };
+        let more = match pairs.step(view, self.chunk_bytes, tombstones_max)? {
+            Filled::Paused => return Ok(None),
+            Filled::Full => true,
+            Filled::End => false,
+        };
+        Ok(Some(Answer::Pairs { pairs: core::mem::take(&mut pairs.data).into(), more }))
     }
 }

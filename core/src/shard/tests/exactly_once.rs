@@ -302,6 +302,7 @@ fn an_entry_cannot_be_left_out() {
 fn answers_come_in_the_order_of_the_tasks() {
     let mut shard = Shard::with_session();
     let get = |n| StoreTask::Read {
+        peer: None,
         read: ReadId(n),
         group: GROUP,
         query: Query::Get { partition: bytes("p"), key: bytes("k") },

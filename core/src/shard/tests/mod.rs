@@ -2,13 +2,16 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "a test may panic at what it does not expect")]
 
+mod backpressure;
 mod crash;
 mod exactly_once;
+mod expiry;
 mod golden;
 mod install;
 mod model;
 mod scan;
 mod semaphore;
+mod steps;
 mod topic;
 mod transaction;
 mod watch;
@@ -19,10 +22,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::Worker;
 use super::command::{
     Answer, Change, Command, Expect, Item, ItemOutcome, Outcome, Payload, Query, Scan,
 };
+use super::{PAYLOAD_VERSION, Worker};
 use crate::config::Limits;
 use crate::ids::{
     CursorId, GroupId, LogIndex, MemberId, ReadId, ReplicaId, Revision, Seq, SessionId, SnapshotId,
@@ -72,8 +75,11 @@ fn item(session: u64, seq: u64, first: u64, command: &Command<Bytes>) -> Item<By
 }
 
 fn data(stamp: u64, items: Vec<Item<Bytes>>) -> EntryBody {
-    let payload = Payload { version: 2, stamp, items };
-    EntryBody::Data(Bytes::from(postcard::to_allocvec(&payload).unwrap()))
+    data_of(2, stamp, items)
+}
+
+fn data_of(version: u8, stamp: u64, items: Vec<Item<Bytes>>) -> EntryBody {
+    EntryBody::Data(Payload { version, stamp, items }.encode(0))
 }
 
 fn entry(index: u64, body: EntryBody) -> Entry {
@@ -97,9 +103,24 @@ fn run<S: Store>(
     done
 }
 
+fn read(read: u64, query: Query) -> StoreTask {
+    StoreTask::Read { read: ReadId(read), group: GROUP, peer: None, query }
+}
+
+fn told(done: &[StoreDone]) -> Vec<(u64, Answer)> {
+    let answer = |done: &StoreDone| match done {
+        StoreDone::Read { read, answer } => Some((read.0, answer.clone())),
+        _ => None,
+    };
+    done.iter().filter_map(answer).collect()
+}
+
 fn ask<S: Store>(worker: &mut Worker<S>, query: Query) -> Answer {
-    let task = StoreTask::Read { read: ReadId(1), group: GROUP, query };
-    match run(worker, [task]).pop() {
+    let mut done = run(worker, [read(1, query)]);
+    while done.last() == Some(&StoreDone::Unfinished) {
+        done = run(worker, [StoreTask::Step]);
+    }
+    match done.pop() {
         Some(StoreDone::Read { read: ReadId(1), answer }) => answer,
         other => panic!("{other:?}"),
     }
@@ -151,27 +172,41 @@ fn small_limits() -> Limits {
 struct Shard {
     worker: Worker<MemoryStore>,
     last: u64,
+    /// Of its entries.
+    version: u8,
 }
 
 impl Shard {
     fn new() -> Self {
-        let (mut worker, states) = Worker::new(MemoryStore::new(), &small_limits()).unwrap();
+        Self::empty(&small_limits())
+    }
+
+    fn empty(limits: &Limits) -> Self {
+        let (mut worker, states) = Worker::new(MemoryStore::new(), limits).unwrap();
         assert_eq!(states, vec![]);
         assert_eq!(run(&mut worker, [create()]), vec![]);
-        Self { worker, last: 0 }
+        Self { worker, last: 0, version: 2 }
     }
 
     /// With one open session.
     fn with_session() -> Self {
-        let mut shard = Self::new();
+        Self::with_limits(&small_limits())
+    }
+
+    fn with_limits(limits: &Limits) -> Self {
+        let mut shard = Self::empty(limits);
         assert_eq!(shard.apply(0, vec![open()]), [ItemOutcome::Opened(SessionId(1))]);
         shard
     }
 
-    fn apply(&mut self, stamp: u64, items: Vec<Item<Bytes>>) -> Vec<ItemOutcome> {
+    /// Applies one entry.
+    fn done(&mut self, stamp: u64, items: Vec<Item<Bytes>>) -> Vec<StoreDone> {
         self.last += 1;
-        let task = apply(&[entry(self.last, data(stamp, items))]);
-        match run(&mut self.worker, [task]).pop() {
+        run(&mut self.worker, [apply(&[entry(self.last, data_of(self.version, stamp, items))])])
+    }
+
+    fn apply(&mut self, stamp: u64, items: Vec<Item<Bytes>>) -> Vec<ItemOutcome> {
+        match self.done(stamp, items).pop() {
             Some(StoreDone::Applied { group: GROUP, index, mut outcomes, .. }) => {
                 assert_eq!((index, outcomes.len()), (LogIndex(self.last), 1));
                 outcomes.remove(0)
@@ -192,7 +227,7 @@ impl Shard {
     fn reopen(self) -> Self {
         let (worker, states) = Worker::new(self.worker.store().clone(), &small_limits()).unwrap();
         assert_eq!(states, self.worker.states());
-        Self { worker, last: self.last }
+        Self { worker, ..self }
     }
 }
 

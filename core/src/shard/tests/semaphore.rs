@@ -100,7 +100,7 @@ impl Shard {
         let query = Query::Semaphore(SemaphoreQuery::Await { token: Token(token) });
         let read = ReadId(77);
         let tasks = [
-            StoreTask::Read { read, group: GROUP, query },
+            StoreTask::Read { read, group: GROUP, peer: None, query },
             StoreTask::CloseWatch { read, group: GROUP },
         ];
         match run(&mut self.worker, tasks).remove(0) {
@@ -152,7 +152,7 @@ fn the_release_answers_who_waits() {
     shard.acquire("s", "a", Want::Exclusive, 30);
     shard.acquire("s", "b", Want::Exclusive, 30);
     let query = Query::Semaphore(SemaphoreQuery::Await { token: Token(2) });
-    let ask = StoreTask::Read { read: ReadId(5), group: GROUP, query };
+    let ask = StoreTask::Read { read: ReadId(5), group: GROUP, peer: None, query };
     assert_eq!(run(&mut shard.worker, [ask]), []);
 
     shard.release("s", "a", 1);

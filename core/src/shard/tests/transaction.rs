@@ -70,7 +70,10 @@ impl Bench {
 
     fn begin_locked(&mut self, query: Query) {
         let read = ReadId(7);
-        let done = run(&mut self.shard.worker, [StoreTask::Read { read, group: GROUP, query }]);
+        let done = run(
+            &mut self.shard.worker,
+            [StoreTask::Read { read, group: GROUP, peer: None, query }],
+        );
         assert_eq!(done, [StoreDone::Locked { read }]);
     }
 

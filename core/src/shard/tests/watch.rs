@@ -3,7 +3,7 @@
 use super::*;
 use crate::shard::command::{Changed, Watch};
 
-fn watch(after: Option<u64>, wait: bool) -> Query {
+pub(super) fn watch(after: Option<u64>, wait: bool) -> Query {
     let after = after.map(Revision);
     Query::Watch(Box::new(Watch {
         partition: bytes("p"),
@@ -13,18 +13,6 @@ fn watch(after: Option<u64>, wait: bool) -> Query {
         limit: 100,
         wait,
     }))
-}
-
-fn task(read: u64, query: Query) -> StoreTask {
-    StoreTask::Read { read: ReadId(read), group: GROUP, query }
-}
-
-fn told(done: &[StoreDone]) -> Vec<(u64, Answer)> {
-    let answer = |done: &StoreDone| match done {
-        StoreDone::Read { read, answer } => Some((read.0, answer.clone())),
-        _ => None,
-    };
-    done.iter().filter_map(answer).collect()
 }
 
 fn changes(of: &[(u64, &str, Option<&str>)], upto: u64) -> Answer {
@@ -57,8 +45,8 @@ fn changes_are_told_in_order_with_their_values() {
 fn a_question_waits_for_its_change() {
     let mut shard = Shard::with_session();
     shard.command(1, &put("k1", "a"));
-    assert_eq!(run(&mut shard.worker, [task(7, watch(Some(1), true))]), []);
-    assert_eq!(run(&mut shard.worker, [task(8, watch(Some(1), true))]), []);
+    assert_eq!(run(&mut shard.worker, [read(7, watch(Some(1), true))]), []);
+    assert_eq!(run(&mut shard.worker, [read(8, watch(Some(1), true))]), []);
     let close = |read| StoreTask::CloseWatch { read: ReadId(read), group: GROUP };
 
     let apply_at = |shard: &mut Shard, seq, command: &Command<Bytes>| {
@@ -92,7 +80,7 @@ fn what_is_not_remembered_is_said() {
 
     let mut behind = Shard::with_session();
     behind.command(1, &put("k1", "a"));
-    assert_eq!(run(&mut behind.worker, [task(7, watch(Some(1), true))]), []);
+    assert_eq!(run(&mut behind.worker, [read(7, watch(Some(1), true))]), []);
     let last = chunks.len() - 1;
     for (chunk, data) in (0..).zip(&chunks[..last]) {
         run(&mut behind.worker, [install(1, chunk, data, false)]);
@@ -106,7 +94,77 @@ fn what_is_not_remembered_is_said() {
 #[test]
 fn a_dropped_group_lets_nobody_wait() {
     let mut shard = Shard::with_session();
-    run(&mut shard.worker, [task(7, watch(Some(0), true))]);
+    run(&mut shard.worker, [read(7, watch(Some(0), true))]);
     let done = run(&mut shard.worker, [StoreTask::Drop { group: GROUP }]);
     assert_eq!(told(&done), [(7, changes(&[], 0))]);
+}
+
+/// The changes after a revision, or the first revision of the history if some are forgotten.
+fn revisions(shard: &mut Shard, id: u64, after: Option<u64>) -> Result<Vec<u64>, u64> {
+    match told(&run(&mut shard.worker, [read(id, watch(after, false))])).remove(0).1 {
+        Answer::Changes { changes, .. } => Ok(changes.iter().map(|c| c.revision.0).collect()),
+        Answer::Compacted { first } => Err(first.0),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Each change is larger than the history, and the watch is between two queries.
+#[test]
+fn an_open_watch_gets_every_large_write_and_outlasts_those_of_other_ranges() {
+    let mut shard = Shard::with_limits(&Limits { history_bytes: 1 << 10, ..Limits::default() });
+    let large = "x".repeat(2 << 10);
+    assert_eq!(revisions(&mut shard, 1, None), Ok(vec![]));
+    for (seq, key) in (1..).zip(["k", "a", "k", "a", "k", "a", "a"]) {
+        shard.command(seq, &put(key, &large));
+    }
+    assert_eq!(revisions(&mut shard, 2, Some(0)), Ok(vec![1, 3, 5]));
+    assert_eq!(revisions(&mut shard, 3, Some(0)), Ok(vec![1, 3, 5]), "the response was lost");
+}
+
+#[test]
+fn acknowledged_changes_are_not_kept() {
+    let mut shard = Shard::with_limits(&Limits { history_bytes: 0, ..Limits::default() });
+    assert_eq!(revisions(&mut shard, 1, None), Ok(vec![]));
+    shard.command(1, &put("k", "1"));
+    shard.command(2, &put("k", "2"));
+    assert_eq!(revisions(&mut shard, 2, Some(0)), Ok(vec![1, 2]));
+    assert_eq!(revisions(&mut shard, 3, Some(2)), Ok(vec![]));
+    assert_eq!(revisions(&mut shard, 4, Some(0)), Err(2));
+    assert_eq!(revisions(&mut shard, 5, Some(1)), Ok(vec![2]), "the newest revision stays");
+}
+
+#[test]
+fn the_watch_that_is_furthest_behind_gives_way() {
+    let limits = Limits { history_bytes: 0, watch_bytes: 10 << 10, ..Limits::default() };
+    let mut shard = Shard::with_limits(&limits);
+    let (partition, from, to) = (bytes("p"), bytes("a"), Some(bytes("b")));
+    let quiet = Watch { partition, from, to, after: Some(Revision(0)), limit: 9, wait: false };
+    let quiet = Query::Watch(Box::new(quiet));
+    run(&mut shard.worker, [read(1, quiet.clone())]);
+    shard.command(1, &put("a", "1"));
+
+    let _stalled = revisions(&mut shard, 2, None);
+    let _current = revisions(&mut shard, 3, None);
+    for seq in 2..30 {
+        shard.command(seq, &put("k", &"x".repeat(1 << 10)));
+        assert_eq!(revisions(&mut shard, seq + 2, Some(seq - 1)), Ok(vec![seq]));
+    }
+    assert_eq!(revisions(&mut shard, 40, Some(1)), Err(29));
+    let done = run(&mut shard.worker, [read(41, quiet)]);
+    assert_eq!(told(&done), [(41, changes(&[(1, "a", Some("1"))], 29))]);
+}
+
+#[test]
+fn a_closed_watch_is_forgotten_and_a_waiting_one_is_not() {
+    let limits = Limits { history_time: core::time::Duration::from_secs(1), ..Limits::default() };
+    let mut shard = Shard::with_limits(&limits);
+    let _closed = revisions(&mut shard, 1, None);
+    shard.command(1, &put("k", "1"));
+    assert_eq!(run(&mut shard.worker, [read(2, watch(Some(1), true))]), []);
+    for stamp in [2, 4] {
+        shard.apply(stamp * SECOND, Vec::new());
+    }
+    assert_eq!(revisions(&mut shard, 3, Some(0)), Err(2));
+    let done = shard.done(4 * SECOND, vec![item(1, 2, 1, &put("k", "2"))]);
+    assert_eq!(told(&done), [(2, changes(&[(2, "k", Some("2"))], 2))]);
 }

@@ -174,6 +174,11 @@ pub struct ProcInfo {
 }
 
 impl TopicQuery {
+    /// Whether its answer may carry records.
+    pub(crate) fn reads_logs(&self) -> bool {
+        matches!(self, Self::Range { .. } | Self::Tail { .. } | Self::Next { .. })
+    }
+
     /// Whether its answer may wait for what is yet to happen.
     #[must_use]
     pub fn may_wait(&self) -> bool {

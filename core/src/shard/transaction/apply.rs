@@ -185,6 +185,12 @@ impl<V: View> Applier<'_, V> {
         if claims.iter().any(|claim| self.reads_ended_key(claim)) {
             return Ok(TransactionOutcome::Locked);
         }
+        // A lock would make a hidden key visible again.
+        for claim in &claims {
+            if let Claim::Write(name) = claim {
+                self.expire_key(name);
+            }
+        }
         let part = Part { since: self.state.meta.stamp, command: Bytes::copy_from_slice(encoded) };
         self.state.transactions.lock(txn, &part, patience, claims.into_iter());
         self.state.transactions.parts.insert(txn, part);
@@ -286,6 +292,8 @@ impl<V: View> Applier<'_, V> {
                 Some((revision, _)) => is_old &= revision <= latest,
                 None => problem = Some(damaged(full)),
             }
+            // A get may have shown it as absent.
+            is_old &= !(self.has_hidden_keys && self.state.is_expired(&full[key::PREFIX + 1..]));
             found += 1;
             is_old && found <= keys
         })?;

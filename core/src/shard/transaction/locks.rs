@@ -22,8 +22,8 @@ pub(in crate::shard) struct Locks {
 /// Keys of one partition, from one name (inclusive) to another (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(in crate::shard) struct Span {
-    pub(super) from: Name,
-    pub(super) to: Name,
+    pub(in crate::shard) from: Name,
+    pub(in crate::shard) to: Name,
 }
 
 /// The lock that an operation needs.

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::mem;
 
-use super::{Stop, Worker, apply, state_of};
+use super::{Stop, Worker, apply, key, state_of};
 use crate::ids::GroupId;
 use crate::raft::message::Entry;
 use crate::shard::command::ItemOutcome;
@@ -33,7 +33,8 @@ impl<S: Store> Worker<S> {
             self.flush_group(group, done)?;
             let state = state_of(&mut self.groups, group);
             for id in mem::take(&mut state.backups.pinning) {
-                self.reader.pinned.pin(id, state, self.store.snapshot());
+                let snapshot = self.store.snapshot_range(&state.prefix, &key::after(&state.prefix));
+                self.reader.pinned.pin(id, state, snapshot);
             }
         }
     }

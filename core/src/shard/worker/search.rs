@@ -6,9 +6,10 @@ use core::hash::{Hash, Hasher};
 
 use bytes::Bytes;
 
-use super::{LockedReads, Pending, Query, Reader, Sender, Worker, key};
+use super::{LockedReads, Pending, Read, Reader, Sender, Worker, key};
 use crate::config::Limits;
 use crate::ids::{GroupId, LogIndex, ReadId, Revision, Token};
+use crate::shard::command::Query;
 use crate::shard::semaphore::command::{Holder, SemaphoreAnswer};
 use crate::shard::state::Meta;
 use crate::shard::topic;
@@ -30,9 +31,15 @@ impl Clone for Worker<MemoryStore> {
             closing: Vec::new(),
             reader: Reader::new(&limits),
             waits: self.waits.clone(),
+            watches: self.watches.clone(),
+            memory: self.memory,
+            oversized: self.oversized.clone(),
             locked: self.locked.clone(),
+            admission: self.admission.clone(),
+            awaits_step: self.awaits_step,
             sender: Sender::new(limits.chunk_bytes),
             garbage: self.garbage.clone(),
+            discarded: Vec::new(),
             written: (0, 0),
             failed: self.failed,
         }
@@ -68,7 +75,7 @@ impl Worker<MemoryStore> {
     ) -> Option<Option<(Bytes, Revision)>> {
         let state = self.state(group).expect("the group was created");
         let query = Query::Get { partition: partition.into(), key: key.into() };
-        if LockedReads::default().keep(ReadId(0), &query, state) {
+        if LockedReads::default().keep(&Read { id: ReadId(0), group, peer: None, query }, state) {
             return None;
         }
         let full = key::data(&state.prefix, partition.as_bytes(), key.as_bytes()).unwrap();
@@ -87,7 +94,8 @@ impl Worker<MemoryStore> {
         let (state, topic) = (self.state(group).expect("the group was created"), topic.into());
         let answer = topic::answer(state, &self.store, (&topic, &query), (u32::MAX, usize::MAX));
         let query = Query::Topic { topic, query: query.into() };
-        (answer.unwrap(), LockedReads::default().keep(ReadId(0), &query, state))
+        let read = Read { id: ReadId(0), group, peer: None, query };
+        (answer.unwrap(), LockedReads::default().keep(&read, state))
     }
 
     /// The holders of a name.

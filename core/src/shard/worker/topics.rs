@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::mem;
 
-use super::{Stop, Worker, key, state_of};
+use super::{Stop, Turn, Worker, key, state_of};
 use crate::ids::GroupId;
 use crate::store::{Store, StoreDone};
 
@@ -22,8 +22,8 @@ impl<S: Store> Worker<S> {
         let changed = Some(mem::take(&mut state.topics.changed)).filter(|_| !as_whole);
         let woken = self.waits.get_mut(&group).map(|waits| waits.take_woken(state, changed));
         self.take_removed_logs(group);
-        for (read, query) in woken.unwrap_or_default() {
-            self.answer(read, group, &query, done)?;
+        for read in woken.unwrap_or_default() {
+            self.admit(read, Turn::New, done)?;
         }
         Ok(())
     }

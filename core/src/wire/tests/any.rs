@@ -365,8 +365,12 @@ fn group_status() -> impl Strategy<Value = GroupStatus> {
 }
 
 fn questions() -> impl Strategy<Value = Message> {
-    let ask_error =
-        prop_oneof![Just(AskError::NotReplica), Just(AskError::NoLeader), Just(AskError::Busy)];
+    let ask_error = prop_oneof![
+        Just(AskError::NotReplica),
+        Just(AskError::NoLeader),
+        Just(AskError::Busy),
+        Just(AskError::Pending)
+    ];
     let result = prop_oneof![answer().prop_map(Ok), ask_error.prop_map(Err)];
     let status = (
         (member(), text(), boot(), number()),

@@ -189,7 +189,7 @@ fn drop_garbage(worker: &mut Worker<MemoryStore>) {
 
 fn question(topic: &str, query: TopicQuery) -> StoreTask {
     let query = Query::Topic { topic: bytes(topic), query: query.into() };
-    StoreTask::Read { read: ReadId(1), group: GROUP, query }
+    StoreTask::Read { read: ReadId(1), group: GROUP, peer: None, query }
 }
 
 fn answer_in(done: StoreDone) -> TopicAnswer {

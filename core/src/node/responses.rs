@@ -1,0 +1,175 @@
+//! Responses to reads on their way out, and queries that are repeated meanwhile.
+//!
+//! The store's worker keeps the budgets (`shard/admission.rs`). The node relays its requests for a
+//! confirmation to the world, and the confirmations back.
+//!
+//! A caller repeats a query that is not answered within `retry`, at the next replica. A replica that
+//! has deferred the query, or is sending a large response to it, says [`AskError::Pending`], and the
+//! caller then repeats it there. That replica does not run it again, and says `Pending` again only
+//! while its store or the connection is at work, so a stuck replica loses its callers. Without
+//! `Pending`, which callers before version 6 do not know, each replica runs the query once.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::mem;
+use core::time::Duration;
+
+use super::Node;
+use crate::ids::{ConnId, MemberId, ReadId};
+use crate::io::Output;
+use crate::shard::command::Answer;
+use crate::shard::is_large;
+use crate::store::StoreTask;
+use crate::time::{Instant, nanos};
+use crate::wire::message::{AskError, Message};
+
+/// The large responses that may still be in the queue of a connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Responses {
+    by_peer: BTreeMap<MemberId, Outgoing>,
+    /// When the store last made progress with deferred or long reads.
+    progress: Option<Instant>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Outgoing {
+    /// The connection whose confirmation is awaited, and the calls that it covers.
+    awaited: Option<(ConnId, BTreeSet<u64>)>,
+    /// Calls that were answered since.
+    later: BTreeSet<u64>,
+}
+
+impl Node {
+    /// The store has answered a read.
+    pub(super) fn on_read_done(&mut self, now: Instant, id: ReadId, answer: Answer) {
+        let Some(read) = self.reads.remove(id) else { return };
+        let (asker, call) = (read.asker, read.call);
+        if let Some(cursor) = read.cursor {
+            self.on_page_done(now, asker, cursor, &answer);
+        }
+        if asker != self.me && is_large(answer.size(), self.config.limits.response_bytes) {
+            self.responses.by_peer.entry(asker).or_default().later.insert(call);
+            if !read.is_deferred {
+                self.send_pending(asker, call);
+            }
+        }
+        let response = if read.is_local {
+            let age = read.known.map(|known| nanos(now.since(known)));
+            Message::LocalAnswer { call, answer, age }
+        } else {
+            Message::Answer { call, result: Ok(answer) }
+        };
+        self.send(asker, response);
+    }
+
+    pub(super) fn on_read_deferred(&mut self, now: Instant, id: ReadId) {
+        self.responses.progress = Some(now);
+        let Some(read) = self.reads.get_mut(id) else { return };
+        (read.is_locked, read.since) = (false, now);
+        if !mem::replace(&mut read.is_deferred, true) {
+            let (asker, call) = (read.asker, read.call);
+            self.reads.note_running(id);
+            self.send_pending(asker, call);
+        }
+    }
+
+    pub(super) fn on_read_cancelled(&mut self, id: ReadId) {
+        if let Some(read) = self.reads.remove(id) {
+            self.send(read.asker, Message::Answer { call: read.call, result: Err(AskError::Busy) });
+        }
+    }
+
+    /// The store has more steps to take. They queue behind the tasks that have arrived meanwhile.
+    pub(super) fn on_store_unfinished(&mut self, now: Instant) {
+        self.responses.progress = Some(now);
+        self.outputs.0.push(Output::Store(StoreTask::Step));
+    }
+
+    /// The store wants to know when the responses to a peer have been sent.
+    pub(super) fn await_sent(&mut self, now: Instant, peer: MemberId) {
+        let Some(conn) = self.links.conn_of(peer) else {
+            self.responses.by_peer.remove(&peer);
+            return self.outputs.0.push(Output::Store(StoreTask::Sent { peer }));
+        };
+        self.responses.progress = Some(now);
+        let outgoing = self.responses.by_peer.entry(peer).or_default();
+        outgoing.awaited = Some((conn, mem::take(&mut outgoing.later)));
+        self.outputs.0.push(Output::AwaitSent { conn });
+    }
+
+    pub(super) fn on_sent(&mut self, now: Instant, conn: ConnId) {
+        let Some(peer) = self.links.member_of(conn) else { return };
+        let awaited = self.responses.by_peer.get(&peer).and_then(Outgoing::awaited_conn);
+        if awaited == Some(conn) {
+            self.responses.progress = Some(now);
+            self.confirm_sent(peer);
+        }
+    }
+
+    fn confirm_sent(&mut self, peer: MemberId) {
+        if let Some(Outgoing { later, .. }) = self.responses.by_peer.remove(&peer)
+            && !later.is_empty()
+        {
+            self.responses.by_peer.insert(peer, Outgoing { awaited: None, later });
+        }
+        self.outputs.0.push(Output::Store(StoreTask::Sent { peer }));
+    }
+
+    /// Whether this query is already being run or answered. Its caller is then told to wait.
+    pub(super) fn absorb_repeat(&mut self, now: Instant, asker: MemberId, call: u64) -> bool {
+        let outgoing = self.responses.by_peer.get(&asker);
+        let is_pending = if outgoing.is_some_and(|outgoing| outgoing.has(call)) {
+            true
+        } else {
+            let Some(read) = self.reads.running(asker, call) else { return false };
+            let retry = self.config.timers.retry;
+            let store_works = self.responses.progress.is_some_and(|at| now.since(at) < retry);
+            read.is_deferred && (store_works || outgoing.and_then(Outgoing::awaited_conn).is_some())
+        };
+        if is_pending {
+            self.send_pending(asker, call);
+        }
+        true
+    }
+
+    /// With each heartbeat: releases what closed connections held, and cancels deferred reads
+    /// whose caller is gone or has probably timed out. A caller that still waits asks again.
+    pub(super) fn drive_responses(&mut self, now: Instant) {
+        let is_closed = |(&peer, outgoing): (&MemberId, &Outgoing)| {
+            (self.links.conn_of(peer) != Some(outgoing.awaited_conn()?)).then_some(peer)
+        };
+        for peer in self.responses.by_peer.iter().filter_map(is_closed).collect::<Vec<_>>() {
+            self.confirm_sent(peer);
+        }
+        self.reads.note_all_running();
+        for (&id, read) in self.reads.iter().filter(|(_, read)| read.is_deferred) {
+            let is_gone = read.asker != self.me && self.links.conn_of(read.asker).is_none();
+            // The next page of a scan cannot be asked for again.
+            let is_old = now.since(read.since) >= DEFERRED_MAX && read.cursor.is_none();
+            if is_gone || is_old {
+                let task = StoreTask::CancelRead { read: id, group: read.group };
+                self.outputs.0.push(Output::Store(task));
+            }
+        }
+    }
+
+    fn send_pending(&mut self, asker: MemberId, call: u64) {
+        if self.version_of(asker) >= 6 {
+            self.send(asker, Message::Answer { call, result: Err(AskError::Pending) });
+        }
+    }
+}
+
+impl Outgoing {
+    fn awaited_conn(&self) -> Option<ConnId> {
+        self.awaited.as_ref().map(|&(conn, _)| conn)
+    }
+
+    fn has(&self, call: u64) -> bool {
+        self.later.contains(&call)
+            || self.awaited.as_ref().is_some_and(|(_, calls)| calls.contains(&call))
+    }
+}
+
+/// How long a read stays deferred: the default timeout of a call.
+const DEFERRED_MAX: Duration = Duration::from_secs(10);

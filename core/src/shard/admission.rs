@@ -1,0 +1,223 @@
+//! Backpressure for reads: which read may reach the store now, and which is deferred.
+//!
+//! 1. Each peer has two budgets of [`Limits::response_bytes`] for responses that have not been
+//!    sent: one for large responses, one for small ones. A read is admitted while its budget is
+//!    not used up, so the budget is exceeded by at most one response.
+//! 2. One run of the worker produces about [`RUN_BYTES`] of responses. Further large reads continue
+//!    in the next run, behind the tasks that have arrived meanwhile.
+//! 3. The deferred reads of one peer resume in order, and peers take turns.
+//!
+//! A deferred read sees a later state than it would have. That is safe: a read must only see
+//! everything up to its read index.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::mem;
+use core::ops::Bound;
+
+use super::command::Query;
+use crate::config::Limits;
+use crate::ids::{GroupId, MemberId, ReadId};
+use crate::store::StoreDone;
+
+/// A read that the worker has not answered.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Read {
+    pub(super) id: ReadId,
+    pub(super) group: GroupId,
+    pub(super) peer: Peer,
+    pub(super) query: Query,
+}
+
+/// The node that gets a response. `None` is this node, which has no connection to fill.
+pub(super) type Peer = Option<MemberId>;
+
+/// The budgets and deferred reads of all peers.
+#[derive(Clone, Debug)]
+pub(super) struct Admission {
+    budget: usize,
+    unsent: BTreeMap<MemberId, Unsent>,
+    /// Peers that may need a confirmation of what has been sent.
+    charged: BTreeSet<MemberId>,
+    /// No queue is empty.
+    deferred: BTreeMap<Peer, BTreeMap<ReadId, Deferred>>,
+    /// The peer whose read resumed last.
+    turn: Peer,
+    /// Bytes of responses in this run.
+    produced: usize,
+}
+
+/// A read that waits for its turn.
+#[derive(Clone, Debug)]
+pub(super) struct Deferred {
+    pub(super) read: Read,
+    /// Its wait for a change has timed out meanwhile, so it must not wait again.
+    pub(super) is_closed: bool,
+}
+
+/// Responses to one peer that are not known to be sent.
+#[derive(Clone, Copy, Debug, Default)]
+struct Unsent {
+    all: Load,
+    /// The part of `all` that an open [`StoreDone::AwaitSent`] covers.
+    awaited: Option<Load>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    large: usize,
+    small: usize,
+}
+
+/// Whether a response of this size is charged to the budget for large responses.
+pub(crate) fn is_large(size: usize, response_bytes: usize) -> bool {
+    size > SMALL_BYTES_MAX.min(response_bytes / 4)
+}
+
+impl Admission {
+    pub(super) fn new(limits: &Limits) -> Self {
+        Self {
+            budget: limits.response_bytes.max(1),
+            unsent: BTreeMap::new(),
+            charged: BTreeSet::new(),
+            deferred: BTreeMap::new(),
+            turn: None,
+            produced: 0,
+        }
+    }
+
+    pub(super) fn begin_run(&mut self) {
+        self.produced = 0;
+    }
+
+    /// Whether a new read of any size may run now.
+    pub(super) fn admits_any(&self, peer: Peer) -> bool {
+        self.produced < RUN_BYTES && self.has_room(peer) && !self.deferred.contains_key(&peer)
+    }
+
+    /// Whether a new read with a small response may run now.
+    pub(super) fn admits_small(&self, peer: Peer) -> bool {
+        self.load(peer).small < self.budget
+    }
+
+    /// Whether the budget of a peer has room for a response of this kind.
+    pub(super) fn has_room_for(&self, peer: Peer, is_large: bool) -> bool {
+        if is_large { self.has_room(peer) } else { self.admits_small(peer) }
+    }
+
+    pub(super) fn is_large(&self, size: usize) -> bool {
+        is_large(size, self.budget)
+    }
+
+    /// Records a response.
+    pub(super) fn charge(&mut self, peer: Peer, size: usize) {
+        self.produced += size;
+        let Some(peer) = peer else { return };
+        let is_large = self.is_large(size);
+        let load = &mut self.unsent.entry(peer).or_default().all;
+        *(if is_large { &mut load.large } else { &mut load.small }) += size + OVERHEAD_BYTES;
+        if is_large || load.small >= self.budget / 2 {
+            self.charged.insert(peer);
+        }
+    }
+
+    /// Asks for confirmations. Small responses need one only for each half of their budget.
+    pub(super) fn await_sent(&mut self, answers: &mut Vec<StoreDone>) {
+        for peer in mem::take(&mut self.charged) {
+            let Some(unsent) = self.unsent.get_mut(&peer) else { continue };
+            if unsent.awaited.is_none() {
+                unsent.awaited = Some(unsent.all);
+                answers.push(StoreDone::AwaitSent { peer });
+            }
+        }
+        // Peers come and go. This forgets less than half of a budget for each.
+        if self.unsent.len() > PEERS_MAX {
+            self.unsent.retain(|_, unsent| unsent.awaited.is_some());
+        }
+    }
+
+    /// The responses before the last [`StoreDone::AwaitSent`] of this peer are sent or lost.
+    pub(super) fn on_sent(&mut self, peer: MemberId) {
+        let Some(Unsent { all, awaited }) = self.unsent.get_mut(&peer) else { return };
+        let sent = awaited.take().unwrap_or_default();
+        *all = Load { large: all.large - sent.large, small: all.small - sent.small };
+        if all.large > 0 || all.small >= (self.budget / 2).max(1) {
+            self.charged.insert(peer);
+        }
+    }
+
+    pub(super) fn defer(&mut self, read: Read) {
+        let queue = self.deferred.entry(read.peer).or_default();
+        queue.insert(read.id, Deferred { read, is_closed: false });
+    }
+
+    /// Takes the next deferred read that may run now.
+    pub(super) fn resume(&mut self) -> Option<Deferred> {
+        let peer = self.next_peer().filter(|_| self.produced < RUN_BYTES)?;
+        // Also a read that goes on waiting costs time.
+        self.produced += RESUME_COST;
+        self.turn = peer;
+        let queue = self.deferred.get_mut(&peer)?;
+        let next = queue.pop_first().map(|(_, deferred)| deferred);
+        if queue.is_empty() {
+            self.deferred.remove(&peer);
+        }
+        next
+    }
+
+    /// Whether a deferred read waits only for the next run.
+    pub(super) fn can_resume(&self) -> bool {
+        self.next_peer().is_some()
+    }
+
+    /// See [`Deferred::is_closed`].
+    pub(super) fn close(&mut self, read: ReadId) {
+        if let Some(deferred) = self.deferred.values_mut().find_map(|queue| queue.get_mut(&read)) {
+            deferred.is_closed = true;
+        }
+    }
+
+    /// Removes a read. Returns whether it was deferred.
+    pub(super) fn cancel(&mut self, read: ReadId) -> bool {
+        let was_deferred = self.deferred.values_mut().any(|queue| queue.remove(&read).is_some());
+        self.deferred.retain(|_, queue| !queue.is_empty());
+        was_deferred
+    }
+
+    /// Removes and returns the deferred reads of a group.
+    pub(super) fn cancel_group(&mut self, group: GroupId) -> Vec<ReadId> {
+        let mut reads = Vec::new();
+        self.deferred.retain(|_, queue| {
+            let of_group = queue.extract_if(.., |_, deferred| deferred.read.group == group);
+            reads.extend(of_group.map(|(id, _)| id));
+            !queue.is_empty()
+        });
+        reads
+    }
+
+    fn next_peer(&self) -> Option<Peer> {
+        let later = self.deferred.range((Bound::Excluded(self.turn), Bound::Unbounded));
+        let in_turn = later.chain(self.deferred.range(..=self.turn));
+        in_turn.map(|(&peer, _)| peer).find(|&peer| self.has_room(peer))
+    }
+
+    fn has_room(&self, peer: Peer) -> bool {
+        let load = self.load(peer);
+        load.large.max(load.small) < self.budget
+    }
+
+    fn load(&self, peer: Peer) -> Load {
+        peer.and_then(|peer| self.unsent.get(&peer)).map(|unsent| unsent.all).unwrap_or_default()
+    }
+}
+
+/// The largest response that counts as small.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+/// What a queued message takes beside its payload.
+const OVERHEAD_BYTES: usize = size_of::<crate::wire::Message>();
+/// Bytes of responses after which a run defers large reads.
+const RUN_BYTES: usize = 4 << 20;
+/// What resuming a read counts towards [`RUN_BYTES`].
+const RESUME_COST: usize = 4 << 10;
+/// Above this number of peers, the loads that await no confirmation are forgotten.
+const PEERS_MAX: usize = 16_384;

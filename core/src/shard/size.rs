@@ -1,0 +1,66 @@
+//! The size of a response, for budgets and queues.
+
+use bytes::Bytes;
+
+use super::command::Answer;
+use super::semaphore::command::{Holder, SemaphoreAnswer, SemaphoreInfo};
+use super::topic::query::{Offer, TopicAnswer};
+
+impl Answer {
+    /// About the memory that it holds, counted without reading keys or values.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Value(value) => value.as_ref().map_or(0, |(value, _)| value.len()),
+            Self::Page(page) => {
+                page.items.iter().map(|item| size_of_val(item) + item.0.len() + item.1.len()).sum()
+            }
+            Self::Changes { changes, .. } => {
+                let value = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
+                changes.iter().map(|c| size_of_val(c) + c.key.len() + value(&c.value)).sum()
+            }
+            Self::Transactions(open) => {
+                let keys =
+                    open.locked.iter().map(|l| size_of_val(l) + l.partition.len() + l.key.len());
+                size_of_val(&*open.in_doubt) + keys.sum::<usize>()
+            }
+            Self::Semaphore(answer) => {
+                let holder = |h: &Holder| size_of_val(h) + h.holder.len() + h.value.len();
+                let info = |info: &SemaphoreInfo| {
+                    size_of_val(info)
+                        + info.name.len()
+                        + info.holders.iter().map(holder).sum::<usize>()
+                };
+                match &**answer {
+                    SemaphoreAnswer::Info(found) => found.as_ref().map_or(0, info),
+                    SemaphoreAnswer::Leader(leader) => leader.as_ref().map_or(0, holder),
+                    SemaphoreAnswer::Busiest(all) => all.iter().map(info).sum(),
+                    SemaphoreAnswer::Held { .. }
+                    | SemaphoreAnswer::Waiting
+                    | SemaphoreAnswer::Over => 0,
+                }
+            }
+            Self::Topic(answer) => size_of_val(&**answer) + topic(answer),
+            Self::Pairs { pairs, .. } => pairs.len(),
+            Self::NoCursor | Self::Info(_) | Self::Compacted { .. } => 0,
+        }
+    }
+}
+
+fn topic(answer: &TopicAnswer) -> usize {
+    match answer {
+        TopicAnswer::Logs { logs, .. } | TopicAnswer::Offer(Offer { logs, .. }) => {
+            logs.iter().map(|log| size_of_val(log) + log.body.len()).sum()
+        }
+        TopicAnswer::Topics(all) => all.iter().map(|t| size_of_val(t) + t.topic.len()).sum(),
+        TopicAnswer::Procs(all) => {
+            all.iter().map(|p| size_of_val(p) + p.topic.len() + p.name.len()).sum()
+        }
+        TopicAnswer::Topic(_)
+        | TopicAnswer::Idle(_)
+        | TopicAnswer::Proc(_)
+        | TopicAnswer::Found(_)
+        | TopicAnswer::Again
+        | TopicAnswer::Refused(_) => 0,
+    }
+}

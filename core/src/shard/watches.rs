@@ -1,0 +1,437 @@
+//! The watches of one group, indexed by partition and key range.
+//!
+//! A watch is a series of queries, each of which continues after the revision that the last one
+//! reached. A replica remembers each watched range with a *backlog*: its changes that some watch
+//! has not acknowledged by its next query. So a watch depends on the group's [`History`] only for
+//! its first query at a replica, and changes outside its range neither end it nor wake it.
+//!
+//! Invariants:
+//! 1. A range's backlog has every change of the range after `complete`, in order.
+//! 2. `complete` is at most the lowest position of a range.
+//!
+//! # Limits
+//! Watches have no identity, and a closed one is not announced. Its position stays until
+//! [`Watches::shed`] or a sweep removes it. A watch whose position is gone falls back to the history.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::mem;
+use core::ops::Bound;
+
+use bytes::Bytes;
+
+use super::admission::Read;
+use super::command::{Answer, Changed, Query, Watch};
+use super::history::{History, Memory};
+use super::state::State;
+use crate::ids::{ReadId, Revision, len_usize};
+use crate::time::nanos;
+
+/// All watched ranges of a group.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Watches {
+    /// By partition, then by the prefix that all keys of a range share.
+    ranges: BTreeMap<Bytes, BTreeMap<Bytes, Vec<Range>>>,
+    /// The queries that have not been answered.
+    open: BTreeMap<ReadId, Watch>,
+    /// Those of them that wait for a change.
+    waiting: BTreeMap<ReadId, Read>,
+    /// The group's revision, up to which the backlogs are filled.
+    revision: Revision,
+    /// Memory of all backlogs. A change that several share counts once.
+    bytes: usize,
+    sweep: Sweep,
+}
+
+#[derive(Clone, Debug)]
+struct Range {
+    from: Bytes,
+    to: Option<Bytes>,
+    complete: Revision,
+    backlog: VecDeque<Arc<Changed>>,
+    backlog_bytes: usize,
+    /// The last query of each watch, by the revision that it asked after.
+    positions: BTreeSet<(Revision, ReadId)>,
+    /// The positions that were answered, by the revision after which the next query will ask.
+    answered: BTreeSet<(Revision, Revision, ReadId)>,
+    /// Queries to wake at the next change.
+    waiting: BTreeSet<ReadId>,
+}
+
+/// A sweep removes the positions that have not moved since the sweep before.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sweep {
+    /// Shard time of the last one.
+    stamp: u64,
+    /// The newest query then, and now.
+    before: ReadId,
+    newest: ReadId,
+    /// Memory of the positions and ranges that were added since.
+    added_bytes: usize,
+}
+
+impl Watches {
+    /// Opens a query, or looks at an open one again, and returns what it would be answered now.
+    pub(super) fn poll(
+        &mut self,
+        read: ReadId,
+        watch: &Watch,
+        state: &State,
+        memory: &Memory,
+    ) -> Answer {
+        if self.ranges.is_empty() {
+            self.sweep.stamp = state.meta.stamp;
+        } else if self.sweep.added_bytes >= SWEEP_BYTES {
+            self.remove_stale(state.meta.stamp);
+        }
+        self.revision = state.meta.revision;
+        let after = watch.after.unwrap_or(self.revision);
+        let is_complete = self.find(watch).is_some_and(|range| range.complete <= after);
+        if !is_complete {
+            if !state.history.covers(&watch.partition, after) {
+                return Answer::Compacted { first: state.history.first() };
+            }
+            self.fill(watch, after, &state.history);
+        }
+        let is_new =
+            self.open.insert(read, Watch { after: Some(after), ..watch.clone() }).is_none();
+        let now = self.revision;
+        let range = self.find(watch).expect("found or filled just now");
+        let is_added = is_new && !range.move_position(read, after, watch.after.is_some());
+        let (freed, answer) = (range.prune(), range.page(watch, after, now, memory));
+        self.bytes -= freed;
+        self.sweep.newest = self.sweep.newest.max(read);
+        if is_added {
+            self.sweep.added_bytes += RANGE_BYTES + watch.from.len() * 2;
+        }
+        answer
+    }
+
+    /// An open query waits for a change of its range.
+    pub(super) fn wait(&mut self, read: Read) {
+        let watch = self.open[&read.id].clone();
+        self.find(&watch).expect("an open query has a range").waiting.insert(read.id);
+        self.waiting.insert(read.id, read);
+    }
+
+    /// An open query ends. Its watch is expected to continue after `upto`, or else where it was.
+    pub(super) fn finish(&mut self, read: ReadId, upto: Option<Revision>) {
+        let Some(watch) = self.open.remove(&read) else { return };
+        let after = watch.after.unwrap_or_default();
+        if let Some(range) = self.find(&watch) {
+            range.waiting.remove(&read);
+            range.answered.insert((upto.unwrap_or(after), after, read));
+        }
+    }
+
+    /// Ends the wait of a query, with nothing to report.
+    pub(super) fn close(&mut self, read: ReadId) -> Option<Answer> {
+        self.waiting.remove(&read)?;
+        let upto = self.open[&read].after.unwrap_or_default().max(self.revision);
+        self.finish(read, Some(upto));
+        Some(Answer::Changes { changes: Vec::new(), upto })
+    }
+
+    /// Takes up the changes of an apply, before the history forgets any. Returns the queries that
+    /// they wake.
+    pub(super) fn on_applied(&mut self, state: &State, memory: &Memory) -> Vec<Read> {
+        let mut woken = Vec::new();
+        for past in state.history.after(self.revision) {
+            let Some(by_prefix) = self.ranges.get_mut(past.partition()) else { continue };
+            let mut shared = None;
+            for_each_candidate(by_prefix, past.key(), |range| {
+                if !range.contains(past.key()) {
+                    return;
+                }
+                let changed = shared.get_or_insert_with(|| Arc::new(past.changed()));
+                self.bytes += range.push(changed);
+                woken.extend(mem::take(&mut range.waiting));
+                while range.exceeds(memory.backlog_bytes) {
+                    self.bytes -= range.shed(&mut self.open);
+                }
+            });
+            let kept = shared.filter(|changed| Arc::strong_count(changed) > 1);
+            self.bytes += kept.map_or(0, |changed| size(&changed));
+        }
+        self.revision = state.meta.revision;
+        if state.meta.stamp.saturating_sub(self.sweep.stamp) >= nanos(memory.time) {
+            self.remove_stale(state.meta.stamp);
+        }
+        woken.iter().filter_map(|read| self.waiting.remove(read)).collect()
+    }
+
+    /// The group's state is replaced. Returns the waiting queries, moved past all that they have
+    /// waited through.
+    pub(super) fn into_waiting(self) -> Vec<Read> {
+        let mut reads: Vec<Read> = self.waiting.into_values().collect();
+        for read in &mut reads {
+            if let Query::Watch(watch) = &mut read.query {
+                watch.after = watch.after.max(Some(self.revision));
+            }
+        }
+        reads
+    }
+
+    pub(super) fn waiting(&self) -> Vec<ReadId> {
+        self.waiting.keys().copied().collect()
+    }
+
+    /// Memory of all backlogs.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ranges.is_empty()
+    }
+
+    /// Gives up the watches that are furthest behind in the range with the longest backlog.
+    pub(super) fn shed(&mut self) {
+        let all = self.ranges.values_mut().flat_map(BTreeMap::values_mut).flatten();
+        let Some(range) = all.max_by_key(|range| range.backlog_bytes) else { return };
+        self.bytes -= range.shed(&mut self.open);
+        if range.positions.is_empty() {
+            self.remove_unwatched();
+        }
+    }
+
+    fn find(&mut self, watch: &Watch) -> Option<&mut Range> {
+        let ranges = self.ranges.get_mut(&watch.partition)?.get_mut(shared_prefix(watch))?;
+        ranges.iter_mut().find(|range| (&range.from, &range.to) == (&watch.from, &watch.to))
+    }
+
+    /// Creates a range or extends its backlog into the past, from a history that covers `after`.
+    fn fill(&mut self, watch: &Watch, after: Revision, history: &History) {
+        if self.find(watch).is_none() {
+            let by_prefix = self.ranges.entry(watch.partition.clone()).or_default();
+            let prefix = watch.from.slice_ref(shared_prefix(watch));
+            let range = Range::new(watch, self.revision.max(after));
+            by_prefix.entry(prefix).or_default().push(range);
+        }
+        let range = self.find(watch).expect("found or created just now");
+        let mut later = mem::take(&mut range.backlog);
+        let (complete, mut bytes) = (mem::replace(&mut range.complete, after), 0);
+        for past in history.after(after).take_while(|past| past.revision <= complete) {
+            if past.partition() == watch.partition && range.contains(past.key()) {
+                let changed = Arc::new(past.changed());
+                bytes += range.push(&changed) + size(&changed);
+            }
+        }
+        range.backlog.append(&mut later);
+        self.bytes += bytes;
+    }
+
+    fn remove_stale(&mut self, stamp: u64) {
+        let Sweep { before, newest, .. } = self.sweep;
+        self.sweep = Sweep { stamp, before: newest, newest, added_bytes: 0 };
+        for range in self.ranges.values_mut().flat_map(BTreeMap::values_mut).flatten() {
+            for (_, after, read) in range.answered.extract_if(.., |&(_, _, read)| read <= before) {
+                range.positions.remove(&(after, read));
+            }
+            self.bytes -= range.prune();
+        }
+        self.remove_unwatched();
+    }
+
+    fn remove_unwatched(&mut self) {
+        self.ranges.retain(|_, by_prefix| {
+            by_prefix.retain(|_, ranges| {
+                ranges.retain(|range| !range.positions.is_empty());
+                !ranges.is_empty()
+            });
+            !by_prefix.is_empty()
+        });
+    }
+}
+
+impl Range {
+    fn new(watch: &Watch, complete: Revision) -> Self {
+        Self {
+            from: watch.from.clone(),
+            to: watch.to.clone(),
+            complete,
+            backlog: VecDeque::new(),
+            backlog_bytes: 0,
+            positions: BTreeSet::new(),
+            answered: BTreeSet::new(),
+            waiting: BTreeSet::new(),
+        }
+    }
+
+    fn contains(&self, key: &[u8]) -> bool {
+        *key >= self.from[..] && self.to.as_ref().is_none_or(|to| *key < to[..])
+    }
+
+    /// Appends a change. Returns the memory that this reference to it takes.
+    fn push(&mut self, changed: &Arc<Changed>) -> usize {
+        if changed.revision <= self.complete {
+            return 0; // All its watches are ahead of this replica.
+        }
+        self.backlog_bytes += size(changed);
+        self.backlog.push_back(Arc::clone(changed));
+        size_of_val(changed)
+    }
+
+    /// Adds the position of a query. Returns whether it replaces that of the query which it
+    /// `continues`.
+    fn move_position(&mut self, read: ReadId, after: Revision, continues: bool) -> bool {
+        let reached = self.answered.range((after, Revision(0), ReadId(0))..).next().copied();
+        let last = reached.filter(|&(upto, ..)| continues && upto == after);
+        if let Some(last @ (_, asked_after, query)) = last {
+            self.answered.remove(&last);
+            self.positions.remove(&(asked_after, query));
+        }
+        self.positions.insert((after, read));
+        last.is_some()
+    }
+
+    /// Whether the backlog is too long. A few changes, or one revision, may have any size.
+    fn exceeds(&self, bytes: usize) -> bool {
+        let revision = |changed: Option<&Arc<Changed>>| changed.map(|changed| changed.revision);
+        self.backlog_bytes > bytes
+            && self.backlog.len() > BACKLOG_MIN
+            && revision(self.backlog.front()) != revision(self.backlog.back())
+    }
+
+    /// Removes the positions that need the oldest change. Returns the memory that this frees.
+    fn shed(&mut self, open: &mut BTreeMap<ReadId, Watch>) -> usize {
+        let oldest = self.backlog.front().map_or(Revision(0), |changed| changed.revision);
+        // A waiting query is behind no change of the backlog, so it is not among these.
+        for (_, read) in self.positions.extract_if(..(oldest, ReadId(0)), |_| true) {
+            open.remove(&read);
+        }
+        self.answered.retain(|&(_, after, _)| after >= oldest);
+        self.prune()
+    }
+
+    /// Removes the changes that no position needs. Returns the memory that this frees.
+    fn prune(&mut self) -> usize {
+        let lowest = self.positions.first().map_or(Revision(u64::MAX), |&(after, _)| after);
+        let mut freed = 0;
+        while let Some(changed) = self.backlog.pop_front_if(|changed| changed.revision <= lowest) {
+            self.complete = changed.revision;
+            self.backlog_bytes -= size(&changed);
+            freed += size_of_val(&changed) + Arc::into_inner(changed).as_ref().map_or(0, size);
+        }
+        freed
+    }
+
+    fn page(&self, watch: &Watch, after: Revision, now: Revision, memory: &Memory) -> Answer {
+        let limit = memory.page.min(len_usize(watch.limit.into())).max(1);
+        let mut changes: Vec<Changed> = Vec::new();
+        let mut bytes = 0;
+        let begin = self.backlog.partition_point(|changed| changed.revision <= after);
+        for changed in self.backlog.range(begin..) {
+            let is_full = changes.len() >= limit || bytes >= memory.page_bytes;
+            // One revision stays on one page.
+            if let Some(last) = changes.last().map(|last| last.revision)
+                && is_full
+                && last != changed.revision
+            {
+                return Answer::Changes { changes, upto: last };
+            }
+            bytes += changed.key.len() + changed.value.as_ref().map_or(0, Bytes::len);
+            changes.push(Changed::clone(changed));
+        }
+        Answer::Changes { changes, upto: now.max(after) }
+    }
+}
+
+/// Visits the ranges that are filed under a prefix of a key. No other range contains it.
+fn for_each_candidate(
+    by_prefix: &mut BTreeMap<Bytes, Vec<Range>>,
+    key: &[u8],
+    mut visit: impl FnMut(&mut Range),
+) {
+    let mut longest = key;
+    while let Some((prefix, ranges)) =
+        by_prefix.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(longest))).next_back()
+    {
+        let mut len = common_len(prefix, longest);
+        if len == prefix.len() {
+            ranges.iter_mut().for_each(&mut visit);
+            let Some(shorter) = len.checked_sub(1) else { return };
+            len = shorter;
+        }
+        longest = &key[..len];
+    }
+}
+
+/// A prefix of every key in the range of a watch.
+fn shared_prefix(watch: &Watch) -> &[u8] {
+    &watch.from[..watch.to.as_ref().map_or(0, |to| common_len(&watch.from, to))]
+}
+
+fn common_len(a: &[u8], b: &[u8]) -> usize {
+    a.iter().zip(b).take_while(|(a, b)| a == b).count()
+}
+
+fn size(changed: &Changed) -> usize {
+    CHANGE_BYTES + changed.key.len() + changed.value.as_ref().map_or(0, Bytes::len)
+}
+
+/// Memory of a change beside its key and value, with the headers of its allocations.
+const CHANGE_BYTES: usize = size_of::<Changed>() + 80;
+/// Changes that a backlog may have, whatever `history_bytes` is.
+const BACKLOG_MIN: usize = 32;
+/// Memory of a range with one position, beside its keys.
+const RANGE_BYTES: usize = 1 << 10;
+/// New ranges and positions of this size start a sweep before its time.
+const SWEEP_BYTES: usize = 16 << 20;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn index(spans: &[(Vec<u8>, Option<Vec<u8>>)]) -> BTreeMap<Bytes, Vec<Range>> {
+        let mut by_prefix: BTreeMap<Bytes, Vec<Range>> = BTreeMap::new();
+        for (from, to) in spans {
+            let (from, to) = (Bytes::from(from.clone()), to.clone().map(Bytes::from));
+            let watch =
+                Watch { partition: Bytes::new(), from, to, after: None, limit: 1, wait: true };
+            let prefix = Bytes::copy_from_slice(shared_prefix(&watch));
+            by_prefix.entry(prefix).or_default().push(Range::new(&watch, Revision(0)));
+        }
+        by_prefix
+    }
+
+    fn key() -> impl Strategy<Value = Vec<u8>> {
+        prop::collection::vec(0..3_u8, 0..5)
+    }
+
+    proptest! {
+        #[test]
+        fn the_index_finds_what_a_comparison_with_every_range_finds(
+            spans in prop::collection::vec((key(), prop::option::of(key())), 0..30),
+            key in key(),
+        ) {
+            let mut found = Vec::new();
+            for_each_candidate(&mut index(&spans), &key, |range| {
+                let span = (range.from.to_vec(), range.to.as_deref().map(<[u8]>::to_vec));
+                found.extend(range.contains(&key).then_some(span));
+            });
+            let mut expected = spans;
+            expected.retain(|(from, to)| *from <= key && to.as_ref().is_none_or(|to| key < *to));
+            found.sort();
+            expected.sort();
+            prop_assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn a_change_is_not_compared_with_watches_of_other_prefixes() {
+        let span = |n| {
+            let end = |end| alloc::format!("user/{n}{end}").into_bytes();
+            (end('/'), Some(end('0')))
+        };
+        let mut by_prefix = index(&(0..2000).map(span).collect::<Vec<_>>());
+        for (key, expected) in [("key-1", 0), ("zone", 0), ("user/1234/a", 4)] {
+            let mut candidates = 0;
+            for_each_candidate(&mut by_prefix, key.as_bytes(), |_| candidates += 1);
+            assert_eq!(candidates, expected, "{key}");
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! The worker's part in reads. A read passes these checks in order, and may wait at each:
+//!
+//! | check | it waits for | kept in |
+//! |---|---|---|
+//! | a topic has nothing to report | records, or a change of its proc | `waits.rs` |
+//! | a prepared transaction writes what it reads | the lock | `locked.rs` |
+//! | it would show keys whose TTL has ended | their removal | `locked.rs` |
+//! | the response budget of its peer is used up | the connection | `admission.rs` |
+//! | it is too long for one step | the next step | `read.rs` |
+//! | a watch or a semaphore has nothing to report | a change | `watches.rs`, `waits.rs` |
+
+use alloc::vec::Vec;
+
+use super::{Stop, Worker, state_of};
+use crate::ids::{GroupId, ReadId};
+use crate::shard::admission::{Peer, Read};
+use crate::shard::command::{Answer, Query};
+use crate::shard::read::{Progress, value_len};
+use crate::shard::watches::Watches;
+use crate::store::{Store, StoreDone};
+
+/// Whether a read has had its turn in the queue of deferred reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    New,
+    Resumed,
+}
+
+impl<S: Store> Worker<S> {
+    pub(super) fn read(
+        &mut self,
+        read: Read,
+        turn: Turn,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        let state = state_of(&mut self.groups, read.group);
+        if let Query::Topic { topic, query } = &read.query
+            && state.topics.must_wait(topic, query)
+        {
+            self.waits.entry(read.group).or_default().keep_topic(topic.clone(), read);
+            return Ok(());
+        }
+        if self.locked.keep(&read, state) {
+            self.answers.push(StoreDone::Locked { read: read.id });
+            return Ok(());
+        }
+        self.read_unlocked(read, turn, done)
+    }
+
+    pub(super) fn read_unlocked(
+        &mut self,
+        read: Read,
+        turn: Turn,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        if self.locked.keep_for_expiry(&read, state_of(&mut self.groups, read.group)) {
+            self.answers.push(StoreDone::Locked { read: read.id });
+            return Ok(());
+        }
+        self.admit(read, turn, done)
+    }
+
+    pub(super) fn admit(
+        &mut self,
+        read: Read,
+        turn: Turn,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        if turn == Turn::Resumed
+            || self.admission.admits_any(read.peer)
+            || (self.admission.admits_small(read.peer) && self.is_small(&read)?)
+        {
+            return self.answer(read, done);
+        }
+        self.answers.push(StoreDone::Deferred { read: read.id });
+        self.admission.defer(read);
+        Ok(())
+    }
+
+    /// Whether the response is known to be small, without reading it.
+    fn is_small(&mut self, read: &Read) -> Result<bool, Stop> {
+        let state = state_of(&mut self.groups, read.group);
+        let size = match &read.query {
+            Query::Get { partition, key } => {
+                value_len(state, &self.store, &mut self.pending, partition, key)?
+            }
+            Query::Watch(watch) => {
+                let watches = self.watches.entry(read.group).or_default();
+                watches.poll(read.id, watch, state, &self.memory).size()
+            }
+            Query::Topic { query, .. } => return Ok(!query.reads_logs()),
+            Query::Scan(_) | Query::ScanNext { .. } | Query::Backup { .. } => return Ok(false),
+            Query::ScanClose { .. }
+            | Query::Info { .. }
+            | Query::Semaphore(_)
+            | Query::Transactions => 0,
+        };
+        Ok(!self.admission.is_large(size))
+    }
+
+    fn answer(&mut self, read: Read, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        // These see through the pending writes, so that one between two puts does not part them.
+        if !matches!(read.query, Query::Get { .. } | Query::Watch(_)) {
+            self.flush(done)?;
+        }
+        let state = state_of(&mut self.groups, read.group);
+        if let Query::Watch(watch) = &read.query {
+            let watches = self.watches.entry(read.group).or_default();
+            let answer = watches.poll(read.id, watch, state, &self.memory);
+            if let Answer::Changes { changes, upto } = &answer {
+                if watch.wait && watch.after.is_some() && changes.is_empty() {
+                    watches.wait(read);
+                    return Ok(());
+                }
+                watches.finish(read.id, Some(*upto));
+            }
+            self.respond(read.id, read.peer, answer);
+            self.bound_backlogs(read.group);
+            return Ok(());
+        }
+        match self.reader.answer(state, &self.store, &mut self.pending, &read)? {
+            Progress::Unfinished => self.answers.push(StoreDone::Deferred { read: read.id }),
+            Progress::Refused => self.answers.push(StoreDone::Cancelled { read: read.id }),
+            Progress::Done(answer) => {
+                let waits = read.query.may_wait()
+                    && self.waits.entry(read.group).or_default().keep(
+                        read.id,
+                        &read.query,
+                        &answer,
+                    );
+                if !waits {
+                    self.respond(read.id, read.peer, answer);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn respond(&mut self, read: ReadId, peer: Peer, answer: Answer) {
+        self.admission.charge(peer, answer.size());
+        self.answers.push(StoreDone::Read { read, answer });
+    }
+
+    /// Runs the deferred reads that have room now.
+    pub(super) fn resume_reads(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
+        while let Some(deferred) = self.admission.resume() {
+            let (read, group) = (deferred.read.id, deferred.read.group);
+            self.read(deferred.read, Turn::Resumed, done)?;
+            if deferred.is_closed {
+                self.close_wait(read, group);
+            }
+        }
+        Ok(())
+    }
+
+    /// One step of a long read.
+    pub(super) fn step_read(&mut self) -> Result<(), Stop> {
+        let has_room = |peer, is_large| self.admission.has_room_for(peer, is_large);
+        if let Some((read, peer, answer)) = self.reader.step(has_room)? {
+            self.respond(read, peer, answer);
+        }
+        Ok(())
+    }
+
+    /// Continues the reads that wait for what a group has just done. `as_whole`: its state was
+    /// replaced by a snapshot.
+    pub(super) fn wake_reads(
+        &mut self,
+        group: GroupId,
+        as_whole: bool,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        self.follow_topics(group, as_whole, done)?;
+        self.wake_watches(group, as_whole, done)?;
+        let state = state_of(&mut self.groups, group);
+        match self.waits.get_mut(&group) {
+            None => drop(state.semaphores.take_news()),
+            Some(waits) if as_whole => waits.tell_all(state, &mut self.answers),
+            Some(waits) => waits.tell(state, &mut self.answers),
+        }
+        if !self.locked.is_empty() {
+            for read in self.locked.take_free(state_of(&mut self.groups, group)) {
+                self.read_unlocked(read, Turn::New, done)?;
+            }
+            for read in self.locked.take_expired(state_of(&mut self.groups, group)) {
+                self.read(read, Turn::New, done)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn wake_watches(
+        &mut self,
+        group: GroupId,
+        as_whole: bool,
+        done: &mut Vec<StoreDone>,
+    ) -> Result<(), Stop> {
+        let woken = match self.watches.get_mut(&group) {
+            None => Vec::new(),
+            Some(watches) if as_whole => core::mem::take(watches).into_waiting(),
+            Some(watches) => watches.on_applied(state_of(&mut self.groups, group), &self.memory),
+        };
+        for read in woken {
+            self.admit(read, Turn::New, done)?;
+        }
+        self.bound_backlogs(group);
+        self.bound_history(group);
+        Ok(())
+    }
+
+    /// Keeps the backlogs of all groups within `watch_bytes`, after those of one may have grown.
+    fn bound_backlogs(&mut self, group: GroupId) {
+        match self.watches.get(&group) {
+            Some(watches) if watches.is_empty() => return drop(self.watches.remove(&group)),
+            Some(watches) if watches.bytes() > 0 => {}
+            Some(_) | None => return,
+        }
+        while self.watches.values().map(Watches::bytes).sum::<usize>() > self.memory.watch_bytes {
+            let largest = self.watches.values_mut().max_by_key(|watches| watches.bytes());
+            largest.expect("the sum is above zero").shed();
+        }
+    }
+
+    /// Trims a group's history. Its newest revision stays even if it is too large, so that a watch
+    /// can begin just before it; but only in the last few groups that had such a revision.
+    fn bound_history(&mut self, group: GroupId) {
+        let state = state_of(&mut self.groups, group);
+        state.history.forget(&self.memory, state.meta.stamp, Some(state.meta.revision));
+        if !state.history.is_oversized(&self.memory) {
+            return;
+        }
+        self.oversized.retain(|&other| other != group);
+        self.oversized.push_back(group);
+        if self.oversized.len() > OVERSIZED_MAX
+            && let Some(oldest) = self.oversized.pop_front()
+            && let Some(state) = self.groups.get_mut(&oldest).and_then(|slot| slot.state.as_mut())
+        {
+            state.history.forget(&self.memory, state.meta.stamp, None);
+        }
+    }
+
+    /// A read has waited for a change for long enough.
+    pub(super) fn close_wait(&mut self, read: ReadId, group: GroupId) {
+        let state = self.groups.get(&group).and_then(|group| group.state.as_ref());
+        let answer = self.watches.get_mut(&group).and_then(|watches| watches.close(read));
+        match answer.or_else(|| self.waits.get_mut(&group)?.close(read, state)) {
+            Some(answer) => self.answers.push(StoreDone::Read { read, answer }),
+            None => self.admission.close(read),
+        }
+    }
+
+    pub(super) fn cancel_read(&mut self, read: ReadId, group: GroupId) {
+        if self.admission.cancel(read) {
+            self.watches.entry(group).and_modify(|watches| watches.finish(read, None));
+            self.answers.push(StoreDone::Cancelled { read });
+        }
+    }
+
+    /// A group is dropped. Long reads go on, as each has its own snapshot.
+    pub(super) fn end_reads(&mut self, group: GroupId) {
+        self.locked.remove_group(group);
+        self.reader.pinned.follow(group, None);
+        let watching = self.watches.get(&group).map(Watches::waiting).unwrap_or_default();
+        let waiting = self.waits.get(&group).map(|waits| waits.reads()).unwrap_or_default();
+        for read in watching.into_iter().chain(waiting) {
+            self.close_wait(read, group);
+        }
+        self.watches.remove(&group);
+        self.waits.remove(&group);
+        let deferred = self.admission.cancel_group(group);
+        self.answers.extend(deferred.into_iter().map(|read| StoreDone::Cancelled { read }));
+    }
+}
+
+/// Most groups whose history exceeds `history_bytes` by its newest revision.
+const OVERSIZED_MAX: usize = 4;

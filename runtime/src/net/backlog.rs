@@ -1,0 +1,114 @@
+//! The bulk messages of a connection that are not sent yet, and which new messages may pass them.
+//!
+//! Messages keep their order within a [`Flow`]. A small message of a flow that has nothing in the
+//! backlog goes ahead of it, so a lease renewal or a small response does not wait for large values.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ring_core::ids::{GroupId, SessionId};
+use ring_core::shard::command::Answer;
+use ring_core::wire::{Encoder, Message};
+
+use super::size::size;
+
+/// Bulk messages, numbered in order. The oldest are in the encoder, the others wait here.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// Not encoded yet, so that they share their values with the rest of the node.
+    waiting: VecDeque<Message>,
+    bytes: usize,
+    /// The number of the newest one.
+    newest: usize,
+    /// The number of the newest one of each flow.
+    flows: BTreeMap<Flow, usize>,
+    /// The newest one whose flow is not known.
+    unknown: usize,
+}
+
+/// Messages whose order among themselves matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Flow {
+    Proposals(GroupId, SessionId),
+    Raft(GroupId),
+    Requests,
+    Other,
+}
+
+impl Backlog {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn newest(&self) -> usize {
+        self.newest
+    }
+
+    /// The number up to which all messages are in frames.
+    pub(super) fn framed(&self, encoder: &Encoder) -> usize {
+        self.newest - self.waiting.len() - encoder.bulk_messages()
+    }
+
+    /// Counts messages that went straight to the encoder while nothing waited here.
+    pub(super) fn note_encoded(&mut self, count: usize) {
+        self.newest += count;
+        self.unknown = self.newest;
+    }
+
+    /// Whether a message may be sent before all of the backlog.
+    pub(super) fn may_pass(&self, message: &Message, encoder: &Encoder) -> bool {
+        // It answers a repeated query, and would end a scan whose page is still in the backlog.
+        let ends_scan = matches!(message, Message::Answer { result: Ok(Answer::NoCursor), .. });
+        let before = flow(message)
+            .map_or(0, |flow| self.flows.get(&flow).copied().unwrap_or_default().max(self.unknown));
+        size(message) <= PASSING_BYTES_MAX && before <= self.framed(encoder) && !ends_scan
+    }
+
+    pub(super) fn push(&mut self, message: Message, encoder: &Encoder) {
+        if self.flows.len() > FLOWS_SPARE + 2 * (self.waiting.len() + encoder.bulk_messages()) {
+            let framed = self.framed(encoder);
+            self.flows.retain(|_, newest| *newest > framed);
+        }
+        self.newest += 1;
+        self.flows.extend(flow(&message).map(|flow| (flow, self.newest)));
+        self.bytes += size(&message);
+        self.waiting.push_back(message);
+    }
+
+    /// Takes the next message, which the caller encodes.
+    pub(super) fn pop(&mut self) -> Option<Message> {
+        let message = self.waiting.pop_front()?;
+        self.bytes -= size(&message);
+        if self.waiting.is_empty() {
+            self.waiting.shrink_to(WAITING_SPARE);
+        }
+        Some(message)
+    }
+}
+
+/// None for queries and their responses, which are independent of each other.
+fn flow(message: &Message) -> Option<Flow> {
+    if let Message::Propose { group, session, .. } = message {
+        Some(Flow::Proposals(*group, *session))
+    } else if let Message::Raft(message) = message {
+        Some(Flow::Raft(message.group))
+    } else if matches!(message, Message::Request { .. } | Message::RequestsSent { .. }) {
+        Some(Flow::Requests)
+    } else {
+        let is_read = matches!(
+            message,
+            Message::Ask { .. } | Message::Answer { .. } | Message::LocalAnswer { .. }
+        );
+        (!is_read).then_some(Flow::Other)
+    }
+}
+
+/// The largest message that passes others: a small response with its envelope.
+pub(super) const PASSING_BYTES_MAX: usize = 17 << 10;
+/// Capacity that an empty backlog keeps.
+const WAITING_SPARE: usize = 1024;
+/// Finished flows that are kept before they are removed together.
+const FLOWS_SPARE: usize = 256;
