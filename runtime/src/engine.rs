@@ -19,6 +19,7 @@ use ring_core::storage::record::Batch;
 use ring_core::store::StoreTask;
 use ring_core::time::Instant;
 use ring_core::wire::Message;
+use ring_core::wire::message::Refusal;
 
 use crate::calls::Answer;
 use crate::error::Error;
@@ -398,6 +399,12 @@ impl Host {
             } else {
                 let (event, shared) = (event.clone(), Arc::clone(&self.shared));
                 self.unsaid.push(Box::new(move || shared.events.log(&event)));
+            }
+            if let Event::PeerRefused { member, reason: Refusal::Full, by_us: true, .. } = &event
+                && member.is_some_and(|member| member.is_client())
+            {
+                let most = self.shared.options.limits.clients;
+                self.log(move || tracing::warn!("limits.clients = {most} is reached: raise it"));
             }
         }
         if let Event::Up { genesis } = &event

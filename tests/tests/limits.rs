@@ -14,7 +14,7 @@ fn member_with(lines: &str) -> Members {
     let dir = tempfile::tempdir().expect("the temporary directory can be written");
     let file = dir.path().join("a.toml");
     fs::write(&file, format!("[limits]\n{lines}")).expect("it can be written");
-    let words = ["--config", &*file.to_string_lossy()];
+    let words = ["--log", "warn", "--config", &*file.to_string_lossy()];
     let mut members = Members::new(1, 1).with_metrics().saying(&words);
     members.start(0);
     members.wait_up(0);
@@ -59,6 +59,7 @@ fn a_member_admits_as_many_clients_as_the_file_says() {
     let second = Node::open(Options { deadline: Duration::from_secs(2), ..options });
     let error = runtime.block_on(second).expect_err("there is no room").to_string();
     assert!(error.contains("limits.clients"), "{error}");
+    drop(members.program(0).wait_line("limits.clients = 1 is reached"));
 }
 
 #[test]
