@@ -119,6 +119,7 @@ impl Right {
     pub fn of_route(route: &str) -> Self {
         match route {
             "monitoring/info" | "monitoring/memory" | "monitoring/trace" => Self::Read,
+            "monitoring/compact" => Self::Admin,
             _ => Self::Write,
         }
     }

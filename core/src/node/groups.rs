@@ -397,6 +397,7 @@ impl Node {
 
     /// Asks the store to sync when the log has grown enough to be cut.
     pub(super) fn maybe_persist(&mut self) {
+        self.begin_wal_compaction();
         let log_bytes = self.log.bytes();
         self.persist.log_bytes = self.persist.log_bytes.min(log_bytes);
         let memory_max = self.log_memory_max();
@@ -422,7 +423,8 @@ impl Node {
         self.persist.under_way = false;
         let tail_bytes = self.config.limits.log_tail_bytes;
         let memory_max = self.log_memory_max();
-        let too_long = self.log.bytes() > self.config.limits.log_bytes;
+        let too_long =
+            self.log.bytes() > self.config.limits.log_bytes || self.persist.compaction.is_syncing();
         let pinning: Vec<GroupId> =
             if too_long { self.log.pinning().collect() } else { Vec::new() };
         for state in states {
@@ -453,6 +455,7 @@ impl Node {
         let counted: usize = self.groups.values().map(|group| group.raft.log().bytes()).sum();
         self.persist.memory_mark = counted;
         self.persist.settling = true;
+        self.on_wal_compacted();
     }
 
     /// Leaderships go to the members that the placement prefers, a few at a time, only where the heir could take

@@ -27,6 +27,7 @@
 //! | `turn.rs` | the end of a turn: timers, the log's batch, what is sent |
 //! | `version.rs` | which version of entries all members understand |
 //! | `view.rs` | questions about the node |
+//! | `wal.rs` | compaction of the WAL on request |
 //! | `writes.rs` | the leader's side of writes |
 
 mod alive;
@@ -55,6 +56,7 @@ mod transfer;
 mod turn;
 mod version;
 mod view;
+mod wal;
 mod writes;
 
 use alloc::boxed::Box;
@@ -328,6 +330,7 @@ struct Persist {
     memory_bytes: usize,
     /// ... when it was last asked for.
     memory_mark: usize,
+    compaction: wal::WalCompaction,
 }
 
 impl Node {

@@ -263,6 +263,7 @@ impl Node {
         if let Some(below) = self.log.discardable() {
             self.outputs.0.push(Output::Discard { below });
         }
+        self.end_wal_compaction();
     }
 
     /// This start's counter is durable: the member may speak.

@@ -133,6 +133,12 @@ impl<'a> View<'a> {
         self.0.status(now)
     }
 
+    /// Whether a [`Node::compact_wal`] is under way.
+    #[must_use]
+    pub fn compacts_wal(&self) -> bool {
+        self.0.persist.compaction.is_running()
+    }
+
     /// The transactions that are open in this member's replicas.
     #[must_use]
     pub fn transactions(&self) -> TransactionCounts {

@@ -26,6 +26,8 @@ pub struct Log {
     last: Option<(SegmentId, u64)>,
     /// Whether `last` was opened by this log, and may be written to.
     open: bool,
+    /// Whether `last` counts as full at any length.
+    is_ended: bool,
     staged: Vec<Record>,
     staged_bytes: u64,
     staged_opening: Option<Opening>,
@@ -62,6 +64,7 @@ impl Log {
             stored: next_seq.prev(),
             last: tail.last.map(|segment| (segment, tail.last_len)),
             open: false,
+            is_ended: false,
             staged: Vec::new(),
             staged_bytes: 0,
             staged_opening: None,
@@ -130,7 +133,12 @@ impl Log {
     #[must_use]
     pub fn wants_segment(&self) -> bool {
         let full = self.last.is_none_or(|(_, len)| len >= self.segment_bytes);
-        self.staged.is_empty() && (full || !self.open)
+        self.staged.is_empty() && (full || self.is_ended || !self.open)
+    }
+
+    /// Lets the present segment count as full.
+    pub fn end_segment(&mut self) {
+        self.is_ended = true;
     }
 
     /// Lets the batch being made open a new segment; it begins with the checkpoint.
@@ -146,6 +154,7 @@ impl Log {
         self.next_segment = segment.next();
         self.last = Some((segment, 0));
         self.open = true;
+        self.is_ended = false;
         self.segments.insert(segment, 0);
 
         let mut before = core::mem::take(&mut self.groups);

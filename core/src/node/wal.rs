@@ -1,0 +1,72 @@
+//! Compaction of the WAL on request, before it reaches `limits.log_bytes`.
+//!
+//! 1. A new segment is opened, so that all others can be removed, and the store is synced.
+//! 2. Each Raft log is compacted, as when the WAL is too long. The rest moves to the new segment.
+//! 3. The old segments are discarded when those records are durable.
+
+use super::Node;
+use crate::ids::LogSeq;
+use crate::io::Output;
+use crate::store::StoreTask;
+
+/// The state of a requested compaction.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
+pub(super) struct WalCompaction {
+    is_wanted: bool,
+    /// The sync that is under way belongs to it.
+    is_syncing: bool,
+    /// The batch that ends it, while that is not durable.
+    ends_at: Option<LogSeq>,
+    /// The least size of the WAL since the last one. That much could not be removed.
+    left_bytes: u64,
+}
+
+impl WalCompaction {
+    pub(super) fn is_running(&self) -> bool {
+        self.is_wanted || self.is_syncing || self.ends_at.is_some()
+    }
+
+    pub(super) fn is_syncing(&self) -> bool {
+        self.is_syncing
+    }
+}
+
+impl Node {
+    /// Removes from the WAL all that the store has applied, if the WAL has grown by at least
+    /// `bytes_min` since the last time. A member that lacks those entries then needs a snapshot.
+    pub fn compact_wal(&mut self, bytes_min: u64) {
+        let wal = &mut self.persist.compaction;
+        let grown = self.log.bytes().saturating_sub(wal.left_bytes);
+        let is_due = bytes_min == 0 || (grown >= bytes_min && !wal.is_running());
+        wal.is_wanted |= is_due && !self.config.client;
+    }
+
+    /// Step 1. It waits for a sync that is under way, which may cover too little.
+    pub(super) fn begin_wal_compaction(&mut self) {
+        let wal = &mut self.persist.compaction;
+        wal.left_bytes = wal.left_bytes.min(self.log.bytes());
+        if wal.is_wanted && !self.persist.under_way {
+            (wal.is_wanted, wal.is_syncing, self.persist.under_way) = (false, true, true);
+            self.log.end_segment();
+            self.outputs.0.push(Output::Store(StoreTask::Persist));
+        }
+    }
+
+    /// After step 2.
+    pub(super) fn on_wal_compacted(&mut self) {
+        let wal = &mut self.persist.compaction;
+        if core::mem::take(&mut wal.is_syncing) {
+            let next = self.log.next_seq();
+            wal.ends_at = Some(if self.records.is_empty() { next.prev() } else { next });
+            self.end_wal_compaction();
+        }
+    }
+
+    /// After step 3.
+    pub(super) fn end_wal_compaction(&mut self) {
+        let wal = &mut self.persist.compaction;
+        if wal.ends_at.take_if(|at| *at <= self.log.stored()).is_some() {
+            wal.left_bytes = self.log.bytes();
+        }
+    }
+}
