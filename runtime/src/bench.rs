@@ -65,6 +65,7 @@ impl LogThread {
                     | Item::Messages { .. }
                     | Item::Disconnected { .. }
                     | Item::Store(_)
+                    | Item::CompactWal { .. }
                     | Item::Input(_)
                     | Item::Track(_)
                     | Item::Resolved(_)

@@ -173,6 +173,7 @@ impl Engine {
                         self.node.handle(now, Input::Store(done));
                     }
                 }
+                Item::CompactWal { bytes_min } => self.node.compact_wal(bytes_min),
                 Item::Input(input) => self.node.handle(now, input),
                 Item::Track(tracking) => self.world.tracks.begin(&mut self.node, tracking),
                 Item::Untrack(track) => self.world.tracks.end(&mut self.node, track),

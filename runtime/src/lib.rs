@@ -82,6 +82,7 @@
 //! | `log`, `store` | the threads that write, and their files |
 //! | `net`, `listening` | connections and datagrams, and where a member listens |
 //! | `metrics` | numbers about a node, also over HTTP |
+//! | `compaction` | bytes on disk, and compaction on request |
 //! | `request` | requests, their handlers and streams |
 //! | `engine`, `threads` | core at work, and how a node's threads start and stop |
 //! | `node`, `view`, `submit` | the node: its handle, what it sees, what bindings call |
@@ -105,6 +106,7 @@ mod calls;
 mod checks;
 mod clock;
 mod closed;
+mod compaction;
 mod coop;
 mod descriptors;
 mod diagnostics;
@@ -150,6 +152,7 @@ mod watch;
 pub use address::{AddressError, parse_address};
 pub use bytes::Bytes;
 pub use calls::CallCounts;
+pub use compaction::{Compaction, DiskUsage};
 pub use descriptors::raise_descriptor_limit;
 pub use diagnostics::Diagnostics;
 pub use error::{Error, OpenError, ScanError, SemaphoreError, explain};

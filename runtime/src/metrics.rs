@@ -25,6 +25,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::calls::CallCounts;
+use crate::compaction::DiskUsage;
 use crate::coop::on_any_executor;
 use crate::descriptors::{Room, Shares};
 use crate::error::Error;
@@ -69,6 +70,8 @@ pub struct Metrics {
     pub procs: ProcCounts,
     /// Name and value of each limit that is an option by name. Times are in milliseconds.
     pub limits: Vec<(&'static str, u64)>,
+    /// The size of its data directory.
+    pub disk: DiskUsage,
 }
 
 /// What core says for a snapshot.
@@ -120,6 +123,7 @@ pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
         procs,
     } = measured;
     Ok(Metrics {
+        disk: DiskUsage::of(shared, status.log_bytes),
         status,
         registered,
         alive,
@@ -162,6 +166,8 @@ impl Metrics {
         text.gauge("ring_clients", "Connected clients", status.clients);
         self.groups(&mut text);
         text.gauge("ring_log_bytes", "Bytes of the log's files", status.log_bytes);
+        text.gauge("ring_store_bytes", "Bytes of the store's tables", self.disk.store_bytes);
+        text.gauge("ring_disk_bytes", "Bytes of store and WAL on disk", self.disk.bytes());
         if let Some(at) = self.certificate_expires {
             let help = "When the certificate of this node expires, in seconds since 1970";
             text.gauge("ring_certificate_expiry_timestamp_seconds", help, at);
@@ -443,6 +449,7 @@ mod tests {
     #[test]
     fn the_text_is_what_prometheus_reads() {
         let metrics = Metrics {
+            disk: DiskUsage::default(),
             status: MemberStatus { uptime: 3 * NANOS, member: MemberId(1), ..Default::default() },
             registered: 3,
             alive: 2,

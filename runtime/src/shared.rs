@@ -23,6 +23,7 @@ use crate::net::udp::Datagrams;
 use crate::options::Options;
 use crate::rejections::Rejections;
 use crate::security::{Keys, Notices, Proof, Right};
+use crate::store::StoreControl;
 
 /// What the threads of one node share.
 pub(crate) struct Shared {
@@ -56,6 +57,8 @@ pub(crate) struct Shared {
     sealed: AtomicBool,
     /// The data directory, of a member that has one.
     pub(crate) root: OnceLock<PathBuf>,
+    /// The store in that directory.
+    pub(crate) store: OnceLock<StoreControl>,
     /// Whether this start ended with nothing to doubt: see [`crate::closed`].
     pub(crate) is_sure: AtomicBool,
     /// The first defect of ours that was met, in core or in a layer above it.
@@ -93,6 +96,7 @@ impl Shared {
             start: getrandom::u32().unwrap_or_else(|_| std::process::id()),
             sealed: AtomicBool::new(false),
             root: OnceLock::new(),
+            store: OnceLock::new(),
             is_sure: AtomicBool::new(false),
             defect: OnceLock::new(),
         }

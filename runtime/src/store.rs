@@ -9,11 +9,15 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `disk` | [`DiskStore`]: the store and its snapshots |
+//! | `disk`, `pinned` | [`DiskStore`]; its snapshots |
 //! | `recent`, `front` | what is in memory and not frozen; the newest of it, not sorted yet |
 //! | `levels` | what a reader goes through: frozen maps, then tables; the merged scan |
 //! | `flusher` | the threads that write frozen maps out and merge tables |
-//! | `tables` | the tables (the crate `lsm-tree`) and how they are changed; the format's marker |
+//! | `compactor`, `upkeep` | when space is reclaimed: the merge thread's part; the store thread's |
+//! | `merge` | leveled merging |
+//! | `survey`, `sweep` | which tables hold dead entries; how one is rewritten without them |
+//! | `output` | new tables (the crate `lsm-tree`); value tables for large values |
+//! | `tables` | all changes to the list of tables |
 //! | `version` | the tables as they are read |
 //! | `list` | which tables count, and what is wrong with a store's directory |
 //! | `inspect` | what `ring fsck` says of a data directory |
@@ -24,12 +28,13 @@
 //!
 //! # Limits
 //! - The filters and indexes of the tables stay in memory: some bytes a key.
-//! - A snapshot keeps what was in memory when it was taken, also after that was written out. Snapshots that were
-//!   taken between two flushes share it; so scans that are begun and left alone hold as many times what memory may
-//!   hold as there were flushes until they are closed.
+//! - A snapshot of everything keeps what was in memory when it was taken, and all its tables.
+//! - Up to about a quarter of a table may stay dead until a merge or a full compaction.
+//! - Value tables are never joined, so there may be one file for each large value.
 //! - All keys that are longer than [`long::HEAD`] bytes and begin with the same bytes are one entry of a table.
 
 mod archive;
+mod compactor;
 mod disk;
 mod flusher;
 mod front;
@@ -38,9 +43,15 @@ mod levels;
 mod list;
 mod loader;
 mod long;
+mod merge;
+mod output;
+mod pinned;
 mod recent;
+mod survey;
+mod sweep;
 mod tables;
 mod untouched;
+mod upkeep;
 mod version;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -49,7 +60,7 @@ use std::time::{Duration, Instant};
 
 use ring_core::io::Input;
 use ring_core::shard::Worker;
-use ring_core::store::{Store, StoreDone, StoreError, StoreTask};
+use ring_core::store::{StoreDone, StoreError, StoreTask};
 
 use crate::error::OpenError;
 use crate::inbox::Item;
@@ -57,14 +68,17 @@ use crate::mailbox::{Closed, Mailbox, Taken};
 use crate::panics::panic_text;
 use crate::shared::Shared;
 
+pub(crate) use compactor::Progress;
 pub(crate) use disk::DiskStore;
 pub use inspect::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub(crate) use loader::Loader;
 pub(crate) use untouched::Untouched;
+use upkeep::Upkeep;
+pub(crate) use upkeep::{StoreControl, Upkept};
 
 /// Works until the mailbox is closed and empty, or the store has failed. Nothing is done once the
 /// node is sealed.
-pub(crate) fn run<S: Store>(
+pub(crate) fn run<S: Upkept>(
     mut worker: Worker<S>,
     place: &Path,
     tasks: &Mailbox<StoreTask>,
@@ -72,8 +86,10 @@ pub(crate) fn run<S: Store>(
 ) {
     let worked = catch_unwind(AssertUnwindSafe(|| {
         let mut taken = Vec::new();
+        let mut upkeep = Upkeep::of(&worker);
         loop {
-            let until = worker.has_garbage().then(|| Instant::now() + TIDY_PAUSE);
+            let tidy_at = worker.has_garbage().then(|| Instant::now() + TIDY_PAUSE);
+            let until = tidy_at.or(upkeep.as_ref().and_then(Upkeep::deadline));
             let closed = tasks.take(&mut taken, until) == Taken::Closed;
             if shared.is_sealed() {
                 return;
@@ -83,6 +99,9 @@ pub(crate) fn run<S: Store>(
                 worker.finish(&mut done);
             } else {
                 worker.run(taken.drain(..), &mut done);
+                if let Some(upkeep) = &mut upkeep {
+                    upkeep.after_run(&worker, &mut done, shared);
+                }
             }
             if !answer(done, place, shared) || closed {
                 return;
@@ -123,7 +142,7 @@ pub(crate) fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError +
 }
 
 /// A store without tasks drops some of its garbage this often.
-const TIDY_PAUSE: Duration = Duration::from_millis(2);
+const TIDY_PAUSE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
 mod tests;

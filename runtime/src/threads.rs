@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ring_core::node::{Node, Restored};
 use ring_core::shard::Worker;
-use ring_core::store::{MemoryStore, Store, StoreTask};
+use ring_core::store::{MemoryStore, StoreTask};
 use tokio::net::UdpSocket;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
@@ -37,7 +37,7 @@ use crate::request::{Requests, Talks};
 use crate::scarce::Patience;
 use crate::security::{Keys, follow};
 use crate::shared::Shared;
-use crate::store::{self, DiskStore, store_error};
+use crate::store::{self, DiskStore, StoreControl, Upkept, store_error};
 
 /// Everything that must be stopped when a node ends. Dropped, it stops it at once.
 pub(crate) struct Threads {
@@ -178,6 +178,7 @@ impl Threads {
         let wake = Box::new(move || tasks.nudge());
         let patience = Patience::until(move || waited_for.is_closed());
         let store = DiskStore::open(&path, wake, patience, &self.shared.logger)?;
+        self.shared.store.get_or_init(|| StoreControl::of(&store));
         let (worker, states) =
             Worker::new(store, &self.shared.options.limits).map_err(store_error(&path))?;
         fits(&log, &states).map_err(torn)?;
@@ -214,7 +215,7 @@ impl Threads {
         })
     }
 
-    fn store_thread<S: Store + Send + 'static>(&self, worker: Worker<S>, place: PathBuf) -> Body
+    fn store_thread<S: Upkept + Send + 'static>(&self, worker: Worker<S>, place: PathBuf) -> Body
     where
         S::Snapshot: Send,
     {

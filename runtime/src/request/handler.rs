@@ -442,7 +442,7 @@ impl Routes {
     pub(super) fn of(&self, route: &str) -> Option<Handler> {
         let table = self.table.read();
         // A reader may call the monitoring routes, also after their handlers were removed.
-        let rest = || table.rest.as_ref().filter(|_| Right::of_route(route) > Right::Read);
+        let rest = || table.rest.as_ref().filter(|_| Right::of_route(route) == Right::Write);
         table.by_route.get(route).or_else(rest).cloned()
     }
 

@@ -24,7 +24,7 @@ pub use self::handler::{HandleError, HandlerError, Incoming};
 use self::handler::{Handler, Routes};
 pub(crate) use self::host::Talks;
 use self::monitoring::Trace;
-pub(crate) use self::monitoring::add as add_monitoring;
+pub(crate) use self::monitoring::{COMPACT, INFO, add as add_monitoring};
 use self::stream::Open;
 pub use self::stream::{StreamReader, StreamWriter};
 use self::talk::{Asking, Talk};
@@ -308,7 +308,7 @@ impl Node {
     }
 
     /// From now on this handler answers the requests for all routes that have none of their own.
-    /// It never gets the three built-in `monitoring/…` routes.
+    /// It never gets the built-in `monitoring/…` routes.
     ///
     /// # Errors
     /// [`HandleError::Taken`]: there is one already.

@@ -11,13 +11,17 @@ use ring_core::ids::len_u64;
 use ring_core::ring::slot_of;
 
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
+use crate::compaction::DiskState;
 use crate::locks::Mutex;
 use crate::node::Inner;
+use crate::shared::Shared;
 
 /// Memory of the process: `{"resident":…,"virtual":…}` in bytes.
 const MEMORY: &str = "monitoring/memory";
-/// The member: id, name, cluster, version of the library, address, number of routes.
-const INFO: &str = "monitoring/info";
+/// The member: id, name, cluster, version of the library, address, number of routes, bytes on disk.
+pub(crate) const INFO: &str = "monitoring/info";
+/// Begins or follows a full compaction.
+pub(crate) const COMPACT: &str = "monitoring/compact";
 /// Keys that requests ask for: a line `{"key":…,"slot":…}` each, on the stream `keys`, the newest 100 every 500 ms.
 const TRACE: &str = "monitoring/trace";
 
@@ -71,7 +75,8 @@ pub(crate) fn add(inner: &Inner) -> Result<(), HandleError> {
     let routes = &inner.requests.routes;
     let own = || inner.own_executor();
     routes.add(Some(MEMORY), Handler::new(|_| async { memory() }, own()))?;
-    routes.add(Some(INFO), Handler::new(|incoming| async move { info(&incoming) }, own()))?;
+    routes.add(Some(INFO), Handler::new(info, own()))?;
+    routes.add(Some(COMPACT), Handler::new(compact, own()))?;
     routes.add(Some(TRACE), Handler::new(trace, own()))
 }
 
@@ -87,13 +92,28 @@ fn memory() -> Result<Response, HandlerError> {
     Ok(Response::new(format!("{{\"resident\":{resident},\"virtual\":{size}}}")))
 }
 
-fn info(incoming: &Incoming) -> Result<Response, HandlerError> {
-    let gone = || HandlerError::new(HandlerError::DROPPED, "the node is being dropped");
+/// What the node's threads share. It does not keep the node open while a handler waits.
+fn shared_of(incoming: &Incoming) -> Result<Arc<Shared>, HandlerError> {
+    Ok(Arc::clone(incoming.node().ok_or_else(gone)?.inner.shared()))
+}
+
+fn gone() -> HandlerError {
+    HandlerError::new(HandlerError::DROPPED, "the node is being dropped")
+}
+
+async fn compact(incoming: Incoming) -> Result<Response, HandlerError> {
+    let disk = DiskState::after_compact(&*shared_of(&incoming)?, incoming.body()).await?;
+    Ok(Response::new(format!("{{{}}}", disk.json())))
+}
+
+async fn info(incoming: Incoming) -> Result<Response, HandlerError> {
+    let shared = shared_of(&incoming)?;
+    let disk = DiskState::of(&shared).await?.json();
     let node = incoming.node().ok_or_else(gone)?;
-    let shared = node.inner.shared();
     let address = node.address().map_or_else(|| "null".to_owned(), |a| quoted(&a.to_string()));
     Ok(Response::new(format!(
-        "{{\"id\":{},\"name\":{},\"cluster\":{},\"version\":{},\"address\":{address},\"routes\":{}}}",
+        "{{\"id\":{},\"name\":{},\"cluster\":{},\"version\":{},\"address\":{address},\
+         \"routes\":{},{disk}}}",
         quoted(&node.whoami().to_string()),
         quoted(&shared.options.name),
         quoted(&shared.options.cluster),

@@ -318,6 +318,7 @@ async fn each_right_is_refused_what_it_may_not_do() {
             assert_eq!(error, expected(Right::Write));
         }
         assert_eq!(node.set_replication(1).await.err(), expected(Right::Admin));
+        assert_eq!(node.compact(id, |_| ()).await.err(), expected(Right::Admin));
         let dir = tempfile::tempdir().unwrap();
         let backup = node.backup(dir.path().join("backup"), Control::default()).await;
         let error = backup.err().map(|error| {

@@ -10,6 +10,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::ops::Range;
 
 use lsm_tree::checksum::ChecksummedWriter;
+use ring_core::ids::len_u64;
 
 /// A section's name and byte range.
 pub(super) type Section = (Vec<u8>, Range<u64>);
@@ -80,6 +81,36 @@ fn is_whole(sections: &[Section], end: u64) -> bool {
     let mut at = 0;
     sections.iter().all(|(_, range)| std::mem::replace(&mut at, range.end) == range.start)
         && at == end
+}
+
+/// An archive of these sections, each a name and its bytes.
+pub(super) fn build(sections: &[(&str, &[u8])]) -> io::Result<Vec<u8>> {
+    let (mut file, mut contents) = (Vec::new(), b"TOC!".to_vec());
+    put_number(&mut contents, sections.len(), 4);
+    for (name, bytes) in sections {
+        put_number(&mut contents, file.len(), 8);
+        put_number(&mut contents, bytes.len(), 8);
+        put_number(&mut contents, name.len(), 2);
+        contents.extend_from_slice(name.as_bytes());
+        file.extend_from_slice(bytes);
+    }
+    let begin = file.len();
+    file.extend_from_slice(&contents);
+    file.extend_from_slice(b"SFA!\x01\x00");
+    file.extend_from_slice(&checksum(&mut &contents[..])?.to_le_bytes());
+    put_number(&mut file, begin, 8);
+    put_number(&mut file, contents.len(), 8);
+    Ok(file)
+}
+
+/// Appends a little-endian number of `len` bytes, at most 8.
+///
+/// # Panics
+/// The number does not fit.
+pub(super) fn put_number(to: &mut Vec<u8>, number: usize, len: usize) {
+    let bytes = len_u64(number).to_le_bytes();
+    assert!(bytes[len..].iter().all(|&byte| byte == 0), "{number} does not fit {len} bytes");
+    to.extend_from_slice(&bytes[..len]);
 }
 
 /// Checks the blocks of a table, those with data only if `with_data` is set. Reports the first

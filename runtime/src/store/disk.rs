@@ -1,6 +1,6 @@
 //! The store and its snapshots.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ring_core::ids::len_u64;
 use ring_core::store::{Store, StoreError, SyncNumber, View, WriteBatch};
 
 use crate::descriptors::Shares;
@@ -16,7 +17,7 @@ use crate::logger::Logger;
 use crate::scarce::Patience;
 
 use super::flusher::{Flusher, Wake};
-use super::levels::Levels;
+use super::pinned::{DiskSnapshot, Ranged};
 use super::recent::RecentWrites;
 use super::tables::{Recent, Tables};
 
@@ -33,8 +34,21 @@ pub(crate) struct DiskStore {
     room: usize,
     /// Whether the last batch was a whole one.
     whole: bool,
+    early: Cell<EarlyFlush>,
+    /// Keys and bytes written since the start.
+    written: (u64, u64),
+    /// Snapshots of a range that share the recent writes.
+    ranged: RefCell<Ranged>,
     flusher: Arc<Flusher>,
     threads: Vec<JoinHandle<()>>,
+}
+
+/// A flush before the recent writes are full.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EarlyFlush {
+    None,
+    AwaitsWhole,
+    Begun(SyncNumber),
 }
 
 impl DiskStore {
@@ -59,6 +73,9 @@ impl DiskStore {
             recent: RefCell::default(),
             room: RECENT_BYTES,
             whole: true,
+            early: Cell::new(EarlyFlush::None),
+            written: (0, 0),
+            ranged: RefCell::default(),
             flusher,
             threads: Vec::new(),
         };
@@ -75,9 +92,39 @@ impl DiskStore {
     }
 
     /// The part that the store's threads share.
-    #[cfg(test)]
-    pub(super) fn flusher(&self) -> Arc<Flusher> {
-        Arc::clone(&self.flusher)
+    pub(super) fn flusher(&self) -> &Arc<Flusher> {
+        &self.flusher
+    }
+
+    /// Keys and bytes written since the start.
+    pub(super) fn written(&self) -> (u64, u64) {
+        self.written
+    }
+
+    /// About how many bytes a flush would write now.
+    pub(super) fn flush_bytes(&self) -> u64 {
+        len_u64(self.recent.borrow_mut().flush_bytes())
+    }
+
+    /// Freezes the recent writes if that needs no waiting, and returns the number of their flush.
+    /// Otherwise it is to be called again after the next wake.
+    pub(super) fn flush_early(&self) -> Result<Option<SyncNumber>, StoreError> {
+        if let EarlyFlush::Begun(number) = self.early.replace(EarlyFlush::None) {
+            return Ok(Some(number));
+        } else if !self.whole {
+            self.early.set(EarlyFlush::AwaitsWhole);
+            self.flusher.order(|_| ());
+        }
+        let is_ready = self.whole && self.flusher.levels().frozen.len() < FROZEN_MAX;
+        is_ready.then(|| self.freeze(FROZEN_MAX)).transpose()
+    }
+
+    pub(super) fn cancel_early_flush(&self) {
+        self.early.set(EarlyFlush::None);
+    }
+
+    fn is_full(&self) -> bool {
+        self.recent.borrow().held() >= self.room
     }
 
     fn begin(&mut self, name: &str, logger: &Logger, work: fn(&Flusher)) -> io::Result<()> {
@@ -88,14 +135,15 @@ impl DiskStore {
     }
 
     /// A copy of the recent writes, in order.
-    fn sorted(&self) -> Recent {
+    pub(super) fn sorted(&self) -> Recent {
         self.recent.borrow_mut().sorted().clone()
     }
 
     /// Freezes the recent writes, if there are any; the number of the last map that was.
-    fn freeze(&mut self, most: usize) -> Result<SyncNumber, StoreError> {
+    fn freeze(&self, most: usize) -> Result<SyncNumber, StoreError> {
         assert!(self.whole, "recent writes are frozen after a whole batch");
-        let recent = self.recent.get_mut().take();
+        let recent = self.recent.borrow_mut().take();
+        self.flusher.narrow(&mut self.ranged.borrow_mut());
         if recent.is_empty() {
             return Ok(self.flusher.frozen());
         }
@@ -118,7 +166,28 @@ impl View for DiskStore {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        self.flusher.levels().scan(&self.sorted(), from, to, reverse, visit)
+        self.scan_step(from, to, reverse, usize::MAX, visit).map(drop)
+    }
+
+    fn scan_step(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.flusher.levels().scan(Some(&self.sorted()), (from, to), reverse, tombstones_max, visit)
+    }
+
+    fn scan_lengths(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.flusher.levels().scan_lengths(Some(&self.sorted()), (from, to), tombstones_max, visit)
     }
 }
 
@@ -126,19 +195,28 @@ impl Store for DiskStore {
     type Snapshot = DiskSnapshot;
 
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError> {
+        let len = |(key, value): &(Bytes, Option<Bytes>)| {
+            len_u64(key.len() + value.as_ref().map_or(0, Bytes::len))
+        };
+        self.written.0 += len_u64(batch.writes.len());
+        self.written.1 += batch.writes.iter().map(len).sum::<u64>();
         self.recent.get_mut().write(batch.writes);
         self.whole = batch.whole;
-        if self.wants_whole() {
+        if self.is_full() {
             self.recent.get_mut().thin(self.room / 2);
+            self.flusher.narrow(self.ranged.get_mut());
         }
         if self.whole && self.wants_whole() {
-            self.freeze(FROZEN_MAX)?;
+            let number = self.freeze(FROZEN_MAX)?;
+            if self.early.get() == EarlyFlush::AwaitsWhole {
+                self.early.set(EarlyFlush::Begun(number));
+            }
         }
         Ok(())
     }
 
     fn wants_whole(&self) -> bool {
-        self.recent.borrow().held() >= self.room
+        self.early.get() == EarlyFlush::AwaitsWhole || self.is_full()
     }
 
     fn expect_bulk(&mut self) {
@@ -160,7 +238,13 @@ impl Store for DiskStore {
     }
 
     fn snapshot(&self) -> DiskSnapshot {
-        DiskSnapshot { recent: self.sorted(), levels: self.flusher.levels() }
+        DiskSnapshot::new(self.flusher.levels().with_map(self.sorted()))
+    }
+
+    fn snapshot_range(&self, from: &[u8], to: &[u8]) -> DiskSnapshot {
+        let snapshot = self.snapshot();
+        self.ranged.borrow_mut().push(&snapshot, from, to);
+        snapshot
     }
 }
 
@@ -172,31 +256,6 @@ impl Drop for DiskStore {
             // It catches its panics itself.
             let _: std::thread::Result<()> = thread.join();
         }
-    }
-}
-
-/// A state of the store that later writes do not change.
-pub(crate) struct DiskSnapshot {
-    recent: Recent,
-    levels: Arc<Levels>,
-}
-
-impl View for DiskSnapshot {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self.recent.get(key) {
-            Some(value) => Ok(value.clone()),
-            None => self.levels.get(key),
-        }
-    }
-
-    fn scan(
-        &self,
-        from: &[u8],
-        to: &[u8],
-        reverse: bool,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<(), StoreError> {
-        self.levels.scan(&self.recent, from, to, reverse, visit)
     }
 }
 

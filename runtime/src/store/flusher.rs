@@ -10,7 +10,9 @@ use std::time::Instant;
 
 use ring_core::store::{StoreError, SyncNumber};
 
+use super::compactor::{self, Orders};
 use super::levels::Levels;
+use super::pinned::Ranged;
 use super::tables::{Recent, Tables};
 use crate::descriptors::POSTPONED_MAX;
 use crate::locks::{Condvar, Mutex};
@@ -18,7 +20,7 @@ use crate::panics::panic_text;
 
 /// What a store and its threads share.
 pub(super) struct Flusher {
-    tables: Tables,
+    pub(super) tables: Tables,
     state: Mutex<State>,
     /// Something of the state has changed.
     changed: Condvar,
@@ -29,12 +31,15 @@ pub(super) struct Flusher {
 /// Whom a store tells that it should be asked what is synced.
 pub(crate) type Wake = Box<dyn Fn() + Send + Sync>;
 
-struct State {
+pub(super) struct State {
     levels: Arc<Levels>,
     /// Maps that were frozen so far, and those of them that are in tables.
-    frozen: SyncNumber,
-    flushed: SyncNumber,
-    /// Runs were added since the last merge.
+    pub(super) frozen: SyncNumber,
+    pub(super) flushed: SyncNumber,
+    pub(super) orders: Orders,
+    /// Snapshots that the flush thread is to narrow.
+    ranged: Ranged,
+    /// The tables have changed since the last merge.
     unmerged: bool,
     /// An idle merging thread rests until this time, unless so many runs wait.
     pause: Option<(Instant, usize)>,
@@ -46,13 +51,15 @@ struct State {
 
 impl Flusher {
     pub(super) fn new(tables: Tables, wake: Wake) -> Self {
-        let levels = Arc::new(Levels { frozen: Vec::new(), tables: tables.present() });
+        let levels = Arc::new(Levels::of(tables.present()));
         // They may have been postponed before this start.
-        let postponed = levels.tables.unmerged.min(POSTPONED_MAX);
+        let postponed = levels.tables.unmerged().min(POSTPONED_MAX);
         let state = State {
             levels,
             frozen: SyncNumber(0),
             flushed: SyncNumber(0),
+            orders: Orders::default(),
+            ranged: Ranged::default(),
             unmerged: true,
             pause: None,
             postponed,
@@ -80,13 +87,36 @@ impl Flusher {
             state = self.changed.wait(state, None);
         }
         state.check()?;
-        let mut frozen = state.levels.frozen.clone();
-        frozen.push(Arc::new(map));
-        let tables = Arc::clone(&state.levels.tables);
-        state.levels = Arc::new(Levels { frozen, tables });
+        state.levels = Arc::new(state.levels.with_map(map));
         state.frozen.0 += 1;
         self.changed.notify_all();
         Ok(state.frozen)
+    }
+
+    /// Takes snapshots over, to narrow them to their ranges.
+    pub(super) fn narrow(&self, ranged: &mut Ranged) {
+        if !ranged.is_empty() {
+            self.state.lock().ranged.append(ranged);
+            self.changed.notify_all();
+        }
+    }
+
+    /// Reads or changes the state. Wakes no thread.
+    pub(super) fn state<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
+        act(&mut self.state.lock())
+    }
+
+    /// Reads or changes the orders. Wakes no thread.
+    pub(super) fn orders<T>(&self, act: impl FnOnce(&mut Orders) -> T) -> T {
+        self.state(|state| act(&mut state.orders))
+    }
+
+    /// Changes the orders, and wakes the threads that carry them out.
+    pub(super) fn order<T>(&self, change: impl FnOnce(&mut Orders) -> T) -> T {
+        let changed = self.orders(change);
+        self.changed.notify_all();
+        (self.wake)();
+        changed
     }
 
     /// How many maps were frozen so far.
@@ -117,8 +147,8 @@ impl Flusher {
 
     /// Ends the threads. A map that is being written out is finished; others are not begun.
     pub(super) fn stop(&self) {
-        self.tables.stop_merging();
         self.state.lock().stopping = true;
+        self.tables.stop_merging();
         self.changed.notify_all();
     }
 
@@ -130,7 +160,7 @@ impl Flusher {
                 let before = {
                     let mut state = self.state.lock();
                     let frozen = state.levels.frozen[1..].to_vec();
-                    let levels = Arc::new(Levels { frozen, tables: self.tables.present() });
+                    let levels = Arc::new(state.levels.with(frozen, self.tables.present()));
                     state.flushed.0 += 1;
                     state.unmerged = true;
                     std::mem::replace(&mut state.levels, levels)
@@ -143,29 +173,21 @@ impl Flusher {
         });
     }
 
-    /// Merges tables, until it is stopped.
+    /// Merges and sweeps tables, until it is stopped.
     pub(super) fn merge_all(&self) {
-        self.guard(|| {
-            while self.wait_for_runs() {
-                while self.tables.merge()? {
-                    let mut state = self.state.lock();
-                    let frozen = state.levels.frozen.clone();
-                    // So that tables which were merged are no longer read, and go.
-                    let levels = Arc::new(Levels { frozen, tables: self.tables.present() });
-                    let before = std::mem::replace(&mut state.levels, levels);
-                    state.postponed = state.postponed.min(state.levels.tables.unmerged);
-                    let is_stopping = state.stopping;
-                    drop(state);
-                    self.changed.notify_all();
-                    drop(before); // files may go with it, while nobody waits for the lock
-                    if is_stopping {
-                        return Ok(());
-                    }
-                    self.tables.remove_merged()?;
-                }
-            }
-            Ok(())
-        });
+        self.guard(|| compactor::run(self));
+    }
+
+    /// Shows readers the result of a merge or a sweep, so that the replaced tables are removed.
+    pub(super) fn publish(&self) {
+        let mut state = self.state.lock();
+        let levels = state.levels.with(state.levels.frozen.clone(), self.tables.present());
+        let before = std::mem::replace(&mut state.levels, Arc::new(levels));
+        state.postponed = state.postponed.min(state.levels.tables.unmerged());
+        state.unmerged = true;
+        drop(state);
+        self.changed.notify_all();
+        drop(before); // files may go with it, while nobody waits for the lock
     }
 
     /// The oldest frozen map, when the tables have room for it; none: it was stopped.
@@ -175,8 +197,15 @@ impl Flusher {
             if state.stopping || state.failed.is_some() {
                 return None;
             }
+            if !state.ranged.is_empty() {
+                let ranged = std::mem::take(&mut state.ranged);
+                drop(state);
+                ranged.narrow();
+                state = self.state.lock();
+                continue;
+            }
             if let Some(first) = state.levels.frozen.first()
-                && state.levels.tables.unmerged < UNMERGED_MAX + state.postponed
+                && state.levels.tables.unmerged() < UNMERGED_MAX + state.postponed
             {
                 return Some(Arc::clone(first));
             }
@@ -184,22 +213,34 @@ impl Flusher {
         }
     }
 
-    /// Waits until runs were added and may be merged; false: it was stopped.
-    fn wait_for_runs(&self) -> bool {
+    /// Carries out the merges that are due until `ready` returns something. It is asked after each
+    /// merge, after each change of the state, and at `ask_at`. Fails when the store is stopped.
+    pub(super) fn merge_until<T>(
+        &self,
+        ask_at: Option<Instant>,
+        mut ready: impl FnMut(&mut State) -> Option<T>,
+    ) -> Result<T, StoreError> {
         let mut state = self.state.lock();
         loop {
-            if state.stopping || state.failed.is_some() {
-                return false;
-            }
-            let runs = state.levels.tables.unmerged;
-            match state.pause.filter(|&(until, most)| Instant::now() < until && runs < most) {
-                Some((until, _)) => {
-                    state.postponed = runs;
-                    self.changed.notify_all();
-                    state = self.changed.wait(state, Some(until));
+            state.check_running()?;
+            let (now, runs) = (Instant::now(), state.levels.tables.unmerged());
+            let pause = state.pause.filter(|&(until, most)| now < until && runs < most);
+            let merges = pause.is_none() && std::mem::take(&mut state.unmerged);
+            if merges {
+                drop(state);
+                if self.tables.merge()? {
+                    self.publish();
                 }
-                None if std::mem::take(&mut state.unmerged) => return true,
-                None => state = self.changed.wait(state, None),
+                state = self.state.lock();
+            } else if pause.is_some() {
+                state.postponed = runs;
+                self.changed.notify_all();
+            }
+            if let Some(found) = ready(&mut state) {
+                return Ok(found);
+            } else if !merges {
+                let ends = [pause.map(|(until, _)| until), ask_at.filter(|&at| now < at)];
+                state = self.changed.wait(state, ends.into_iter().flatten().min());
             }
         }
     }
@@ -211,13 +252,22 @@ impl Flusher {
             Ok(Err(problem)) => problem,
             Err(panic) => StoreError(format!("a defect: {}", panic_text(&*panic))),
         };
-        self.state.lock().failed.get_or_insert(problem);
+        let mut state = self.state.lock();
+        if !state.stopping {
+            state.failed.get_or_insert(problem);
+        }
+        drop(state);
         self.changed.notify_all();
         (self.wake)();
     }
 }
 
 impl State {
+    /// Fails when the store has failed or is stopped.
+    pub(super) fn check_running(&self) -> Result<(), StoreError> {
+        if self.stopping { Err(StoreError(String::from("it is closed"))) } else { self.check() }
+    }
+
     /// What failed once has failed for good.
     fn check(&self) -> Result<(), StoreError> {
         match &self.failed {
@@ -282,7 +332,7 @@ mod tests {
     fn wait_for(flusher: &Flusher, runs: impl Fn(usize) -> bool) {
         let deadline = std::time::Instant::now() + Duration::from_secs(60);
         let mut state = flusher.state.lock();
-        while !runs(state.levels.tables.unmerged) {
+        while !runs(state.levels.tables.unmerged()) {
             assert!(std::time::Instant::now() < deadline, "the runs are not merged");
             state = flusher.changed.wait(state, Some(deadline));
         }

@@ -2,21 +2,43 @@
 
 use std::cmp::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::{self, AtomicUsize};
 
 use bytes::Bytes;
+use ring_core::ids::len_usize;
 use ring_core::store::{Range, StoreError};
 
 use super::tables::Recent;
-use super::version::Version;
+use super::version::{Value, Version};
 
 /// Everything below the recent writes, as it was at one moment.
 pub(super) struct Levels {
     /// Oldest first.
     pub(super) frozen: Vec<Arc<Recent>>,
     pub(super) tables: Arc<Version>,
+    /// Counts the tombstones that the store's scans skip.
+    pub(super) skipped: Arc<AtomicUsize>,
 }
 
+/// The first key of a scan, and the key behind its last.
+type Bounds<'a> = (&'a [u8], &'a [u8]);
+
 impl Levels {
+    pub(super) fn of(tables: Arc<Version>) -> Self {
+        Self { frozen: Vec::new(), tables, skipped: Arc::default() }
+    }
+
+    /// Another state of the same store.
+    pub(super) fn with(&self, frozen: Vec<Arc<Recent>>, tables: Arc<Version>) -> Self {
+        Self { frozen, tables, skipped: Arc::clone(&self.skipped) }
+    }
+
+    /// The same with one more frozen map.
+    pub(super) fn with_map(&self, map: Recent) -> Self {
+        let frozen = self.frozen.iter().cloned().chain([Arc::new(map)]);
+        self.with(frozen.collect(), Arc::clone(&self.tables))
+    }
+
     /// The value of a key.
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         for map in self.frozen.iter().rev() {
@@ -27,37 +49,72 @@ impl Levels {
         self.tables.get(key)
     }
 
-    /// See [`ring_core::store::View::scan`].
+    /// See [`ring_core::store::View::scan_step`].
     pub(super) fn scan(
         &self,
-        recent: &Recent,
-        from: &[u8],
-        to: &[u8],
+        recent: Option<&Recent>,
+        bounds: Bounds<'_>,
         reverse: bool,
+        tombstones_max: usize,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.walk(recent, bounds, reverse, tombstones_max, |key, value| match value {
+            Value::Inline(value) => Ok(visit(key, value)),
+            Value::Separate(pointer) => Ok(visit(key, &self.tables.follow(key, pointer)?)),
+        })
+    }
+
+    /// See [`ring_core::store::View::scan_lengths`].
+    pub(super) fn scan_lengths(
+        &self,
+        recent: Option<&Recent>,
+        bounds: Bounds<'_>,
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.walk(recent, bounds, false, tombstones_max, |key, value| match value {
+            Value::Inline(value) => Ok(visit(key, value.len())),
+            Value::Separate(pointer) => Ok(visit(key, len_usize(pointer.len.into()))),
+        })
+    }
+
+    fn walk(
+        &self,
+        recent: Option<&Recent>,
+        (from, to): Bounds<'_>,
+        reverse: bool,
+        tombstones_max: usize,
+        mut visit: impl FnMut(&[u8], Value<&[u8]>) -> Result<bool, StoreError>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
         if from >= to {
-            return Ok(());
+            return Ok(None);
         }
-        let newest_first = std::iter::once(recent).chain(self.frozen.iter().rev().map(Arc::as_ref));
+        let newest_first = recent.into_iter().chain(self.frozen.iter().rev().map(Arc::as_ref));
         let mut memory = Memory::new(newest_first.map(|map| map.range(from, to, reverse)), reverse);
         let mut tables = self.tables.scan(from, to, reverse);
         let mut stored = tables.next().transpose()?;
-        loop {
+        let mut skipped = 0;
+        let stopped_at = loop {
             let order = match (memory.first(), &stored) {
-                (None, None) => return Ok(()),
+                (None, _) => Ordering::Greater,
                 (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
                 (Some((key, _)), Some((stored, _))) if reverse => stored.cmp(key),
                 (Some((key, _)), Some((stored, _))) => key.cmp(stored),
             };
-            let more = match (memory.first(), &stored) {
-                (_, Some((key, value))) if order.is_gt() => visit(key, value),
-                (Some((key, Some(value))), _) => visit(key, value),
-                (Some((_, None)) | None, _) => true, // removed
+            let (key, value) = match (memory.first().filter(|_| order.is_le()), &stored) {
+                (Some((key, value)), _) => (key, value.as_deref().map(Value::Inline)),
+                (None, Some((key, value))) => (key, value.as_ref().map(Value::as_slice)),
+                (None, None) => break None,
             };
-            if !more {
-                return Ok(());
+            if let Some(value) = value {
+                if !visit(key, value)? {
+                    break None;
+                }
+            } else {
+                skipped += 1;
+                if skipped >= tombstones_max {
+                    break Some(key.to_vec());
+                }
             }
             if order.is_ge() {
                 stored = tables.next().transpose()?;
@@ -65,7 +122,9 @@ impl Levels {
             if order.is_le() {
                 memory.turn();
             }
-        }
+        };
+        self.skipped.fetch_add(skipped, atomic::Ordering::Relaxed);
+        Ok(stopped_at)
     }
 }
 

@@ -1,16 +1,16 @@
 //! The list of tables that a store uses, and the check of its directory before a start.
 //!
-//! The file `current` names the list in force, a file `v…`, with its checksum. The crate `lsm-tree`
-//! writes that checksum and never compares it. A flipped bit would then serve old values or remove
-//! tables, so the checksum is compared here before the crate opens anything.
+//! The file `current` names the list in force, a file `v…`, with its checksum. A list has the
+//! layout of the crate `lsm-tree`, through which releases up to 0.2.0 read it. They would delete
+//! value tables as unlisted, so the format marker changes before the first one is listed.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Cursor, ErrorKind};
+use std::io::{self, Cursor, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use super::archive::{self, Flaw, Section, number};
+use super::archive::{self, Flaw, Section, number, put_number};
 use crate::advice::advice;
 use crate::directory::sync_directory;
 
@@ -19,8 +19,27 @@ use crate::directory::sync_directory;
 pub(super) struct List {
     /// The list's own file.
     pub(super) file: PathBuf,
+    pub(super) number: u64,
+    pub(super) layout: Layout,
     /// The checksum of each table's file, by table number.
     pub(super) tables: BTreeMap<u64, u128>,
+}
+
+/// Where each table stands.
+#[derive(Debug, Default)]
+pub(super) struct Layout {
+    /// Each run with its level, the newest first.
+    pub(super) runs: Vec<(u8, Vec<Listed>)>,
+    pub(super) values: Vec<Listed>,
+}
+
+/// One table in a list.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Listed {
+    pub(super) id: u64,
+    pub(super) checksum: u128,
+    /// Added to the sequence numbers in the file.
+    pub(super) seqno_offset: u64,
 }
 
 /// A problem that prevents a store from being opened.
@@ -98,25 +117,91 @@ impl Problem {
     }
 }
 
-/// The number of the list that `current` names.
-pub(super) fn named(dir: &Path) -> io::Result<u64> {
-    let names = fs::read(dir.join(CURRENT))?;
-    let (version, _) = parse_current(&names).ok_or(ErrorKind::InvalidData)?;
-    Ok(version)
+/// Writes a list and puts it in force, durably. After an error either list may be in force, and
+/// the call can be repeated.
+pub(super) fn write(dir: &Path, number: u64, layout: &Layout) -> io::Result<()> {
+    // Opened first: once `current` names the list, nothing may fail for lack of a descriptor.
+    let directory = File::open(dir)?;
+    let bytes = encode(layout)?;
+    write_synced(&dir.join(file_name(number)), &bytes)?;
+    directory.sync_all()?;
+    let sum = archive::checksum(&mut &bytes[..])?;
+    let names = [&number.to_le_bytes()[..], &sum.to_le_bytes(), &[XXH3]].concat();
+    replace(dir, CURRENT, &names)?;
+    directory.sync_all()
 }
 
-/// Makes `current` name the list of this number, durably. That list must exist.
-pub(super) fn name(dir: &Path, version: u64) -> io::Result<()> {
-    if named(dir)? == version {
-        return Ok(());
-    }
-    let sum = archive::checksum(&mut File::open(dir.join(format!("v{version}")))?)?;
-    let names = [&version.to_le_bytes()[..], &sum.to_le_bytes(), &[XXH3]].concat();
-    let aside = dir.join(CURRENT_ASIDE);
-    fs::write(&aside, names)?;
-    File::open(&aside)?.sync_all()?;
-    fs::rename(&aside, dir.join(CURRENT))?;
+/// Writes the format marker, durably.
+pub(super) fn write_marker(dir: &Path, text: &str) -> io::Result<()> {
+    replace(dir, MARKER, text.as_bytes())?;
     sync_directory(dir)
+}
+
+/// The name of a list's file.
+pub(super) fn file_name(number: u64) -> String {
+    format!("v{number}")
+}
+
+fn replace(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let aside = dir.join(format!("{ASIDE}.{name}"));
+    write_synced(&aside, bytes)?;
+    fs::rename(&aside, dir.join(name))
+}
+
+fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+fn encode(layout: &Layout) -> io::Result<Vec<u8>> {
+    let put_run = |to: &mut Vec<u8>, run: &[Listed]| {
+        put_number(to, run.len(), 4);
+        for table in run {
+            to.extend_from_slice(&table.id.to_le_bytes());
+            to.push(XXH3);
+            to.extend_from_slice(&table.checksum.to_le_bytes());
+            to.extend_from_slice(&table.seqno_offset.to_le_bytes());
+        }
+    };
+    let (mut tables, mut values) = (vec![LAST_LEVEL + 1], Vec::new());
+    for level in 0..=LAST_LEVEL {
+        let runs = layout.runs.iter().filter(|(of, _)| *of == level);
+        put_number(&mut tables, runs.clone().count(), 1);
+        runs.for_each(|(_, run)| put_run(&mut tables, run));
+    }
+    put_run(&mut values, &layout.values);
+    archive::build(&[
+        ("format_version", &[3]),
+        ("crate_version", b"3.1.10"),
+        ("tree_type", &[0]),
+        ("level_count", &[LAST_LEVEL + 1]),
+        ("filter_hash_type", &[XXH3]),
+        (TABLES, &tables),
+        ("blob_files", &[0; 4]),
+        ("blob_gc_stats", &[0; 4]),
+        (VALUES, &values),
+    ])
+}
+
+/// Removes what a crash has left: unlisted tables, other lists and temporary files.
+pub(super) fn remove_leftovers(dir: &Path, list: &List) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let number = name.strip_prefix('v').and_then(|number| number.parse::<u64>().ok());
+        if name.starts_with(ASIDE) || number.is_some_and(|number| number != list.number) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    for entry in fs::read_dir(dir.join(TABLES))? {
+        let entry = entry?;
+        let id = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
+        if id.is_some_and(|id| !list.tables.contains_key(&id)) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// The number and the checksum of the list that `current` names.
@@ -132,7 +217,7 @@ pub(super) fn read(dir: &Path) -> Result<List, Problem> {
     let Some((version, sum)) = parse_current(&read_file(&current)?) else {
         return Err(Problem::damaged(&current, "it names no list of tables"));
     };
-    let file = dir.join(format!("v{version}"));
+    let file = dir.join(file_name(version));
     let bytes = match read_file(&file) {
         // Either the list is lost, or its number in `current` is damaged.
         Err(Problem { what: What::Gone, .. }) => {
@@ -147,49 +232,64 @@ pub(super) fn read(dir: &Path) -> Result<List, Problem> {
         return Err(Problem::damaged(&file, what));
     }
     let sections = archive::sections(&mut Cursor::new(&bytes)).map_err(Problem::flaw(&file))?;
-    match tables(&bytes, &sections) {
-        Some(tables) => Ok(List { file, tables }),
-        None => Err(Problem::damaged(&file, "this list of tables makes no sense")),
-    }
+    let Some(layout) = decode(&bytes, &sections) else {
+        return Err(Problem::damaged(&file, "this list of tables makes no sense"));
+    };
+    let all = layout.runs.iter().flat_map(|(_, run)| run).chain(&layout.values);
+    let tables = all.map(|table| (table.id, table.checksum)).collect();
+    Ok(List { file, number: version, layout, tables })
 }
 
 /// Parses the tables, which are listed by level and run.
-fn tables(bytes: &[u8], sections: &[Section]) -> Option<BTreeMap<u64, u128>> {
-    let (_, range) = sections.iter().find(|(name, _)| name == b"tables")?;
-    let (begin, end) = (usize::try_from(range.start).ok()?, usize::try_from(range.end).ok()?);
-    let rest = &mut bytes.get(begin..end)?;
-    let mut tables = BTreeMap::new();
-    for _level in 0..number(rest, 1)? {
+fn decode(bytes: &[u8], sections: &[Section]) -> Option<Layout> {
+    let section = |wanted: &str| {
+        let (_, range) = sections.iter().find(|(name, _)| name == wanted.as_bytes())?;
+        bytes.get(usize::try_from(range.start).ok()?..usize::try_from(range.end).ok()?)
+    };
+    let take_run = |rest: &mut &[u8]| -> Option<Vec<Listed>> {
+        let tables = (0..number(rest, 4)?).map(|_| {
+            let id = u64::try_from(number(rest, 8)?).ok()?;
+            let _kind_of_checksum = number(rest, 1)?;
+            let checksum = number(rest, 16)?;
+            Some(Listed { id, checksum, seqno_offset: u64::try_from(number(rest, 8)?).ok()? })
+        });
+        tables.collect()
+    };
+    let rest = &mut section(TABLES)?;
+    let mut layout = Layout::default();
+    if number(rest, 1)? != u128::from(LAST_LEVEL + 1) {
+        return None;
+    }
+    for level in 0..=LAST_LEVEL {
         for _run in 0..number(rest, 1)? {
-            for _table in 0..number(rest, 4)? {
-                let id = u64::try_from(number(rest, 8)?).ok()?;
-                let _kind_of_checksum = number(rest, 1)?;
-                tables.insert(id, number(rest, 16)?);
-                let _offset_of_points = number(rest, 8)?;
-            }
+            layout.runs.push((level, take_run(rest)?));
         }
     }
-    rest.is_empty().then_some(tables)
+    if let Some(mut values) = section(VALUES) {
+        layout.values = take_run(&mut values)?;
+    }
+    rest.is_empty().then_some(layout)
 }
 
-/// Checks that the format marker names the format that this version reads.
-pub(super) fn check_marker(dir: &Path) -> Result<(), Problem> {
+/// Checks that the format marker names a format that this version reads. True: it allows value
+/// tables.
+pub(super) fn check_marker(dir: &Path) -> Result<bool, Problem> {
     let path = dir.join(MARKER);
     let found = match read_file(&path) {
         Err(Problem { what: What::Gone, .. }) => return Err(Problem { path, what: What::NoStore }),
         read => read?,
     };
-    if found == MARKER_TEXT.as_bytes() {
-        return Ok(());
+    if found == MARKER_TEXT.as_bytes() || found == MARKER_TEXT_VALUES.as_bytes() {
+        return Ok(found == MARKER_TEXT_VALUES.as_bytes());
     }
     let found = String::from_utf8_lossy(&found[..found.len().min(80)]);
-    let (found, wanted) = (found.trim(), MARKER_TEXT.trim());
-    let what = What::Format(format!("{found:?}; this libring reads {wanted:?}"));
+    let (found, old, new) = (found.trim(), MARKER_TEXT.trim(), MARKER_TEXT_VALUES.trim());
+    let what = What::Format(format!("{found:?}; this libring reads {old:?} and {new:?}"));
     Err(Problem { path, what })
 }
 
-/// Finds foreign files that would make the crate fail. Unlisted tables are not foreign: a crash
-/// leaves them, and the crate removes them.
+/// Finds foreign files. Unlisted tables are not foreign: a crash leaves them, and the next start
+/// removes them.
 pub(super) fn foreign(dir: &Path) -> Result<Vec<Problem>, Problem> {
     let mut found = Vec::new();
     for name in NEVER_THERE {
@@ -266,12 +366,16 @@ pub(super) const WAY_OUT: &str = "bring the file back from a backup of this very
                                   this member by a new one on an empty directory";
 pub(super) const MARKER: &str = "FORMAT";
 pub(super) const MARKER_TEXT: &str = "libring store, format 2\n";
+pub(super) const MARKER_TEXT_VALUES: &str = "libring store, format 3, with value tables\n";
+pub(super) const LAST_LEVEL: u8 = 6;
+/// The section of a list that names the value tables.
+const VALUES: &str = "value_tables";
 /// The checksum's type in `current`.
 const XXH3: u8 = 0;
 /// File names of the crate.
 pub(super) const CURRENT: &str = "current";
-/// The next start removes it, as it removes the crate's temporary files.
-const CURRENT_ASIDE: &str = ".tmp.current";
+/// The names of temporary files begin with this.
+const ASIDE: &str = ".tmp";
 pub(super) const TABLES: &str = "tables";
 /// Names that the crate treats specially and that no store of this library has.
 const NEVER_THERE: [&str; 2] = ["version", "blobs"];

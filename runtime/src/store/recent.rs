@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::front::{Front, Write};
+use super::output;
 use super::tables::Recent;
 
 /// Recent writes. A write in `front` hides what `map` has of its key.
@@ -40,6 +41,12 @@ impl RecentWrites {
     /// About how much memory they hold.
     pub(super) fn held(&self) -> usize {
         self.held + self.front.bytes() + self.front.len() * ENTRY_BYTES
+    }
+
+    /// About how many bytes they take in tables.
+    pub(super) fn flush_bytes(&mut self) -> usize {
+        self.sort_in(Vec::new());
+        self.live - self.map.len() * (ENTRY_BYTES - output::ENTRY_BYTES)
     }
 
     /// Gives back the memory of what was written over, if at most `live_max` bytes are left then.
@@ -84,7 +91,7 @@ impl RecentWrites {
 /// Most writes in the front. To sort them in holds the store up for about half a millisecond.
 const FRONT_MAX: usize = 2048;
 /// What an entry takes beside its key and its value.
-const ENTRY_BYTES: usize = 112;
+pub(super) const ENTRY_BYTES: usize = 112;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,11 @@
-//! The tables: sorted runs on disk, merged in levels by the crate `lsm-tree`, without its memtable.
+//! The tables of a store, and all changes to their list.
+//!
+//! The crate `lsm-tree` writes and reads single tables. Its tree is not used, because it accepts no
+//! compaction strategy from outside, and none of its own frees space in small steps.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::iter::Peekable;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -9,21 +13,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use lsm_tree::compaction::Leveled;
-use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
-use lsm_tree::config::{
-    BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry, PinningPolicy,
-};
-use lsm_tree::{
-    AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue, SeqNo,
-    SequenceNumberCounter, Table, ValueType,
-};
+use lsm_tree::{InternalValue, SeqNo, Table, TableId, ValueType};
 use ring_core::store::{Map, Range, StoreError};
 
-use super::list::{self, List, MARKER, MARKER_TEXT, Problem, TABLES, What};
+use super::list::{
+    self, LAST_LEVEL, Layout, List, MARKER, MARKER_TEXT, MARKER_TEXT_VALUES, Problem, TABLES, What,
+};
 use super::long;
-use super::version::Version;
-use crate::descriptors::Shares;
+use super::merge::{L0_RUNS, Merge};
+use super::output::{Files, Output, Written, file_bytes};
+use super::sweep::Placed;
+use super::version::{self, Version};
 use crate::directory::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
 use crate::locks::Mutex;
@@ -34,34 +34,56 @@ use crate::scarce::{Patience, RAISE, Scarce};
 pub(super) type Recent = Map<Option<Bytes>>;
 
 /// The tables of a store, and all changes to them. Reads go through [`Version`].
+///
+/// One thread adds runs. One other thread merges and sweeps, so only that one removes tables.
 pub(super) struct Tables {
-    tree: AnyTree,
     dir: PathBuf,
-    next: SequenceNumberCounter,
-    visible: SequenceNumberCounter,
-    /// The newest version. Two threads replace it; `renewing` keeps them from replacing it out of
-    /// order. Readers never wait for `renewing`.
+    pub(super) files: Files,
+    /// The version in force.
     present: Mutex<Arc<Version>>,
-    renewing: Mutex<()>,
-    merging: Merging,
+    /// Held while the list changes. Readers never wait for it.
+    listing: Mutex<Listing>,
+    separates: AtomicBool,
+    stopping: AtomicBool,
     patience: Arc<Patience>,
     /// The directory. Copies of this descriptor test how many are free.
     handle: File,
+    /// Replaces the size of the disk.
+    #[cfg(test)]
+    pub(super) capacity: std::sync::atomic::AtomicU64,
+}
+
+struct Listing {
+    /// The format marker allows value tables.
+    is_marked: bool,
+    /// A change has failed, so either list may be in force. No other change may follow.
+    is_broken: bool,
+}
+
+/// The outcome of a sweep, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Swept {
+    /// Nothing in the table is dead.
+    Clean,
+    Done,
+    /// A merge has replaced the table.
+    Gone,
+    NoRoom,
 }
 
 impl Tables {
     /// Makes an empty set of tables, durably.
     pub(super) fn make(dir: &Path) -> Result<(), OpenError> {
         create_private(dir).map_err(OpenError::directory(dir, "create"))?;
-        let made = config(dir, &Merging::default(), false).0.open().map(drop);
-        made.map_err(|e| not_opened(dir, "create", e))?;
-        let marker = dir.join(MARKER);
-        let write = || {
-            fs::write(&marker, MARKER_TEXT)?;
-            File::open(&marker)?.sync_all()?;
-            sync_directory(dir)
+        let tables = dir.join(TABLES);
+        let make = || {
+            fs::create_dir_all(&tables)?;
+            sync_directory(&tables)?;
+            list::write(dir, 0, &Layout::default())
         };
-        write().map_err(OpenError::directory(&marker, "write"))
+        make().map_err(OpenError::directory(dir, "create"))?;
+        list::write_marker(dir, MARKER_TEXT)
+            .map_err(OpenError::directory(&dir.join(MARKER), "write"))
     }
 
     /// Opens the tables.
@@ -76,7 +98,7 @@ impl Tables {
 
     fn open_pinning(dir: &Path, patience: Arc<Patience>, pins: bool) -> Result<Self, OpenError> {
         let refused = |problem: Problem| problem.into_error(dir);
-        list::check_marker(dir).map_err(refused)?;
+        let is_marked = list::check_marker(dir).map_err(refused)?;
         // A killed process may have renamed a file without syncing the directory. The new name must
         // be durable before the old file is removed.
         let tables = dir.join(TABLES);
@@ -84,35 +106,36 @@ impl Tables {
             sync_directory(place).map_err(OpenError::directory(place, "sync"))?;
             check_access(place).map_err(OpenError::directory(place, "write to"))?;
         }
-        remove_leftovers(dir).map_err(OpenError::directory(dir, "remove old files of"))?;
         let list = list::read(dir).map_err(refused)?;
         if let Some(problem) = list::foreign(dir).map_err(refused)?.into_iter().next() {
             return Err(refused(problem));
         }
         list::check_frames(dir, &list).map_err(refused)?;
 
-        let merging = Merging::default();
-        let (config, next, visible) = config(dir, &merging, pins);
-        let tree = match catch_unwind(AssertUnwindSafe(|| config.open())) {
-            Ok(Ok(tree)) => tree,
+        let files = Files::new(dir, pins);
+        let listed = (list.number, &list.layout);
+        let open = || Version::open(dir, listed, Arc::clone(&patience), |table| files.open(table));
+        let version = match catch_unwind(AssertUnwindSafe(open)) {
+            Ok(Ok(version)) => version,
             Ok(Err(e)) if !is_damage(&e) => return Err(not_opened(dir, "open", e)),
             Ok(Err(e)) => return Err(why_not_opened(dir, &list, &text(&e))),
             Err(panic) => return Err(why_not_opened(dir, &list, panic_text(&*panic))),
         };
-        let after = tree.get_highest_persisted_seqno().map_or(1, |highest| highest + 1);
-        next.set(after);
-        visible.set(after);
-        let present = Arc::new(Version::present(&tree, dir, &patience));
+        let removed = list::remove_leftovers(dir, &list);
+        removed.map_err(OpenError::directory(dir, "remove old files of"))?;
+        files.ids.set(version.tables().map(Table::id).max().unwrap_or(0) + 1);
+        files.seqnos.set(version.tables().map(Table::get_highest_seqno).max().unwrap_or(0) + 1);
         Ok(Self {
-            tree,
             dir: dir.into(),
-            next,
-            visible,
-            present: Mutex::new(present),
-            renewing: Mutex::default(),
-            merging,
+            files,
+            present: Mutex::new(Arc::new(version)),
+            listing: Mutex::new(Listing { is_marked, is_broken: false }),
+            separates: AtomicBool::new(is_marked),
+            stopping: AtomicBool::new(false),
             patience,
             handle: File::open(dir).map_err(OpenError::directory(dir, "open"))?,
+            #[cfg(test)]
+            capacity: u64::MAX.into(),
         })
     }
 
@@ -121,33 +144,53 @@ impl Tables {
         Arc::clone(&self.present.lock())
     }
 
-    /// Shows readers the newest list.
-    fn renew(&self) {
-        let _renewing = self.renewing.lock();
-        let version = Arc::new(Version::present(&self.tree, &self.dir, &self.patience));
-        let before = std::mem::replace(&mut *self.present.lock(), version);
-        drop(before); // the files of merged tables may go with it
+    /// Whether large values go to value tables.
+    pub(super) fn separates(&self) -> bool {
+        self.separates.load(Ordering::Relaxed)
+    }
+
+    /// Separates large values from now on. Release 0.2.0 cannot open the store after the first one.
+    pub(super) fn allow_separation(&self) {
+        self.separates.store(true, Ordering::Relaxed);
+    }
+
+    /// The free space of the disk; no limit if the system does not say.
+    pub(super) fn free_bytes(&self) -> u64 {
+        let disk = rustix::fs::fstatvfs(&self.handle).ok().filter(|disk| disk.f_blocks > 0);
+        let free = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        #[cfg(test)]
+        let free = (self.capacity.load(Ordering::Relaxed).saturating_sub(self.present().bytes()))
+            .saturating_add(RESERVE_BYTES)
+            .min(free);
+        free
+    }
+
+    /// Bytes that a merge or a sweep may write. The rest of the free space is left to the WAL.
+    pub(super) fn room(&self) -> u64 {
+        self.free_bytes().saturating_sub(RESERVE_BYTES)
     }
 
     /// Adds a sorted run, durably.
     pub(super) fn add(&self, run: &Recent) -> Result<(), StoreError> {
-        let add = || {
-            // Unlisted tables have no effect, so this can be repeated.
-            let tables = self
-                .patience
-                .insist(|| self.have_files(FLUSH_FILES).and_then(|()| self.write(run)))?;
-            self.change(FLUSH_FILES, || self.list(&tables))
-        };
-        add().map_err(|e| StoreError(format!("cannot flush: {}", text(&e))))?;
-        self.renew();
-        Ok(())
+        let added = self.attempt(0, || self.write(run)).and_then(|written| self.list(&written));
+        added.map_err(|e| StoreError(format!("cannot flush: {}", text(&e))))
     }
 
     /// Writes a sorted run to tables, which count for nothing yet.
-    fn write(&self, run: &Recent) -> Result<Vec<Table>, lsm_tree::Error> {
-        let point = self.next.next();
-        let run = Run { before: self.present(), pairs: run.iter().peekable(), point };
-        Ok(self.tree.flush_to_tables(run)?.map(|(tables, _)| tables).unwrap_or_default())
+    fn write(&self, run: &Recent) -> lsm_tree::Result<Written> {
+        let point = self.files.seqnos.next();
+        let mut run = Run { before: self.present(), pairs: run.iter().peekable(), point };
+        self.output(u64::MAX, |output| run.try_for_each(|entry| output.push(entry?)))
+    }
+
+    /// Lists new tables as the newest run.
+    fn list(&self, written: &Written) -> lsm_tree::Result<()> {
+        self.change(|version| {
+            if !written.keys.is_empty() {
+                version.runs.insert(0, version::Run { level: 0, tables: written.keys[..].into() });
+            }
+            version.add_values(&written.values);
+        })
     }
 
     /// Writes rising keys, none of them long, to tables that count for nothing yet.
@@ -155,97 +198,153 @@ impl Tables {
         &self,
         pairs: impl Iterator<Item = (Bytes, Bytes)>,
     ) -> Result<Vec<Table>, OpenError> {
+        let mut output = Output::new(&self.files, false, u64::MAX);
+        let mut entries = pairs.map(|(key, value)| entry(key, Some(value), 0));
         let written =
-            self.tree.flush_to_tables(pairs.map(|(key, value)| Ok(entry(key, Some(value), 0))));
-        let written = written.map_err(|e| not_opened(&self.dir, "write to", e))?;
-        Ok(written.map(|(tables, _)| tables).unwrap_or_default())
+            entries.try_for_each(|entry| output.push(entry)).and_then(|()| output.finish());
+        Ok(written.map_err(|e| not_opened(&self.dir, "write to", e))?.keys)
     }
 
     /// Adds such tables as one run, durably. They do not overlap, and no other table has their keys.
-    pub(super) fn add_written(&self, mut tables: Vec<Table>) -> Result<(), StoreError> {
-        tables.sort_by(|a, b| a.metadata.key_range.min().cmp(b.metadata.key_range.min()));
-        self.list(&tables).map_err(|e| StoreError(format!("cannot list tables: {}", text(&e))))?;
-        // The only run moves to the last level as it is. Beside a later one it would be rewritten.
-        self.merge().map(drop)
-    }
-
-    /// Makes tables count.
-    fn list(&self, tables: &[Table]) -> Result<(), lsm_tree::Error> {
-        self.tree.register_tables(tables, None, None, &[], self.visible.get())
+    pub(super) fn add_written(&self, tables: Vec<Table>) -> Result<(), StoreError> {
+        let listed = self.change(|version| {
+            version.runs.iter_mut().for_each(|run| run.level = 0);
+            version.insert(LAST_LEVEL, &tables);
+        });
+        listed.map_err(|e| StoreError(format!("cannot list tables: {}", text(&e))))
     }
 
     /// Merges some tables, if there is something to merge; then there may be more.
     pub(super) fn merge(&self) -> Result<bool, StoreError> {
-        let before = self.visible.get();
-        // Readers hold their own versions, so all hidden entries may go.
-        let merge = || self.tree.compact(Arc::new(strategy()), self.visible.get());
-        let merged = self.change(FLUSH_FILES + self.present().unmerged, merge);
-        match merged {
-            Ok(()) => {
-                self.renew();
-                Ok(self.visible.get() != before)
-            }
-            Err(_) if self.merging.stop.load(Ordering::Relaxed) => Ok(false),
-            Err(e) => {
-                let StoreError(why) = self.present().why_not_read(&e, &[], Some(&[]));
-                Err(StoreError(format!("cannot merge tables: {why}")))
-            }
-        }
+        let version = self.present();
+        let Some(merge) = Merge::due(&version, self.files.table_bytes) else { return Ok(false) };
+        let can_wait = version.unmerged() < 2 * L0_RUNS;
+        drop(version);
+        let written = if merge.runs() == 1 {
+            Written { keys: merge.tables().cloned().collect(), values: Vec::new() }
+        } else if can_wait && merge.tables().map(file_bytes).sum::<u64>() > self.room() {
+            return Ok(false); // Sweeps may make room.
+        } else {
+            let write = || self.output(u64::MAX, |output| merge.write(self, output));
+            self.attempt(merge.runs(), write).map_err(|e| self.why_not_merged(&e))?
+        };
+        let listed = self.change(|version| {
+            version.replace(&merge.tables().map(Table::id).collect(), &[]);
+            version.insert(merge.level, &written.keys);
+            version.add_values(&written.values);
+        });
+        listed.map(|()| true).map_err(|e| StoreError(format!("cannot merge tables: {}", text(&e))))
     }
 
-    /// Runs a change that ends with a new list of tables, and repeats it while descriptors are
-    /// missing. After such a failure the crate still uses the old list, and will write the new file
-    /// again. So `current` must first name the old list again.
-    fn change(
+    /// Rewrites a table without its dead entries, if it has any.
+    pub(super) fn sweep(&self, id: TableId) -> Result<Swept, StoreError> {
+        let version = self.present();
+        let Some(placed) = Placed::all(&version).find(|placed| placed.table.id() == id) else {
+            return Ok(Swept::Gone);
+        };
+        let write = || {
+            if !placed.needs_sweep(self)? {
+                return Ok(None);
+            }
+            self.output(self.room(), |output| placed.write(self, output)).map(Some)
+        };
+        let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
+        let written = match self.attempt(1, write) {
+            Ok(Some(written)) => written,
+            Ok(None) => return Ok(Swept::Clean),
+            Err(lsm_tree::Error::Io(e)) if full.contains(&e.kind()) => return Ok(Swept::NoRoom),
+            Err(e) => return Err(self.why_not_merged(&e)),
+        };
+        let listed = self.change(|version| {
+            version.replace(&BTreeSet::from([id]), &written.keys);
+            version.add_values(&written.values);
+        });
+        listed.map_err(|e| StoreError(format!("cannot merge tables: {}", text(&e))))?;
+        Ok(Swept::Done)
+    }
+
+    fn output(
         &self,
-        files: usize,
-        act: impl Fn() -> Result<(), lsm_tree::Error>,
-    ) -> Result<(), lsm_tree::Error> {
-        loop {
-            self.patience.insist(|| self.have_files(files))?;
-            match act() {
-                Err(e) if e.is_scarce() && self.patience.wait() => {
-                    self.patience.insist(|| self.name_present())?;
-                }
-                changed => return changed,
-            }
+        room: u64,
+        write: impl FnOnce(&mut Output<'_>) -> lsm_tree::Result<()>,
+    ) -> lsm_tree::Result<Written> {
+        let mut output = Output::new(&self.files, self.separates(), room);
+        write(&mut output)?;
+        output.finish()
+    }
+
+    /// Runs work that reads `inputs` files at once, and repeats it while descriptors are missing.
+    pub(super) fn attempt<T>(
+        &self,
+        inputs: usize,
+        mut work: impl FnMut() -> lsm_tree::Result<T>,
+    ) -> lsm_tree::Result<T> {
+        self.patience.insist(|| {
+            let copies = (0..WRITE_FILES + inputs).map(|_| self.handle.try_clone());
+            drop(copies.collect::<io::Result<Vec<File>>>()?);
+            work()
+        })
+    }
+
+    /// Puts a changed list in force, durably. A table that leaves it is removed from the disk when
+    /// its last reader is done.
+    fn change(&self, edit: impl FnOnce(&mut Version)) -> lsm_tree::Result<()> {
+        let mut listing = self.listing.lock();
+        if std::mem::replace(&mut listing.is_broken, true) {
+            return Err(io::Error::other("an earlier change of the list of tables failed").into());
         }
-    }
-
-    /// Makes `current` name the list that the crate uses.
-    fn name_present(&self) -> io::Result<()> {
-        loop {
-            let (seen, present) = (self.visible.get(), self.tree.current_version().id());
-            let _nobody_changes_it = self.tree.get_version_history_lock();
-            // Every change raises this number.
-            if self.visible.get() == seen {
-                return list::name(&self.dir, present);
-            }
+        let before = self.present();
+        let mut version = Version::clone(&before);
+        version.number += 1;
+        edit(&mut version);
+        if !listing.is_marked && !version.values.is_empty() {
+            self.patience.insist(|| list::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
+            listing.is_marked = true;
         }
+        // Before the write: the list may be in force even if the write fails.
+        version.tables().for_each(|table| table.is_deleted.store(false, Ordering::Release));
+        let layout = version.layout();
+        self.patience.insist(|| list::write(&self.dir, version.number, &layout))?;
+        let kept: BTreeSet<TableId> = version.tables().map(Table::id).collect();
+        for table in before.tables().filter(|table| !kept.contains(&table.id())) {
+            table.is_deleted.store(true, Ordering::Release);
+        }
+        *self.present.lock() = Arc::new(version);
+        listing.is_broken = false;
+        drop(listing);
+        if let Err(error) = fs::remove_file(self.dir.join(list::file_name(before.number))) {
+            tracing::warn!(%error, "cannot remove an old list of tables: the next start does");
+        }
+        Ok(())
     }
 
-    /// Fails unless `count` descriptors are free.
-    fn have_files(&self, count: usize) -> Result<(), lsm_tree::Error> {
-        let files: io::Result<Vec<File>> = (0..count).map(|_| self.handle.try_clone()).collect();
-        Ok(files.map(drop)?)
+    /// The error of a merge, survey or sweep, with the damaged file if there is one.
+    pub(super) fn why_not_merged(&self, error: &lsm_tree::Error) -> StoreError {
+        let why = if is_damage(error) {
+            self.present().why_not_read(error, &[], Some(&[])).0
+        } else {
+            format!("{}: {}", self.dir.join(TABLES).display(), text(error))
+        };
+        StoreError(format!("cannot merge tables: {why}"))
     }
 
-    /// Removes the files of tables that were merged and that nobody reads any more.
-    pub(super) fn remove_merged(&self) -> Result<(), StoreError> {
-        let mut versions = self.tree.get_version_history_lock();
-        let removed = versions.maintenance(&self.dir, self.visible.get());
-        removed.map_err(|e| StoreError(format!("cannot remove merged tables: {}", text(&e))))
-    }
-
-    /// Ends a merge that is under way, and those to come.
+    /// Ends a merge or sweep that is under way, and those to come.
     pub(super) fn stop_merging(&self) {
-        self.merging.stop.store(true, Ordering::Relaxed);
+        self.stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// Fails after [`Tables::stop_merging`].
+    pub(super) fn check_running(&self) -> io::Result<()> {
+        if self.stopping.load(Ordering::Relaxed) {
+            return Err(ErrorKind::Interrupted.into());
+        }
+        Ok(())
     }
 
     /// Blocks all changes to the list of tables, as a slow disk does.
     #[cfg(test)]
     pub(super) fn hold_list(&self) -> impl Sized {
-        self.tree.get_version_history_lock()
+        self.listing.lock()
     }
 }
 
@@ -300,56 +399,6 @@ fn entry(key: Bytes, value: Option<Bytes>, point: SeqNo) -> InternalValue {
     }
 }
 
-/// Lets a merge be ended between two entries: one of many tables takes long, and whoever closes a member waits for it.
-#[derive(Clone, Debug, Default)]
-struct Merging {
-    stop: Arc<AtomicBool>,
-}
-
-impl Factory for Merging {
-    fn name(&self) -> &'static str {
-        "stop"
-    }
-
-    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(self.clone())
-    }
-}
-
-impl CompactionFilter for Merging {
-    fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
-        if self.stop.load(Ordering::Relaxed) {
-            return Err(io::Error::from(io::ErrorKind::Interrupted).into());
-        }
-        Ok(Verdict::Keep)
-    }
-}
-
-fn config(
-    dir: &Path,
-    merging: &Merging,
-    pins: bool,
-) -> (Config, SequenceNumberCounter, SequenceNumberCounter) {
-    let (next, visible) = (SequenceNumberCounter::default(), SequenceNumberCounter::default());
-    let bloom = FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(10.0));
-    let config = Config::new(dir, next.clone(), visible.clone())
-        .use_cache(Arc::new(Cache::with_capacity_bytes(CACHE_BYTES)))
-        .use_descriptor_table(Some(Arc::new(DescriptorTable::new(Shares::now().tables()))))
-        .data_block_compression_policy(CompressionPolicy::all(CompressionType::None))
-        .index_block_compression_policy(CompressionPolicy::all(CompressionType::None))
-        .filter_policy(FilterPolicy::all(bloom))
-        // The cache is split by the number of processors, and keeps nothing larger than one part.
-        // Unpinned filters and indexes would be read from disk each time.
-        .filter_block_pinning_policy(PinningPolicy::all(pins))
-        .index_block_pinning_policy(PinningPolicy::all(pins))
-        .with_compaction_filter_factory(Some(Arc::new(merging.clone())));
-    (config, next, visible)
-}
-
-fn strategy() -> Leveled {
-    Leveled::default().with_l0_threshold(L0_RUNS).with_table_target_size(TABLE_BYTES)
-}
-
 /// What an error of the crate says.
 pub(super) fn text(error: &lsm_tree::Error) -> String {
     let what = if let lsm_tree::Error::Io(e) = error {
@@ -389,17 +438,6 @@ impl Problem {
     }
 }
 
-/// The crate writes small files aside and renames them; those that a crash left have names of chance.
-fn remove_leftovers(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(".tmp") {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
 /// The error when the system refuses the crate something. The crate does not name the file.
 fn not_opened(dir: &Path, attempt: &'static str, error: lsm_tree::Error) -> OpenError {
     let lsm_tree::Error::Io(source) = error else {
@@ -417,11 +455,10 @@ fn why_not_opened(dir: &Path, list: &List, problem: &str) -> OpenError {
     }
 }
 
-const CACHE_BYTES: u64 = 4 << 20;
-/// Descriptors that a flush needs at once, with a reserve. A merge needs one more for each run.
-const FLUSH_FILES: usize = 8;
-/// So many sorted runs are merged into the levels at once.
-const L0_RUNS: u8 = 8;
-const TABLE_BYTES: u64 = 16 << 20;
+/// Descriptors that writing tables needs at once, with a reserve.
+const WRITE_FILES: usize = 8;
+/// Compaction leaves this much space free.
+const RESERVE_BYTES: u64 = 1 << 20;
+
 #[cfg(test)]
 mod tests;

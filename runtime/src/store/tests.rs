@@ -1,12 +1,12 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use ring_core::store::{MemoryStore, StoreError, SyncNumber, View, WriteBatch};
+use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber, View, WriteBatch};
 
 use super::*;
 use crate::logger::Logger;
@@ -20,7 +20,22 @@ fn open(dir: &Path) -> DiskStore {
     if !dir.join("FORMAT").exists() {
         DiskStore::make(dir).unwrap();
     }
-    DiskStore::open(dir, Box::new(|| ()), Patience::until(|| true), &Logger::new(None)).unwrap()
+    let mut tables = tables::Tables::open(dir, Arc::new(Patience::until(|| true))).unwrap();
+    tables.files.table_bytes = 1 << 20;
+    tables.allow_separation();
+    DiskStore::of(tables, Box::new(|| ()), &Logger::new(None)).unwrap()
+}
+
+/// Lets a full compaction begin or go on, beside what the test does next.
+fn compact(store: &DiskStore) {
+    StoreControl::of(store).compact();
+    Upkeep::new(Instant::now()).step(store, Instant::now(), false, |_| ()).unwrap();
+}
+
+/// One in sixteen is large.
+fn value(number: u64) -> Bytes {
+    let times = if number.is_multiple_of(16) { output::LARGE_BYTES / 8 } else { 16 };
+    number.to_be_bytes().repeat(times).into()
 }
 
 fn put(store: &mut DiskStore, pairs: &[(&str, Option<&str>)]) {
@@ -225,7 +240,7 @@ fn reads_do_not_wait_for_syncs() {
     let mut store = open(dir.path());
     put(&mut store, &[("a", Some("1")), ("b", Some("1"))]);
     store.sync().unwrap();
-    let flusher = store.flusher();
+    let flusher = Arc::clone(store.flusher());
     let held = flusher.hold_list();
     put(&mut store, &[("b", Some("2"))]);
     store.start_sync().unwrap();
@@ -273,6 +288,8 @@ enum Step {
     Sync,
     StartSync,
     Snapshot,
+    SnapshotRange(Key, Key),
+    Compact,
     Scan(Key, Key, bool),
     /// Dropped without a sync, and opened again.
     Crash,
@@ -302,6 +319,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => Just(Step::Sync),
         2 => Just(Step::StartSync),
         2 => Just(Step::Snapshot),
+        2 => (keys(), keys()).prop_map(|(from, to)| Step::SnapshotRange(from, to)),
+        4 => Just(Step::Compact),
         4 => (keys(), keys(), any::<bool>()).prop_map(|(a, b, r)| Step::Scan(a, b, r)),
         1 => Just(Step::Crash),
     ];
@@ -347,7 +366,7 @@ impl Pair {
         for step in steps {
             match step {
                 Step::Write(writes) => {
-                    let value = |number: u16| Bytes::from(number.to_string().repeat(40));
+                    let value = |number: u16| value(number.into());
                     let writes = writes.into_iter().map(|(Key(key), v)| (key, v.map(value)));
                     let batch = WriteBatch { writes: writes.collect(), whole: true };
                     let mut next = self.now().clone();
@@ -369,7 +388,15 @@ impl Pair {
                     self.disk().start_sync().unwrap();
                     self.disk().synced().unwrap();
                 }
-                Step::Snapshot => snapshots.push((self.disk().snapshot(), self.now().clone())),
+                Step::Snapshot => {
+                    let all = (Bytes::new(), Bytes::from_static(&[255; 9]));
+                    snapshots.push((self.disk().snapshot(), self.now().clone(), all));
+                }
+                Step::SnapshotRange(Key(from), Key(to)) => {
+                    let snapshot = self.disk().snapshot_range(&from, &to);
+                    snapshots.push((snapshot, self.now().clone(), (from, to)));
+                }
+                Step::Compact => compact(self.disk()),
                 Step::Scan(Key(from), Key(to), reverse) => {
                     let wanted = shown(self.now(), &from, &to, reverse, usize::MAX);
                     prop_assert_eq!(shown(self.disk(), &from, &to, reverse, usize::MAX), wanted);
@@ -388,11 +415,15 @@ impl Pair {
     }
 }
 
-fn check_snapshots(snapshots: &[(disk::DiskSnapshot, MemoryStore)]) -> Result<(), TestCaseError> {
-    for (snapshot, twin) in snapshots {
-        prop_assert_eq!(everything(snapshot), everything(twin));
-        let backwards = shown(snapshot, b"k", b"l", true, usize::MAX);
-        prop_assert_eq!(backwards, shown(twin, b"k", b"l", true, usize::MAX));
+/// A snapshot, its twin, and the range that may be read.
+type Snapshot = (pinned::DiskSnapshot, MemoryStore, (Bytes, Bytes));
+
+fn check_snapshots(snapshots: &[Snapshot]) -> Result<(), TestCaseError> {
+    for (snapshot, twin, (from, to)) in snapshots {
+        for reverse in [false, true] {
+            let found = shown(snapshot, from, to, reverse, usize::MAX);
+            prop_assert_eq!(found, shown(twin, from, to, reverse, usize::MAX));
+        }
     }
     Ok(())
 }
@@ -412,7 +443,7 @@ proptest! {
     }
 }
 
-/// A process that writes is killed, at any moment of its flushes and merges, again and again.
+/// A process that writes is killed again and again, at any moment of its flushes and compactions.
 #[test]
 fn a_killed_process_leaves_whole_batches() {
     if let Some(dir) = std::env::var_os(CHILD) {
@@ -471,6 +502,7 @@ fn write_until_killed(dir: &Path) {
     let mut syncing = None;
     for number in count(&store) + 1.. {
         store.write(batch(number)).unwrap();
+        compact(&store);
         match syncing {
             None if number % 50 == 0 => syncing = Some((store.start_sync().unwrap(), number)),
             Some((sync, upto)) if store.synced().unwrap() >= sync => {
@@ -493,7 +525,7 @@ fn batch(number: u64) -> WriteBatch {
     let mut writes = vec![(b("count"), Some(Bytes::copy_from_slice(&number.to_be_bytes())))];
     for _ in 0..dice.below(20) {
         let key = Bytes::from(format!("key {}", dice.below(500)));
-        let value = Bytes::from(number.to_string().repeat(20));
+        let value = value(if dice.chance(1, 8) { number } else { number | 1 });
         writes.push((key, dice.chance(3, 4).then_some(value)));
     }
     WriteBatch { writes, whole: true }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ring_core::store::{Store, StoreError, View, WriteBatch};
 
+use super::levels::Levels;
 use super::list::{self, CURRENT, List, MARKER, TABLES};
 use super::tables::Tables;
-use super::version::Version;
 use crate::advice::USE_TEMPORARY;
 use crate::error::OpenError;
 use crate::scarce::Patience;
@@ -44,7 +44,7 @@ impl Aside {
 
     pub(super) fn open(self) -> Result<Untouched, OpenError> {
         let tables = Tables::open_lean(&self.0, Arc::new(Patience::until(|| true)))?;
-        Ok(Untouched { tables: tables.present(), _aside: Arc::new(self) })
+        Ok(Untouched { levels: Arc::new(Levels::of(tables.present())), _aside: Arc::new(self) })
     }
 }
 
@@ -59,13 +59,13 @@ impl Drop for Aside {
 /// Tables as a store that refuses writes.
 #[derive(Clone)]
 pub(crate) struct Untouched {
-    tables: Arc<Version>,
+    levels: Arc<Levels>,
     _aside: Arc<Aside>,
 }
 
 impl Untouched {
     pub(crate) fn open(store: &Path) -> Result<Self, OpenError> {
-        let list = list::check_marker(store).and_then(|()| list::read(store));
+        let list = list::check_marker(store).and_then(|_| list::read(store));
         let list = list.and_then(|list| list::check_frames(store, &list).map(|()| list));
         Aside::of(store, &list.map_err(|problem| problem.into_error(store))?)?.open()
     }
@@ -73,7 +73,7 @@ impl Untouched {
 
 impl View for Untouched {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.tables.get(key)
+        self.levels.get(key)
     }
 
     fn scan(
@@ -83,15 +83,28 @@ impl View for Untouched {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
-        if from < to {
-            for pair in self.tables.scan(from, to, reverse) {
-                let (key, value) = pair?;
-                if !visit(&key, &value) {
-                    break;
-                }
-            }
-        }
-        Ok(())
+        self.scan_step(from, to, reverse, usize::MAX, visit).map(drop)
+    }
+
+    fn scan_step(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.levels.scan(None, (from, to), reverse, tombstones_max, visit)
+    }
+
+    fn scan_lengths(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.levels.scan_lengths(None, (from, to), tombstones_max, visit)
     }
 }
 

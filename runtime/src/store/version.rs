@@ -1,9 +1,9 @@
-//! Reads of the tables.
+//! An immutable list of tables, and reads of it.
 //!
-//! The crate locks the list of tables while it syncs a new one, and its own reads wait for that
-//! lock. So readers here hold an immutable version of the list. A table's file is removed when the
-//! last version with it is dropped.
+//! Readers hold a version, so they never wait for a change of the list. A table's file is removed
+//! when the last version with it is dropped.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -14,101 +14,213 @@ use bytes::Bytes;
 use lsm_tree::merge::Merger;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
-use lsm_tree::{AbstractTree, AnyTree, InternalValue, SeqNo, Table, UserKey, UserValue};
+use lsm_tree::{InternalValue, SeqNo, Table, TableId, UserKey};
 use ring_core::store::{Map, StoreError};
 
-use super::list::TABLES;
+use super::list::{Layout, Listed, TABLES};
 use super::long;
+use super::output::{Pointer, file_bytes};
 use super::tables::text;
 use crate::scarce::{Patience, Scarce};
 
 /// An immutable list of tables.
+///
+/// Invariants:
+/// 1. Runs are ordered by level, and no level but 0 has more than one. No run is empty.
+/// 2. Of two entries of a key, the one in the earlier run has the greater sequence number.
+/// 3. If the newest entry of a key is a pointer, the value table of its generation has the key.
+#[derive(Clone)]
 pub(super) struct Version {
     dir: PathBuf,
-    /// The newest run comes first. The tables of a run are sorted and do not overlap.
-    runs: Vec<Arc<[Table]>>,
-    /// The number of runs that wait to be merged.
-    pub(super) unmerged: usize,
+    /// The number of its list on disk.
+    pub(super) number: u64,
+    /// The newest run comes first.
+    pub(super) runs: Vec<Run>,
+    /// The value tables, by generation.
+    pub(super) values: BTreeMap<SeqNo, Table>,
     patience: Arc<Patience>,
 }
 
-impl Version {
-    /// The newest version. Waits while the crate syncs another.
-    pub(super) fn present(tree: &AnyTree, dir: &Path, patience: &Arc<Patience>) -> Self {
-        let version = tree.current_version();
-        let runs = version.iter_levels().flat_map(|level| level.iter());
-        Self {
-            dir: dir.into(),
-            runs: runs.map(|run| run.iter().cloned().collect()).collect(),
-            unmerged: version.level(0).map_or(0, |level| level.run_count()),
-            patience: Arc::clone(patience),
+/// Tables that are sorted and do not overlap.
+#[derive(Clone)]
+pub(super) struct Run {
+    pub(super) level: u8,
+    pub(super) tables: Arc<[Table]>,
+}
+
+impl Run {
+    /// The table whose range has this key.
+    pub(super) fn table_for(&self, key: &[u8]) -> Option<&Table> {
+        let place = self.tables.partition_point(|table| table.metadata.key_range.max()[..] < *key);
+        self.tables.get(place).filter(|table| table.metadata.key_range.min()[..] <= *key)
+    }
+}
+
+/// The value of a key, or where to find it.
+pub(super) enum Value<B> {
+    Inline(B),
+    Separate(Pointer),
+}
+
+impl Value<Bytes> {
+    pub(super) fn as_slice(&self) -> Value<&[u8]> {
+        match self {
+            Self::Inline(value) => Value::Inline(value),
+            Self::Separate(pointer) => Value::Separate(*pointer),
         }
+    }
+}
+
+impl Version {
+    /// Opens the tables of a list.
+    pub(super) fn open(
+        dir: &Path,
+        (number, layout): (u64, &Layout),
+        patience: Arc<Patience>,
+        open: impl Fn(Listed) -> lsm_tree::Result<Table>,
+    ) -> lsm_tree::Result<Self> {
+        let open_all = |listed: &[Listed]| -> lsm_tree::Result<Vec<Table>> {
+            listed.iter().copied().map(&open).collect()
+        };
+        let (runs, values) = Default::default();
+        let mut version = Self { dir: dir.into(), number, runs, values, patience };
+        for (level, run) in layout.runs.iter().filter(|(_, run)| !run.is_empty()) {
+            // The format allows several runs in each level. In level 0 they keep their order.
+            if version.runs.last().is_some_and(|last| last.level == *level) {
+                version.runs.iter_mut().for_each(|run| run.level = 0);
+            }
+            version.runs.push(Run { level: *level, tables: open_all(run)?.into() });
+        }
+        version.add_values(&open_all(&layout.values)?);
+        Ok(version)
+    }
+
+    pub(super) fn layout(&self) -> Layout {
+        let listed = |table: &Table| Listed {
+            id: table.id(),
+            checksum: table.checksum().into_u128(),
+            seqno_offset: table.global_seqno(),
+        };
+        let runs = self.runs.iter().map(|run| (run.level, run.tables.iter().map(listed).collect()));
+        Layout { runs: runs.collect(), values: self.values.values().map(listed).collect() }
+    }
+
+    /// All tables, with the value tables.
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
+        self.runs.iter().flat_map(|run| run.tables.iter()).chain(self.values.values())
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.tables().map(file_bytes).sum()
+    }
+
+    /// The number of runs that wait to be merged.
+    pub(super) fn unmerged(&self) -> usize {
+        self.runs.partition_point(|run| run.level == 0)
+    }
+
+    /// The tables of a level other than 0.
+    pub(super) fn level(&self, level: u8) -> Option<&[Table]> {
+        self.runs.iter().find(|run| run.level == level).map(|run| &*run.tables)
+    }
+
+    /// Adds value tables. Each replaces the one of its generation.
+    pub(super) fn add_values(&mut self, tables: &[Table]) {
+        self.values.extend(tables.iter().map(|table| (table.get_highest_seqno(), table.clone())));
+    }
+
+    /// Adds tables to a level that they do not overlap. In level 0 they are the oldest run.
+    pub(super) fn insert(&mut self, level: u8, tables: &[Table]) {
+        let mut all = tables.to_vec();
+        if level > 0 {
+            all.extend_from_slice(self.level(level).unwrap_or_default());
+            self.runs.retain(|run| run.level != level);
+        }
+        all.sort_by(|a, b| a.metadata.key_range.min().cmp(b.metadata.key_range.min()));
+        if !all.is_empty() {
+            let place = self.runs.partition_point(|run| run.level <= level);
+            self.runs.insert(place, Run { level, tables: all.into() });
+        }
+    }
+
+    /// Puts `new` in the place of each of these tables in a run, and removes these value tables.
+    pub(super) fn replace(&mut self, old: &BTreeSet<TableId>, new: &[Table]) {
+        for run in &mut self.runs {
+            let tables = run.tables.iter().flat_map(|table| {
+                if old.contains(&table.id()) { new } else { std::slice::from_ref(table) }
+            });
+            run.tables = tables.cloned().collect();
+        }
+        self.runs.retain(|run| !run.tables.is_empty());
+        self.values.retain(|_, table| !old.contains(&table.id()));
+    }
+
+    /// The same version with only the tables that reads in `from..to` need.
+    pub(super) fn within(&self, from: &[u8], to: &[u8]) -> Self {
+        let span = span(from, to);
+        let is_outside = |table: &&Table| overlap(std::slice::from_ref(table), &span).is_empty();
+        let mut version = self.clone();
+        version.replace(&self.tables().filter(is_outside).map(Table::id).collect(), &[]);
+        version
     }
 
     /// The value of a key.
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let entry = long::head(key).unwrap_or(key);
-        let found = self.patience.insist(|| self.find(entry));
-        let found = found.map_err(|e| self.why_not_read(&e, entry, None))?;
-        let Some(found) = found.map(Bytes::from) else {
-            return Ok(None);
-        };
-        if entry.len() == long::HEAD {
-            let bundle = self.open_bundle(entry, &found)?;
-            return Ok(bundle.get(&key[entry.len()..]).cloned());
+        match long::head(key) {
+            Some(head) => Ok(self.bundle(head)?.get(&key[head.len()..]).cloned()),
+            None => self.read(key),
         }
-        Ok(Some(found))
-    }
-
-    /// The newest value of a key. None when the key was removed.
-    fn find(&self, key: &[u8]) -> lsm_tree::Result<Option<UserValue>> {
-        let hash = Filter::get_hash(key);
-        for run in &self.runs {
-            let place = run.partition_point(|table| table.metadata.key_range.max()[..] < *key);
-            let table = run.get(place).filter(|table| table.metadata.key_range.min()[..] <= *key);
-            let Some(table) = table else { continue };
-            if let Some(found) = table.get(key, SeqNo::MAX, hash)? {
-                return Ok((!found.is_tombstone()).then_some(found.value));
-            }
-        }
-        Ok(None)
     }
 
     /// The bundle under a key, if there is one; see [`long`].
     pub(super) fn bundle(&self, head: &[u8]) -> Result<Map<Bytes>, StoreError> {
-        let found = self.patience.insist(|| self.find(head));
-        match found.map_err(|e| self.why_not_read(&e, head, None))? {
-            Some(bundle) => self.open_bundle(head, &bundle.into()),
-            None => Ok(Map::new()),
+        self.read(head)?.map_or_else(|| Ok(Map::new()), |bundle| self.open_bundle(head, &bundle))
+    }
+
+    /// The value of a table's key.
+    fn read(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let found = self.patience.insist(|| find(&self.runs, key)?.map_or(Ok(None), value_of));
+        let found = found.map_err(|e| self.why_not_read(&e, key, None))?;
+        found.map(|value| self.resolve(key, value)).transpose()
+    }
+
+    fn resolve(&self, key: &[u8], value: Value<Bytes>) -> Result<Bytes, StoreError> {
+        match value {
+            Value::Inline(value) => Ok(value),
+            Value::Separate(pointer) => self.follow(key, pointer),
         }
     }
 
-    /// The keys in `from..to`, rising or falling. `from` is less than `to`.
+    /// Reads a separated value.
+    pub(super) fn follow(&self, key: &[u8], pointer: Pointer) -> Result<Bytes, StoreError> {
+        let table = self.values.get(&pointer.generation);
+        let found = self.patience.insist(|| table.map_or(Ok(None), |table| find_in(table, key)));
+        let missing = lsm_tree::Error::InvalidHeader("a large value is missing");
+        let found = found.and_then(|entry| entry.ok_or(missing));
+        found.map(|entry| entry.value.into()).map_err(|e| {
+            let place =
+                table.map_or_else(|| self.dir.join(TABLES), |table| table.path.to_path_buf());
+            StoreError(format!("{}: {}", place.display(), text(&e)))
+        })
+    }
+
+    /// The keys in `from..to`, rising or falling, with tombstones. `from` is less than `to`.
     pub(super) fn scan<'a>(&'a self, from: &'a [u8], to: &'a [u8], reverse: bool) -> Scan<'a> {
-        // A bundle sorts like the least key that it may hold.
-        let first = long::head(from).unwrap_or(from);
-        let last = match long::head(to) {
-            Some(head) if head.len() < to.len() => Bound::Included(head),
-            Some(_) | None => Bound::Excluded(to),
-        };
-        let span = (Bound::Included(first.into()), last.map(UserKey::from));
-        let entries = self.entries(&span, reverse);
+        let span = span(from, to);
+        let entries = entries(&self.runs, &span, reverse);
         Scan { version: self, entries, span, bundle: Vec::new(), from, to, reverse }
     }
 
-    fn entries(&self, span: &Span, reverse: bool) -> Entries {
-        let runs = self.runs.iter().filter_map(|run| {
-            let places = overlap(run, span);
-            if places.is_empty() {
-                return None;
+    /// All keys and values.
+    #[cfg(test)]
+    pub(super) fn pairs(&self) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+        let mut pairs = Vec::new();
+        for pair in self.scan(&[], &[255; 9], false) {
+            if let (key, Some(value)) = pair? {
+                pairs.push((key.clone(), self.resolve(&key, value)?));
             }
-            let (run, span) = (Arc::clone(run), span.clone());
-            let entries: Both =
-                Box::new(places.flat_map(move |place| run[place].range(span.clone())));
-            Some(entries)
-        });
-        let entries = MvccStream::new(Merger::new(runs.collect()));
-        if reverse { Box::new(entries.rev()) } else { Box::new(entries) }
+        }
+        Ok(pairs)
     }
 
     fn open_bundle(&self, head: &[u8], bundle: &Bytes) -> Result<Map<Bytes>, StoreError> {
@@ -145,12 +257,63 @@ impl Version {
         if error.is_scarce() {
             return StoreError(format!("{}: {problem}", place.display()));
         }
-        let place = match self.runs.iter().flat_map(|run| run.iter()).find(is_bad) {
+        let place = match self.tables().find(is_bad) {
             Some(table) => place.join(table.id().to_string()),
             None => place,
         };
         StoreError(format!("{}: {problem}", place.display()))
     }
+}
+
+/// The newest entry of a key in these runs.
+pub(super) fn find(runs: &[Run], key: &[u8]) -> lsm_tree::Result<Option<InternalValue>> {
+    let hash = Filter::get_hash(key);
+    for table in runs.iter().filter_map(|run| run.table_for(key)) {
+        if let Some(found) = table.get(key, SeqNo::MAX, hash)? {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// The entry of a key in one table.
+pub(super) fn find_in(table: &Table, key: &[u8]) -> lsm_tree::Result<Option<InternalValue>> {
+    table.get(key, SeqNo::MAX, Filter::get_hash(key))
+}
+
+/// The newest entry of each key that these runs have in a span.
+pub(super) fn entries(runs: &[Run], span: &Span, reverse: bool) -> Entries {
+    let runs = runs.iter().filter_map(|run| {
+        let places = overlap(&run.tables, span);
+        if places.is_empty() {
+            return None;
+        }
+        let (run, span) = (Arc::clone(&run.tables), span.clone());
+        let entries: Both = Box::new(places.flat_map(move |place| run[place].range(span.clone())));
+        Some(entries)
+    });
+    let entries = MvccStream::new(Merger::new(runs.collect()));
+    if reverse { Box::new(entries.rev()) } else { Box::new(entries) }
+}
+
+/// None for a tombstone.
+fn value_of(entry: InternalValue) -> lsm_tree::Result<Option<Value<Bytes>>> {
+    Ok(match Pointer::of(&entry)? {
+        Some(pointer) => Some(Value::Separate(pointer)),
+        None if entry.is_tombstone() => None,
+        None => Some(Value::Inline(entry.value.into())),
+    })
+}
+
+/// The keys of tables that may hold keys in `from..to`.
+fn span(from: &[u8], to: &[u8]) -> Span {
+    // A bundle sorts like the least key that it may hold.
+    let first = long::head(from).unwrap_or(from);
+    let last = match long::head(to) {
+        Some(head) if head.len() < to.len() => Bound::Included(head),
+        Some(_) | None => Bound::Excluded(to),
+    };
+    (Bound::Included(first.into()), last.map(UserKey::from))
 }
 
 /// The tables of a run that overlap a span.
@@ -169,8 +332,8 @@ fn overlap(run: &[Table], (from, to): &Span) -> Range<usize> {
 }
 
 /// A range of keys.
-type Span = (Bound<UserKey>, Bound<UserKey>);
-type Entries = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>>>;
+pub(super) type Span = (Bound<UserKey>, Bound<UserKey>);
+pub(super) type Entries = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>>>;
 /// As [`Entries`], from both ends.
 type Both = Box<dyn DoubleEndedIterator<Item = lsm_tree::Result<InternalValue>>>;
 
@@ -189,16 +352,17 @@ pub(super) struct Scan<'a> {
 
 impl Scan<'_> {
     /// The next entry. A scan that lacks a descriptor waits, and goes on where it stopped.
-    fn next_entry(&mut self) -> Option<Result<InternalValue, StoreError>> {
+    fn next_entry(&mut self) -> Option<Result<Pair, StoreError>> {
         loop {
-            match self.entries.next()? {
-                Ok(entry) => {
-                    let passed = Bound::Excluded(entry.key.user_key.clone());
+            let entry = self.entries.next()?;
+            match entry.and_then(|entry| Ok((entry.key.user_key.clone(), value_of(entry)?))) {
+                Ok((key, value)) => {
+                    let passed = Bound::Excluded(key.clone());
                     *(if self.reverse { &mut self.span.1 } else { &mut self.span.0 }) = passed;
-                    return Some(Ok(entry));
+                    return Some(Ok((key.into(), value)));
                 }
                 Err(e) if e.is_scarce() && self.version.patience.wait() => {
-                    self.entries = self.version.entries(&self.span, self.reverse);
+                    self.entries = entries(&self.version.runs, &self.span, self.reverse);
                 }
                 Err(e) => {
                     let from = long::head(self.from).unwrap_or(self.from);
@@ -209,8 +373,8 @@ impl Scan<'_> {
         }
     }
 
-    fn unpack(&mut self, head: &[u8], bundle: &Bytes) -> Result<(), StoreError> {
-        let map = self.version.open_bundle(head, bundle)?;
+    fn unpack(&mut self, head: &[u8], bundle: Value<Bytes>) -> Result<(), StoreError> {
+        let map = self.version.open_bundle(head, &self.version.resolve(head, bundle)?)?;
         let pairs = map.iter().map(|(rest, value)| ([head, rest].concat().into(), value.clone()));
         let is_in = |pair: &(Bytes, Bytes)| *self.from <= pair.0[..] && pair.0[..] < *self.to;
         self.bundle = pairs.filter(is_in).collect();
@@ -222,28 +386,29 @@ impl Scan<'_> {
 }
 
 impl Iterator for Scan<'_> {
-    type Item = Result<(Bytes, Bytes), StoreError>;
+    type Item = Result<Pair, StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(pair) = self.bundle.pop() {
-                return Some(Ok(pair));
+            if let Some((key, value)) = self.bundle.pop() {
+                return Some(Ok((key, Some(Value::Inline(value)))));
             }
-            let entry = match self.next_entry()? {
-                Ok(entry) if entry.is_tombstone() => continue,
-                Ok(entry) => entry,
-                Err(e) => return Some(Err(e)),
-            };
-            let (key, value) = (Bytes::from(entry.key.user_key), Bytes::from(entry.value));
-            if key.len() != long::HEAD {
-                return Some(Ok((key, value)));
-            }
-            if let Err(e) = self.unpack(&key, &value) {
-                return Some(Err(e));
+            match self.next_entry()? {
+                Ok((key, Some(bundle))) if key.len() == long::HEAD => {
+                    if let Err(e) = self.unpack(&key, bundle) {
+                        return Some(Err(e));
+                    }
+                }
+                // The tombstone of a bundle may be before the range.
+                Ok((key, None)) if key[..] < *self.from => {}
+                pair => return Some(pair),
             }
         }
     }
 }
+
+/// A key and its value. None for a tombstone.
+type Pair = (Bytes, Option<Value<Bytes>>);
 
 /// How long the search for a damaged file may take.
 const BLAME_TIME: Duration = Duration::from_secs(2);

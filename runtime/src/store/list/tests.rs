@@ -41,8 +41,7 @@ fn filled() -> (TempDir, Pairs) {
 fn read_all(dir: &Path) -> Result<Pairs, String> {
     let tables = Tables::open(dir, Patience::until(|| true).into()).map_err(|e| e.to_string())?;
     let version = tables.present();
-    let pairs: Result<Pairs, _> = version.scan(&[], &[255], false).collect();
-    let pairs = pairs.map_err(|e| e.0)?;
+    let pairs = version.pairs().map_err(|e| e.0)?;
     for (key, value) in &pairs {
         let found = version.get(key).map_err(|e| e.0)?;
         assert_eq!(found.as_ref(), Some(value), "two ways to read {key:?}");

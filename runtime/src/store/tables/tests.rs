@@ -1,3 +1,4 @@
+use super::super::output::LARGE_BYTES;
 use super::list::CURRENT;
 use super::*;
 
@@ -11,7 +12,7 @@ fn run(pairs: &[(&str, Option<&str>)]) -> Recent {
 }
 
 fn all(tables: &Tables) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
-    tables.present().scan(b"", b"\xff", false).collect()
+    tables.present().pairs()
 }
 
 fn open(dir: &Path) -> Result<Tables, OpenError> {
@@ -32,7 +33,9 @@ fn a_run_counts_as_a_whole_once_it_is_listed() {
     tables.add(&run(&[("a", Some("1")), ("b", Some("1"))])).unwrap();
     let files = || fs::read_dir(dir.path().join(TABLES)).unwrap().count();
     let before = files();
-    tables.write(&run(&[("a", None), ("b", Some("2")), ("c", Some("2"))])).unwrap();
+    let unlisted = tables.write(&run(&[("a", None), ("b", Some("2")), ("c", Some("2"))])).unwrap();
+    unlisted.keys.iter().for_each(|table| table.is_deleted.store(false, Ordering::Release));
+    drop(unlisted);
     fs::write(dir.path().join(".tmpabcdef"), "half").unwrap();
     fs::write(dir.path().join("v7"), "half").unwrap();
     drop(tables);
@@ -73,7 +76,6 @@ fn a_version_stays_readable_and_merged_tables_go_when_it_is_given_up() {
     let files = || fs::read_dir(dir.path().join(TABLES)).unwrap().count();
     let before = files();
     drop((empty, first));
-    tables.remove_merged().unwrap();
     assert!(files() < before, "{before} files stay");
     assert_eq!(all(&tables).unwrap(), keys);
 }
@@ -89,9 +91,9 @@ fn filters_and_indexes_of_all_tables_stay_in_memory() {
         while tables.merge().unwrap() {}
     }
     let check = |tables: &Tables| {
-        let version = tables.tree.current_version();
-        assert!(version.level(0).unwrap().table_count() < version.table_count(), "one was merged");
-        for table in version.iter_tables() {
+        let version = tables.present();
+        assert!(version.unmerged() < version.runs.len(), "one was merged");
+        for table in version.tables() {
             let kept = (table.pinned_filter_size(), table.pinned_block_index_size());
             assert!(kept.0 > 0 && kept.1 > 0, "of {table:?}: {kept:?}");
         }
@@ -111,7 +113,9 @@ fn damage_is_told_with_the_file() {
         let value = Bytes::from(vec![number.to_be_bytes()[3]; 100]);
         large.insert(Bytes::from(format!("key {number:05}")), Some(value));
     }
+    large.insert(Bytes::from("separated"), Some(vec![7; LARGE_BYTES].into()));
     let tables = open(dir.path()).unwrap();
+    tables.allow_separation();
     tables.add(&large).unwrap();
     tables.add(&run(&[("a", Some("1"))])).unwrap();
     let whole = all(&tables).unwrap();

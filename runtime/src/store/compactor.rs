@@ -1,0 +1,189 @@
+//! The merge thread: merges, surveys and sweeps. A merge that is due goes before each sweep.
+
+use std::time::Instant;
+
+use lsm_tree::{Table, TableId};
+use ring_core::store::{StoreError, SyncNumber};
+
+use super::flusher::{Flusher, State};
+use super::output::file_bytes;
+use super::survey::{Goal, Survey};
+use super::sweep::Placed;
+use super::tables::{Recent, Swept};
+
+/// What the store thread, the merge thread and callers ask of each other.
+#[derive(Default)]
+pub(super) struct Orders {
+    /// The next survey. A newer request replaces it.
+    pub(super) survey: Option<Request>,
+    /// For the store thread: flush the recent writes, then ask for a survey with this goal.
+    pub(super) flush: Option<Goal>,
+    /// For the store thread: the store has its final size, so the WAL can be compared with it.
+    pub(super) check_wal: bool,
+    /// A full compaction is requested and has not begun.
+    pub(super) compact: bool,
+    pub(super) full: Full,
+    pub(super) progress: Progress,
+}
+
+/// A request for a survey.
+pub(super) struct Request {
+    pub(super) goal: Goal,
+    pub(super) recent: Recent,
+    /// It waits for this flush.
+    pub(super) after: SyncNumber,
+}
+
+/// The stage of a full compaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Full {
+    #[default]
+    Idle,
+    Sweeping,
+    /// The store thread is to flush the recent writes.
+    WantsFlush,
+    /// It has begun this flush. None: the disk has no room for it.
+    Flushing(Option<SyncNumber>),
+}
+
+/// The progress of the last full compaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// Bytes of tables that were checked, and of all that are to be.
+    pub(crate) done_bytes: u64,
+    pub(crate) total_bytes: u64,
+    /// A part was left out for lack of free space.
+    pub(crate) lacks_space: bool,
+}
+
+struct Compactor<'a> {
+    flusher: &'a Flusher,
+    survey: Survey,
+    /// The next survey waits until then.
+    rests_until: Instant,
+}
+
+/// Works until the store is stopped or has failed.
+pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
+    let mut compactor =
+        Compactor { flusher, survey: Survey::default(), rests_until: Instant::now() };
+    loop {
+        let rests_until = compactor.rests_until;
+        let next = |state: &mut State| {
+            if std::mem::take(&mut state.orders.compact) {
+                (state.orders.full, state.orders.progress) = (Full::Sweeping, Progress::default());
+                return Some(None);
+            }
+            let (flushed, has_rested) = (state.flushed, Instant::now() >= rests_until);
+            state.orders.survey.take_if(|request| has_rested && request.after <= flushed).map(Some)
+        };
+        match flusher.merge_until(Some(rests_until), next)? {
+            Some(request) => compactor.reclaim(request.goal, request.recent)?,
+            None => compactor.compact()?,
+        }
+    }
+}
+
+impl Compactor<'_> {
+    /// Sweeps the tables that are worth it. While the store is quiet, it repeats that until none is
+    /// left: a sweep makes the tombstones above it dead.
+    fn reclaim(&mut self, goal: Goal, mut recent: Recent) -> Result<(), StoreError> {
+        let tables = &self.flusher.tables;
+        loop {
+            let findings = tables.attempt(0, || self.survey.run(tables, &recent, goal));
+            let findings = findings.map_err(|e| tables.why_not_merged(&e))?;
+            recent = Recent::new();
+            self.rests_until = Instant::now() + findings.took * REST_FACTOR;
+            if findings.wants_flush {
+                self.flusher.order(|orders| orders.flush = Some(goal));
+                return self.sweep_all(&findings.sweeps).map(drop);
+            }
+            let has_swept = self.sweep_all(&findings.sweeps)?;
+            if !has_swept && goal.is_quiet {
+                self.flusher.order(|orders| orders.check_wal = true);
+            }
+            // A newer request knows better whether the store is still quiet.
+            let is_outdated = || self.flusher.orders(|orders| orders.survey.is_some());
+            if !has_swept || !goal.streaks || is_outdated() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Whether a table was swept.
+    fn sweep_all(&self, sweeps: &[(TableId, u64)]) -> Result<bool, StoreError> {
+        let mut has_swept = false;
+        for &(id, live_bytes) in sweeps {
+            if live_bytes <= self.flusher.tables.room() {
+                has_swept |= self.sweep(id)? == Swept::Done;
+            }
+        }
+        Ok(has_swept)
+    }
+
+    fn sweep(&self, id: TableId) -> Result<Swept, StoreError> {
+        self.flusher.merge_until(None, |_| Some(()))?;
+        let swept = self.flusher.tables.sweep(id)?;
+        if swept == Swept::Done {
+            self.flusher.publish();
+        }
+        Ok(swept)
+    }
+
+    /// Removes everything that was dead at its start. The cheap sweeps come before and after the
+    /// flush, to make room on a full disk.
+    fn compact(&mut self) -> Result<(), StoreError> {
+        let goal = Goal { is_quiet: true, streaks: false };
+        self.sweep_cheapest(goal)?;
+        let mut is_flushed = self.flush()?;
+        self.sweep_cheapest(goal)?;
+        let mut pass = self.sweep_each()?;
+        // Once more for what had no room at first, and for tables that a merge has replaced.
+        if !is_flushed || pass > Swept::Done {
+            is_flushed = is_flushed || self.flush()?;
+            pass = self.sweep_each()?;
+        }
+        self.flusher.order(|orders| {
+            orders.progress.lacks_space = !is_flushed || pass == Swept::NoRoom;
+            orders.full = Full::Idle;
+        });
+        Ok(())
+    }
+
+    fn sweep_cheapest(&mut self, goal: Goal) -> Result<(), StoreError> {
+        let tables = &self.flusher.tables;
+        let findings = tables.attempt(0, || self.survey.run(tables, &Recent::new(), goal));
+        self.sweep_all(&findings.map_err(|e| tables.why_not_merged(&e))?.sweeps).map(drop)
+    }
+
+    /// Lets the store thread flush the recent writes. False: the disk has no room for them.
+    fn flush(&self) -> Result<bool, StoreError> {
+        self.flusher.order(|orders| orders.full = Full::WantsFlush);
+        self.flusher.merge_until(None, |state| match state.orders.full {
+            Full::Flushing(None) => Some(false),
+            Full::Flushing(Some(number)) => (number <= state.flushed).then_some(true),
+            Full::Idle | Full::Sweeping | Full::WantsFlush => None,
+        })
+    }
+
+    /// Checks each table, and sweeps it if it has a dead entry. Returns the worst outcome.
+    fn sweep_each(&self) -> Result<Swept, StoreError> {
+        let size = |table: &Table| (table.id(), file_bytes(table));
+        let all: Vec<(TableId, u64)> =
+            Placed::all(&self.flusher.tables.present()).map(|placed| size(placed.table)).collect();
+        let total_bytes = all.iter().map(|(_, bytes)| bytes).sum::<u64>();
+        self.flusher.orders(|orders| orders.progress.total_bytes += total_bytes);
+        let mut worst = Swept::Clean;
+        for (id, bytes) in all {
+            worst = worst.max(self.sweep(id)?);
+            self.flusher.orders(|orders| orders.progress.done_bytes += bytes);
+        }
+        Ok(worst)
+    }
+}
+
+/// Surveys take at most one part in this many of the thread's time.
+const REST_FACTOR: u32 = 20;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,127 @@
+//! Leveled merging: bounds the number of runs that a read goes through.
+//!
+//! Each flush adds a run to level 0. Every other level is one run. The last level has no limit, and
+//! each level above it may hold an eighth of the next. Levels that would be small stay empty.
+
+use lsm_tree::merge::Merger;
+use lsm_tree::{InternalValue, Table, UserKey};
+
+use super::list::LAST_LEVEL;
+use super::output::{Output, file_bytes};
+use super::tables::Tables;
+use super::version::{Run, Version};
+
+/// Tables that are merged into one level.
+pub(super) struct Merge {
+    /// Parts of runs, the newest first.
+    inputs: Vec<Vec<Table>>,
+    pub(super) level: u8,
+    /// No older run exists, so a tombstone hides nothing after this merge.
+    is_oldest: bool,
+}
+
+impl Merge {
+    /// The merge that is most urgent, if one is due.
+    pub(super) fn due(version: &Version, table_bytes: u64) -> Option<Self> {
+        let level_bytes = |level| version.level(level).map_or(0, bytes);
+        let last = level_bytes(LAST_LEVEL);
+        let share = |level: u8| last / RATIO.pow(u32::from(LAST_LEVEL - level));
+        let limit = |level: u8| share(level).max(table_bytes * RATIO);
+        // In percent of the limit.
+        let load = |level: u8| match level {
+            0 => ring_core::ids::len_u64(version.unmerged() * 100 / L0_RUNS),
+            _ => level_bytes(level) * 100 / limit(level),
+        };
+        let level = (0..LAST_LEVEL).max_by_key(|&level| load(level))?;
+        if load(level) < 100 {
+            return None;
+        } else if level > 0 {
+            return Self::of_one_table(version, level);
+        }
+        let newest = &version.runs[..version.unmerged()];
+        let inputs: Vec<Vec<Table>> = newest.iter().map(|run| run.tables.to_vec()).collect();
+        let is_used = |&level: &u8| level_bytes(level) > 0 || share(level) >= table_bytes * 2;
+        let level = (1..LAST_LEVEL).find(is_used).unwrap_or(LAST_LEVEL);
+        // A few small runs are not worth rewriting a large level.
+        let flushed: u64 = inputs.iter().map(|run| bytes(run)).sum();
+        if flushed < table_bytes.min(level_bytes(level) / RATIO) {
+            return Some(Self { inputs, level: 0, is_oldest: false });
+        }
+        Self::with_overlap(version, inputs, level)
+    }
+
+    /// Takes the table that overlaps the least of the next level, in relation to its size.
+    fn of_one_table(version: &Version, level: u8) -> Option<Self> {
+        let next = version.level(level + 1).unwrap_or_default();
+        let cost = |table: &&Table| {
+            let range = &table.metadata.key_range;
+            bytes(overlapping(next, range.min(), range.max())) * 100 / file_bytes(table)
+        };
+        let table = version.level(level)?.iter().min_by_key(cost)?;
+        Self::with_overlap(version, vec![vec![table.clone()]], level + 1)
+    }
+
+    fn with_overlap(version: &Version, mut inputs: Vec<Vec<Table>>, level: u8) -> Option<Self> {
+        let ranges = || inputs.iter().flatten().map(|table| &table.metadata.key_range);
+        let least = ranges().map(|range| range.min()).min()?;
+        let greatest = ranges().map(|range| range.max()).max()?;
+        let below = overlapping(version.level(level).unwrap_or_default(), least, greatest);
+        if !below.is_empty() {
+            inputs.push(below.to_vec());
+        }
+        let is_oldest = version.runs.iter().all(|run: &Run| run.level <= level);
+        Some(Self { inputs, level, is_oldest })
+    }
+
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
+        self.inputs.iter().flatten()
+    }
+
+    /// How many files are read at once. With one, the tables change their level as they are.
+    pub(super) fn runs(&self) -> usize {
+        self.inputs.len()
+    }
+
+    /// Writes the newest entry of each key.
+    pub(super) fn write(&self, tables: &Tables, output: &mut Output<'_>) -> lsm_tree::Result<()> {
+        let runs = self.inputs.iter().map(|run| run.iter().flat_map(read_through));
+        let mut last: Option<UserKey> = None;
+        for entry in Merger::new(runs.collect()) {
+            tables.check_running()?;
+            let entry = entry?;
+            if last.as_ref() == Some(&entry.key.user_key) {
+                continue;
+            }
+            last = Some(entry.key.user_key.clone());
+            if !(self.is_oldest && entry.is_tombstone()) {
+                output.push(entry)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// All entries of a table, read past the block cache.
+pub(super) fn read_through(table: &Table) -> impl Iterator<Item = lsm_tree::Result<InternalValue>> {
+    let (entries, error) = match table.scan() {
+        Ok(entries) => (Some(entries), None),
+        Err(error) => (None, Some(Err(error))),
+    };
+    error.into_iter().chain(entries.into_iter().flatten())
+}
+
+/// The tables of a run that overlap `least..=greatest`.
+fn overlapping<'a>(run: &'a [Table], least: &UserKey, greatest: &UserKey) -> &'a [Table] {
+    let first = run.partition_point(|table| table.metadata.key_range.max() < least);
+    let end = run.partition_point(|table| table.metadata.key_range.min() <= greatest);
+    &run[first..end]
+}
+
+fn bytes(tables: &[Table]) -> u64 {
+    tables.iter().map(file_bytes).sum()
+}
+
+/// Level 0 is merged when it has this many runs.
+pub(super) const L0_RUNS: usize = 8;
+/// The size of a level in relation to the one above it.
+const RATIO: u64 = 8;

@@ -1,0 +1,269 @@
+//! Writes sorted entries to new tables, and separates large values from their keys.
+//!
+//! A *value table* is an ordinary table that holds only large values, one per block. All its
+//! entries have one sequence number, its *generation*. The key's own table holds a [`Pointer`] with
+//! that generation, so a merge copies 12 bytes in place of the value. A value table can be
+//! rewritten without its dead values and keep its generation; no pointer changes then.
+//!
+//! The blob files of `lsm-tree` do not serve here: it cannot add them to an existing tree, and
+//! reads them only under the lock that it holds during a sync.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use lsm_tree::table::Writer;
+use lsm_tree::{
+    Cache, Checksum, DescriptorTable, InternalValue, SeqNo, SequenceNumberCounter, Table, ValueType,
+};
+use ring_core::ids::len_u64;
+
+use super::list::{Listed, TABLES};
+use crate::descriptors::Shares;
+
+/// Creates and opens the table files of a store.
+pub(super) struct Files {
+    dir: PathBuf,
+    /// The next table id.
+    pub(super) ids: SequenceNumberCounter,
+    /// The next sequence number. Of two entries of a key, the one with the greater number wins.
+    pub(super) seqnos: SequenceNumberCounter,
+    /// A table ends when it has this many bytes.
+    pub(super) table_bytes: u64,
+    cache: Arc<Cache>,
+    descriptors: Arc<DescriptorTable>,
+    /// Whether filters and indexes stay in memory. The cache is split by the number of processors
+    /// and keeps nothing larger than one part, so each read would load them again.
+    pins: bool,
+}
+
+impl Files {
+    pub(super) fn new(store: &Path, pins: bool) -> Self {
+        Self {
+            dir: store.join(TABLES),
+            ids: SequenceNumberCounter::default(),
+            seqnos: SequenceNumberCounter::default(),
+            table_bytes: TABLE_BYTES,
+            cache: Arc::new(Cache::with_capacity_bytes(CACHE_BYTES)),
+            descriptors: Arc::new(DescriptorTable::new(Shares::now().tables())),
+            pins,
+        }
+    }
+
+    pub(super) fn open(&self, listed: Listed) -> lsm_tree::Result<Table> {
+        let Listed { id, checksum, seqno_offset } = listed;
+        let (path, checksum) = (self.dir.join(id.to_string()), Checksum::from_raw(checksum));
+        let (cache, descriptors) = (Arc::clone(&self.cache), Some(Arc::clone(&self.descriptors)));
+        Table::recover(path, checksum, seqno_offset, 0, cache, descriptors, self.pins, self.pins)
+    }
+
+    fn create(&self) -> lsm_tree::Result<Unfinished> {
+        let id = self.ids.next();
+        let path = self.dir.join(id.to_string());
+        let writer = Some(Writer::new(path.clone(), id, 0)?);
+        Ok(Unfinished { writer, path: Some(path), bytes: 0 })
+    }
+}
+
+/// New tables. Their files are removed when they are dropped, unless a list has taken them.
+#[derive(Default)]
+pub(super) struct Written {
+    /// Sorted, without overlaps.
+    pub(super) keys: Vec<Table>,
+    pub(super) values: Vec<Table>,
+}
+
+/// Tables that are being written.
+pub(super) struct Output<'a> {
+    files: &'a Files,
+    separates: bool,
+    /// Bytes that may still be written.
+    room: u64,
+    keys: Option<Unfinished>,
+    /// The last entry. Whether it ends its block depends on the next one.
+    last: Option<InternalValue>,
+    values: Option<(SeqNo, Unfinished)>,
+    written: Written,
+}
+
+impl<'a> Output<'a> {
+    /// Fails with [`ErrorKind::StorageFull`] rather than write more than about `room` bytes.
+    pub(super) fn new(files: &'a Files, separates: bool, room: u64) -> Self {
+        let written = Written::default();
+        Self { files, separates, room, keys: None, last: None, values: None, written }
+    }
+
+    /// Adds the entry of the next key.
+    pub(super) fn push(&mut self, mut entry: InternalValue) -> lsm_tree::Result<()> {
+        if self.separates && is_large(&entry) {
+            entry = self.separate(entry)?;
+        }
+        self.take_room(&entry)?;
+        let needs_own_block = entry.value.len() >= OWN_BLOCK_BYTES;
+        match self.last.replace(entry) {
+            Some(last) => self.write(last, needs_own_block),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds an entry to the value table whose generation is the entry's sequence number.
+    pub(super) fn push_value(&mut self, entry: InternalValue) -> lsm_tree::Result<()> {
+        self.take_room(&entry)?;
+        let (_, table) = match &mut self.values {
+            Some(values) => values,
+            None => self.values.insert((entry.key.seqno, self.files.create()?)),
+        };
+        table.write(entry, false)
+    }
+
+    /// Syncs all tables.
+    pub(super) fn finish(mut self) -> lsm_tree::Result<Written> {
+        if let Some(last) = self.last.take() {
+            self.write(last, false)?;
+        }
+        if let Some(table) = self.keys.take() {
+            self.written.keys.extend(table.finish(self.files)?);
+        }
+        if let Some((_, table)) = self.values.take() {
+            self.written.values.extend(table.finish(self.files)?);
+        }
+        Ok(self.written)
+    }
+
+    /// Writes the value to a value table, and returns the entry that points to it.
+    fn separate(&mut self, entry: InternalValue) -> lsm_tree::Result<InternalValue> {
+        let files = self.files;
+        if let Some((_, full)) = self.values.take_if(|(_, table)| table.bytes >= files.table_bytes)
+        {
+            self.written.values.extend(full.finish(files)?);
+        }
+        let generation = self.values.as_ref().map_or_else(|| files.seqnos.next(), |open| open.0);
+        let len = u32::try_from(entry.value.len()).expect("a table's values are below 4 GiB");
+        let (key, seqno) = (entry.key.user_key, entry.key.seqno);
+        let value = entry.value;
+        self.push_value(InternalValue::from_components(
+            key.clone(),
+            value,
+            generation,
+            ValueType::Value,
+        ))?;
+        let pointer = Pointer { generation, len }.encode();
+        Ok(InternalValue::from_components(key, pointer, seqno, ValueType::Indirection))
+    }
+
+    fn write(&mut self, entry: InternalValue, ends_block: bool) -> lsm_tree::Result<()> {
+        let files = self.files;
+        if let Some(full) = self.keys.take_if(|table| table.bytes >= files.table_bytes) {
+            self.written.keys.extend(full.finish(files)?);
+        }
+        let table = match &mut self.keys {
+            Some(table) => table,
+            None => self.keys.insert(files.create()?),
+        };
+        table.write(entry, ends_block)
+    }
+
+    fn take_room(&mut self, entry: &InternalValue) -> io::Result<()> {
+        self.room = self.room.checked_sub(weight(entry)).ok_or(ErrorKind::StorageFull)?;
+        Ok(())
+    }
+}
+
+/// A table that is being written. Its file is removed when it is dropped.
+struct Unfinished {
+    writer: Option<Writer>,
+    path: Option<PathBuf>,
+    bytes: u64,
+}
+
+impl Unfinished {
+    fn write(&mut self, entry: InternalValue, ends_block: bool) -> lsm_tree::Result<()> {
+        self.bytes += weight(&entry);
+        if ends_block {
+            self.set_block_bytes(1);
+        }
+        self.writer.as_mut().expect("only `finish` takes the writer").write(entry)?;
+        if ends_block {
+            self.set_block_bytes(BLOCK_BYTES);
+        }
+        Ok(())
+    }
+
+    fn set_block_bytes(&mut self, bytes: u32) {
+        self.writer = self.writer.take().map(|writer| writer.use_data_block_size(bytes));
+    }
+
+    fn finish(mut self, files: &Files) -> lsm_tree::Result<Option<Table>> {
+        let Some((id, checksum)) = self.writer.take().map_or(Ok(None), Writer::finish)? else {
+            return Ok(None);
+        };
+        let table = files.open(Listed { id, checksum: checksum.into_u128(), seqno_offset: 0 })?;
+        table.is_deleted.store(true, Ordering::Release);
+        self.path = None;
+        Ok(Some(table))
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        self.writer = None;
+        if let Some(path) = &self.path {
+            // If this fails, the next start removes the file.
+            let _: io::Result<()> = fs::remove_file(path);
+        }
+    }
+}
+
+/// Stands for a value that is in a value table, under the same key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Pointer {
+    pub(super) generation: SeqNo,
+    pub(super) len: u32,
+}
+
+impl Pointer {
+    /// The pointer in an entry, if it holds one.
+    pub(super) fn of(entry: &InternalValue) -> lsm_tree::Result<Option<Self>> {
+        if entry.key.value_type != ValueType::Indirection {
+            return Ok(None);
+        }
+        let decode = || {
+            let (generation, len) = entry.value.split_first_chunk()?;
+            let len = u32::from_be_bytes(len.try_into().ok()?);
+            Some(Self { generation: u64::from_be_bytes(*generation), len })
+        };
+        decode().map(Some).ok_or(lsm_tree::Error::InvalidHeader("pointer to a value"))
+    }
+
+    fn encode(self) -> Vec<u8> {
+        [&self.generation.to_be_bytes()[..], &self.len.to_be_bytes()].concat()
+    }
+}
+
+/// Whether an entry's value belongs in a value table.
+pub(super) fn is_large(entry: &InternalValue) -> bool {
+    entry.value.len() >= LARGE_BYTES
+}
+
+/// About how many bytes an entry takes in a table.
+pub(super) fn weight(entry: &InternalValue) -> u64 {
+    len_u64(entry.key.user_key.len() + entry.value.len() + ENTRY_BYTES)
+}
+
+/// The length of a table's file, without its trailer of about 200 bytes.
+pub(super) fn file_bytes(table: &Table) -> u64 {
+    *table.regions.metadata.offset() + u64::from(table.regions.metadata.size())
+}
+
+/// A value of this length or more is separated from its key.
+pub(super) const LARGE_BYTES: usize = 64 << 10;
+/// A value of this length or more shares no block, so a read of its neighbour does not load it.
+const OWN_BLOCK_BYTES: usize = 16 << 10;
+/// The default of the crate.
+const BLOCK_BYTES: u32 = 4096;
+/// What an entry takes in a table beside its key and value, with its share of the filter.
+pub(super) const ENTRY_BYTES: usize = 8;
+const TABLE_BYTES: u64 = 16 << 20;
+const CACHE_BYTES: u64 = 4 << 20;

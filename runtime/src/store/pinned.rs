@@ -1,0 +1,132 @@
+//! Snapshots, and how one of a range releases everything outside it.
+//!
+//! A snapshot shares the store's maps, which costs nothing while the store holds them too. When the
+//! store replaces its recent writes, the flush thread copies the range of each snapshot that is
+//! still open. So a short scan copies nothing, and the store thread never does.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use ring_core::store::{StoreError, View};
+
+use super::levels::Levels;
+use super::recent::ENTRY_BYTES;
+use super::tables::Recent;
+use crate::locks::Mutex;
+
+/// A state of the store that later writes do not change.
+pub(crate) struct DiskSnapshot(Arc<Mutex<Arc<Levels>>>);
+
+impl DiskSnapshot {
+    pub(super) fn new(levels: Levels) -> Self {
+        Self(Arc::new(Mutex::new(Arc::new(levels))))
+    }
+
+    pub(super) fn levels(&self) -> Arc<Levels> {
+        Arc::clone(&self.0.lock())
+    }
+}
+
+impl View for DiskSnapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.levels().get(key)
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        self.scan_step(from, to, reverse, usize::MAX, visit).map(drop)
+    }
+
+    fn scan_step(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.levels().scan(None, (from, to), reverse, tombstones_max, visit)
+    }
+
+    fn scan_lengths(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.levels().scan_lengths(None, (from, to), tombstones_max, visit)
+    }
+}
+
+/// Snapshots that hold more than their ranges.
+#[derive(Default)]
+pub(super) struct Ranged(Vec<Open>);
+
+struct Open {
+    snapshot: Weak<Mutex<Arc<Levels>>>,
+    from: Vec<u8>,
+    to: Vec<u8>,
+}
+
+impl Ranged {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn push(&mut self, snapshot: &DiskSnapshot, from: &[u8], to: &[u8]) {
+        if self.0.len() == self.0.capacity() {
+            self.forget_closed();
+        }
+        let snapshot = Arc::downgrade(&snapshot.0);
+        self.0.push(Open { snapshot, from: from.to_vec(), to: to.max(from).to_vec() });
+    }
+
+    pub(super) fn append(&mut self, other: &mut Self) {
+        self.0.append(&mut other.0);
+        self.forget_closed();
+    }
+
+    /// Lets each snapshot keep only its range. Once the copies would take more than [`COPY_BYTES`],
+    /// the remaining snapshots go on sharing the maps, which is cheaper then.
+    pub(super) fn narrow(self) {
+        let mut room = Some(COPY_BYTES);
+        for Open { snapshot, from, to } in self.0 {
+            let Some(snapshot) = snapshot.upgrade() else { continue };
+            let wide = Arc::clone(&snapshot.lock());
+            room = room.and_then(|room| {
+                let mut pairs = wide.frozen.iter().flat_map(|map| map.range(&from, &to, false));
+                pairs.try_fold(room, |room, (key, value)| {
+                    room.checked_sub(key.len() + value.as_ref().map_or(0, Bytes::len) + ENTRY_BYTES)
+                })
+            });
+            let frozen = match room {
+                Some(_) => vec![Arc::new(copy(&wide.frozen, &from, &to))],
+                None => wide.frozen.clone(),
+            };
+            let narrow = wide.with(frozen, Arc::new(wide.tables.within(&from, &to)));
+            *snapshot.lock() = Arc::new(narrow);
+        }
+    }
+
+    fn forget_closed(&mut self) {
+        self.0.retain(|open| open.snapshot.strong_count() > 0);
+    }
+}
+
+/// Copies the bytes too, because a write shares its buffer with writes of other keys.
+fn copy(oldest_first: &[Arc<Recent>], from: &[u8], to: &[u8]) -> Recent {
+    let mut copy = Recent::new();
+    for (key, value) in oldest_first.iter().flat_map(|map| map.range(from, to, false)) {
+        copy.insert(Bytes::copy_from_slice(key), value.as_deref().map(Bytes::copy_from_slice));
+    }
+    copy
+}
+
+/// The size of the recent writes when they are frozen.
+const COPY_BYTES: usize = 16 << 20;

@@ -1,0 +1,265 @@
+//! Finds the tables that are worth a sweep.
+//!
+//! A few keys of each table, sampled by bytes, estimate its dead share. Long streaks of tombstones
+//! slow scans down even when they are a small share, so they are searched separately.
+//! Nothing of this is stored, so it also works after a restart and on tables of older releases.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::time::{Duration, Instant};
+
+use lsm_tree::{InternalValue, Table, TableId, UserKey};
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::rng::Rng;
+
+use super::merge::read_through;
+use super::output::{file_bytes, is_large, weight};
+use super::sweep::{Placed, blocks};
+use super::tables::{Recent, Tables};
+use super::version::{Version, entries, find_in};
+
+/// What a survey looks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Goal {
+    /// The store gets few writes. Otherwise merges will soon drop much of what is dead.
+    pub(super) is_quiet: bool,
+    /// Streaks of tombstones are to be removed.
+    pub(super) streaks: bool,
+}
+
+/// What a survey has found.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The tables to sweep, in order, each with an estimate of its live bytes.
+    pub(super) sweeps: Vec<(TableId, u64)>,
+    /// A flush of the recent writes would allow more sweeps.
+    pub(super) wants_flush: bool,
+    /// How long the survey took, without the work that is done once for each table.
+    pub(super) took: Duration,
+}
+
+/// The samples of all tables.
+#[derive(Default)]
+pub(super) struct Survey {
+    tables: BTreeMap<TableId, Sampled>,
+    /// The version against which the samples were checked.
+    checked: Option<u64>,
+    /// The tables that hold keys of streaks, and the version in which they do.
+    streaks: Option<(u64, BTreeSet<TableId>)>,
+}
+
+struct Sampled {
+    samples: Vec<Sample>,
+    /// Every [`STREAK`]th tombstone, once it was needed.
+    probes: Option<Vec<UserKey>>,
+}
+
+#[derive(Clone)]
+struct Sample {
+    key: UserKey,
+    is_tombstone: bool,
+    /// Its value is large and not separated.
+    is_large: bool,
+    is_dead: bool,
+}
+
+impl Survey {
+    pub(super) fn run(
+        &mut self,
+        tables: &Tables,
+        recent: &Recent,
+        goal: Goal,
+    ) -> lsm_tree::Result<Findings> {
+        let version = tables.present();
+        self.sample_new(tables, &version, goal)?;
+        let began = Instant::now();
+        self.check_samples(tables, &version)?;
+        let mut findings = Findings::default();
+        let mut hidden = 0;
+        for Placed { table, .. } in Placed::all(&version) {
+            let samples = &self.tables[&table.id()].samples;
+            let bytes = |counts: &dyn Fn(&Sample) -> bool| {
+                let count = len_u64(samples.iter().filter(|sample| counts(sample)).count());
+                file_bytes(table) * count / SAMPLES
+            };
+            let quarters = if goal.is_quiet { 1 } else { 3 };
+            let worth = (file_bytes(table) * quarters / 4).max(SWEEP_BYTES_MIN);
+            let dead = bytes(&|sample| sample.is_dead);
+            let separates = goal.is_quiet && tables.separates();
+            if dead >= worth || (separates && bytes(&|sample| sample.is_large) >= worth) {
+                findings.sweeps.push((table.id(), file_bytes(table) - dead));
+            } else {
+                let soon = bytes(&|sample| sample.is_dead || recent.get(&sample.key).is_some());
+                hidden += if soon >= worth { soon } else { 0 };
+            }
+        }
+        // The cheapest first: on a full disk they make room for the others.
+        findings.sweeps.sort_by_key(|&(_, live)| live);
+        if goal.streaks && findings.sweeps.is_empty() {
+            let due = self.find_streaks(tables, &version)?;
+            let ids = Placed::all(&version).map(|placed| placed.table.id());
+            findings.sweeps = ids.filter(|id| due.contains(id)).map(|id| (id, 0)).collect();
+        }
+        findings.wants_flush = hidden >= FLUSH_BYTES_MIN || (goal.streaks && has_streak(recent));
+        findings.took = began.elapsed();
+        Ok(findings)
+    }
+
+    /// Samples new tables and forgets those that are gone.
+    fn sample_new(
+        &mut self,
+        tables: &Tables,
+        version: &Version,
+        goal: Goal,
+    ) -> lsm_tree::Result<()> {
+        let listed: BTreeSet<TableId> = version.tables().map(Table::id).collect();
+        self.tables.retain(|id, _| listed.contains(id));
+        for placed in Placed::all(version) {
+            tables.check_running()?;
+            let id = placed.table.id();
+            if !self.tables.contains_key(&id) {
+                self.tables.insert(id, Sampled { samples: sample(placed)?, probes: None });
+            }
+            if let Some(sampled) = self.tables.get_mut(&id)
+                && goal.streaks
+                && sampled.probes.is_none()
+            {
+                sampled.probes = Some(probes(placed.table)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_samples(&mut self, tables: &Tables, version: &Version) -> lsm_tree::Result<()> {
+        if self.checked == Some(version.number) {
+            return Ok(());
+        }
+        for placed in Placed::all(version) {
+            tables.check_running()?;
+            let Some(sampled) = self.tables.get_mut(&placed.table.id()) else { continue };
+            for sample in sampled.samples.iter_mut().filter(|sample| !sample.is_dead) {
+                sample.is_dead = placed.is_dead(&sample.key, sample.is_tombstone)?;
+            }
+        }
+        self.checked = Some(version.number);
+        Ok(())
+    }
+
+    /// The tables that hold the key of a probe at which a streak begins.
+    fn find_streaks(
+        &mut self,
+        tables: &Tables,
+        version: &Version,
+    ) -> lsm_tree::Result<BTreeSet<TableId>> {
+        if let Some((_, due)) = self.streaks.as_ref().filter(|(of, _)| *of == version.number) {
+            return Ok(due.clone());
+        }
+        let mut due = BTreeSet::new();
+        for key in self.tables.values().flat_map(|sampled| sampled.probes.iter().flatten()) {
+            tables.check_running()?;
+            if !begins_streak(version, key)? {
+                continue;
+            }
+            for table in version.runs.iter().filter_map(|run| run.table_for(key)) {
+                if !due.contains(&table.id()) && find_in(table, key)?.is_some() {
+                    due.insert(table.id());
+                }
+            }
+        }
+        self.streaks = Some((version.number, due.clone()));
+        Ok(due)
+    }
+}
+
+/// Picks the entries at [`SAMPLES`] random bytes, one in each equal part of the table.
+fn sample(Placed { table, run, .. }: Placed<'_>) -> lsm_tree::Result<Vec<Sample>> {
+    let mut samples = Vec::new();
+    if file_bytes(table) < SWEEP_BYTES_MIN {
+        return Ok(samples);
+    }
+    let blocks = blocks(table)?;
+    let total: u64 = blocks.iter().map(|block| u64::from(block.size())).sum();
+    let mut rng = Rng::new(table.id());
+    let mut places =
+        (0..SAMPLES).map(|part| (part * total + rng.below(total)) / SAMPLES).peekable();
+    let (mut start, mut after) = (0, Bound::Unbounded);
+    for block in &blocks {
+        let (size, last) = (u64::from(block.size()), block.end_key());
+        let mut inside = Vec::new();
+        while let Some(place) = places.next_if(|&place| place < start + size) {
+            if run.is_none() {
+                let key = UserKey::new(last);
+                samples.push(Sample { key, is_tombstone: false, is_large: false, is_dead: false });
+                continue;
+            } else if inside.is_empty() {
+                let range = (after.clone(), Bound::Included(last.clone()));
+                inside = table.range(range).collect::<lsm_tree::Result<_>>()?;
+            }
+            samples.extend(pick(&inside, place - start, size));
+        }
+        (start, after) = (start + size, Bound::Excluded(last.clone()));
+    }
+    Ok(samples)
+}
+
+/// The entry at `place` of a block that has `size` bytes.
+fn pick(block: &[InternalValue], place: u64, size: u64) -> Option<Sample> {
+    let wanted = block.iter().map(weight).sum::<u64>() * place / size;
+    let mut passed = 0;
+    let entry = block.iter().find(|entry| {
+        passed += weight(entry);
+        passed > wanted
+    })?;
+    // A copy, because the entry's key shares the memory of its block.
+    let key = UserKey::new(&entry.key.user_key);
+    Some(Sample {
+        key,
+        is_tombstone: entry.is_tombstone(),
+        is_large: is_large(entry),
+        is_dead: false,
+    })
+}
+
+fn probes(table: &Table) -> lsm_tree::Result<Vec<UserKey>> {
+    let mut probes = Vec::new();
+    if len_usize(table.tombstone_count()) >= STREAK {
+        let mut seen = 0_usize;
+        for entry in read_through(table) {
+            let entry = entry?;
+            if entry.is_tombstone() {
+                probes
+                    .extend(seen.is_multiple_of(STREAK).then(|| UserKey::new(&entry.key.user_key)));
+                seen += 1;
+            }
+        }
+    }
+    Ok(probes)
+}
+
+fn begins_streak(version: &Version, key: &UserKey) -> lsm_tree::Result<bool> {
+    let span = (Bound::Included(key.clone()), Bound::Unbounded);
+    let mut seen = 0;
+    for entry in entries(&version.runs, &span, false).take(STREAK) {
+        if !entry?.is_tombstone() {
+            break;
+        }
+        seen += 1;
+    }
+    Ok(seen == STREAK)
+}
+
+fn has_streak(recent: &Recent) -> bool {
+    let mut streak = 0;
+    recent.iter().any(|(_, value)| {
+        streak = if value.is_none() { streak + 1 } else { 0 };
+        streak >= 2 * STREAK
+    })
+}
+
+const SAMPLES: u64 = 32;
+/// A sweep must free this many bytes.
+const SWEEP_BYTES_MIN: u64 = 32 << 10;
+/// An early flush must allow sweeps to free this many bytes.
+const FLUSH_BYTES_MIN: u64 = 1 << 20;
+/// This many tombstones in a row are a streak. One of twice that length is always found.
+const STREAK: usize = 256;

@@ -1,0 +1,124 @@
+//! A sweep rewrites one table without its dead entries, in the same place of its run.
+//!
+//! An entry is dead when a newer run has its key. A tombstone is also dead when no older run has
+//! its key. A separated value is dead when the newest entry of its key does not point to it.
+//! A dead entry never becomes live again, so flushes go on during a sweep.
+//!
+//! A sweep needs free space only for the live part of one table, and none if nothing is live.
+
+use std::fs::File;
+use std::ops::Bound;
+
+use lsm_tree::table::block::decoder::ParsedItem;
+use lsm_tree::table::{Block, IndexBlock, KeyedBlockHandle};
+use lsm_tree::{InternalValue, Table};
+
+use super::merge::read_through;
+use super::output::{Output, Pointer, is_large};
+use super::tables::Tables;
+use super::version::{Version, entries, find, find_in};
+
+/// A table and its place in a version.
+#[derive(Clone, Copy)]
+pub(super) struct Placed<'a> {
+    pub(super) version: &'a Version,
+    pub(super) table: &'a Table,
+    /// The index of its run. None for a value table.
+    pub(super) run: Option<usize>,
+}
+
+impl<'a> Placed<'a> {
+    /// All tables: the value tables, then the runs from the oldest. In this order one sweep of each
+    /// leaves nothing dead.
+    pub(super) fn all(version: &'a Version) -> impl Iterator<Item = Self> {
+        let values = version.values.values().map(move |table| Self { version, table, run: None });
+        let keys = version.runs.iter().enumerate().rev().flat_map(move |(index, run)| {
+            run.tables.iter().map(move |table| Self { version, table, run: Some(index) })
+        });
+        values.chain(keys)
+    }
+
+    /// Whether the table's entry of this key is dead.
+    pub(super) fn is_dead(self, key: &[u8], is_tombstone: bool) -> lsm_tree::Result<bool> {
+        let runs = &self.version.runs;
+        let Some(run) = self.run else {
+            let pointer = find(runs, key)?.as_ref().map_or(Ok(None), Pointer::of)?;
+            let generation = self.table.get_highest_seqno();
+            return Ok(pointer.is_none_or(|pointer| pointer.generation != generation));
+        };
+        Ok(find(&runs[..run], key)?.is_some()
+            || (is_tombstone && find(&runs[run + 1..], key)?.is_none()))
+    }
+
+    /// Whether a sweep would drop an entry or separate a value.
+    pub(super) fn needs_sweep(self, tables: &Tables) -> lsm_tree::Result<bool> {
+        let Some(run) = self.run else {
+            for block in blocks(self.table)? {
+                if self.is_dead(block.end_key(), false)? {
+                    return Ok(true);
+                }
+            }
+            return Ok(false);
+        };
+        let separates = tables.separates();
+        let is_kept =
+            |entry: InternalValue, is_dead: bool| Ok(!(is_dead || separates && is_large(&entry)));
+        self.visit(run, tables, is_kept).map(|is_all_kept| !is_all_kept)
+    }
+
+    /// Writes the live entries.
+    pub(super) fn write(self, tables: &Tables, output: &mut Output<'_>) -> lsm_tree::Result<()> {
+        if let Some(run) = self.run {
+            let copy = |entry: InternalValue, is_dead: bool| {
+                if is_dead { Ok(true) } else { output.push(entry).map(|()| true) }
+            };
+            return self.visit(run, tables, copy).map(drop);
+        }
+        // Each block holds one value, so dead values are not read.
+        for block in blocks(self.table)? {
+            tables.check_running()?;
+            if !self.is_dead(block.end_key(), false)? {
+                let entry = find_in(self.table, block.end_key())?;
+                output.push_value(entry.ok_or(lsm_tree::Error::Unrecoverable)?)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Shows each entry and whether it is dead. Returns false as soon as `visit` does.
+    fn visit(
+        self,
+        run: usize,
+        tables: &Tables,
+        mut visit: impl FnMut(InternalValue, bool) -> lsm_tree::Result<bool>,
+    ) -> lsm_tree::Result<bool> {
+        let (runs, range) = (&self.version.runs, &self.table.metadata.key_range);
+        let span = (Bound::Included(range.min().clone()), Bound::Included(range.max().clone()));
+        // Newer runs are smaller, so they are read alongside. Older ones are asked key by key.
+        let mut newer = entries(&runs[..run], &span, false);
+        let mut next = newer.next().transpose()?;
+        for entry in read_through(self.table) {
+            tables.check_running()?;
+            let entry = entry?;
+            let key = &entry.key.user_key;
+            while next.as_ref().is_some_and(|next| next.key.user_key < *key) {
+                next = newer.next().transpose()?;
+            }
+            let is_dead = next.as_ref().is_some_and(|next| next.key.user_key == *key)
+                || (entry.is_tombstone() && find(&runs[run + 1..], key)?.is_none());
+            if !visit(entry, is_dead)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// The last key and the length of each block. In a table with a two-level index, which only older
+/// releases wrote, these are the blocks of the index.
+pub(super) fn blocks(table: &Table) -> lsm_tree::Result<Vec<KeyedBlockHandle>> {
+    let file = File::open(&*table.path)?;
+    let block = Block::from_file(&file, table.regions.tli, table.metadata.index_block_compression)?;
+    let index = IndexBlock::new(block);
+    Ok(index.iter().map(|item| item.materialize(index.as_slice())).collect())
+}

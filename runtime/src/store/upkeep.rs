@@ -1,0 +1,212 @@
+//! The store thread's part in compaction: it requests surveys after writes, and flushes early when
+//! the merge thread asks. Each step takes constant time. A store without writes sets no timer.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use ring_core::shard::Worker;
+use ring_core::store::{MemoryStore, Store, StoreDone, StoreError, SyncNumber};
+
+use super::compactor::{Full, Progress, Request};
+use super::disk::DiskStore;
+use super::flusher::Flusher;
+use super::survey::Goal;
+use super::tables::Recent;
+use crate::inbox::Item;
+use crate::mailbox::Closed;
+use crate::shared::Shared;
+
+/// A store that the store thread can run.
+pub(crate) trait Upkept: Store {
+    /// None: it needs no compaction.
+    fn on_disk(&self) -> Option<&DiskStore>;
+}
+
+impl Upkept for DiskStore {
+    fn on_disk(&self) -> Option<&DiskStore> {
+        Some(self)
+    }
+}
+
+impl Upkept for MemoryStore {
+    fn on_disk(&self) -> Option<&DiskStore> {
+        None
+    }
+}
+
+/// The timer of a store's surveys.
+pub(super) struct Upkeep {
+    next: Option<Instant>,
+    /// Keys and bytes written, and maps frozen, until the last survey.
+    seen: (u64, u64, SyncNumber),
+}
+
+impl Upkeep {
+    /// The first survey finds what an earlier run has left.
+    pub(super) fn new(now: Instant) -> Self {
+        Self { next: Some(now + PERIOD), seen: (0, 0, SyncNumber(0)) }
+    }
+
+    /// None for a store in memory.
+    pub(super) fn of(worker: &Worker<impl Upkept>) -> Option<Self> {
+        let store = worker.store().on_disk()?;
+        worker.states().iter().for_each(|state| learn_format(store, state.version));
+        Some(Self::new(Instant::now()))
+    }
+
+    /// Follows each run of the worker, with its results.
+    pub(super) fn after_run(
+        &mut self,
+        worker: &Worker<impl Upkept>,
+        done: &mut Vec<StoreDone>,
+        shared: &Shared,
+    ) {
+        let Some(store) = worker.store().on_disk() else { return };
+        for done in &*done {
+            if let StoreDone::Applied { news, .. } = done {
+                learn_format(store, news.version);
+            } else if let StoreDone::Installed { state, .. } = done {
+                learn_format(store, state.version);
+            } else if let StoreDone::Failed { .. } = done {
+                return;
+            }
+        }
+        let compact_wal = |bytes_min| {
+            // The node may have ended meanwhile.
+            let _: Result<(), Closed> = shared.inbox.put(Item::CompactWal { bytes_min }, 0);
+        };
+        let stepped = self.step(store, Instant::now(), worker.has_garbage(), compact_wal);
+        done.extend(stepped.err().map(|error| StoreDone::Failed { problem: error.to_string() }));
+    }
+
+    /// When [`Upkeep::step`] is due without a task or a wake.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.next
+    }
+
+    /// Does what is due. `has_garbage`: the worker has keys yet to delete. `compact_wal` asks core
+    /// to compact the WAL if it has more than the given bytes.
+    pub(super) fn step(
+        &mut self,
+        store: &DiskStore,
+        now: Instant,
+        has_garbage: bool,
+        compact_wal: impl Fn(u64),
+    ) -> Result<(), StoreError> {
+        let flusher = store.flusher();
+        let (flush, check_wal, full, frozen) = flusher.state(|state| {
+            let orders = &mut state.orders;
+            (orders.flush, std::mem::take(&mut orders.check_wal), orders.full, state.frozen)
+        });
+        let is_full_due = full == Full::WantsFlush && !has_garbage;
+        if flush.is_some() || is_full_due || check_wal {
+            let has_room = store.flush_bytes() + FLUSH_MARGIN_BYTES <= flusher.tables.free_bytes();
+            if check_wal && has_room {
+                // A smaller WAL is kept: it is the cheaper way for another member to catch up.
+                compact_wal(flusher.tables.present().bytes().max(WAL_BYTES_MIN));
+            }
+            if !has_room {
+                store.cancel_early_flush();
+                answer(flusher, None, is_full_due);
+            } else if (flush.is_some() || is_full_due)
+                && let Some(number) = store.flush_early()?
+            {
+                if is_full_due {
+                    compact_wal(0);
+                }
+                answer(flusher, Some(number), is_full_due);
+            }
+        }
+        self.survey_if_due(store, now, frozen);
+        Ok(())
+    }
+
+    fn survey_if_due(&mut self, store: &DiskStore, now: Instant, frozen: SyncNumber) {
+        let (keys, bytes) = store.written();
+        let is_changed = (keys, bytes, frozen) != self.seen;
+        let Some(next) = self.next else {
+            self.next = is_changed.then(|| now + PERIOD);
+            return;
+        };
+        if now < next {
+            return;
+        }
+        let flusher = store.flusher();
+        let is_quiet = keys - self.seen.0 <= QUIET_KEYS && bytes - self.seen.1 <= QUIET_BYTES;
+        let skipped = &flusher.levels().skipped;
+        let streaks = is_quiet || skipped.load(Ordering::Relaxed) >= SKIPPED_MAX;
+        if streaks {
+            skipped.store(0, Ordering::Relaxed);
+        }
+        // Writes that fill a map in each period need no early flush.
+        let recent = if frozen == self.seen.2 { store.sorted() } else { Recent::new() };
+        let request = Request { goal: Goal { is_quiet, streaks }, recent, after: frozen };
+        drop(flusher.order(|orders| orders.survey.replace(request)));
+        (self.next, self.seen) = (is_changed.then(|| now + PERIOD), (keys, bytes, frozen));
+    }
+}
+
+/// An entry of this format proves that no member runs an older release any more.
+fn learn_format(store: &DiskStore, format: u8) {
+    let tables = &store.flusher().tables;
+    if format >= VALUE_TABLES_SINCE && !tables.separates() {
+        tables.allow_separation();
+    }
+}
+
+/// Tells the merge thread which flush has begun. None: the disk has no room.
+fn answer(flusher: &Flusher, number: Option<SyncNumber>, is_full_due: bool) {
+    flusher.order(|orders| {
+        if let (Some(goal), Some(after)) = (orders.flush.take(), number) {
+            let goal = orders.survey.as_ref().map_or(goal, |newer| newer.goal);
+            orders.survey = Some(Request { goal, recent: Recent::new(), after });
+        }
+        if is_full_due {
+            orders.full = Full::Flushing(number);
+        }
+    });
+}
+
+/// A store's size and full compaction, for other threads. It does not keep the store open.
+pub(crate) struct StoreControl(std::sync::Weak<Flusher>);
+
+impl StoreControl {
+    pub(crate) fn of(store: &DiskStore) -> Self {
+        Self(Arc::downgrade(store.flusher()))
+    }
+
+    /// Bytes of all listed tables.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.upgrade().map_or(0, |flusher| flusher.tables.present().bytes())
+    }
+
+    /// Begins a full compaction, after the one that is running.
+    pub(crate) fn compact(&self) {
+        if let Some(flusher) = self.0.upgrade() {
+            flusher.order(|orders| orders.compact = true);
+        }
+    }
+
+    /// Whether a full compaction is running, and its progress. None: the store has ended.
+    pub(crate) fn progress(&self) -> Option<(bool, Progress)> {
+        self.0.upgrade()?.state(|state| {
+            let orders = &state.orders;
+            let is_running = orders.compact || orders.full != Full::Idle;
+            state.check_running().is_ok().then_some((is_running, orders.progress))
+        })
+    }
+}
+
+const VALUE_TABLES_SINCE: u8 = 6;
+/// The time between two surveys of a store that gets writes.
+pub(super) const PERIOD: Duration = Duration::from_secs(2);
+/// A store is quiet with at most this many keys and bytes written in a period.
+const QUIET_KEYS: u64 = 256;
+const QUIET_BYTES: u64 = 1 << 20;
+/// Skipping this many tombstones has cost scans about as much as the sweeps that remove them.
+pub(super) const SKIPPED_MAX: usize = 1 << 20;
+/// An early flush leaves this much space free.
+const FLUSH_MARGIN_BYTES: u64 = 256 << 10;
+/// A WAL up to this size is never compacted early.
+const WAL_BYTES_MIN: u64 = 8 << 20;

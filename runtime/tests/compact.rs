@@ -1,0 +1,82 @@
+//! Deleted data leaves the data directory: on request, and by itself.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod common;
+
+use std::path::Path;
+use std::time::Duration;
+
+use common::{alone, client, members, open_all, quick};
+use libring::{Data, DiskUsage, Node, Options};
+
+/// Bytes of all files below a directory.
+fn file_bytes(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| file_bytes(&entry.unwrap().path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
+}
+
+async fn put_values(node: &Node, count: u8) {
+    for key in 0..count {
+        node.partition("p").put(vec![key], vec![key; VALUE_BYTES]).await.unwrap();
+    }
+}
+
+async fn delete_all_but_first(node: &Node, count: u8) {
+    for key in 1..count {
+        node.partition("p").delete(vec![key]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_client_compacts_a_member_which_then_restarts_with_the_live_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = members(1, Some(dir.path()));
+    let member = open_all(&options).await.remove(0);
+    let client = Node::open(client(&options)).await.unwrap();
+    put_values(&client, 10).await;
+    let full = client.compact(member.whoami(), |_| ()).await.unwrap().now;
+    assert!(full.store_bytes > 5 << 20 && full.wal_bytes < 64 << 10, "{full:?}");
+    let marker = std::fs::read_to_string(dir.path().join("n1/store/FORMAT")).unwrap();
+    assert!(marker.contains("value tables"), "a new cluster has format 6: {marker}");
+
+    delete_all_but_first(&client, 10).await;
+    let done = client.compact(member.whoami(), |_| ()).await.unwrap();
+    assert!(done.before.bytes() > 5 << 20 && done.now.bytes() < 600 << 10, "{done:?}");
+    assert!(!done.lacks_space && done.done_bytes == done.total_bytes, "{done:?}");
+    assert_eq!(member.metrics().await.unwrap().disk.store_bytes, done.now.store_bytes);
+    client.close().await.unwrap();
+    member.close().await.unwrap();
+    assert!(file_bytes(dir.path()) < 700 << 10);
+
+    let member = open_all(&options).await.remove(0);
+    let found = member.partition("p").get(vec![0]).await.unwrap().unwrap();
+    assert!(found.value == vec![0; VALUE_BYTES]);
+    assert_eq!(member.partition("p").get(vec![1]).await, Ok(None));
+}
+
+#[tokio::test]
+async fn an_idle_member_reclaims_its_store_and_its_wal() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(alone(dir.path())).await.unwrap();
+    put_values(&node, 36).await;
+    delete_all_but_first(&node, 36).await;
+    let shrunk = async {
+        let mut looks = tokio::time::interval(Duration::from_millis(100));
+        while file_bytes(dir.path()) > 36 * (512 << 10) / 10 {
+            looks.tick().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), shrunk).await.expect("a tenth remains at most");
+}
+
+#[tokio::test]
+async fn a_member_in_memory_has_nothing_to_compact() {
+    let node = Node::open(Options { data: Data::Memory, ..quick() }).await.unwrap();
+    put_values(&node, 1).await;
+    let done = node.compact(node.whoami(), |_| ()).await.unwrap();
+    assert_eq!((done.before, done.now), (DiskUsage::default(), DiskUsage::default()));
+}
+
+const VALUE_BYTES: usize = 512 << 10;
