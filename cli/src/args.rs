@@ -79,6 +79,8 @@ pub(crate) enum Command {
     Leave(Leave),
     /// Show or change how many replicas each shard has
     Replicas(crate::replicas::Replicas),
+    /// Remove deleted data from the disks of the members now
+    Compact(crate::compact::Compact),
     /// Read and write a partition
     Kv(Kv),
     /// Commit reads and changes of any partitions as one transaction

@@ -33,6 +33,8 @@ pub(crate) struct Report {
     /// Open transactions of the shards that answer. None among members of an older release.
     pub(crate) transactions: Option<Vec<OpenTransactions>>,
     pub(crate) disabled: Option<Disabled>,
+    /// Bytes on disk of the members that report them.
+    pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
     pub(crate) names: Names,
 }
 
@@ -111,6 +113,7 @@ impl Report {
             contended,
             transactions,
             disabled: disabled.await.ok().flatten(),
+            disk: BTreeMap::new(),
             names,
             directory,
             ring,
@@ -596,6 +599,7 @@ pub(crate) mod tests {
             contended: None,
             transactions: None,
             disabled: None,
+            disk: BTreeMap::new(),
             names: Names::of(&members),
             members: members.iter().map(|member| (member.clone(), status(member))).collect(),
             directory: Some(Arc::new(Table {

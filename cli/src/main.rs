@@ -21,6 +21,7 @@
 mod args;
 mod backup;
 mod bench;
+mod compact;
 mod connect;
 mod countdown;
 mod dev;
@@ -82,6 +83,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
         Command::Status(args) => on_tokio(status::run(&common, &args)),
         Command::Members => on_tokio(members::run(&common)),
         Command::Leave(args) => on_tokio(members::leave(&common, &args)),
+        Command::Compact(args) => on_tokio(compact::run(&common, &args)),
         Command::Replicas(args) => on_tokio(replicas::run(&common, &args)),
         Command::Kv(args) => on_tokio(kv::run(&common, &args)),
         Command::Txn(args) => on_tokio(txn::run(&common, &args)),

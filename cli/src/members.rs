@@ -137,7 +137,7 @@ async fn report_left(common: &Common, node: &Node, name: &str, force: bool) -> R
 }
 
 /// The member of this name, or of this id.
-fn find(members: &[Member], name: &str) -> Result<Member, Stop> {
+pub(crate) fn find(members: &[Member], name: &str) -> Result<Member, Stop> {
     let by_name = members.iter().find(|member| member.name == name);
     let found = by_name.or_else(|| members.iter().find(|member| member.id.to_string() == name));
     found.cloned().ok_or_else(|| {

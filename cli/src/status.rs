@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use libring::{Assignment, GroupId, MemberId, Replica, SLOTS, Standing};
+use libring::{Assignment, DiskUsage, GroupId, MemberId, Replica, SLOTS, Standing};
 use serde_json::{Value, json};
 
 use crate::args::{Common, Status};
@@ -13,7 +13,7 @@ use crate::health::{Report, Shard};
 use crate::in_doubt::Open;
 use crate::members::await_directory;
 use crate::stop::Stop;
-use crate::{out, sem};
+use crate::{compact, out, sem};
 
 /// Shows the cluster once, or until interrupted.
 pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
@@ -23,7 +23,9 @@ pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
     let mut every = tokio::time::interval(Duration::from_secs(1));
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let report = Report::of(&node, patience).await;
+        let mut report = Report::of(&node, patience).await;
+        let up = report.members.iter().filter(|(_, status)| status.is_ok());
+        report.disk = compact::usage(&node, up.map(|(member, _)| member.id), patience).await;
         if common.json {
             out::json(&report.json())?;
         } else if args.watch && io::stdout().is_terminal() {
@@ -125,6 +127,8 @@ impl Report {
             }
             row.push(self.holds(founder.id).to_string());
             row.push(format!("{:.1} %", self.share(founder.id)));
+            let disk = self.disk.get(&founder.id);
+            row.push(disk.map_or_else(|| String::from("-"), |disk| out::bytes(disk.bytes())));
             row
         });
         let head = [
@@ -140,6 +144,7 @@ impl Report {
             "LEADS",
             "HOLDS",
             "KEYS",
+            "DISK",
         ];
         out::table(&head, members.collect())
     }
@@ -193,6 +198,8 @@ impl Report {
                 "connected": status.connected.iter().map(|m| m.0).collect::<Vec<_>>(),
                 "clients": status.clients,
                 "log_bytes": status.log_bytes,
+                "store_bytes": self.disk.get(&founder.id).map(|disk| disk.store_bytes),
+                "disk_bytes": self.disk.get(&founder.id).map(DiskUsage::bytes),
                 "leads": self.leads(founder.id),
                 "holds": self.holds(founder.id),
                 "slots": self.ring.load(founder.id),
