@@ -10,6 +10,7 @@
 //! | [`native`] | what safe Rust cannot do: system calls that fail, power cuts |
 //! | [`library`] | the C library, and programs that are linked with it |
 //! | [`load`] | clients that write, and what must be found of it |
+//! | [`churn`] | large values and compactions beside that load |
 //! | [`answers`] | what the parts of the suite for all languages share |
 //! | [`askers`] | clients that ask, and must be answered |
 //! | [`followers`] | clients that watch, and must be told of what is acknowledged |
@@ -24,6 +25,7 @@
 
 pub mod answers;
 pub mod askers;
+pub mod churn;
 pub mod disks;
 pub mod followers;
 pub mod handled;

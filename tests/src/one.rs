@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use libring::{Data, Limits, Node, Options, Partition, Range, Timers};
 
+use crate::churn;
+
 /// How the cluster is set up.
 #[must_use]
 pub fn options(dir: &Path) -> Options {
@@ -43,6 +45,12 @@ pub fn value(k: u64) -> String {
     format!("value {k} {filler}")
 }
 
+/// Whether the program replaces its large value before the `k`th write, and begins a compaction.
+#[must_use]
+pub fn churns(k: u64) -> bool {
+    k % 40 == 10
+}
+
 /// Opens the cluster on a directory and compares what it holds with what was promised: every write
 /// in `acknowledged`, and nothing else but what is in `tried`, all with their own values.
 ///
@@ -52,6 +60,27 @@ pub async fn check(
     dir: &Path,
     acknowledged: &BTreeSet<u64>,
     tried: &BTreeSet<u64>,
+) -> Result<(), String> {
+    check_all(dir, acknowledged, tried, &BTreeSet::new()).await
+}
+
+/// As [`check`], after the program `one`, which also writes a large value.
+///
+/// # Errors
+/// What is wrong.
+pub async fn check_program(
+    dir: &Path,
+    acknowledged: &BTreeSet<u64>,
+    tried: &BTreeSet<u64>,
+) -> Result<(), String> {
+    check_all(dir, acknowledged, tried, acknowledged).await
+}
+
+async fn check_all(
+    dir: &Path,
+    acknowledged: &BTreeSet<u64>,
+    tried: &BTreeSet<u64>,
+    of_program: &BTreeSet<u64>,
 ) -> Result<(), String> {
     let node = Node::open(options(dir)).await.map_err(|e| format!("does not start again: {e}"))?;
     let mut found = BTreeSet::new();
@@ -70,7 +99,25 @@ pub async fn check(
     if !lost.is_empty() {
         return Err(format!("writes {lost:?} were acknowledged and are lost"));
     }
+    check_large(&node, of_program).await?;
     node.close().await.map_err(|e| format!("does not close: {e}"))
 }
 
+/// The large value is whole, and not older than acknowledged.
+async fn check_large(node: &Node, acknowledged: &BTreeSet<u64>) -> Result<(), String> {
+    let found = node.partition(LARGE).get(LARGE).await;
+    let found = found.map_err(|e| format!("cannot be read: {e}"))?.map(|found| found.value);
+    let number = found.as_ref().and_then(|value| value.first_chunk().copied());
+    let number = number.map(u64::from_be_bytes);
+    if found.map(Vec::from) != number.map(churn::value) {
+        return Err(format!("the large value {number:?} is damaged"));
+    }
+    match acknowledged.iter().copied().rfind(|&k| churns(k)) {
+        last if last > number => Err(format!("the large value is {number:?}, after {last:?}")),
+        _ => Ok(()),
+    }
+}
+
+/// The partition and the key of the large value.
+pub const LARGE: &str = "large";
 const PARTITIONS: u64 = 4;

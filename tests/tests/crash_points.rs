@@ -399,7 +399,7 @@ impl<'a> Run<'a> {
         kept.append(&mut acknowledged(&exit));
         let mut tried = self.scenario.tried.clone();
         tried.extend(self.scenario.from..self.scenario.from + self.scenario.count);
-        let checked = runtime.block_on(one::check(&self.data(), &kept, &tried));
+        let checked = runtime.block_on(one::check_program(&self.data(), &kept, &tried));
         checked.map_err(|e| format!("{what}: {e}; the run before: {exit:?}"))?;
         Ok(how)
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use libring::{GroupId, MemberId, Node, Role, Term};
 use serde_json::json;
 use tests::PATIENCE;
+use tests::churn::Churn;
 use tests::journal::Journal;
 use tests::load::{self, Load, Shape};
 use tests::members::Members;
@@ -29,6 +30,7 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
     let journal =
         Arc::new(Journal::create(&history, json!({ "cycles": cycles, "shards": SHARDS })));
     let load = Load::start(&runtime, &client, &journal, LOAD);
+    let churn = Churn::start(&runtime, &client);
 
     let shards = runtime.block_on(shards_of(&client));
 
@@ -69,6 +71,7 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
         runtime.block_on(caught_up(&client, leader));
     }
     load.stop(&runtime);
+    let churned = churn.stop(&runtime);
 
     for k in 0..3 {
         journal.fault("kill -9", &members.name(k));
@@ -76,6 +79,7 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
     }
     members.start_all();
     let found = runtime.block_on(load::scan_all(&client, PARTITIONS));
+    runtime.block_on(churned.check(&client));
     journal.flush();
     judge(&journal, &found, &outages);
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use tests::churn::Churn;
 use tests::disks::{Disk, cut_power};
 use tests::journal::{Journal, Put};
 use tests::load::{self, Load, Shape};
@@ -29,6 +30,7 @@ fn no_acknowledged_write_is_lost_to_power_cuts() {
     let file = env::var_os("RING_HISTORY").map_or(file, Into::into);
     let journal = Arc::new(Journal::create(&file, json!({ "cuts": cuts, "shards": SHARDS })));
     let load = Load::start(&runtime, &client, &journal, LOAD);
+    let churn = Churn::start(&runtime, &client);
 
     let mut checked = 0;
     for cut in 0..cuts {
@@ -62,10 +64,12 @@ fn no_acknowledged_write_is_lost_to_power_cuts() {
     }
     wait_puts(&journal);
     load.stop(&runtime);
+    let churned = churn.stop(&runtime);
 
     cut_members(&mut members, &disks, &[0, 1, 2], &journal);
     members.start_all();
     let found = runtime.block_on(load::scan_all(&client, LOAD.partitions));
+    runtime.block_on(churned.check(&client));
     journal.flush();
     let tally = journal.tally();
     tally.judge(&found);

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use libring::Node;
-use tests::one;
+use libring::{Error, Node, Request};
+use tests::{churn, one};
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -34,8 +34,7 @@ fn main() -> ExitCode {
 async fn write(dir: &Path, from: u64, count: u64) -> Result<(), String> {
     let node = Node::open(one::options(dir)).await.map_err(|e| e.to_string())?;
     for k in from..from + count {
-        let put = one::partition(&node, k).put(one::key(k), one::value(k)).await;
-        if let Err(e) = put {
+        if let Err(e) = put(&node, k).await {
             // A call ends as soon as the node does; why the node did is known by then.
             let halted = tokio::time::timeout(Duration::from_secs(10), node.halted()).await;
             return Err(match halted {
@@ -52,4 +51,13 @@ async fn write(dir: &Path, from: u64, count: u64) -> Result<(), String> {
     }
     println!("closed");
     Ok(())
+}
+
+async fn put(node: &Node, k: u64) -> Result<(), Error> {
+    if one::churns(k) {
+        node.partition(one::LARGE).put(one::LARGE, churn::value(k)).await?;
+        // The compaction runs beside the next writes.
+        node.request_to(node.whoami(), Request::new("monitoring/compact").one_way()).await?;
+    }
+    one::partition(node, k).put(one::key(k), one::value(k)).await.map(drop)
 }
