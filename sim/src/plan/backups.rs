@@ -31,6 +31,7 @@ impl Plan {
             };
             plan.resize(old);
             plan.restored_shards = Some(new);
+            (plan.workload.holders, plan.workload.keepers) = (3, 2);
         }
         plan
     }
