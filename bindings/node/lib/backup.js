@@ -83,7 +83,7 @@ async function restorePartition(node, partition, file, options) {
   return run({ kind: RING_BACKUP_RESTORE_PARTITION, node, flags, ...names }, rest);
 }
 
-/** @param {Job} job @param {RestoreOptions} options */
+/** @param {Job} job @param {Partial<RestoreOptions>} options */
 function found(job, options) {
   const { data, name, cluster, replication, ...rest } = check.options(options, FOUNDING);
   if (name !== undefined) check.filled('name', name);
