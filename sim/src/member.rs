@@ -194,6 +194,9 @@ impl Process {
             node.serve_requests();
             traffic.begin(sim.pace.requests);
         }
+        if sim.pace.compactions > 0 {
+            world.at(sim.now() + sim.pace.compactions, Due::CompactWal);
+        }
         for (wait, chore) in traffic.chores() {
             world.at(sim.now() + net::nanos(wait), Due::Chore(chore));
         }
@@ -505,6 +508,11 @@ impl Process {
                 self.scratch
                     .inputs
                     .extend(self.world.has_sent(conn).then_some(Input::Sent { conn }));
+            }
+            Due::CompactWal => {
+                self.node.compact_wal(0);
+                let wait = 1 + self.world.rng.below(2 * self.world.sim.pace.compactions);
+                self.world.at(self.world.now + wait, Due::CompactWal);
             }
             Due::Chore(chore) => self.on_chore(chore),
         }

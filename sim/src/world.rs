@@ -134,6 +134,9 @@ pub struct Pace {
     /// Each node asks others about this often; 0: never.
     #[serde(default)]
     pub requests: Nanos,
+    /// A member compacts its WAL on request about this often; 0: never.
+    #[serde(default)]
+    pub compactions: Nanos,
 }
 
 impl Pace {
@@ -344,6 +347,8 @@ pub(crate) enum Due {
     Pump(ConnId),
     /// What core awaits of a connection may have been sent.
     Sent(ConnId),
+    /// An operator, or an idle store, asks for a compaction of the WAL.
+    CompactWal,
     /// It does something about its requests.
     Chore(Chore),
 }

@@ -267,6 +267,7 @@ fn pace(rng: &mut Rng) -> Pace {
         promise_sample: 300,
         // Of dice of their own: plans stay what they were but for this.
         requests: *pick(&mut rng.fork(41), &[0, 30 * MS, 300 * MS]),
+        compactions: *pick(&mut rng.fork(156), &[0, 0, 300 * MS, 3000 * MS]),
     }
 }
 
