@@ -135,6 +135,12 @@ impl<V: Clone> Map<V> {
         }
     }
 
+    /// A copy that holds on to the keys in `from..to` only. It is for reading: its nodes may be
+    /// empty, and [`Map::len`] is that of the original.
+    pub(super) fn within(&self, from: &[u8], to: &[u8]) -> Self {
+        Self { root: self.root.within(from, to.max(from)), len: self.len }
+    }
+
     /// All keys in order.
     #[must_use]
     pub fn iter(&self) -> Range<'_, V> {
@@ -226,6 +232,23 @@ impl<V: Clone> Node<V> {
         match self {
             Node::Leaf(leaf) => leaf.pairs[0].0.clone(),
             Node::Inner(inner) => inner.pairs[0].0.clone(),
+        }
+    }
+
+    fn within(&self, from: &[u8], to: &[u8]) -> Self {
+        match self {
+            Node::Leaf(leaf) => {
+                let place = |key| leaf.find(key).unwrap_or_else(|place| place);
+                Node::Leaf(Keyed::of(leaf.pairs[place(from)..place(to)].to_vec()))
+            }
+            Node::Inner(inner) => {
+                let mut pairs = inner.pairs[inner.child(from)..=inner.child(to)].to_vec();
+                let last = pairs.len() - 1;
+                for edge in core::iter::once(0).chain((last > 0).then_some(last)) {
+                    pairs[edge].1 = pairs[edge].1.within(from, to);
+                }
+                Node::Inner(Keyed::of(pairs))
+            }
         }
     }
 
@@ -322,6 +345,12 @@ impl<V: Clone> Keyed<Node<V>> {
 impl<T: Clone> Keyed<T> {
     fn new() -> Self {
         Self { shared: 0, prefix: [0; PREFIX_MAX], heads: [u64::MAX; ROOM], pairs: Vec::new() }
+    }
+
+    fn of(pairs: Vec<(Bytes, T)>) -> Arc<Self> {
+        let mut node = Self { pairs, ..Self::new() };
+        node.renew();
+        Arc::new(node)
     }
 
     /// What all keys begin with.
@@ -590,6 +619,9 @@ mod tests {
                     Step::Range(from, to, reverse) => {
                         let shown = map.range(&from, &to, reverse);
                         let shown: Vec<_> = shown.map(|(k, v)| (k.to_vec(), *v)).collect();
+                        let within = map.within(&from, &to);
+                        prop_assert!(within.iter().eq(map.range(&from, &to, false)));
+                        prop_assert!(within.range(&from, &to, true).eq(map.range(&from, &to, true)));
                         let mut wanted: Vec<_> = twin
                             .iter()
                             .filter(|(key, _)| **key >= from && **key < to)

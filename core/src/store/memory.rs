@@ -74,6 +74,10 @@ impl Store for MemoryStore {
     fn snapshot(&self) -> Self {
         self.clone()
     }
+
+    fn snapshot_range(&self, from: &[u8], to: &[u8]) -> Self {
+        Self { map: self.map.within(from, to) }
+    }
 }
 
 #[cfg(test)]
