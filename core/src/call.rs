@@ -107,7 +107,7 @@ pub enum Action {
         to: Option<Bytes>,
         /// As the last answer said; none: at once, with nothing but the present revision.
         after: Option<Revision>,
-        /// Most changes in one answer.
+        /// Most changes in one answer. 0 counts as 1, and marks the first call of a watch.
         limit: u32,
     },
     /// Numbers about the partition. Answered with `Reply::Info`.

@@ -108,7 +108,8 @@ impl Changes {
 
     fn ask(&self) -> Action {
         let (from, to) = (self.from.clone(), self.to.clone());
-        Action::Watch { from, to, after: self.after, limit: PAGE_CHANGES }
+        let limit = if self.stands { PAGE_CHANGES } else { 0 };
+        Action::Watch { from, to, after: self.after, limit }
     }
 
     fn on_answer(

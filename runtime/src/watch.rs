@@ -37,6 +37,8 @@ pub struct Watch {
     page: VecDeque<Changed>,
     /// The page that was asked for.
     waiting: Option<oneshot::Receiver<Answer>>,
+    /// Whether a replica has answered it.
+    is_open: bool,
 }
 
 /// A watch cannot go on.
@@ -76,7 +78,16 @@ impl Watch {
         revision: Revision,
     ) -> Self {
         let (fetched, seen) = (revision, revision);
-        Self { partition, from, to, fetched, seen, page: VecDeque::new(), waiting: None }
+        Self {
+            partition,
+            from,
+            to,
+            fetched,
+            seen,
+            page: VecDeque::new(),
+            waiting: None,
+            is_open: false,
+        }
     }
 
     /// Everything up to this revision was given out: a watch that is to go on where this one is begins after it.
@@ -122,7 +133,8 @@ impl Watch {
     async fn fetch(&mut self, after: Option<Revision>) -> Result<(), WatchError> {
         if self.waiting.is_none() {
             let (from, to) = (self.from.clone(), self.to.clone());
-            let action = Action::Watch { from, to, after, limit: PAGE };
+            let action =
+                Action::Watch { from, to, after, limit: if self.is_open { PAGE } else { 0 } };
             // A replica holds the query for up to `WATCH_WAIT` while nothing changes.
             let wait = WATCH_WAIT * u32::from(after.is_some());
             let partition =
@@ -135,7 +147,7 @@ impl Watch {
         self.waiting = None;
         match answer {
             Ok(Reply::Changes { changes, upto }) => {
-                self.fetched = upto;
+                (self.fetched, self.is_open) = (upto, true);
                 if changes.is_empty() {
                     self.seen = upto;
                 }

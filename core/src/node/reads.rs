@@ -77,6 +77,7 @@ impl Node {
             is_local,
             is_locked: false,
             is_deferred: false,
+            repeated: now,
             known,
             stage,
         };
@@ -303,6 +304,8 @@ pub(super) struct PendingRead {
     pub(super) is_locked: bool,
     /// Whether it waits in the store for its budget, or takes several steps.
     pub(super) is_deferred: bool,
+    /// When it was deferred, or its caller last repeated it.
+    pub(super) repeated: Instant,
     /// Of a local read: everything that was acknowledged before this moment was handed to the store before it.
     pub(super) known: Option<Instant>,
     pub(super) stage: ReadStage,
@@ -380,8 +383,8 @@ impl Reads {
     }
 
     /// The read of this call that the store works on.
-    pub(super) fn running(&self, asker: MemberId, call: u64) -> Option<&PendingRead> {
-        self.all.get(self.running.get(&(asker, call))?).filter(|read| read.is_running())
+    pub(super) fn running(&mut self, asker: MemberId, call: u64) -> Option<&mut PendingRead> {
+        self.all.get_mut(self.running.get(&(asker, call))?).filter(|read| read.is_running())
     }
 
     pub(super) fn get(&self, id: ReadId) -> Option<&PendingRead> {

@@ -12,12 +12,11 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
-use core::time::Duration;
 
 use super::Node;
 use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
-use crate::shard::command::Answer;
+use crate::shard::command::{Answer, WATCH_WAIT};
 use crate::shard::is_large;
 use crate::store::StoreTask;
 use crate::time::{Instant, nanos};
@@ -65,7 +64,7 @@ impl Node {
     pub(super) fn on_read_deferred(&mut self, now: Instant, id: ReadId) {
         self.responses.progress = Some(now);
         let Some(read) = self.reads.get_mut(id) else { return };
-        (read.is_locked, read.since) = (false, now);
+        (read.is_locked, read.since, read.repeated) = (false, now, now);
         if !mem::replace(&mut read.is_deferred, true) {
             let (asker, call) = (read.asker, read.call);
             self.reads.note_running(id);
@@ -122,6 +121,7 @@ impl Node {
             true
         } else {
             let Some(read) = self.reads.running(asker, call) else { return false };
+            read.repeated = now;
             let retry = self.config.timers.retry;
             let store_works = self.responses.progress.is_some_and(|at| now.since(at) < retry);
             read.is_deferred && (store_works || outgoing.and_then(Outgoing::awaited_conn).is_some())
@@ -133,7 +133,7 @@ impl Node {
     }
 
     /// With each heartbeat: releases what closed connections held, and cancels deferred reads
-    /// whose caller is gone or has probably timed out. A caller that still waits asks again.
+    /// whose caller is gone or has stopped repeating them.
     pub(super) fn drive_responses(&mut self, now: Instant) {
         let is_closed = |(&peer, outgoing): (&MemberId, &Outgoing)| {
             (self.links.conn_of(peer) != Some(outgoing.awaited_conn()?)).then_some(peer)
@@ -141,12 +141,16 @@ impl Node {
         for peer in self.responses.by_peer.iter().filter_map(is_closed).collect::<Vec<_>>() {
             self.confirm_sent(peer);
         }
+        // The store awaits no confirmation for responses that it does not charge.
+        self.responses.by_peer.retain(|_, outgoing| outgoing.awaited.is_some());
         self.reads.note_all_running();
+        let retry = self.config.timers.retry;
         for (&id, read) in self.reads.iter().filter(|(_, read)| read.is_deferred) {
             let is_gone = read.asker != self.me && self.links.conn_of(read.asker).is_none();
-            // The next page of a scan cannot be asked for again.
-            let is_old = now.since(read.since) >= DEFERRED_MAX && read.cursor.is_none();
-            if is_gone || is_old {
+            // Watches and later pages of a scan are repeated less often than other reads.
+            let is_patient = read.is_watch || read.cursor.is_some();
+            let silence = if is_patient { WATCH_WAIT + retry * 12 } else { retry * 8 };
+            if is_gone || now.since(read.repeated) >= silence {
                 let task = StoreTask::CancelRead { read: id, group: read.group };
                 self.outputs.0.push(Output::Store(task));
             }
@@ -170,6 +174,3 @@ impl Outgoing {
             || self.awaited.as_ref().is_some_and(|(_, calls)| calls.contains(&call))
     }
 }
-
-/// How long a read stays deferred: the default timeout of a call.
-const DEFERRED_MAX: Duration = Duration::from_secs(10);

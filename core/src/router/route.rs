@@ -60,6 +60,8 @@ pub(super) struct Route {
     pub(super) pause_until: Instant,
     /// What was sent and not answered is sent again then.
     pub(super) retry_at: Instant,
+    /// When commands were last sent while none was unanswered.
+    awaited_since: Instant,
     /// When the group last answered.
     pub(super) used: Instant,
 }
@@ -143,13 +145,14 @@ impl Router {
                     return;
                 }
                 if idle {
-                    route.retry_at = now + self.timers.retry;
+                    (route.retry_at, route.awaited_since) = (now + self.timers.retry, now);
                 }
                 // To repeat large commands that are still being sent would only slow them down.
                 let lengths = parts.iter().flatten().map(|(_, command)| command.len());
                 let large = lengths.filter(|&len| len >= LARGE_BYTES).sum::<usize>() / LARGE_BYTES;
                 let transfer = LARGE_TIME.saturating_mul(u32::try_from(large).unwrap_or(u32::MAX));
-                route.retry_at = (route.retry_at + transfer).min(now + self.timers.retry * 8);
+                let latest = route.awaited_since.max(route.used) + self.timers.retry * 8;
+                route.retry_at = (route.retry_at + transfer).min(latest.max(route.retry_at));
                 let first = *route.window.keys().next().expect("just sent from it");
                 for commands in parts {
                     send.push((target, Message::Propose { group, session, first, commands }));
@@ -316,6 +319,7 @@ impl Route {
             queue: VecDeque::new(),
             pause_until: Instant(0),
             retry_at: now,
+            awaited_since: now,
             used: now,
         }
     }

@@ -45,6 +45,8 @@ pub(super) struct Admission {
     turn: Peer,
     /// Bytes of responses in this run.
     produced: usize,
+    /// Whether this run has resumed a read. Each does, however many small reads it has answered.
+    has_resumed: bool,
 }
 
 /// A read that waits for its turn.
@@ -83,11 +85,12 @@ impl Admission {
             deferred: BTreeMap::new(),
             turn: None,
             produced: 0,
+            has_resumed: false,
         }
     }
 
     pub(super) fn begin_run(&mut self) {
-        self.produced = 0;
+        (self.produced, self.has_resumed) = (0, false);
     }
 
     /// Whether a new read of any size may run now.
@@ -153,10 +156,10 @@ impl Admission {
 
     /// Takes the next deferred read that may run now.
     pub(super) fn resume(&mut self) -> Option<Deferred> {
-        let peer = self.next_peer().filter(|_| self.produced < RUN_BYTES)?;
+        let peer = self.next_peer().filter(|_| self.produced < RUN_BYTES || !self.has_resumed)?;
         // Also a read that goes on waiting costs time.
         self.produced += RESUME_COST;
-        self.turn = peer;
+        (self.turn, self.has_resumed) = (peer, true);
         let queue = self.deferred.get_mut(&peer)?;
         let next = queue.pop_first().map(|(_, deferred)| deferred);
         if queue.is_empty() {

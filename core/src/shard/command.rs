@@ -375,6 +375,7 @@ pub struct Watch {
     /// Those after this revision; none: none of those so far, the answer only says which revision it is.
     pub after: Option<Revision>,
     /// Most changes wanted (the replica may answer fewer, and more where they are all of one revision).
+    /// 0 counts as 1, and marks the first query of a watch.
     pub limit: u32,
     /// With nothing to tell the answer waits for a change, for some seconds.
     pub wait: bool,

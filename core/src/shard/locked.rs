@@ -84,9 +84,14 @@ impl LockedReads {
         free.map(|((_, id), locked)| locked.into_read(id, group)).collect()
     }
 
-    pub(super) fn remove(&mut self, group: GroupId, read: ReadId) -> Option<Read> {
-        let locked = self.all.remove(&(group, read)).map(|locked| locked.into_read(read, group));
-        locked.or_else(|| self.expiring.remove(&(group, read)))
+    /// Takes out a read that waits for a lock.
+    pub(super) fn take(&mut self, group: GroupId, read: ReadId) -> Option<Read> {
+        self.all.remove(&(group, read)).map(|locked| locked.into_read(read, group))
+    }
+
+    pub(super) fn remove(&mut self, group: GroupId, read: ReadId) {
+        self.all.remove(&(group, read));
+        self.expiring.remove(&(group, read));
     }
 
     pub(super) fn remove_group(&mut self, group: GroupId) {

@@ -165,6 +165,12 @@ impl<S: Store> Reader<S> {
         Ok(None)
     }
 
+    /// Ends a job. Returns whether the read had one.
+    pub(super) fn cancel(&mut self, read: ReadId) -> bool {
+        let place = self.jobs.iter().position(|&(of, ..)| of == read);
+        place.and_then(|place| self.jobs.remove(place)).is_some()
+    }
+
     fn advance(&mut self, job: Job<S::Snapshot>) -> Step<S::Snapshot> {
         Ok(match job {
             Job::Count { snapshot, rest, mut info } => {

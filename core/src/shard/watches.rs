@@ -10,18 +10,20 @@
 //! 2. `complete` is at most the lowest position of a range.
 //!
 //! # Limits
-//! Watches have no identity, and a closed one is not announced. Its position stays until
-//! [`Watches::shed`] or a sweep removes it. A watch whose position is gone falls back to the history.
+//! Watches have no identity: a query continues any watch of its node that has reached its revision,
+//! unless it is marked as a first one. A closed watch is not announced, so its position stays until
+//! [`Watches::shed`] or a sweep removes it. A watch without a position falls back to the history.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::mem;
 use core::ops::Bound;
 
 use bytes::Bytes;
 
-use super::admission::Read;
+use super::admission::{Peer, Read};
 use super::command::{Answer, Changed, Query, Watch};
 use super::history::{History, Memory};
 use super::state::State;
@@ -34,7 +36,7 @@ pub(super) struct Watches {
     /// By partition, then by the prefix that all keys of a range share.
     ranges: BTreeMap<Bytes, BTreeMap<Bytes, Vec<Range>>>,
     /// The queries that have not been answered.
-    open: BTreeMap<ReadId, Watch>,
+    open: BTreeMap<ReadId, (Watch, Peer)>,
     /// Those of them that wait for a change.
     waiting: BTreeMap<ReadId, Read>,
     /// The group's revision, up to which the backlogs are filled.
@@ -54,7 +56,7 @@ struct Range {
     /// The last query of each watch, by the revision that it asked after.
     positions: BTreeSet<(Revision, ReadId)>,
     /// The positions that were answered, by the revision after which the next query will ask.
-    answered: BTreeSet<(Revision, Revision, ReadId)>,
+    answered: BTreeSet<(Revision, Peer, Revision, ReadId)>,
     /// Queries to wake at the next change.
     waiting: BTreeSet<ReadId>,
 }
@@ -75,7 +77,7 @@ impl Watches {
     /// Opens a query, or looks at an open one again, and returns what it would be answered now.
     pub(super) fn poll(
         &mut self,
-        read: ReadId,
+        (read, peer): (ReadId, Peer),
         watch: &Watch,
         state: &State,
         memory: &Memory,
@@ -95,10 +97,11 @@ impl Watches {
             self.fill(watch, after, &state.history);
         }
         let is_new =
-            self.open.insert(read, Watch { after: Some(after), ..watch.clone() }).is_none();
+            self.open.insert(read, (Watch { after: Some(after), ..watch.clone() }, peer)).is_none();
         let now = self.revision;
         let range = self.find(watch).expect("found or filled just now");
-        let is_added = is_new && !range.move_position(read, after, watch.after.is_some());
+        let continues = watch.after.is_some() && watch.limit > 0;
+        let is_added = is_new && !range.move_position((read, peer), after, continues);
         let (freed, answer) = (range.prune(), range.page(watch, after, now, memory));
         self.bytes -= freed;
         self.sweep.newest = self.sweep.newest.max(read);
@@ -110,25 +113,25 @@ impl Watches {
 
     /// An open query waits for a change of its range.
     pub(super) fn wait(&mut self, read: Read) {
-        let watch = self.open[&read.id].clone();
+        let (watch, _) = self.open[&read.id].clone();
         self.find(&watch).expect("an open query has a range").waiting.insert(read.id);
         self.waiting.insert(read.id, read);
     }
 
     /// An open query ends. Its watch is expected to continue after `upto`, or else where it was.
     pub(super) fn finish(&mut self, read: ReadId, upto: Option<Revision>) {
-        let Some(watch) = self.open.remove(&read) else { return };
+        let Some((watch, peer)) = self.open.remove(&read) else { return };
         let after = watch.after.unwrap_or_default();
         if let Some(range) = self.find(&watch) {
             range.waiting.remove(&read);
-            range.answered.insert((upto.unwrap_or(after), after, read));
+            range.answered.insert((upto.unwrap_or(after), peer, after, read));
         }
     }
 
     /// Ends the wait of a query, with nothing to report.
     pub(super) fn close(&mut self, read: ReadId) -> Option<Answer> {
         self.waiting.remove(&read)?;
-        let upto = self.open[&read].after.unwrap_or_default().max(self.revision);
+        let upto = self.open[&read].0.after.unwrap_or_default().max(self.revision);
         self.finish(read, Some(upto));
         Some(Answer::Changes { changes: Vec::new(), upto })
     }
@@ -186,14 +189,20 @@ impl Watches {
         self.ranges.is_empty()
     }
 
-    /// Gives up the watches that are furthest behind in the range with the longest backlog.
-    pub(super) fn shed(&mut self) {
+    /// Frees `excess` bytes, or all. It gives up the watches that are furthest behind, beginning with
+    /// the range that has the longest backlog.
+    pub(super) fn shed(&mut self, excess: usize) {
+        let target = self.bytes.saturating_sub(excess);
         let all = self.ranges.values_mut().flat_map(BTreeMap::values_mut).flatten();
-        let Some(range) = all.max_by_key(|range| range.backlog_bytes) else { return };
-        self.bytes -= range.shed(&mut self.open);
-        if range.positions.is_empty() {
-            self.remove_unwatched();
+        let mut ranges: Vec<&mut Range> = all.filter(|range| range.backlog_bytes > 0).collect();
+        ranges.sort_by_key(|range| Reverse(range.backlog_bytes));
+        for range in ranges {
+            while self.bytes > target && !range.backlog.is_empty() {
+                self.bytes -= range.shed(&mut self.open);
+            }
         }
+        assert!(self.bytes <= target, "backlogs hold all bytes that are counted");
+        self.remove_unwatched();
     }
 
     fn find(&mut self, watch: &Watch) -> Option<&mut Range> {
@@ -226,10 +235,9 @@ impl Watches {
         let Sweep { before, newest, .. } = self.sweep;
         self.sweep = Sweep { stamp, before: newest, newest, added_bytes: 0 };
         for range in self.ranges.values_mut().flat_map(BTreeMap::values_mut).flatten() {
-            for (_, after, read) in range.answered.extract_if(.., |&(_, _, read)| read <= before) {
+            for (.., after, read) in range.answered.extract_if(.., |&(.., read)| read <= before) {
                 range.positions.remove(&(after, read));
             }
-            self.bytes -= range.prune();
         }
         self.remove_unwatched();
     }
@@ -237,6 +245,7 @@ impl Watches {
     fn remove_unwatched(&mut self) {
         self.ranges.retain(|_, by_prefix| {
             by_prefix.retain(|_, ranges| {
+                ranges.iter_mut().for_each(|range| self.bytes -= range.prune());
                 ranges.retain(|range| !range.positions.is_empty());
                 !ranges.is_empty()
             });
@@ -275,10 +284,15 @@ impl Range {
 
     /// Adds the position of a query. Returns whether it replaces that of the query which it
     /// `continues`.
-    fn move_position(&mut self, read: ReadId, after: Revision, continues: bool) -> bool {
-        let reached = self.answered.range((after, Revision(0), ReadId(0))..).next().copied();
-        let last = reached.filter(|&(upto, ..)| continues && upto == after);
-        if let Some(last @ (_, asked_after, query)) = last {
+    fn move_position(
+        &mut self,
+        (read, peer): (ReadId, Peer),
+        after: Revision,
+        continues: bool,
+    ) -> bool {
+        let reached = self.answered.range((after, peer, Revision(0), ReadId(0))..).next().copied();
+        let last = reached.filter(|&(upto, of, ..)| continues && (upto, of) == (after, peer));
+        if let Some(last @ (.., asked_after, query)) = last {
             self.answered.remove(&last);
             self.positions.remove(&(asked_after, query));
         }
@@ -295,13 +309,13 @@ impl Range {
     }
 
     /// Removes the positions that need the oldest change. Returns the memory that this frees.
-    fn shed(&mut self, open: &mut BTreeMap<ReadId, Watch>) -> usize {
+    fn shed(&mut self, open: &mut BTreeMap<ReadId, (Watch, Peer)>) -> usize {
         let oldest = self.backlog.front().map_or(Revision(0), |changed| changed.revision);
         // A waiting query is behind no change of the backlog, so it is not among these.
         for (_, read) in self.positions.extract_if(..(oldest, ReadId(0)), |_| true) {
             open.remove(&read);
         }
-        self.answered.retain(|&(_, after, _)| after >= oldest);
+        self.answered.retain(|&(.., after, _)| after >= oldest);
         self.prune()
     }
 

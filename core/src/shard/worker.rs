@@ -278,9 +278,13 @@ impl<S: Store> Worker<S> {
                 self.close_wait(read, group);
                 return Ok(());
             }
-            StoreTask::CloseLocked { read, group, answers } => {
-                let read = self.locked.remove(group, read).filter(|_| answers);
-                return read.map_or(Ok(()), |read| self.admit(read, Turn::New, done));
+            StoreTask::CloseLocked { read, group, answers: true } => {
+                let read = self.locked.take(group, read);
+                return read.map_or(Ok(()), |read| self.read_unlocked(read, Turn::New, done));
+            }
+            StoreTask::CloseLocked { read, group, answers: false } => {
+                self.locked.remove(group, read);
+                return Ok(());
             }
             StoreTask::CloseCursor { cursor } => {
                 self.reader.close(cursor);
@@ -379,10 +383,14 @@ impl<S: Store> Worker<S> {
         let Some(slot) = self.groups.get_mut(&group) else {
             return Ok(StoreDone::Dropped { group });
         };
-        let receiving = slot.receiving.take().map(|receiving| receiving.epoch);
+        let receiving = slot.receiving.take().map(|Receiving { epoch, endings, .. }| {
+            self.discarded.push(endings);
+            epoch
+        });
         let closing = self.closing.iter().position(|closing| closing.group == group);
         let closing = closing.map(|place| self.closing.swap_remove(place));
-        let closed = closing.map(|closing| closing.before);
+        let closed = closing.as_ref().map(|closing| closing.before);
+        self.discarded.extend(closing.map(|closing| closing.receiving.endings));
         let current = core::mem::replace(&mut slot.pointer.current, Epoch(0));
         self.discarded.extend(slot.state.take().map(|state| state.endings));
         slot.installed = None;
@@ -515,7 +523,8 @@ impl<S: Store> Worker<S> {
                 let result = receiving.accept(data, &mut self.pending);
                 result.map(|()| receiving)
             }
-            Some(_) | None => {
+            before => {
+                self.discarded.extend(before.map(|receiving| receiving.endings));
                 Receiving::begin(group, id, slot.pointer.next, data, &mut self.pending)
             }
         };

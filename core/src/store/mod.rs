@@ -200,8 +200,8 @@ pub enum StoreTask {
         /// The question.
         query: Query,
     },
-    /// Answered with [`StoreDone::Cancelled`] if the read still waits for its budget. Nothing
-    /// happens otherwise.
+    /// Answered with [`StoreDone::Cancelled`] if the read is still deferred. Nothing happens
+    /// otherwise.
     CancelRead {
         /// The read.
         read: ReadId,
@@ -235,6 +235,7 @@ pub enum StoreTask {
         /// The group it was asked of.
         group: GroupId,
         /// Whether it is answered with [`StoreDone::Read`] all the same, with what may be stale.
+        /// Expired keys are never shown: the read goes on waiting for their removal.
         answers: bool,
     },
     /// Makes everything applied so far durable. Answered with [`StoreDone::Persisted`], perhaps long after tasks

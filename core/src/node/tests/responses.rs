@@ -65,7 +65,7 @@ fn reads_whose_caller_has_timed_out_are_not_run() {
     for _ in 0..20 {
         cluster.submit(client, "p", get_of("large"));
     }
-    cluster.run(Duration::from_secs(11));
+    cluster.run(Duration::from_secs(15));
     drain(&mut cluster);
     cluster.run(Duration::from_secs(1));
     assert_eq!(cluster.net.response_bytes - before, 8 * MIB);

@@ -83,6 +83,15 @@ fn one_run_reads_a_bounded_number_of_bytes() {
 }
 
 #[test]
+fn many_small_reads_do_not_starve_a_large_one() {
+    let mut shard = shard_with(&Limits::default(), 1 << 20);
+    shard.command(3, &put("small", &"y".repeat(16 << 10)));
+    let small = (0..300).map(|read| get_for(None, read, "small"));
+    let done = run(&mut shard.worker, small.chain([get_for(None, 300, "large")]));
+    assert_eq!(answered(&done).last(), Some(&300));
+}
+
+#[test]
 fn deferred_reads_are_cancelled_on_request_and_with_their_group() {
     let worker = &mut shard().worker;
     run(worker, gets(0..4, "large"));

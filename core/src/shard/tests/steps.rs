@@ -137,6 +137,14 @@ fn a_count_takes_steps_and_shows_one_moment() {
 }
 
 #[test]
+fn a_count_can_be_cancelled() {
+    let worker = &mut Bench::new(|_| true).worker;
+    run(worker, [read(1, Query::Info { partition: bytes("p") })]);
+    let cancel = StoreTask::CancelRead { read: ReadId(1), group: GROUP };
+    assert_eq!(run(worker, [cancel, StoreTask::Step]), [StoreDone::Cancelled { read: ReadId(1) }]);
+}
+
+#[test]
 fn a_scan_crosses_tombstones_in_steps() {
     for reverse in [false, true] {
         let mut bench = Bench::new(|n| [100, 101, 200].contains(&n));

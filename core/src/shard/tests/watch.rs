@@ -168,3 +168,40 @@ fn a_closed_watch_is_forgotten_and_a_waiting_one_is_not() {
     let done = shard.done(4 * SECOND, vec![item(1, 2, 1, &put("k", "2"))]);
     assert_eq!(told(&done), [(2, changes(&[(2, "k", Some("2"))], 2))]);
 }
+
+/// Neither the first query of a watch nor one of another node continues the watch that reads late.
+#[test]
+fn a_watch_keeps_its_position_when_others_begin_there() {
+    for (peer, limit) in [(None, 0), (Some(MemberId(7)), 100)] {
+        let mut shard = Shard::with_limits(&Limits { history_bytes: 0, ..Limits::default() });
+        let _late = revisions(&mut shard, 1, None);
+        for after in 0..3 {
+            let Query::Watch(mut other) = watch(Some(after), true) else { unreachable!() };
+            other.limit = if after == 0 { limit } else { 100 };
+            let (read, query) = (ReadId(2 + after), Query::Watch(other));
+            run(&mut shard.worker, [StoreTask::Read { read, group: GROUP, peer, query }]);
+            shard.done(0, vec![item(1, after + 1, 1, &put("k", "v"))]);
+        }
+        assert_eq!(revisions(&mut shard, 9, Some(0)), Ok(vec![1, 2, 3]));
+    }
+}
+
+/// The ranges have lost their watches and collect changes until the member's limit is reached.
+#[test]
+fn the_backlogs_of_ranges_without_watches_are_freed() {
+    let limits = Limits { history_bytes: 100, watch_bytes: 20 << 10, ..Limits::default() };
+    let mut shard = Shard::with_limits(&limits);
+    for (id, key) in (1..).zip(["a", "b", "c"]) {
+        let (partition, from, to) = (bytes("p"), bytes(key), Some(bytes(&[key, "z"].concat())));
+        let closed = Watch { partition, from, to, after: None, limit: 9, wait: false };
+        run(&mut shard.worker, [read(id, Query::Watch(Box::new(closed)))]);
+    }
+    let large = "x".repeat(15 << 10);
+    for (seq, value) in (1..).zip(["v"; 33].into_iter().chain([&*large])) {
+        shard.command(seq, &batch(&["a", "b", "c"].map(|key| (key, Some(value)))));
+    }
+    let _open = revisions(&mut shard, 4, None);
+    shard.command(35, &put("k", &large));
+    shard.command(36, &put("z", "v"));
+    assert_eq!(revisions(&mut shard, 5, Some(34)), Ok(vec![35, 36]));
+}

@@ -86,7 +86,7 @@ impl<S: Store> Worker<S> {
             }
             Query::Watch(watch) => {
                 let watches = self.watches.entry(read.group).or_default();
-                watches.poll(read.id, watch, state, &self.memory).size()
+                watches.poll((read.id, read.peer), watch, state, &self.memory).size()
             }
             Query::Topic { query, .. } => return Ok(!query.reads_logs()),
             Query::Scan(_) | Query::ScanNext { .. } | Query::Backup { .. } => return Ok(false),
@@ -106,7 +106,7 @@ impl<S: Store> Worker<S> {
         let state = state_of(&mut self.groups, read.group);
         if let Query::Watch(watch) = &read.query {
             let watches = self.watches.entry(read.group).or_default();
-            let answer = watches.poll(read.id, watch, state, &self.memory);
+            let answer = watches.poll((read.id, read.peer), watch, state, &self.memory);
             if let Answer::Changes { changes, upto } = &answer {
                 if watch.wait && watch.after.is_some() && changes.is_empty() {
                     watches.wait(read);
@@ -215,9 +215,15 @@ impl<S: Store> Worker<S> {
             Some(watches) if watches.bytes() > 0 => {}
             Some(_) | None => return,
         }
-        while self.watches.values().map(Watches::bytes).sum::<usize>() > self.memory.watch_bytes {
+        loop {
+            let bytes: usize = self.watches.values().map(Watches::bytes).sum();
             let largest = self.watches.values_mut().max_by_key(|watches| watches.bytes());
-            largest.expect("the sum is above zero").shed();
+            match largest {
+                Some(largest) if bytes > self.memory.watch_bytes => {
+                    largest.shed(bytes - self.memory.watch_bytes);
+                }
+                Some(_) | None => return,
+            }
         }
     }
 
@@ -250,7 +256,7 @@ impl<S: Store> Worker<S> {
     }
 
     pub(super) fn cancel_read(&mut self, read: ReadId, group: GroupId) {
-        if self.admission.cancel(read) {
+        if self.admission.cancel(read) || self.reader.cancel(read) {
             self.watches.entry(group).and_modify(|watches| watches.finish(read, None));
             self.answers.push(StoreDone::Cancelled { read });
         }
