@@ -423,8 +423,8 @@ impl Node {
         self.persist.under_way = false;
         let tail_bytes = self.config.limits.log_tail_bytes;
         let memory_max = self.log_memory_max();
-        let too_long =
-            self.log.bytes() > self.config.limits.log_bytes || self.persist.compaction.is_syncing();
+        let is_early = self.persist.compaction.is_syncing();
+        let too_long = self.log.bytes() > self.config.limits.log_bytes || is_early;
         let pinning: Vec<GroupId> =
             if too_long { self.log.pinning().collect() } else { Vec::new() };
         for state in states {
@@ -437,7 +437,7 @@ impl Node {
                 group.persisted = group.persisted.max(state.index);
                 let mut target = group.cut_target(if pins { 0 } else { tail_bytes });
                 // Who is being brought up needs what it lacks, as long as that can be held.
-                if let Some(floor) = group.raft.needed_index(now)
+                if let Some(floor) = group.raft.needed_index(now, is_early)
                     && group.raft.log().bytes() < memory_max
                 {
                     target = target.min(floor.max(group.raft.log().cut_index()));

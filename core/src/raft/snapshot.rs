@@ -117,8 +117,9 @@ impl Raft {
 
     /// The least index behind which the log will be needed: of the snapshots that are being sent, and of the learners that
     /// are heard of, which would have to begin with another snapshot if what they lack were cut.
+    /// With `of_voters`, voters count as learners do.
     #[must_use]
-    pub fn needed_index(&self, now: Instant) -> Option<LogIndex> {
+    pub fn needed_index(&self, now: Instant, of_voters: bool) -> Option<LogIndex> {
         let State::Leader(leader) = &self.state else { return None };
         let learners = &self.log.membership().learners;
         let needed = leader.progress.values().filter_map(|progress| match &progress.mode {
@@ -126,7 +127,7 @@ impl Raft {
             Mode::Probe { .. } | Mode::Replicate { .. } => {
                 // One that was started again most probably holds what it had confirmed.
                 let held = progress.matched.max(progress.confirmed);
-                let is_brought_up = learners.contains(&progress.replica)
+                let is_brought_up = (of_voters || learners.contains(&progress.replica))
                     && held > LogIndex(0)
                     && now.since(progress.heard) < self.settings.election_max;
                 is_brought_up.then_some(held)

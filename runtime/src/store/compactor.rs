@@ -1,5 +1,6 @@
 //! The merge thread: merges, surveys and sweeps. A merge that is due goes before each sweep.
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use lsm_tree::{Table, TableId};
@@ -61,12 +62,18 @@ struct Compactor<'a> {
     survey: Survey,
     /// The next survey waits until then.
     rests_until: Instant,
+    /// The files of swept tables that a snapshot may still hold.
+    replaced: Vec<PathBuf>,
 }
 
 /// Works until the store is stopped or has failed.
 pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
-    let mut compactor =
-        Compactor { flusher, survey: Survey::default(), rests_until: Instant::now() };
+    let mut compactor = Compactor {
+        flusher,
+        survey: Survey::default(),
+        rests_until: Instant::now(),
+        replaced: Vec::new(),
+    };
     loop {
         let rests_until = compactor.rests_until;
         let next = |state: &mut State| {
@@ -111,20 +118,31 @@ impl Compactor<'_> {
     }
 
     /// Whether a table was swept.
-    fn sweep_all(&self, sweeps: &[(TableId, u64)]) -> Result<bool, StoreError> {
+    fn sweep_all(&mut self, sweeps: &[(TableId, u64)]) -> Result<bool, StoreError> {
         let mut has_swept = false;
         for &(id, live_bytes) in sweeps {
-            if live_bytes <= self.flusher.tables.room() {
+            if live_bytes <= self.room() {
                 has_swept |= self.sweep(id)? == Swept::Done;
             }
         }
         Ok(has_swept)
     }
 
-    fn sweep(&self, id: TableId) -> Result<Swept, StoreError> {
+    /// Bytes that a sweep may write. While snapshots hold replaced tables, sweeps only take space.
+    fn room(&mut self) -> u64 {
+        let tables = &self.flusher.tables;
+        while self.replaced.pop_if(|path| !path.exists()).is_some() {}
+        if self.replaced.is_empty() { tables.room() } else { tables.spare_room() }
+    }
+
+    fn sweep(&mut self, id: TableId) -> Result<Swept, StoreError> {
         self.flusher.merge_until(None, |_| Some(()))?;
-        let swept = self.flusher.tables.sweep(id)?;
+        let tables = &self.flusher.tables;
+        let is_it = |table: &&Table| table.id() == id;
+        let path = tables.present().tables().find(is_it).map(|table| table.path.to_path_buf());
+        let swept = tables.sweep(id, self.room())?;
         if swept == Swept::Done {
+            self.replaced.extend(path);
             self.flusher.publish();
         }
         Ok(swept)
@@ -167,7 +185,7 @@ impl Compactor<'_> {
     }
 
     /// Checks each table, and sweeps it if it has a dead entry. Returns the worst outcome.
-    fn sweep_each(&self) -> Result<Swept, StoreError> {
+    fn sweep_each(&mut self) -> Result<Swept, StoreError> {
         let size = |table: &Table| (table.id(), file_bytes(table));
         let all: Vec<(TableId, u64)> =
             Placed::all(&self.flusher.tables.present()).map(|placed| size(placed.table)).collect();

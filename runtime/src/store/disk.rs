@@ -242,7 +242,10 @@ impl Store for DiskStore {
     }
 
     fn snapshot_range(&self, from: &[u8], to: &[u8]) -> DiskSnapshot {
-        let snapshot = self.snapshot();
+        let levels = self.flusher.levels();
+        let tables = Arc::new(levels.tables.within(from, to.max(from)));
+        let snapshot =
+            DiskSnapshot::new(levels.with(levels.frozen.clone(), tables).with_map(self.sorted()));
         self.ranged.borrow_mut().push(&snapshot, from, to);
         snapshot
     }

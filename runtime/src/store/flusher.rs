@@ -12,6 +12,7 @@ use ring_core::store::{StoreError, SyncNumber};
 
 use super::compactor::{self, Orders};
 use super::levels::Levels;
+use super::merge::L0_RUNS;
 use super::pinned::Ranged;
 use super::tables::{Recent, Tables};
 use crate::descriptors::POSTPONED_MAX;
@@ -228,10 +229,16 @@ impl Flusher {
             let merges = pause.is_none() && std::mem::take(&mut state.unmerged);
             if merges {
                 drop(state);
-                if self.tables.merge()? {
+                let has_merged = self.tables.merge()?;
+                if has_merged {
                     self.publish();
                 }
                 state = self.state.lock();
+                if !has_merged && runs >= L0_RUNS {
+                    // The disk has no room for the merge, so flushes must not wait for it.
+                    state.postponed = runs.min(POSTPONED_MAX);
+                    self.changed.notify_all();
+                }
             } else if pause.is_some() {
                 state.postponed = runs;
                 self.changed.notify_all();
@@ -279,6 +286,8 @@ impl State {
 
 /// With so many sorted runs unmerged no further one is written: reads go through all of them.
 const UNMERGED_MAX: usize = 24;
+/// With this many runs no flush is possible, so a merge is tried whatever the free space.
+pub(super) const RUNS_MAX: usize = UNMERGED_MAX + POSTPONED_MAX;
 
 #[cfg(test)]
 mod tests {

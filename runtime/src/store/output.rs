@@ -56,7 +56,14 @@ impl Files {
         let Listed { id, checksum, seqno_offset } = listed;
         let (path, checksum) = (self.dir.join(id.to_string()), Checksum::from_raw(checksum));
         let (cache, descriptors) = (Arc::clone(&self.cache), Some(Arc::clone(&self.descriptors)));
-        Table::recover(path, checksum, seqno_offset, 0, cache, descriptors, self.pins, self.pins)
+        let pins = self.pins;
+        let table =
+            Table::recover(path, checksum, seqno_offset, 0, cache, descriptors, pins, pins)?;
+        if table.id() != id {
+            let problem = format!("the file {id} holds table {}", table.id());
+            return Err(io::Error::new(ErrorKind::InvalidData, problem).into());
+        }
+        Ok(table)
     }
 
     fn create(&self) -> lsm_tree::Result<Unfinished> {

@@ -1,8 +1,9 @@
 //! Snapshots, and how one of a range releases everything outside it.
 //!
-//! A snapshot shares the store's maps, which costs nothing while the store holds them too. When the
-//! store replaces its recent writes, the flush thread copies the range of each snapshot that is
-//! still open. So a short scan copies nothing, and the store thread never does.
+//! Such a snapshot has only the tables of its range. It shares the store's maps, which costs nothing
+//! while the store holds them too. When the store replaces its recent writes, the flush thread copies
+//! the range of each snapshot that is still open. So a short scan copies nothing, and the store
+//! thread never does.
 
 use std::sync::{Arc, Weak};
 
@@ -109,7 +110,7 @@ impl Ranged {
                 Some(_) => vec![Arc::new(copy(&wide.frozen, &from, &to))],
                 None => wide.frozen.clone(),
             };
-            let narrow = wide.with(frozen, Arc::new(wide.tables.within(&from, &to)));
+            let narrow = wide.with(frozen, Arc::clone(&wide.tables));
             *snapshot.lock() = Arc::new(narrow);
         }
     }

@@ -97,6 +97,8 @@ impl<'a> Placed<'a> {
         // Newer runs are smaller, so they are read alongside. Older ones are asked key by key.
         let mut newer = entries(&runs[..run], &span, false);
         let mut next = newer.next().transpose()?;
+        // A table of release 0.1.0 may hold older versions of a key, after the newest.
+        let mut last = None;
         for entry in read_through(self.table) {
             tables.check_running()?;
             let entry = entry?;
@@ -104,7 +106,8 @@ impl<'a> Placed<'a> {
             while next.as_ref().is_some_and(|next| next.key.user_key < *key) {
                 next = newer.next().transpose()?;
             }
-            let is_dead = next.as_ref().is_some_and(|next| next.key.user_key == *key)
+            let is_dead = last.replace(key.clone()).as_ref() == Some(key)
+                || next.as_ref().is_some_and(|next| next.key.user_key == *key)
                 || (entry.is_tombstone() && find(&runs[run + 1..], key)?.is_none());
             if !visit(entry, is_dead)? {
                 return Ok(false);

@@ -16,11 +16,12 @@ use bytes::Bytes;
 use lsm_tree::{InternalValue, SeqNo, Table, TableId, ValueType};
 use ring_core::store::{Map, Range, StoreError};
 
+use super::flusher::RUNS_MAX;
 use super::list::{
     self, LAST_LEVEL, Layout, List, MARKER, MARKER_TEXT, MARKER_TEXT_VALUES, Problem, TABLES, What,
 };
 use super::long;
-use super::merge::{L0_RUNS, Merge};
+use super::merge::Merge;
 use super::output::{Files, Output, Written, file_bytes};
 use super::sweep::Placed;
 use super::version::{self, Version};
@@ -170,6 +171,11 @@ impl Tables {
         self.free_bytes().saturating_sub(RESERVE_BYTES)
     }
 
+    /// The same for work that frees nothing soon. It leaves room for flushes and WAL segments too.
+    pub(super) fn spare_room(&self) -> u64 {
+        self.room().saturating_sub(SPARE_TABLES * self.files.table_bytes)
+    }
+
     /// Adds a sorted run, durably.
     pub(super) fn add(&self, run: &Recent) -> Result<(), StoreError> {
         let added = self.attempt(0, || self.write(run)).and_then(|written| self.list(&written));
@@ -218,12 +224,12 @@ impl Tables {
     pub(super) fn merge(&self) -> Result<bool, StoreError> {
         let version = self.present();
         let Some(merge) = Merge::due(&version, self.files.table_bytes) else { return Ok(false) };
-        let can_wait = version.unmerged() < 2 * L0_RUNS;
+        let can_wait = version.unmerged() < RUNS_MAX;
         drop(version);
         let written = if merge.runs() == 1 {
             Written { keys: merge.tables().cloned().collect(), values: Vec::new() }
-        } else if can_wait && merge.tables().map(file_bytes).sum::<u64>() > self.room() {
-            return Ok(false); // Sweeps may make room.
+        } else if can_wait && merge.tables().map(file_bytes).sum::<u64>() > self.spare_room() {
+            return Ok(false); // Sweeps may make room. Flushes go on meanwhile.
         } else {
             let write = || self.output(u64::MAX, |output| merge.write(self, output));
             self.attempt(merge.runs(), write).map_err(|e| self.why_not_merged(&e))?
@@ -236,8 +242,8 @@ impl Tables {
         listed.map(|()| true).map_err(|e| StoreError(format!("cannot merge tables: {}", text(&e))))
     }
 
-    /// Rewrites a table without its dead entries, if it has any.
-    pub(super) fn sweep(&self, id: TableId) -> Result<Swept, StoreError> {
+    /// Rewrites a table without its dead entries, if it has any, and writes at most `room` bytes.
+    pub(super) fn sweep(&self, id: TableId, room: u64) -> Result<Swept, StoreError> {
         let version = self.present();
         let Some(placed) = Placed::all(&version).find(|placed| placed.table.id() == id) else {
             return Ok(Swept::Gone);
@@ -246,7 +252,7 @@ impl Tables {
             if !placed.needs_sweep(self)? {
                 return Ok(None);
             }
-            self.output(self.room(), |output| placed.write(self, output)).map(Some)
+            self.output(room, |output| placed.write(self, output)).map(Some)
         };
         let full = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
         let written = match self.attempt(1, write) {
@@ -459,6 +465,8 @@ fn why_not_opened(dir: &Path, list: &List, problem: &str) -> OpenError {
 const WRITE_FILES: usize = 8;
 /// Compaction leaves this much space free.
 const RESERVE_BYTES: u64 = 1 << 20;
+/// [`Tables::spare_room`] leaves room for this many tables: 128 MiB.
+const SPARE_TABLES: u64 = 8;
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use lsm_tree::{AbstractTree, Config, Guard, SeqNo, SequenceNumberCounter};
+use lsm_tree::ValueType::Value;
+use lsm_tree::{AbstractTree, Config, Guard, InternalValue, SeqNo, SequenceNumberCounter};
 use ring_core::ids::len_u64;
 use ring_core::rng::Rng;
 use ring_core::store::{Store, View, WriteBatch};
@@ -19,7 +20,7 @@ use crate::scarce::Patience;
 use crate::store::inspect::DirectoryReport;
 use crate::store::list::{MARKER, MARKER_TEXT, MARKER_TEXT_VALUES};
 use crate::store::merge::L0_RUNS;
-use crate::store::output::LARGE_BYTES;
+use crate::store::output::{LARGE_BYTES, Output};
 use crate::store::sweep::blocks;
 use crate::store::tables::Tables;
 use crate::store::upkeep::{PERIOD, SKIPPED_MAX, Upkeep};
@@ -273,6 +274,56 @@ fn a_full_disk_gets_room_from_the_tables_that_are_wholly_dead() {
     assert!(bench.bytes() < full * 2 / 5);
 }
 
+/// Release 0.1.0 kept the versions that an open scan needed, in one table.
+#[test]
+fn a_sweep_does_not_revive_an_older_version_in_the_same_table() {
+    let (dir, tables) = tables();
+    let mut output = Output::new(&tables.files, false, u64::MAX);
+    output.push(InternalValue::new_tombstone(key(1), 2)).unwrap();
+    for (number, value, seqno) in [(1, "old", 1), (2, "new", 2), (2, "old", 1)] {
+        output.push(InternalValue::from_components(key(number), value, seqno, Value)).unwrap();
+    }
+    tables.add_written(output.finish().unwrap().keys).unwrap();
+    let mut bench = Bench::of((dir, tables));
+    bench.compact();
+    assert_eq!(bench.tables().present().pairs().unwrap(), [(key(2), "new".into())]);
+}
+
+#[test]
+fn a_file_that_holds_another_table_is_refused() {
+    let (dir, tables) = tables();
+    add(&tables, writes([1], Some(1)));
+    add(&tables, writes([2], Some(1)));
+    let paths: Vec<_> = tables.present().tables().map(|table| table.path.to_path_buf()).collect();
+    drop(tables);
+    fs::copy(&paths[0], &paths[1]).unwrap();
+    let refused = Tables::open(dir.path(), Arc::new(Patience::until(|| true))).err().unwrap();
+    assert!(refused.to_string().contains("holds table"), "{refused}");
+}
+
+#[test]
+fn flushes_go_on_while_the_disk_has_no_room_for_a_merge() {
+    let mut bench = Bench::new();
+    bench.tables().capacity.store(1 << 20, Ordering::Relaxed);
+    for number in 0..30 {
+        bench.flush(writes([0, number], Some(10)));
+    }
+    assert_eq!(bench.tables().present().unmerged(), 30);
+}
+
+#[test]
+fn sweeps_leave_a_reserve_while_a_snapshot_holds_the_tables_that_they_replace() {
+    let mut bench = Bench::new();
+    bench.flush(writes(0..2000, Some(1000)));
+    bench.flush(writes((0..2000).step_by(2), None));
+    bench.tables().capacity.store(bench.bytes() + (512 << 10), Ordering::Relaxed);
+    let (before, snapshot) = (ids(bench.tables()), bench.store.snapshot_range(b"k", b"l"));
+    assert!(bench.compact().lacks_space);
+    assert_eq!(before.difference(&ids(bench.tables())).count(), 1);
+    drop(snapshot);
+    assert!(!bench.compact().lacks_space);
+}
+
 /// Releases up to 0.2.0 open the store with the crate's tree.
 #[test]
 fn merges_keep_all_data_in_levels_that_the_crate_reads_and_write_a_bounded_multiple() {
@@ -373,13 +424,13 @@ fn a_snapshot_of_a_range_releases_the_buffers_and_tables_of_other_keys() {
     let shared = |number| (key(number), Some(buffer.slice(..1)));
     bench.write(vec![(key(0), None), shared(2), shared(20)]);
     let snapshot = bench.store.snapshot_range(&key(0), &key(5));
+    assert_eq!(snapshot.levels().tables.tables().count(), 1);
     bench.flush(writes(0..5, Some(2)));
     bench.flush(writes([9], Some(2))); // The first flush has dropped its map by now.
 
     assert!(buffer.is_unique());
     let levels = snapshot.levels();
     assert_eq!(levels.frozen.iter().map(|map| map.len()).sum::<usize>(), 2);
-    assert_eq!(levels.tables.tables().count(), 1);
     let found = [0, 1, 2].map(|number| snapshot.get(&key(number)).unwrap());
     assert_eq!(found, [None, Some(vec![1].into()), Some(vec![7].into())]);
 }
