@@ -95,8 +95,9 @@ pub enum Output {
         /// The connection.
         conn: ConnId,
     },
-    /// Send a message; dropped silently if the connection is gone. When its queue is full, a world may
-    /// drop a proposal, an append or a snapshot chunk, which are retransmitted, or close the connection.
+    /// Send a message; dropped silently if the connection is gone. When its queue is full, a world
+    /// may drop a proposal, an append or a snapshot chunk, which are retransmitted, or close the
+    /// connection.
     Send {
         /// The connection.
         conn: ConnId,

@@ -19,8 +19,8 @@ use crate::partition::Partition;
 ///
 /// A replica keeps the changes that open watches have yet to fetch, up to
 /// [`crate::Limits::watch_bytes`], and a history for watches that begin in the past or come from
-/// another replica ([`crate::Limits::history_bytes`]). Both are in memory. A watch whose changes are
-/// in neither ends with [`WatchError::Compacted`]: scan the range, and watch after the scan's
+/// another replica ([`crate::Limits::history_bytes`]). Both are in memory. A watch whose changes
+/// are in neither ends with [`WatchError::Compacted`]: scan the range, and watch after the scan's
 /// revision.
 ///
 /// A watch waits through an outage of any length, and resumes where it was.

@@ -50,8 +50,9 @@ impl StoreReads {
                 }
                 StoreDone::Read { read, answer } => {
                     let Some((group, query)) = self.open.remove(read) else { continue };
-                    let is_counted = |begun: &LogIndex| matches!(answer, Answer::Info(info) if info.applied == *begun);
-                    let applied = self.deferred.remove(read).filter(is_counted);
+                    let counted =
+                        if let Answer::Info(info) = answer { Some(info.applied) } else { None };
+                    let applied = self.deferred.remove(read).filter(|&at| counted == Some(at));
                     let applied = applied.or(self.applied.get(&group).copied()).unwrap_or_default();
                     sim.oracle(|oracle| oracle.on_store_read(me, (group, applied), &query, answer));
                 }

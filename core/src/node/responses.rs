@@ -3,11 +3,11 @@
 //! The store's worker keeps the budgets (`shard/admission.rs`). The node relays its requests for a
 //! confirmation to the world, and the confirmations back.
 //!
-//! A caller repeats a query that is not answered within `retry`, at the next replica. A replica that
-//! has deferred the query, or is sending a large response to it, says [`AskError::Pending`], and the
-//! caller then repeats it there. That replica does not run it again, and says `Pending` again only
-//! while its store or the connection is at work, so a stuck replica loses its callers. Without
-//! `Pending`, which callers before version 6 do not know, each replica runs the query once.
+//! A caller repeats a query that is not answered within `retry`, at the next replica. A replica
+//! that has deferred the query, or is sending a large response to it, says [`AskError::Pending`],
+//! and the caller then repeats it there. That replica does not run it again, and says `Pending`
+//! again only while its store or the connection is at work, so a stuck replica loses its callers.
+//! Without `Pending`, which callers before version 6 do not know, each replica runs the query once.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

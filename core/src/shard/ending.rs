@@ -106,7 +106,8 @@ impl Endings {
         self.keys.is_empty()
     }
 
-    /// Frees some of its memory. Returns whether any is left: to drop millions of keys takes seconds.
+    /// Frees some of its memory. Returns whether any is left: to drop millions of keys takes
+    /// seconds.
     pub(super) fn discard_some(&mut self) -> bool {
         for _ in 0..DISCARDED_MAX {
             if self.keys.pop_first().is_none() && self.order.pop_first().is_none() {

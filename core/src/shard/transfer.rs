@@ -106,8 +106,8 @@ impl<S: Store> Sender<S> {
         })
     }
 
-    /// Begins to read a chunk of the snapshot `id`; [`Sender::step`] reads it. No other is being read.
-    /// Nothing of the group may wait to be written when the snapshot begins.
+    /// Begins to read a chunk of the snapshot `id`; [`Sender::step`] reads it. No other is being
+    /// read. Nothing of the group may wait to be written when the snapshot begins.
     pub(super) fn load(&mut self, state: &State, store: &S, id: SnapshotId, chunk: u64) {
         let group = state.meta.group;
         let has_chunk = self.has(id, group, chunk);

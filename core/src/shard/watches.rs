@@ -189,8 +189,8 @@ impl Watches {
         self.ranges.is_empty()
     }
 
-    /// Frees `excess` bytes, or all. It gives up the watches that are furthest behind, beginning with
-    /// the range that has the longest backlog.
+    /// Frees `excess` bytes, or all. It gives up the watches that are furthest behind, beginning
+    /// with the range that has the longest backlog.
     pub(super) fn shed(&mut self, excess: usize) {
         let target = self.bytes.saturating_sub(excess);
         let all = self.ranges.values_mut().flat_map(BTreeMap::values_mut).flatten();

@@ -621,7 +621,8 @@ mod tests {
                         let shown: Vec<_> = shown.map(|(k, v)| (k.to_vec(), *v)).collect();
                         let within = map.within(&from, &to);
                         prop_assert!(within.iter().eq(map.range(&from, &to, false)));
-                        prop_assert!(within.range(&from, &to, true).eq(map.range(&from, &to, true)));
+                        let falling = within.range(&from, &to, true);
+                        prop_assert!(falling.eq(map.range(&from, &to, true)));
                         let mut wanted: Vec<_> = twin
                             .iter()
                             .filter(|(key, _)| **key >= from && **key < to)

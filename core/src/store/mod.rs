@@ -325,8 +325,8 @@ pub enum StoreDone {
     },
     /// Asks for a [`StoreTask::Step`]. At most one is open.
     Unfinished,
-    /// A question waits for a transaction's lock, or for the removal of expired keys. It is answered
-    /// after that, unless it is closed or its group is dropped before.
+    /// A question waits for a transaction's lock, or for the removal of expired keys. It is
+    /// answered after that, unless it is closed or its group is dropped before.
     Locked {
         /// The question.
         read: ReadId,

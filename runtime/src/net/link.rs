@@ -149,8 +149,9 @@ impl Link {
     /// Queues a message. True for the first since [`Link::flush`], which is to be called.
     ///
     /// Responses and requests have budgets that fit the queue. Large writes have none, and their
-    /// senders retransmit them, so they are dropped when they would take the queue's reserve. Only a
-    /// peer that asks without reading can overflow it, which empties it and closes the connection.
+    /// senders retransmit them, so they are dropped when they would take the queue's reserve. Only
+    /// a peer that asks without reading can overflow it, which empties it and closes the
+    /// connection.
     pub(crate) fn put(&self, message: Message) -> Result<bool, Overflow> {
         if matches!(message, Message::Welcome(_)) {
             self.shake_hands();

@@ -1,9 +1,9 @@
 //! Snapshots, and how one of a range releases everything outside it.
 //!
-//! Such a snapshot has only the tables of its range. It shares the store's maps, which costs nothing
-//! while the store holds them too. When the store replaces its recent writes, the flush thread copies
-//! the range of each snapshot that is still open. So a short scan copies nothing, and the store
-//! thread never does.
+//! Such a snapshot has only the tables of its range. It shares the store's maps, which costs
+//! nothing while the store holds them too. When the store replaces its recent writes, the flush
+//! thread copies the range of each snapshot that is still open. So a short scan copies nothing, and
+//! the store thread never does.
 
 use std::sync::{Arc, Weak};
 

@@ -1,7 +1,7 @@
+use super::super::merge::L0_RUNS;
 use super::super::output::LARGE_BYTES;
 use super::list::CURRENT;
 use super::*;
-use crate::store::merge::L0_RUNS;
 
 fn run(pairs: &[(&str, Option<&str>)]) -> Recent {
     let mut run = Recent::new();
