@@ -48,11 +48,14 @@ fn transactions_meet_locks_and_faults() {
 #[test]
 fn every_seed_with_backups_passes() {
     let mut table = Table::default();
-    run_many(0..10, 2, &Options { suite: Suite::Backups, ..Options::default() }, |report| {
-        assert!(report.passed() && report.unjudged.is_empty(), "{report}");
-        table.add(&report.reached);
-        true
-    });
+    // In seed 32 a transaction stays open for longer than a backup waits.
+    for seeds in [0..10, 32..33] {
+        run_many(seeds, 2, &Options { suite: Suite::Backups, ..Options::default() }, |report| {
+            assert!(report.passed() && report.unjudged.is_empty(), "{report}");
+            table.add(&report.reached);
+            true
+        });
+    }
     let wanted = [
         Rare::BackupTaken,
         Rare::BackupByClient,
