@@ -235,8 +235,8 @@ impl Net {
         address: String,
         dialled: bool,
     ) -> Option<(Stream, Peer)> {
-        if let Err(error) = socket.set_nodelay() {
-            tracing::debug!(address, %error, "cannot turn off Nagle's algorithm");
+        if let Err(error) = socket.set_low_latency() {
+            tracing::debug!(address, %error, "cannot set TCP options");
         }
         let mut peer = Peer::new(&socket, address, dialled);
         let Some(keys) = self.shared.keys.as_ref().map(|keys| keys.borrow().clone()) else {

@@ -56,12 +56,14 @@ impl Socket {
         }
     }
 
-    /// Has what is written sent at once, not gathered for a while (Nagle's algorithm).
-    pub(crate) fn set_nodelay(&self) -> io::Result<()> {
-        match self {
-            Self::Tcp(socket) => socket.set_nodelay(true),
-            Self::Unix(_) | Self::Own(_) => Ok(()),
-        }
+    /// Has what is written sent at once, not gathered for a while (Nagle's algorithm). On
+    /// Linux it also keeps the kernel's unsent data short, because nothing can pass that.
+    pub(crate) fn set_low_latency(&self) -> io::Result<()> {
+        let Self::Tcp(socket) = self else { return Ok(()) };
+        socket.set_nodelay(true)?;
+        #[cfg(target_os = "linux")]
+        socket2::SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES)?;
+        Ok(())
     }
 
     /// The number of its file descriptor, if it has one.
@@ -265,5 +267,9 @@ impl AsyncWrite for Socket {
     }
 }
 
+/// Most bytes in a socket that TCP has not sent yet. By default these may be 4 MiB, which delay a
+/// lease renewal by seconds on a slow link. Bytes in flight do not count.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES: u32 = 256 << 10;
 /// More are refused by the system (IOV_MAX).
 const SLICES_MAX: usize = 1024;
