@@ -13,6 +13,8 @@ use crate::wire::message::Message;
 
 /// No command is longer: with its entry it must fit one message.
 const COMMAND_BYTES_MAX: usize = 14 << 20;
+/// The part of `proposal_bytes` that large commands cannot take.
+const SMALL_RESERVE: usize = 1 << 20;
 
 impl Node {
     pub(super) fn on_open(&mut self, from: MemberId, id: GroupId, nonce: u64) {
@@ -51,7 +53,15 @@ impl Node {
                 self.peer_fault(Some(from), "a command that no append could carry");
                 break;
             }
-            if !group.stage_command(from, session, first, command, bytes_max) {
+            // Large commands leave room for small ones, such as lease renewals.
+            let reserve = if command.1.len() >= SMALL_RESERVE / 4 { SMALL_RESERVE } else { 0 };
+            if !group.stage_command(
+                from,
+                session,
+                first,
+                command,
+                bytes_max.saturating_sub(reserve),
+            ) {
                 // The rest would leave a gap; all that is not answered comes again.
                 self.send(from, Message::Busy { group: id });
                 break;

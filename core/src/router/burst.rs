@@ -1,4 +1,7 @@
-//! Paces the writes of a node whose `limits.calls_bytes` is above the default.
+//! Paces large writes.
+//!
+//! Each route has about [`ROUTE_BYTES`] in flight. More would only wait in the shard's log, ahead
+//! of lease renewals, or be refused by the leader and sent again.
 //!
 //! A connection drops large writes beyond 80 MiB, which are then repeated. Up to the default,
 //! `calls_bytes` itself bounds what is sent at once. Above it, further writes wait in the queue of
@@ -10,6 +13,18 @@ use super::route::Lane;
 impl Router {
     /// Bytes of commands that a route may add to its window now. The last command may exceed them.
     pub(super) fn room_for(&self, lane: Lane) -> usize {
+        if self.calls_bytes <= ROUTE_BYTES {
+            return usize::MAX;
+        }
+        let writes = self.routes.get(&lane).into_iter().flat_map(|route| route.window.values());
+        let room = ROUTE_BYTES.saturating_sub(writes.map(|write| write.command.len()).sum());
+        let room = room.min(self.shared_room(lane));
+        // Lease renewals must not wait for large writes.
+        if lane.never_waits { room.max(STEP_BYTES) } else { room }
+    }
+
+    /// The room that the other routes leave, if `calls_bytes` is above the default.
+    fn shared_room(&self, lane: Lane) -> usize {
         if self.calls_bytes_max <= UNPACED_BYTES || self.calls_bytes <= SHARED_BYTES {
             return usize::MAX;
         }
@@ -18,12 +33,12 @@ impl Router {
         // Busy routes leave half of the room to those with nothing in flight.
         let is_busy = self.routes.get(&lane).is_some_and(|route| !route.window.is_empty());
         let most = if is_busy { SHARED_BYTES } else { 2 * SHARED_BYTES };
-        let room = most.saturating_sub(in_flight);
-        // Lease renewals must not wait for large writes.
-        if lane.never_waits { room.max(STEP_BYTES) } else { room }
+        most.saturating_sub(in_flight)
     }
 }
 
+/// Above the longest value by default, so that two of those overlap.
+const ROUTE_BYTES: usize = 9 << 20;
 const UNPACED_BYTES: usize = 64 << 20;
 const SHARED_BYTES: usize = 16 << 20;
 const STEP_BYTES: usize = 64 << 10;
@@ -64,13 +79,23 @@ mod tests {
     #[test]
     fn a_burst_above_the_default_is_sent_in_parts_and_completely() {
         let limits = Limits { calls_bytes: 1 << 30, ..Limits::default() };
-        let mut router = Router::new(Timers::default(), &limits, Rng::new(1));
+        send_burst(&limits, (24, 12), 2 * SHARED_BYTES + (5 << 20));
+    }
+
+    #[test]
+    fn a_burst_to_one_shard_is_sent_in_parts_and_completely() {
+        send_burst(&Limits::default(), (12, 1), ROUTE_BYTES + (4 << 20));
+    }
+
+    /// Puts of 4 MiB, spread over some shards, of which at most `most` bytes are sent at once.
+    fn send_burst(limits: &Limits, (puts, shards): (u32, u32), most: usize) {
+        let mut router = Router::new(Timers::default(), limits, Rng::new(1));
         let (mut now, mut replies) = (Instant(1), Vec::new());
         let (partition, key, value) = (Bytes::new(), Bytes::new(), vec![0; 4 << 20].into());
         let put = Command::Put { partition, key, value };
-        for n in 1..=24 {
+        for n in 1..=puts {
             let deadline = now + Duration::from_secs(60);
-            router.write(now, RequestId(n.into()), deadline, GroupId(1 + n % 12), &put);
+            router.write(now, RequestId(n.into()), deadline, GroupId(1 + n % shards), &put);
         }
         for _ in 0..20 {
             let (mut sent, mut bytes) = (Vec::new(), 0);
@@ -87,9 +112,9 @@ mod tests {
                     router.on_proposed(now, group, session, outcomes, &mut replies);
                 }
             }
-            assert!(bytes <= 2 * SHARED_BYTES + (5 << 20), "{bytes} bytes at once");
+            assert!(bytes <= most, "{bytes} bytes at once");
             now = now + PAUSE;
         }
-        assert_eq!((replies.len(), router.len()), (24, 0));
+        assert_eq!((replies.len(), router.len()), (usize::try_from(puts).unwrap(), 0));
     }
 }
