@@ -403,11 +403,17 @@ fn given_value<R: Read>(args: &Kv, stdin: impl FnOnce() -> R) -> Result<Option<B
     if value != "-" {
         return Ok(Some(bytes_of(value)));
     }
-    // One byte more than any value may have: enough for the cluster to refuse it with its words.
-    let most = ring_core::ids::len_u64(crate::limits::value_bytes()) + 1;
+    let most = crate::limits::value_bytes();
     let mut read = Vec::new();
-    let result = stdin().take(most).read_to_end(&mut read);
+    let result = stdin().take(ring_core::ids::len_u64(most) + 1).read_to_end(&mut read);
     result.map_err(|e| Stop::io("stdin", &e))?;
+    if read.len() > most {
+        let text = format!(
+            "the value on stdin is too long, the limit is {most} (limits.value_bytes): make it \
+             smaller, or raise the limit with --limits"
+        );
+        return Err(Stop::new(Code::Refused, text));
+    }
     Ok(Some(Bytes::from(read)))
 }
 

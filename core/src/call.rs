@@ -511,7 +511,8 @@ impl fmt::Display for Failure {
             Self::OutcomeUnknown => "no answer: it may or may not have happened",
             Self::Interrupted => {
                 "the scan's snapshot is gone: scan again from the last key seen (its replica was \
-                 lost, or the scan exceeded the limit cursor_ttl or cursors)"
+                 lost, or the scan exceeded the limit cursors of the members, or cursor_ttl of the \
+                 members or of this node)"
             }
             Self::Older => {
                 "the cluster still has members of an older release, which cannot do this: upgrade or remove them"

@@ -257,7 +257,8 @@ impl fmt::Display for ScanError {
             Self::Interrupted { resume } => write!(
                 f,
                 "the scan's snapshot is gone: scan again from \"{}\" (its replica was lost, or the \
-                 scan exceeded the limit cursor_ttl or cursors)",
+                 scan exceeded the limit cursors of the members, or cursor_ttl of the members or \
+                 of this node)",
                 resume.escape_ascii()
             ),
             Self::Call(error) => error.fmt(f),

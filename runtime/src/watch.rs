@@ -59,8 +59,9 @@ impl fmt::Display for WatchError {
             Self::Compacted { first } => write!(
                 f,
                 "changes before revision {} are forgotten: scan the range, and watch after the \
-                 scan's revision; to keep more, raise limits.watch_bytes, limits.history_bytes or \
-                 limits.history_time on members",
+                 scan's revision. Members keep changes until they restart: limits.history_bytes \
+                 and limits.history_time for a watch that begins in the past or loses its replica, \
+                 limits.watch_bytes for one that reads late",
                 first.0
             ),
             Self::Call(error) => error.fmt(f),

@@ -769,7 +769,8 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
         return wrong("members", String::from(problem));
     };
     if mine.id.is_joiner() {
-        let problem = "the founders of this cluster found each other (expect): give no list";
+        let problem = "this cluster was founded with expect, or by a restore: give no list of \
+                       members, only the address to listen at";
         return wrong("members", String::from(problem));
     }
     let names: Vec<&str> = genesis.members.iter().map(|founder| founder.name.as_str()).collect();

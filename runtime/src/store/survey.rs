@@ -4,6 +4,7 @@
 //! slow scans down even when they are a small share, so they are searched separately.
 //! Nothing of this is stored, so it also works after a restart and on tables of older releases.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::{Duration, Instant};
@@ -117,8 +118,8 @@ impl Survey {
         for placed in Placed::all(version) {
             tables.check_running()?;
             let id = placed.table.id();
-            if !self.tables.contains_key(&id) {
-                self.tables.insert(id, Sampled { samples: sample(placed)?, probes: None });
+            if let Entry::Vacant(new) = self.tables.entry(id) {
+                new.insert(Sampled { samples: sample(placed)?, probes: None });
             }
             if let Some(sampled) = self.tables.get_mut(&id)
                 && goal.streaks

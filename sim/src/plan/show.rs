@@ -56,6 +56,21 @@ impl fmt::Display for Plan {
             w.local,
             w.timeout
         )?;
+        self.show_limits(f)?;
+        if let Some(birth) = &self.birth {
+            writeln!(f, "  they find each other: told to join, from n1 on, {:?}", birth.told)?;
+        }
+        write!(f, "  {} faults:", self.faults.len())?;
+        for (n, scheduled) in self.faults.iter().enumerate() {
+            let line = if n % 4 == 0 { "\n    " } else { "; " };
+            write!(f, "{line}{scheduled}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Plan {
+    fn show_limits(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let l = &self.limits;
         writeln!(
             f,
@@ -79,16 +94,7 @@ impl fmt::Display for Plan {
             l.calls,
             l.calls_bytes,
             self.clocks.iter().map(|c| c.0).collect::<Vec<_>>()
-        )?;
-        if let Some(birth) = &self.birth {
-            writeln!(f, "  they find each other: told to join, from n1 on, {:?}", birth.told)?;
-        }
-        write!(f, "  {} faults:", self.faults.len())?;
-        for (n, scheduled) in self.faults.iter().enumerate() {
-            let line = if n % 4 == 0 { "\n    " } else { "; " };
-            write!(f, "{line}{scheduled}")?;
-        }
-        Ok(())
+        )
     }
 }
 

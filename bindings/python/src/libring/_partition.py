@@ -388,7 +388,8 @@ class Scan(Pages):
             if told.status == lib.RING_INTERRUPTED:
                 text = (
                     f"{describe(self._op)}: it lost its snapshot; scan again from `key` on (its"
-                    " replica was lost, or the scan exceeded limits.cursor_ttl or limits.cursors)"
+                    " replica was lost, or the scan exceeded limits.cursors of the members, or"
+                    " limits.cursor_ttl of the members or of this node)"
                 )
                 raise Interrupted(text, code=told.status, key=told.data)
             if told.status:

@@ -75,11 +75,11 @@ fn small_responses_have_a_budget_too() {
 fn one_run_reads_a_bounded_number_of_bytes() {
     let worker = &mut shard_with(&Limits::default(), 1 << 20).worker;
     let done = run(worker, (0..10).map(|read| get_for(None, read, "large")));
-    assert_eq!((answered(&done), done.last()), (vec![0, 1, 2, 3], Some(&StoreDone::Unfinished)));
+    assert_eq!((answered(&done), done.last()), (vec![0, 1, 2, 3, 4], Some(&StoreDone::Unfinished)));
     let done = run(worker, [get_for(None, 10, "small"), StoreTask::Step]);
-    assert_eq!(answered(&done), [10, 4, 5, 6, 7]);
+    assert_eq!(answered(&done), [10, 5, 6, 7, 8]);
     let done = run(worker, [StoreTask::Step]);
-    assert_eq!((answered(&done), done.len()), (vec![8, 9], 2));
+    assert_eq!((answered(&done), done.len()), (vec![9], 1));
 }
 
 #[test]
