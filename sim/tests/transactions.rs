@@ -48,8 +48,8 @@ fn transactions_meet_locks_and_faults() {
 #[test]
 fn every_seed_with_backups_passes() {
     let mut table = Table::default();
-    // In seed 32 a transaction stays open for longer than a backup waits.
-    for seeds in [0..10, 32..33] {
+    // In seed 16 a transaction stays open for longer than a backup waits.
+    for seeds in [0..10, 16..17] {
         run_many(seeds, 2, &Options { suite: Suite::Backups, ..Options::default() }, |report| {
             assert!(report.passed() && report.unjudged.is_empty(), "{report}");
             table.add(&report.reached);
