@@ -168,7 +168,7 @@ impl Placer {
                 let suffix = [&key::end_begin(end)[..], both].concat();
                 put(shard_of(key::split_name(both)?.0, self.shards), &suffix, value);
             }
-            // A shard is pinned only while it has no prepared part, so decisions concern nobody.
+            // A shard is pinned only while it has no prepared part, so no decision is needed.
             [key::TRANSACTION, ..]
                 if !matches!(Record::decode(suffix, value)?, Record::Part(..)) => {}
             [key::SESSION | key::HOLDER | key::BACKUP, ..] => {}
