@@ -37,6 +37,8 @@ pub(crate) struct DiskStore {
     early: Cell<EarlyFlush>,
     /// Keys and bytes written since the start.
     written: (u64, u64),
+    /// How many of those keys were deleted.
+    deleted: u64,
     /// Snapshots of a range that share the recent writes.
     ranged: RefCell<Ranged>,
     flusher: Arc<Flusher>,
@@ -75,6 +77,7 @@ impl DiskStore {
             whole: true,
             early: Cell::new(EarlyFlush::None),
             written: (0, 0),
+            deleted: 0,
             ranged: RefCell::default(),
             flusher,
             threads: Vec::new(),
@@ -99,6 +102,11 @@ impl DiskStore {
     /// Keys and bytes written since the start.
     pub(super) fn written(&self) -> (u64, u64) {
         self.written
+    }
+
+    /// Whether more than 1 % of the writes since the start were deletions.
+    pub(super) fn deletes(&self) -> bool {
+        self.deleted > self.written.0 / 100
     }
 
     /// About how many bytes a flush would write now.
@@ -199,6 +207,7 @@ impl Store for DiskStore {
             len_u64(key.len() + value.as_ref().map_or(0, Bytes::len))
         };
         self.written.0 += len_u64(batch.writes.len());
+        self.deleted += len_u64(batch.writes.iter().filter(|(_, value)| value.is_none()).count());
         self.written.1 += batch.writes.iter().map(len).sum::<u64>();
         self.recent.get_mut().write(batch.writes);
         self.whole = batch.whole;

@@ -104,7 +104,8 @@ impl Upkeep {
             let has_room = store.flush_bytes() + FLUSH_MARGIN_BYTES <= flusher.tables.free_bytes();
             if check_wal && has_room {
                 // A smaller WAL is kept: it is the cheaper way for another member to catch up.
-                compact_wal(flusher.tables.present().bytes().max(WAL_BYTES_MIN));
+                let least = if store.deletes() { WAL_BYTES_MIN } else { LIVE_WAL_BYTES_MIN };
+                compact_wal(flusher.tables.present().bytes().max(least));
             }
             if !has_room {
                 store.cancel_early_flush();
@@ -210,3 +211,6 @@ pub(super) const SKIPPED_MAX: usize = 1 << 20;
 const FLUSH_MARGIN_BYTES: u64 = 256 << 10;
 /// A WAL up to this size is never compacted early.
 const WAL_BYTES_MIN: u64 = 8 << 20;
+/// The same where little is deleted. Compacting the WAL flushes the recent writes, and reads of
+/// tables are slower than reads of memory.
+const LIVE_WAL_BYTES_MIN: u64 = 64 << 20;

@@ -192,6 +192,16 @@ fn an_idle_store_without_dead_data_writes_nothing_and_sets_no_timer() {
     assert_eq!(bench.upkeep.deadline(), None);
 }
 
+#[test]
+fn a_small_wal_is_compacted_only_after_deletions() {
+    let mut bench = Bench::new();
+    for (len, wal_bytes) in [(Some(1), 64 << 20), (None, 8 << 20)] {
+        bench.write(writes(0..100, len));
+        bench.settle();
+        assert_eq!(bench.wal.get(), Some(wal_bytes));
+    }
+}
+
 /// The deleted keys are 2 % of their table, far too few to be swept for their bytes.
 #[test]
 fn a_streak_of_tombstones_is_removed_from_a_quiet_store() {
