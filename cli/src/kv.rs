@@ -448,8 +448,11 @@ mod tests {
 
     #[test]
     fn stdin_is_read_no_further_than_a_value_may_be_long() {
-        let read = given_value(&kv("ring kv put k -"), || io::repeat(b'x')).expect("endless");
+        let read = given_value(&kv("ring kv put k -"), || io::repeat(b'x'));
+        let Err(Stop::Error { code: Code::Refused, line }) = read else {
+            panic!("endless input is refused");
+        };
         let limit = libring::Limits::default().value_bytes;
-        assert_eq!(read.map(|value| value.len()), Some(limit + 1));
+        assert!(line.contains(&format!("the limit is {limit} (limits.value_bytes)")), "{line}");
     }
 }
