@@ -1,0 +1,55 @@
+// @ts-check
+'use strict';
+// Callbacks and errors in the style of the old packages.
+
+/**
+ * @template T
+ * @typedef {(error: Error | null, result?: T) => void} Callback
+ */
+
+/**
+ * @param {unknown} thrown
+ * @returns {Error} `thrown` itself if it is an error, which keeps its `code` and `outcomeUnknown`
+ */
+function toError(thrown) {
+  return thrown instanceof Error ? thrown : new Error(String(thrown), { cause: thrown });
+}
+
+/**
+ * Passes the outcome of a promise to a callback, exactly once. The callback runs outside the
+ * promise chain, so a throw in it is an uncaught exception.
+ * @template T
+ * @param {Promise<T>} promise
+ * @param {Callback<T>} callback
+ * @returns {void}
+ */
+function settle(promise, callback) {
+  promise.then(
+    (result) => process.nextTick(callback, null, result),
+    (thrown) => process.nextTick(callback, toError(thrown)),
+  );
+}
+
+/**
+ * An error of a module with the properties of a `RingError`.
+ * @param {import('../../index.js').ErrorCode} code
+ * @param {string} message
+ * @param {unknown} [cause] its `outcomeUnknown` is kept
+ * @returns {Error & { code: string, outcomeUnknown: boolean }}
+ */
+function failure(code, message, cause) {
+  const error = new Error(message, cause === undefined ? undefined : { cause });
+  return Object.assign(error, { code, outcomeUnknown: Object(cause).outcomeUnknown === true });
+}
+
+/**
+ * The error of a call that the old package had and the module leaves out.
+ * @param {string} call such as `db.quorum`
+ * @param {string} replacement such as `db.batch`
+ * @returns {Error}
+ */
+function notOffered(call, replacement) {
+  return failure('RING_UNSUPPORTED', `${call} is not offered by libring: use ${replacement}`);
+}
+
+module.exports = { failure, notOffered, settle, toError };

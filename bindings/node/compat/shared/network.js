@@ -1,0 +1,104 @@
+// @ts-check
+'use strict';
+// Addresses, and the rule that a node listens beyond loopback only when the program allows it.
+
+const os = require('node:os');
+const { failure, toError } = require('./callbacks.js');
+
+/** @typedef {import('../../index.js').OpenOptions} OpenOptions */
+
+const LOOPBACK = '127.0.0.1';
+
+/**
+ * Completes the option `ring` from the environment. `ring.keys` comes first, then `ring.secret`,
+ * `RING_SECRET` and the cookie.
+ * @param {OpenOptions} [ring]
+ * @param {string} [cookie] clusterluck's shared secret
+ * @returns {OpenOptions}
+ */
+function withSecurity(ring = {}, cookie) {
+  const options = { ...ring };
+  const secret = ring.secret ?? (process.env.RING_SECRET || cookie || undefined);
+  if (ring.keys === undefined && secret !== undefined) options.secret = secret;
+  if (ring.insecure === undefined && process.env.RING_INSECURE === '1') options.insecure = true;
+  return options;
+}
+
+/**
+ * @param {OpenOptions} options the result of `withSecurity`
+ * @returns {boolean} whether the node may listen beyond loopback
+ */
+function mayBePublic({ keys, secret, insecure }) {
+  return keys !== undefined || secret !== undefined || insecure === true;
+}
+
+/**
+ * The host of a node whose program names none.
+ * @param {OpenOptions} options the result of `withSecurity`
+ * @param {() => string} [oldDefault] default: the first external IPv4 address
+ * @returns {string}
+ */
+function defaultHost(options, oldDefault = externalHost) {
+  return mayBePublic(options) ? oldDefault() : LOOPBACK;
+}
+
+/** @returns {string} */
+function externalHost() {
+  const all = Object.values(os.networkInterfaces()).flatMap((addresses) => addresses ?? []);
+  return all.find(({ family, internal }) => family === 'IPv4' && !internal)?.address ?? LOOPBACK;
+}
+
+/**
+ * The error of a start that would listen beyond loopback without protection.
+ * @param {string} address
+ * @param {unknown} [cause]
+ * @returns {Error}
+ */
+function unprotected(address, cause) {
+  const text =
+    `${address} is reachable from other machines. Set the same RING_SECRET (or ring.secret) on ` +
+    'all nodes, or ring.keys; on a trusted network, RING_INSECURE=1 (or ring.insecure)';
+  return failure('RING_INVALID', text, cause);
+}
+
+/**
+ * Rewrites the refusal of `open` to listen beyond loopback in the terms of a module.
+ * @param {unknown} thrown an error of `open`
+ * @param {OpenOptions} options those of that `open`
+ * @returns {Error}
+ */
+function explainOpen(thrown, options) {
+  const error = toError(thrown);
+  const isRefusal = !mayBePublic(options) && /\binsecure\b/.test(error.message);
+  return isRefusal ? unprotected(String(options.listen ?? options.join), error) : error;
+}
+
+/**
+ * @param {string} host
+ * @param {number | string} port
+ * @returns {string} `host:port`, with brackets around an IPv6 address
+ */
+function formatAddress(host, port) {
+  return host.includes(':') && !host.startsWith('[') ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/**
+ * @param {string} address `host:port`
+ * @returns {{ host: string, port: number }}
+ */
+function parseAddress(address) {
+  const match = /^\[?(.+?)\]?:(\d{1,5})$/.exec(address);
+  if (!match || Number(match[2]) > 65535)
+    throw failure('RING_INVALID', `${JSON.stringify(address)} is not an address: write host:port`);
+  return { host: match[1], port: Number(match[2]) };
+}
+
+module.exports = {
+  defaultHost,
+  explainOpen,
+  formatAddress,
+  mayBePublic,
+  parseAddress,
+  unprotected,
+  withSecurity,
+};
