@@ -475,6 +475,13 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
     body?: Body,
     options?: CallOptions & { headers?: Headers | undefined },
   ): Promise<void>;
+  /** Sends a one-way request to one member, which may be this one. Resolves when it is sent. */
+  fireTo(
+    member: MemberId,
+    route: string,
+    body?: Body,
+    options?: CallOptions & { headers?: Headers | undefined },
+  ): Promise<void>;
   handle(route: string, handler: Handler): this;
   handle(pattern: Pattern, handler: Handler): this;
   handle(rest: Handler): this;
@@ -553,6 +560,23 @@ declare class Queue {
   run<T>(work: (lease: Lease) => T | Promise<T>, options?: HoldOptions): Promise<T>;
   /** Undefined: there is none. A lock is there while somebody holds it. */
   read(options?: CallOptions): Promise<Holders | undefined>;
+  /**
+   * Acquires for a named holder, which renews by itself, also from another process. A repeated call
+   * returns what the holder has.
+   */
+  acquireAs(holder: string, options?: HoldOptions): Promise<Holding>;
+  /** Does not wait; undefined: others hold it, or wait for it. */
+  tryAcquireAs(holder: string, options?: Omit<HoldOptions, 'wait'>): Promise<Holding | undefined>;
+  renew(
+    holder: string,
+    token: number,
+    options?: CallOptions & { lease?: number | undefined },
+  ): Promise<Holding>;
+  /**
+   * Without a token it releases the holder's current lease, whichever that is. False: the holder
+   * had nothing.
+   */
+  release(holder: string, token?: number, options?: CallOptions): Promise<boolean>;
 }
 
 /** Some permits, which as many can hold at once. `node.semaphore(name, permits)` makes it. */
@@ -560,18 +584,6 @@ export class Semaphore extends Queue {
   private constructor();
   create(options?: CallOptions): Promise<void>;
   destroy(options?: CallOptions): Promise<void>;
-  /**
-   * Takes a permit for a holder that renews it by itself, also from another process. One that asks
-   * again gets what it has.
-   */
-  acquireAs(holder: string, options?: HoldOptions): Promise<Holding>;
-  renew(
-    holder: string,
-    token: number,
-    options?: CallOptions & { lease?: number | undefined },
-  ): Promise<Holding>;
-  /** False: the holder had nothing there any more. */
-  release(holder: string, token: number, options?: CallOptions): Promise<boolean>;
 }
 
 /** A lock that one holds alone, or several share. `node.lock(name)` makes it. */

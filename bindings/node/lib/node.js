@@ -483,6 +483,17 @@ class RingNode extends Topics {
   }
 
   /**
+   * Sends a one-way request to one member, which may be this one. Resolves when it is sent.
+   * @param {bigint} member
+   * @param {string} route
+   * @param {unknown} [body]
+   * @param {CallOptions & Pick<RequestOptions, 'headers'>} [options]
+   */
+  fireTo(member, route, body, options) {
+    return fire(this.#calls, { member }, route, body, options);
+  }
+
+  /**
    * Adds a handler: for a route, for requests whose fields match a pattern, or for the rest.
    * @param {string | Pattern | Handler} what
    * @param {Handler} [handler]

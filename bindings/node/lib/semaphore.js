@@ -113,6 +113,65 @@ class Queue {
   async read(options) {
     return this.#calls.run(READ, options, this.name);
   }
+
+  /**
+   * Acquires for a named holder, which renews by itself. A repeated call returns what it has.
+   * @param {string} holder
+   * @param {HoldOptions} [options]
+   * @returns {Promise<Holding>}
+   */
+  async acquireAs(holder, options) {
+    return this.#holdAs(holder, 0, check.options(options, HOLD));
+  }
+
+  /**
+   * As `acquireAs`, without waiting.
+   * @param {string} holder
+   * @param {Omit<HoldOptions, 'wait'>} [options]
+   * @returns {Promise<Holding | undefined>} undefined: others hold it, or wait for it
+   */
+  async tryAcquireAs(holder, options) {
+    return this.#holdAs(holder, RING_TRY, check.options(options, ['lease', 'signal']));
+  }
+
+  /**
+   * @param {string} holder
+   * @param {number} flags
+   * @param {HoldOptions} options
+   */
+  #holdAs(holder, flags, options) {
+    const want = { ...this.#want, flags: this.#want.flags | RING_BY_HAND | flags };
+    return hold(this.#calls, this.name, check.name('holder', holder), want, options, holdingOf);
+  }
+
+  /**
+   * Makes a lease last from now on; never shortens it.
+   * @param {string} holder
+   * @param {number} token
+   * @param {CallOptions & { lease?: number }} [options]
+   * @returns {Promise<Holding>}
+   */
+  async renew(holder, token, options) {
+    const { lease, ...rest } = check.options(options, ['lease', 'timeout', 'signal']);
+    const more = {
+      expect: check.count('token', token),
+      lease: lease === undefined ? undefined : check.milliseconds('lease', lease),
+    };
+    const name = check.name('holder', holder);
+    return this.#calls.run(RENEW, rest, this.name, name, undefined, more);
+  }
+
+  /**
+   * Releases what a named holder has.
+   * @param {string} holder
+   * @param {number} [token] without it the holder's current lease is released, whichever that is
+   * @param {CallOptions} [options]
+   * @returns {Promise<boolean>} false: the holder had nothing
+   */
+  async release(holder, token, options) {
+    if (token !== undefined) check.positive('token', token, Number.MAX_SAFE_INTEGER);
+    return giveBack(this.#calls, this.name, check.name('holder', holder), token ?? 0, options);
+  }
 }
 
 /** A number of permits, which as many can hold at once. */
@@ -149,47 +208,6 @@ class Semaphore extends Queue {
    */
   async destroy(options) {
     return this.#calls.run(DESTROY, options, this.name);
-  }
-
-  /**
-   * Takes a permit for a holder that renews it by itself. One that asks again gets what it has.
-   * @param {string} holder
-   * @param {HoldOptions} [options]
-   * @returns {Promise<Holding>}
-   */
-  async acquireAs(holder, options) {
-    const want = { flags: RING_BY_HAND, permits: this.#permits };
-    const asked = check.options(options, HOLD);
-    return hold(this.#calls, this.name, check.name('holder', holder), want, asked, holdingOf);
-  }
-
-  /**
-   * Makes a lease last from now on; never shortens it.
-   * @param {string} holder
-   * @param {number} token
-   * @param {CallOptions & { lease?: number }} [options]
-   * @returns {Promise<Holding>}
-   */
-  async renew(holder, token, options) {
-    const { lease, ...rest } = check.options(options, ['lease', 'timeout', 'signal']);
-    const more = {
-      expect: check.count('token', token),
-      lease: lease === undefined ? undefined : check.milliseconds('lease', lease),
-    };
-    const name = check.name('holder', holder);
-    return this.#calls.run(RENEW, rest, this.name, name, undefined, more);
-  }
-
-  /**
-   * Gives a permit back.
-   * @param {string} holder
-   * @param {number} token
-   * @param {CallOptions} [options]
-   * @returns {Promise<boolean>} false: the holder had none any more
-   */
-  async release(holder, token, options) {
-    check.positive('token', token, Number.MAX_SAFE_INTEGER);
-    return giveBack(this.#calls, this.name, check.name('holder', holder), token, options);
   }
 }
 

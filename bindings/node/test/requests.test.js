@@ -29,6 +29,23 @@ test('a handler answers by what it returns: text, bytes, JSON or nothing', async
   assert.equal((await member.request('ada', 'nothing')).body.length, 0);
 });
 
+test('fireTo sends a one-way request to one member', async (t) => {
+  const { client, member } = await openTwo(t);
+  for (const sender of [client, member]) {
+    /** @type {Promise<import('../index.js').Incoming>} */
+    const handled = new Promise((resolve) => member.handle('note', resolve));
+    await sender.fireTo(member.whoami(), 'note', 'hello', { headers: { h: 'one' } });
+    const { oneWay, key, caller, headers, body } = await handled;
+    assert.deepEqual(
+      [oneWay, key, caller, headers.h, `${body}`],
+      [true, undefined, sender.whoami(), 'one', 'hello'],
+    );
+    member.unhandle('note');
+  }
+  // @ts-expect-error: a key is not a member
+  await assert.rejects(client.fireTo('ada', 'note'), { name: 'TypeError', message: /member/ });
+});
+
 test('a handler knows what is asked, and by whom', async (t) => {
   const { client, member } = await openTwo(t);
   /** @type {import('../index.js').Incoming[]} */

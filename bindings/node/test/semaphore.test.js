@@ -134,6 +134,37 @@ test('a holder that names itself has one permit, wherever it asks', async (t) =>
   await assert.rejects(ours.release('me', token), { code: 'RING_FENCED' });
 });
 
+test('a named holder tries without waiting, and is released without a token', async (t) => {
+  const { client, member } = await openTwo(t);
+  const [ours, theirs] = [client.semaphore('jobs', 1), member.semaphore('jobs', 1)];
+  const held = await ours.tryAcquireAs('me', { lease: 60_000 });
+  assert.ok(held && held.left > 50_000);
+  assert.equal((await theirs.tryAcquireAs('me'))?.token, held.token);
+  assert.equal(await theirs.tryAcquireAs('you'), undefined);
+  assert.equal(await theirs.release('you'), false);
+  assert.equal(await theirs.release('me'), true);
+  assert.equal(await ours.release('me', undefined, { timeout: 10_000 }), false);
+  assert.ok(await theirs.tryAcquireAs('you'));
+  await assert.rejects(ours.release('you', 0), /token/);
+});
+
+test('a lock has named holders, alone or shared', async (t) => {
+  const { client, member } = await openTwo(t);
+  const [ours, theirs] = [client.lock('door'), member.lock('door')];
+  const lease = 60_000;
+  const { token } = await ours.shared.acquireAs('ada', { lease });
+  assert.ok(await theirs.shared.tryAcquireAs('bob', { lease }));
+  assert.equal(await theirs.tryAcquireAs('eve'), undefined);
+  await assert.rejects(theirs.acquireAs('ada'), { code: 'RING_CONFLICT' });
+  assert.ok((await theirs.shared.renew('ada', token, { lease: 2 * lease })).left > lease);
+
+  const writer = theirs.acquireAs('eve', { lease });
+  assert.equal(await theirs.release('ada', token), true);
+  assert.equal(await ours.shared.release('bob'), true);
+  assert.ok((await writer).token > token);
+  assert.equal(await ours.shared.tryAcquireAs('ada'), undefined);
+});
+
 test('what runs under a lost lease is told, and its caller, too', async (t) => {
   const { client, member } = await openTwo(t);
   const lock = client.lock('door');

@@ -124,6 +124,9 @@ async function semaphores(node: RingNode): Promise<void> {
   const { token } = await jobs.acquireAs('me', { wait: 100 });
   const { left } = await jobs.renew('me', token, { lease: 1000 });
   const released: boolean = await jobs.release('me', token);
+  const reader = await node.lock('door').shared.tryAcquireAs('me', { lease: 500 });
+  if (reader) await node.lock('door').renew('me', reader.token);
+  await node.lock('door').release('me');
   const holders: Holders | undefined = await jobs.read();
   await jobs.destroy();
   const lock: Lock = node.lock('door');
@@ -192,6 +195,7 @@ async function requests(node: RingNode): Promise<void> {
   pending.streams.text.end('hello');
   for await (const chunk of await pending) ((bytes: Buffer) => bytes.length)(chunk);
   await node.fire('ada', 'note', { any: ['json', 1, null] });
+  await node.fireTo(node.whoami(), 'note', 'text', { timeout: 100 });
 }
 
 async function transactions(node: RingNode, lease: Lease, error: RingError): Promise<void> {
