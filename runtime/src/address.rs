@@ -54,6 +54,12 @@ pub(crate) fn unix_path(address: &str) -> Option<&Path> {
     address.strip_prefix(UNIX).map(Path::new)
 }
 
+/// The host of an address with port 0, which leaves the choice of the port to the system.
+pub(crate) fn host_without_port(address: &str) -> Option<&str> {
+    let (host, port) = address.rsplit_once(':')?;
+    (port.parse() == Ok(0_u16) && unix_path(address).is_none()).then_some(host)
+}
+
 /// Whether an address must be looked up.
 pub(crate) fn is_host_name(address: &str) -> bool {
     unix_path(address).is_none() && address.parse::<SocketAddr>().is_err()

@@ -39,7 +39,6 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
         && joins
         && options.reached_at().is_none()
         && options.is_everywhere(listen)
-        && !listen.ends_with(":0")
     {
         let problem =
             format!("missing: others cannot reach {listen:?}; say where they reach this member");

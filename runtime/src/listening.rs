@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, UdpSocket, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::address::unix_path;
+use crate::address::{host_without_port, unix_path};
 use crate::advice::Unresolved;
 use crate::error::OpenError;
 use crate::net::{Entrance, bind_datagrams, guarded};
@@ -305,7 +305,7 @@ async fn listen_for_both(
             // The system chose the port for TCP alone: another one may be free for both.
             Err(source)
                 if source.kind() == io::ErrorKind::AddrInUse
-                    && address.ends_with(":0")
+                    && host_without_port(address).is_some()
                     && tries < PORT_TRIES => {}
             Err(source) => return Err(error(source)),
         }

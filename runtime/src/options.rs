@@ -8,7 +8,7 @@ use std::time::Duration;
 use ring_core::config::{Config, ConfigError, Detector, Limits, Timers};
 use tracing::Dispatch;
 
-use crate::address::{parse_address, unix_path};
+use crate::address::{host_without_port, parse_address, unix_path};
 use crate::security::Keys;
 use crate::transport::Transport;
 
@@ -35,7 +35,7 @@ pub struct Options {
     /// None: this member only joins.
     pub expect: Option<u16>,
     /// Where others reach this member (`host:port`, or `unix:/path`). None: where the list of `members` has it, or where it
-    /// listens.
+    /// listens. Port 0 stands for the port at which it listens.
     pub advertise: Option<String>,
     /// A member's share of the shards beside the others'; 0: none. Default: 1.
     pub weight: u16,
@@ -47,6 +47,7 @@ pub struct Options {
     pub gossip: bool,
     /// Where to listen (`host:port`, or `unix:/path`; who may connect there the permissions of the directory say). None: on
     /// the own address of `members`; not at all for a cluster of one and for a client.
+    /// With port 0 the system chooses a port at each start, and the member announces it.
     pub listen: Option<String>,
     /// Where to tell metrics to scrapers of Prometheus (`host:port`): `GET /metrics` over HTTP. Nothing is encrypted
     /// there, and nobody is asked who they are, whatever `keys` say. None: nowhere.
@@ -128,15 +129,14 @@ impl Default for Options {
 }
 
 impl Options {
-    /// What core is told.
-    pub(crate) fn config(&self) -> Config {
-        // Which port it will be is not known yet; on which of this machine's addresses others come is not, either.
-        let is_open = |listen: &String| {
-            listen.ends_with(":0") && self.transport.is_none() && unix_path(listen).is_none()
+    /// What core is told. `port` is the one that the member has bound, if it has bound one.
+    pub(crate) fn config(&self, port: Option<u16>) -> Config {
+        let listen = self.listen.as_deref().filter(|listen| !self.is_everywhere(listen));
+        let address = self.reached_at().or(listen).unwrap_or_default();
+        let address = match (host_without_port(address), port) {
+            (Some(host), Some(port)) => format!("{host}:{port}"),
+            (Some(_) | None, _) => address.to_owned(),
         };
-        let listen = self.listen.clone();
-        let listen = listen.filter(|listen| !is_open(listen) && !self.is_everywhere(listen));
-        let address = self.reached_at().map(String::from).or(listen).unwrap_or_default();
         let (members, join) = match self.client {
             true => (self.join.iter().map(|a| (String::new(), a.clone())).collect(), Vec::new()),
             false => (self.members.clone(), self.join.clone()),
@@ -200,7 +200,7 @@ impl Options {
                     format!("{address:?} is where one listens, not where others reach it");
                 return Err(ConfigError { field, problem });
             }
-            let is_open = address.ends_with(":0") && unix_path(address).is_none();
+            let is_open = host_without_port(address).is_some();
             if field == "join" && is_open && self.transport.is_none() {
                 let problem = format!("nobody is reached at port 0, as in {address:?}");
                 return Err(ConfigError { field, problem });

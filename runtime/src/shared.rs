@@ -40,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) counters: Counters,
     /// Who this node is; known before anyone can ask.
     pub(crate) me: OnceLock<MemberId>,
+    /// Where others reach this member since this start. Empty if it does not say.
+    pub(crate) advertised: OnceLock<String>,
     /// Where scrapers are answered, if they are.
     pub(crate) metrics_address: OnceLock<SocketAddr>,
     /// None: this node does not gossip.
@@ -87,6 +89,7 @@ impl Shared {
             clock,
             counters: Counters::default(),
             me: OnceLock::new(),
+            advertised: OnceLock::new(),
             metrics_address: OnceLock::new(),
             datagrams: OnceLock::new(),
             inbox,

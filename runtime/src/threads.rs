@@ -84,20 +84,21 @@ pub(crate) fn start(options: Options, told: Option<Listener>) -> Result<Started,
 
 fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, OpenError> {
     let options = &shared.options;
-    let mut config = options.config();
     check_options(options)?;
     warn_of_surroundings(options);
     // Before anything is touched: is it a configuration at all?
-    let _probe = Node::new(config.clone(), Restored::default(), 0, shared.clock.now())?;
+    let _probe = Node::new(options.config(None), Restored::default(), 0, shared.clock.now())?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let sockets = runtime("ring-net", (cores / 2).clamp(1, 4), &shared.logger)?;
     let Listeners { entrance, datagrams, scraped } = sockets.block_on(listen(options))?;
+    let address = entrance.as_ref().and_then(Entrance::address);
+    let mut config = options.config(address.map(|address| address.port()));
+    shared.advertised.get_or_init(|| config.address.clone());
     config.gossip = datagrams.as_ref().map(|(_, told)| *told);
     let directory = match &options.data {
         Data::Dir(path) if !options.client => Some(Directory::open(path)?),
         Data::Dir(_) | Data::Memory => None,
     };
-    let address = entrance.as_ref().and_then(Entrance::address);
     let (net, connections) =
         Net::new(Arc::clone(&shared), sockets.handle().clone(), config.members.len());
 
@@ -429,7 +430,7 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
 }
 
 /// How long a dropped node holds up its dropper at most.
-const STOP_TIME: Duration = Duration::from_secs(5);
+pub(crate) const STOP_TIME: Duration = Duration::from_secs(5);
 /// How long the threads may take to end: a sync of a slow disk.
 const CORE_TIME: Duration = Duration::from_secs(30);
 /// How long the connections may take to send what is queued.

@@ -81,6 +81,9 @@ impl Node {
         let peers = shared.events.peers();
         let member = |listed: Registered| {
             let Registered { id, name, address, birth: _, weight, standing } = listed;
+            // After a restart the directory has the old address until the new one is registered.
+            let own = shared.advertised.get().filter(|own| id == self.whoami() && !own.is_empty());
+            let address = own.cloned().unwrap_or(address);
             let (state, tags) = match peers.get(&id) {
                 _ if id == self.whoami() => (Some(MemberState::Alive), shared.options.tags.clone()),
                 Some(peer) => (Some(peer.state), peer.tags.clone()),

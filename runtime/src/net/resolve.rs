@@ -100,6 +100,9 @@ async fn follow_own(
         pause = (pause * 2).min(OWN_INTERVAL_MAX);
         let mut found = look_up(&name).await;
         found.retain(|address| is_heard_at(local, address.ip()));
+        for address in found.iter_mut().filter(|address| address.port() == 0) {
+            address.set_port(local.port());
+        }
         let now: BTreeSet<SocketAddr> = found.iter().copied().collect();
         if now.is_empty() || now == before {
             continue;
