@@ -95,6 +95,8 @@
 #define RING_OP_TRANSACT 28
 #define RING_OP_REPLICATION 47
 #define RING_OP_SET_REPLICATION 48
+#define RING_OP_CLUSTER_ID 49
+#define RING_OP_SLOT_OWNERS 50
 #define RING_EXCLUSIVE 1
 #define RING_SHARED 2
 #define RING_LEAD 4
@@ -427,6 +429,7 @@ ring_status_t ring_node_open(const ring_options_t *o,
                              ring_cq_t *events,
                              ring_node_t **out,
                              ring_error_t *err);
+ring_status_t ring_node_cancel_open(ring_cq_t *events);
 ring_status_t ring_node_close(ring_node_t *n,
                               ring_cq_t *cq,
                               uint64_t tag,

@@ -386,6 +386,8 @@ export interface Events {
 export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   private constructor();
   whoami(): MemberId;
+  /** The id of the cluster, a decimal number. It tells two clusters of one name apart. */
+  clusterId(): string;
   members(options?: { clients?: false }): Member[];
   members(options: { clients: boolean }): (Member | ConnectedClient)[];
   status(member?: MemberId, options?: CallOptions): Promise<MemberStatus>;
@@ -405,6 +407,8 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   slot(key: Bytes): number;
   owner(key: Bytes): MemberId | undefined;
   owners(key: Bytes, count: number): MemberId[];
+  /** As `owners`, for the keys of a slot, 0 to 65,535. */
+  slotOwners(slot: number, count: number): MemberId[];
   next(key: Bytes, skip?: readonly MemberId[]): MemberId | undefined;
   isMine(key: Bytes): boolean;
   track(

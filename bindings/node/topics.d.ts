@@ -92,6 +92,8 @@ export interface ProcInfo {
   lag: number;
   /** How many logs the open claim has. */
   claimed: number;
+  /** The token of the open claim, with which any node can ack or reclaim it. */
+  token?: string;
   /** How many claims in a row have failed. */
   reclaims: number;
   /** Milliseconds since 1970. */

@@ -103,18 +103,7 @@ impl Handle {
                     Keys::read(&dir).map_err(|e| Fault::invalid(format!("keys_dir: {e}")))?;
                 options.keys = Some(keys);
             }
-            let opened = match told {
-                Some(told) => {
-                    let listener = move |event| told.tell(&event);
-                    block_on(Node::open_listening(options, listener), timeout)
-                }
-                None => block_on(Node::open(options), timeout),
-            };
-            let late = || {
-                let text = "the node was not up in time: does a majority of its members run?";
-                Fault::new(status::RING_TIMEOUT, text)
-            };
-            Ok(opened.ok_or_else(late)??)
+            wait_until_up(options, told, timeout)
         };
         let opened = spawn("ring-open", &logger, open).map_err(system)?.join();
         let node = opened.map_err(|panic| {
@@ -363,8 +352,8 @@ impl Handle {
                     let members = view.members.into_iter().map(listed).collect();
                     There { members, clients: view.clients }
                 };
-                let me = self.node.whoami();
-                sink.push(answered(tag, &question, me, &self.node.ring(), there));
+                let ids = (self.node.whoami(), Some(self.node.cluster_id()));
+                sink.push(answered(tag, &question, ids, &self.node.ring(), there));
                 self.end_one();
                 return Ok(0);
             }
@@ -506,6 +495,29 @@ impl Handle {
             };
         }
     }
+}
+
+/// Opens a node on this thread. With an audience, its queue can cancel that.
+fn wait_until_up(
+    options: Options,
+    audience: Option<Arc<Audience>>,
+    timeout: Option<Duration>,
+) -> Result<Node, Fault> {
+    let late = || {
+        let text = "the node was not up in time: does a majority of its members run?";
+        Fault::new(status::RING_TIMEOUT, text)
+    };
+    let Some(audience) = audience else {
+        return Ok(block_on(Node::open(options), timeout).ok_or_else(late)??);
+    };
+    let cancelled = || Fault::new(status::RING_CANCELLED, "the open was cancelled");
+    let mut cancels = audience.queue.cancels_opens.subscribe();
+    if *cancels.borrow() {
+        return Err(cancelled());
+    }
+    let cancel = async move { drop(cancels.wait_for(|cancels| *cancels).await) };
+    let opening = Node::open_until(options, move |event| audience.tell(&event), cancel);
+    block_on(opening, timeout).ok_or_else(late)??.ok_or_else(cancelled)
 }
 
 /// Who will hold something when this has succeeded.

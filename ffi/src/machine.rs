@@ -282,7 +282,8 @@ impl Machine {
             let clients = connected.iter().copied().filter(|id| id.is_client()).collect();
             There { members, clients }
         };
-        answered(tag, question, view.me(), &ring, there)
+        let ids = (view.me(), view.genesis().map(|genesis| genesis.cluster));
+        answered(tag, question, ids, &ring, there)
     }
 
     fn begin_topic(

@@ -125,9 +125,10 @@ pub unsafe extern "C" fn ring_options_init(o: *mut ring_options_t, size: u32) {
 
 /// Opens a node and waits until it is up. Its own events go to `events`, unless that is NULL.
 /// The caller owns *out and ends it with ring_node_free(). `o` is copied; the queue is only used.
-/// Any thread but a callback's; blocks, at most `open_timeout_ns`.
-/// RING_OK, RING_INVALID, RING_IO, RING_TIMEOUT, RING_HALTED, RING_FORKED, RING_MISUSE,
-/// RING_PANICKED.
+/// Any thread but a callback's; blocks until `open_timeout_ns` or ring_node_cancel_open(), and then
+/// until the node has stopped.
+/// RING_OK, RING_INVALID, RING_IO, RING_TIMEOUT, RING_CANCELLED, RING_HALTED, RING_FORKED,
+/// RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_open(
@@ -161,6 +162,27 @@ pub unsafe extern "C" fn ring_node_open(
             let node = Box::into_raw(Box::new(ring_node_t { handle, log }));
             // SAFETY: checked above; the caller's place for a pointer.
             unsafe { raw::write(out, node, "out") }
+        },
+    )
+}
+
+/// Cancels every ring_node_open() that has `events` as its queue, under way or later. Such a call
+/// returns RING_CANCELLED once its port and its directory are free, or RING_OK if its node was up
+/// first. Nodes that are open, and other uses of the queue, are not affected.
+/// Owns nothing.
+/// Any thread but a callback's; does not block.
+/// RING_OK, RING_INVALID, RING_FORKED, RING_MISUSE.
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_status_t {
+    guard::run(
+        std::ptr::null_mut(),
+        |_| {},
+        || {
+            // SAFETY: the caller's handle. Cloned: the thread that opens may free it at once.
+            let queue = Arc::clone(unsafe { cq::queue(events)? });
+            queue.cancels_opens.send_replace(true);
+            Ok(())
         },
     )
 }

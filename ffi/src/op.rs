@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libring::{
-    Action, Consistency, HandlerError, KeyLife, MemberId, MemberState, Operation, Placement, Range,
-    Revision, Standing, Way, slot_of,
+    Action, ClusterId, Consistency, HandlerError, KeyLife, MemberId, MemberState, Operation,
+    Placement, Range, Revision, Standing, Way, slot_of,
 };
 use ring_core::ids::len_u64;
 use ring_core::request::{HEADERS_MAX, STREAMS_MAX};
@@ -28,14 +28,14 @@ use crate::types::{
     RING_AFTER, RING_BY_HAND, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE,
     RING_DOWN, RING_ERROR, RING_EV_DONE, RING_EXCLUSIVE, RING_FORCE, RING_IF_VALUE, RING_LEAD,
     RING_LOCAL, RING_NEXT, RING_ONCE, RING_ONE_WAY, RING_OP_ACQUIRE, RING_OP_BATCH, RING_OP_CAS,
-    RING_OP_CREATE, RING_OP_DELETE, RING_OP_DESTROY, RING_OP_GET, RING_OP_HANDLE, RING_OP_HOLDERS,
-    RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS, RING_OP_METRICS, RING_OP_OBSERVE,
-    RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW, RING_OP_REPLICA,
-    RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN, RING_OP_SERVE,
-    RING_OP_SET_REPLICATION, RING_OP_STATUS, RING_OP_TRACK, RING_OP_TRANSACT, RING_OP_WATCH,
-    RING_PREFIX, RING_REMOVE, RING_REST, RING_REVERSE, RING_SHARED, RING_STREAMS, RING_TO_LEADER,
-    RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP, RING_WITH_CLIENTS, ring_bytes_t,
-    ring_change_t, ring_op_t, ring_pair_t, ring_stream_t,
+    RING_OP_CLUSTER_ID, RING_OP_CREATE, RING_OP_DELETE, RING_OP_DESTROY, RING_OP_GET,
+    RING_OP_HANDLE, RING_OP_HOLDERS, RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS,
+    RING_OP_METRICS, RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW,
+    RING_OP_REPLICA, RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN,
+    RING_OP_SERVE, RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS, RING_OP_STATUS, RING_OP_TRACK,
+    RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REMOVE, RING_REST, RING_REVERSE,
+    RING_SHARED, RING_STREAMS, RING_TO_LEADER, RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP,
+    RING_WITH_CLIENTS, ring_bytes_t, ring_change_t, ring_op_t, ring_pair_t, ring_stream_t,
 };
 
 /// An operation, read whole: nothing in it points to the host's memory but the partition's name.
@@ -104,25 +104,30 @@ impl What {
 /// What a node knows by itself.
 pub(crate) enum Question {
     Owners { key: Bytes, count: usize },
+    SlotOwners { slot: u16, count: usize },
     Members { with_clients: bool },
+    ClusterId,
 }
 
 /// The answer to a question: who is in line for a key, or who is registered.
 pub(crate) fn answered(
     tag: u64,
     question: &Question,
-    me: MemberId,
+    (me, cluster): (MemberId, Option<ClusterId>),
     ring: &Placement,
     there: impl FnOnce() -> There,
 ) -> Event {
     let event = Event { tag, kind: RING_EV_DONE, ..Event::default() };
+    let owners = |slot, count, event| {
+        let owners = ring.owners(slot, count);
+        let data: Vec<u8> = owners.iter().flat_map(|id| id.0.to_ne_bytes()).collect();
+        let a = owners.first().map_or(0, |owner| owner.0);
+        Event { a, b: len_u64(owners.len()), data: data.into(), ..event }
+    };
     match question {
-        Question::Owners { key, count } => {
-            let owners = ring.owners(slot_of(key), *count);
-            let data: Vec<u8> = owners.iter().flat_map(|id| id.0.to_ne_bytes()).collect();
-            let a = owners.first().map_or(0, |owner| owner.0);
-            Event { a, b: len_u64(owners.len()), data: data.into(), ..event }
-        }
+        Question::Owners { key, count } => owners(slot_of(key), *count, event),
+        Question::SlotOwners { slot, count } => owners(*slot, *count, event),
+        Question::ClusterId => Event { a: cluster.map_or(0, |cluster| cluster.0), ..event },
         Question::Members { with_clients } => {
             let There { members, clients } = there();
             let mut listed: Vec<Value> = members.into_iter().map(Listed::json).collect();
@@ -200,6 +205,8 @@ impl Op<'_> {
             What::Leave { member: None, .. } => Operation::new("leave of this member"),
             What::Pages(pages) => Operation::of(self.partition, &pages.ask()),
             What::Ask(Question::Owners { key, .. }) => Operation::on("owners of key", key),
+            What::Ask(Question::SlotOwners { .. }) => Operation::new("owners of a slot"),
+            What::Ask(Question::ClusterId) => Operation::new("id of the cluster"),
             What::Ask(Question::Members { .. }) => Operation::new("list of members"),
             What::Request(ask) => Operation::on("request to route", &ask.route),
             What::Respond(_) => Operation::new("response to a request"),
@@ -333,10 +340,14 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
             known(0)?;
             Action::SetReplication { replicas: u32::try_from(op.limit).unwrap_or(u32::MAX) }
         }
+        RING_OP_OWNERS | RING_OP_SLOT_OWNERS | RING_OP_MEMBERS | RING_OP_CLUSTER_ID => {
+            // SAFETY: the caller's.
+            return unsafe { read_question(op) }.map(What::Ask);
+        }
         RING_OP_WATCH | RING_OP_REQUEST | RING_OP_RESPOND | RING_OP_HANDLE | RING_OP_TRACK
         | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_ACQUIRE
         | RING_OP_RENEW | RING_OP_RELEASE | RING_OP_CREATE | RING_OP_DESTROY | RING_OP_HOLDERS
-        | RING_OP_OBSERVE | RING_OP_OWNERS | RING_OP_MEMBERS => {
+        | RING_OP_OBSERVE => {
             // SAFETY: the caller's.
             return unsafe { read_own(op) };
         }
@@ -360,6 +371,26 @@ fn put(op: &ring_op_t, key: Bytes, value: Bytes) -> Result<Action, Fault> {
         (true, Some(_)) => return Err(Fault::invalid("lease_ns: not with RING_WHILE_UP")),
     };
     Ok(Action::PutLiving { key, value, life })
+}
+
+/// # Safety
+/// As for [`read_what`].
+unsafe fn read_question(op: &ring_op_t) -> Result<Question, Fault> {
+    check_flags(op, if op.op == RING_OP_MEMBERS { RING_WITH_CLIENTS } else { 0 })?;
+    let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
+    Ok(match op.op {
+        RING_OP_OWNERS => {
+            // SAFETY: the caller's.
+            let key = Bytes::copy_from_slice(unsafe { raw::bytes(op.key, "key")? });
+            Question::Owners { key, count }
+        }
+        RING_OP_SLOT_OWNERS => {
+            let wrong = |_| Fault::invalid(format!("target: {}; a slot is 0 to 65,535", op.target));
+            Question::SlotOwners { slot: u16::try_from(op.target).map_err(wrong)?, count }
+        }
+        RING_OP_MEMBERS => Question::Members { with_clients: op.flags & RING_WITH_CLIENTS != 0 },
+        _ => Question::ClusterId,
+    })
 }
 
 /// An operation of this layer, not of core.
@@ -404,16 +435,6 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
         RING_OP_REPLICA => {
             known(0)?;
             Ok(What::Track(copy(op.key, "key")?, Awaited::Coming))
-        }
-        RING_OP_OWNERS => {
-            known(0)?;
-            let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
-            Ok(What::Ask(Question::Owners { key: copy(op.key, "key")?, count }))
-        }
-        RING_OP_MEMBERS => {
-            known(RING_WITH_CLIENTS)?;
-            let with_clients = op.flags & RING_WITH_CLIENTS != 0;
-            Ok(What::Ask(Question::Members { with_clients }))
         }
         RING_OP_METRICS => {
             known(0)?;

@@ -16,6 +16,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, TryLockError, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tokio::sync::watch;
 
 use crate::backup::Jobs;
 use crate::fault::Fault;
@@ -78,6 +79,8 @@ pub(crate) struct Queue {
     /// Who is to know when it is freed.
     users: Mutex<Vec<Weak<dyn User>>>,
     pub(crate) jobs: Jobs,
+    /// True after ring_node_cancel_open().
+    pub(crate) cancels_opens: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -125,6 +128,7 @@ impl Queue {
             ready: Mutex::default(),
             users: Mutex::default(),
             jobs: Jobs::default(),
+            cancels_opens: watch::Sender::new(false),
         })
     }
 

@@ -587,6 +587,11 @@ pub const RING_OP_TRANSACT: u16 = 28;
 pub const RING_OP_REPLICATION: u16 = 47;
 /// Sets that number to `limit`, 1 to 9. DONE when it is durable; replicas move afterwards.
 pub const RING_OP_SET_REPLICATION: u16 = 48;
+/// The id of the node's cluster, which is drawn at the bootstrap and never changes. DONE: `a` is
+/// the id; 0 for a sans-IO member that is not up. Ends as RING_OP_OWNERS does.
+pub const RING_OP_CLUSTER_ID: u16 = 49;
+/// As RING_OP_OWNERS, for the keys of slot `target`, 0 to 65,535.
+pub const RING_OP_SLOT_OWNERS: u16 = 50;
 
 /// In `more_flags`. RING_OP_ACQUIRE: a lock, alone.
 pub const RING_EXCLUSIVE: u32 = 1;

@@ -140,6 +140,7 @@ mod scarce;
 pub mod security;
 mod semaphore;
 mod shared;
+mod starting;
 mod store;
 mod submit;
 mod threads;

@@ -23,6 +23,7 @@ use crate::options::Options;
 use crate::partition::Partition;
 use crate::request::{self, Requests};
 use crate::shared::Shared;
+use crate::starting::Starting;
 use crate::threads::{self, Threads};
 
 /// A member of a cluster, or a client of one, in this process. Cheap to clone.
@@ -49,7 +50,8 @@ pub(crate) struct Inner {
 impl Node {
     /// Starts a node; resolves when it is up. For a member that is when the cluster is founded and
     /// known, however long that takes; for a client when a member has let it in, or its deadline
-    /// has passed. To drop the future stops the node.
+    /// has passed. Dropping the future stops the node, and waits up to five seconds until its port
+    /// and its directory are free.
     ///
     /// # Errors
     /// See [`OpenError`]: each says what is wrong, where, and what to do.
@@ -70,17 +72,28 @@ impl Node {
         Self::open_told(options, Some(Box::new(listener))).await
     }
 
+    /// As [`Node::open_listening`], until `cancelled` resolves: then the node stops and the result
+    /// is none. Unlike dropping the future, this also waits for a long recovery of the data
+    /// directory, so the port and the directory are free afterwards.
+    ///
+    /// # Errors
+    /// As [`Node::open`].
+    pub async fn open_until(
+        options: Options,
+        listener: impl FnMut(Event) + Send + 'static,
+        cancelled: impl Future<Output = ()>,
+    ) -> Result<Option<Self>, OpenError> {
+        let node = Starting::begin(options, Some(Box::new(listener)))?.node().await?;
+        tokio::select! {
+            biased;
+            () = on_any_executor(cancelled) => return Ok(None),
+            up = on_any_executor(node.wait_until_up()) => up?,
+        }
+        Ok(Some(node))
+    }
+
     async fn open_told(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
-        let (done, started) = oneshot::channel();
-        // Recovery reads files and may take its time: not on the caller's executor.
-        let thread = std::thread::Builder::new().name("ring-open".into());
-        let start = move || {
-            // If nobody waits any more the node is dropped, and stops.
-            let started = Self::start(options, listener);
-            let _: Result<(), Result<Node, OpenError>> = done.send(started);
-        };
-        thread.spawn(start).map_err(OpenError::System)?;
-        let node = on_any_executor(started).await.map_err(|_| OpenError::Closed)??;
+        let node = Starting::begin(options, listener)?.node().await?;
         on_any_executor(node.wait_until_up()).await?;
         Ok(node)
     }
@@ -264,7 +277,7 @@ impl Node {
         Ok(())
     }
 
-    fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
+    pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
         let (shared, threads, address) = threads::start(options, listener)?;
         let requests = Arc::clone(&threads.requests);
         let inner = Inner { shared, requests, address, threads: Mutex::new(Some(threads)) };

@@ -45,6 +45,12 @@ impl Node {
         self.ring().owners(slot_of(key.as_ref()), count)
     }
 
+    /// The first `count` members in line for the keys of a slot, its owner first.
+    #[must_use]
+    pub fn slot_owners(&self, slot: u16, count: usize) -> Vec<MemberId> {
+        self.ring().owners(slot, count)
+    }
+
     /// The first in line for a key that is neither its owner nor in `skip`.
     #[must_use]
     pub fn next(&self, key: impl AsRef<[u8]>, skip: &[MemberId]) -> Option<MemberId> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ring_core::directory::{Registered, Standing, Table};
-use ring_core::ids::MemberId;
+use ring_core::ids::{ClusterId, MemberId};
 use ring_core::membership::State as MemberState;
 
 use crate::node::Node;
@@ -46,6 +46,13 @@ pub struct View {
 }
 
 impl Node {
+    /// The id of this node's cluster. It is drawn at the bootstrap and never changes, so it tells
+    /// two clusters of one name apart.
+    #[must_use]
+    pub fn cluster_id(&self) -> ClusterId {
+        self.inner.shared.events.genesis().expect("a node that is up knows its cluster").cluster
+    }
+
     /// All registered members of the cluster, sorted by id, as far as this node has been told.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {

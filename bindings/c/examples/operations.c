@@ -172,6 +172,16 @@ static void owners(void) {
   ring_event_t done = call(op);
   printf("member %llu owns ada\n", (unsigned long long)ring_event_member(&done));
   release(done);
+
+  ring_op_t of_slot = ring_op(RING_OP_SLOT_OWNERS);
+  of_slot.target = ring_slot(op.key);
+  done = call(of_slot);
+  printf("member %llu owns the slot of ada\n", (unsigned long long)ring_event_member(&done));
+  release(done);
+
+  done = call(ring_op(RING_OP_CLUSTER_ID));
+  printf("the cluster's id is %llu\n", (unsigned long long)done.a);
+  release(done);
 }
 
 /* Waits until a key leaves this member: in a cluster of one it does when the node is closed. */

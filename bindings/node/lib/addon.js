@@ -20,7 +20,7 @@ const { ADDON, SOURCES, build } = require('../build.js');
  *   members: string[], join: string[], tags: string[], limits: Float64Array) =>
  *   Handle | [status: number, text: string]} openNode
  * @property {(queue: Handle) => [status: number, text: string] | undefined} opened
- * @property {(queue: Handle) => void} abandonNode
+ * @property {(queue: Handle) => void} cancelOpen
  * @property {(queue: Handle, timeout: number) => number} closeNode
  * @property {(queue: Handle) => void} freeNode
  * @property {(queue: Handle | undefined, number: number) => Handle | undefined} openQueue

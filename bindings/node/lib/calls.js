@@ -325,14 +325,16 @@ class Calls {
    * @param {{ op: number, flags: number, read: (record: Record) => T }} operation
    * @param {string | Uint8Array} [key]
    * @param {number} [limit]
+   * @param {bigint} [target]
    * @returns {T}
    */
-  ask(operation, key, limit = 0) {
+  ask(operation, key, limit = 0, target = undefined) {
     words[0] = operation.op;
     words[1] = operation.flags;
     words[3] = 0;
     floats.fill(0, 2);
     floats[3] = limit;
+    if (target !== undefined) ids[4] = target;
     const record = new Record();
     const status = addon.ask(this.queue, key, record.bodies);
     if (status !== RING_OK) throw new RingError(status, undefined, nameOf(operation.op));

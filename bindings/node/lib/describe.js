@@ -16,6 +16,8 @@ const WORDS = {
   INFO: ['info', 'of'],
   STATUS: ['status'],
   OWNERS: ['owners'],
+  SLOT_OWNERS: ['owners of a slot'],
+  CLUSTER_ID: ['id of the cluster'],
   MEMBERS: ['list of members'],
   LEAVE: ['leave'],
   REQUEST: ['request', 'to route'],

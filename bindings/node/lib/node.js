@@ -21,6 +21,8 @@ const { Transaction } = require('./transaction.js');
 const { RING_OK, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
 const {
   RING_OP_OWNERS,
+  RING_OP_SLOT_OWNERS,
+  RING_OP_CLUSTER_ID,
   RING_OP_MEMBERS,
   RING_OP_SERVE,
   RING_OP_STATUS,
@@ -51,6 +53,7 @@ const {
 
 /** Milliseconds for which a node that closes tries to end its claims and subscriptions. */
 const GIVE_BACK_TIME = 1000;
+const SLOT_MAX = 0xffff;
 
 const nothing = () => undefined;
 
@@ -59,6 +62,12 @@ const OWNERS = {
   flags: 0,
   read: (/** @type {Record} */ record) =>
     Array.from(new BigUint64Array(Uint8Array.from(record.bytes()).buffer)),
+};
+const SLOT_OWNERS = { ...OWNERS, op: RING_OP_SLOT_OWNERS };
+const CLUSTER_ID = {
+  op: RING_OP_CLUSTER_ID,
+  flags: 0,
+  read: (/** @type {Record} */ record) => String(record.aId),
 };
 const WHOAMI = {
   op: RING_OP_MEMBERS,
@@ -102,6 +111,11 @@ function readStatus(record) {
   });
 }
 
+/** @param {[status: number, text: string]} failure */
+function openError([status, text]) {
+  return status === RING_INVALID ? check.invalid(text) : new RingError(status, text);
+}
+
 /**
  * Opens a node and waits until it is up.
  * @param {import('../index.js').Options} [given]
@@ -124,12 +138,8 @@ function open(given) {
     calls.queue = queue;
     // The process lives until it is known what became of it.
     addon.hold(1);
-    const onAbort = () => {
-      addon.abandonNode(queue);
-      calls.forget();
-      addon.hold(-1);
-      reject(attach(cancelled('open', /** @type {AbortSignal} */ (signal)), origin));
-    };
+    // The promise is rejected when the node has stopped, so that its port can be used again.
+    const onAbort = () => addon.cancelOpen(queue);
     signal?.addEventListener('abort', onAbort, { once: true });
     calls.reader.onLine = (level, line, lost) => {
       if (lost)
@@ -141,7 +151,8 @@ function open(given) {
     calls.reader.onOpened = () => {
       signal?.removeEventListener('abort', onAbort);
       const failure = addon.opened(queue);
-      if (!failure) {
+      const error = signal?.aborted ? cancelled('open', signal) : failure && openError(failure);
+      if (!error) {
         addon.hold(-1);
         resolve(node);
         node.tellEarly();
@@ -150,8 +161,6 @@ function open(given) {
       calls.reader.onFreed = () => {
         calls.forget();
         addon.hold(-1);
-        const [status, text] = failure;
-        const error = status === RING_INVALID ? check.invalid(text) : new RingError(status, text);
         reject(attach(error, origin));
       };
       addon.freeNode(queue);
@@ -193,6 +202,11 @@ class RingNode extends Topics {
   /** This node's own id. */
   whoami() {
     return this.#calls.ask(WHOAMI);
+  }
+
+  /** The id of the cluster, which tells two clusters of one name apart. */
+  clusterId() {
+    return this.#calls.ask(CLUSTER_ID);
   }
 
   /**
@@ -333,6 +347,19 @@ class RingNode extends Topics {
   owners(key, count) {
     const all = this.#calls.ask(OWNERS, check.bytes('key', key), check.positive('count', count));
     return withJson(all);
+  }
+
+  /**
+   * The first members in line for the keys of a slot, its owner first.
+   * @param {number} slot
+   * @param {number} count
+   * @returns {bigint[]}
+   */
+  slotOwners(slot, count) {
+    const target = BigInt(check.count('slot', slot, SLOT_MAX));
+    return withJson(
+      this.#calls.ask(SLOT_OWNERS, undefined, check.positive('count', count), target),
+    );
   }
 
   /**

@@ -132,7 +132,7 @@ napi_value host_start(napi_env env, napi_callback_info info);
 napi_value host_hold_more(napi_env env, napi_callback_info info);
 napi_value node_open(napi_env env, napi_callback_info info);
 napi_value node_opened(napi_env env, napi_callback_info info);
-napi_value node_abandon(napi_env env, napi_callback_info info);
+napi_value node_cancel_open(napi_env env, napi_callback_info info);
 napi_value node_close(napi_env env, napi_callback_info info);
 napi_value node_free(napi_env env, napi_callback_info info);
 napi_value queue_open(napi_env env, napi_callback_info info);

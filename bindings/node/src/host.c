@@ -77,14 +77,16 @@ void host_hold(host_t *host, int32_t change) {
 }
 
 /* The environment ends. Nodes that are open stop, and with them the threads that could call it. A
- * node that still opens cannot be stopped, also one that was abandoned long before: its thread
- * frees it, and finds no environment to tell. */
+ * node that still opens is cancelled: its thread frees it, and finds no environment to tell. */
 static void on_end(void *arg) {
   host_t *host = arg;
   pthread_mutex_lock(&host->lock);
   host->wakes = NULL;
-  for (node_t *node = host->nodes; node; node = node->next)
-    if (node->state == NODE_OPENING) node->state = NODE_ABANDONED;
+  for (node_t *node = host->nodes; node; node = node->next) {
+    if (node->state != NODE_OPENING) continue;
+    node->state = NODE_ABANDONED;
+    ring_node_cancel_open(node->queue.cq);
+  }
   pthread_mutex_unlock(&host->lock);
   for (node_t *node = host->nodes; node; node = node->next)
     if (node->state == NODE_OPEN) node_end(node);

@@ -169,17 +169,10 @@ napi_value node_opened(napi_env env, napi_callback_info info) {
   return make_failure(env, &queue->node->error);
 }
 
-/* (queue): nobody waits any more for a node that opens. It ends as soon as it is open. */
-napi_value node_abandon(napi_env env, napi_callback_info info) {
+/* (queue): ends the wait of a node that opens. MESSAGE_OPENED still follows. */
+napi_value node_cancel_open(napi_env env, napi_callback_info info) {
   queue_t *queue = read_queue(env, info);
-  if (!queue) return NULL;
-  node_t *node = queue->node;
-  pthread_mutex_lock(&node->host->lock);
-  bool opens = node->state == NODE_OPENING;
-  if (opens) node->state = NODE_ABANDONED;
-  pthread_mutex_unlock(&node->host->lock);
-  if (!opens) node_end(node);
-  host_remove_node(node);
+  if (queue) ring_node_cancel_open(queue->cq);
   return NULL;
 }
 

@@ -4,10 +4,11 @@
 
 const assert = require('node:assert/strict');
 const fs = require('node:fs');
+const { text } = require('node:stream/consumers');
 const { test } = require('node:test');
 const { open } = require('../index.js');
 const { NAMES } = require('../lib/limits.js');
-const { openOne } = require('./nodes.js');
+const { neighbours, openOne } = require('./nodes.js');
 
 test('the declared limits are those of the library', () => {
   const declarations = fs.readFileSync(`${__dirname}/../limits.d.ts`, 'utf8');
@@ -39,4 +40,35 @@ test('raised and lowered limits take effect', async (t) => {
   assert.match(busy.message, /^put in "p": .*limits\.calls_bytes = 10485760/);
   await assert.rejects(partition.put('k', Buffer.alloc((9 << 20) + 1)), /limits\.value_bytes/);
   assert.match(await node.metrics(), /ring_limit\{name="cursor_ttl"\} 120000\n/);
+});
+
+test('raised limits allow larger batches, larger bodies and more streams', async (t) => {
+  const limits = { batchOps: 20_000, bodyBytes: 12 << 20, streams: 4096 };
+  const options = { ...neighbours(t)('one'), limits, timeout: 60_000 };
+  const member = await openOne(t, options);
+  const client = await open({ client: true, join: [options.listen], limits, timeout: 60_000 });
+  t.after(() => client.close());
+
+  const PUT = /** @type {const} */ ('put');
+  const puts = (/** @type {number} */ length) =>
+    Array.from({ length }, (_, key) => ({ type: PUT, key: `${key}`, value: 'v' }));
+  await client.partition('p').batch(puts(20_000));
+  assert.equal(String((await member.partition('p').get('19999'))?.value), 'v');
+  await assert.rejects(client.partition('p').batch(puts(20_001)), /limits\.batch_ops/);
+
+  member.handle('echo', (request) => request.body);
+  const body = Buffer.alloc(12 << 20, 'x');
+  assert.ok((await client.request('k', 'echo', body)).body.equals(body));
+  await assert.rejects(client.request('k', 'echo', Buffer.alloc(body.length + 1)), /body_bytes/);
+
+  member.handle('pipe', ({ streams }) => {
+    for (const stream of Object.values(streams)) stream.pipe(stream);
+    return 'open';
+  });
+  /** @type {{ [name: string]: 'both' }} */
+  const streams = Object.fromEntries(Array.from({ length: 50 }, (_, name) => [name, 'both']));
+  const requests = Array.from({ length: 30 }, () => client.request('k', 'pipe', '', { streams }));
+  const ends = (await Promise.all(requests)).flatMap((answer) => Object.values(answer.streams));
+  const echoes = await Promise.all(ends.map((stream) => text(stream.end('hello'))));
+  assert.deepEqual(echoes, Array(1500).fill('hello'));
 });

@@ -5,7 +5,7 @@ const assert = require('node:assert/strict');
 const { once } = require('node:events');
 const { test } = require('node:test');
 const { open, version } = require('../index.js');
-const { lonely, neighbours, openOne, openTwo } = require('./nodes.js');
+const { lonely, makeFolder, neighbours, openOne, openTwo } = require('./nodes.js');
 const { toIds } = require('../lib/json.js');
 
 test('a member owns the keys of a cluster of one; a client owns none', async (t) => {
@@ -122,4 +122,36 @@ test('numbers of JSON that JavaScript would round become texts', () => {
     small: 12,
     text: '18446744073709551615 " 12345678901234567890',
   });
+});
+
+test('the id of a cluster is the same for its clients and after a restart', async (t) => {
+  const { member, client } = await openTwo(t);
+  assert.match(member.clusterId(), /^\d+$/);
+  assert.equal(client.clusterId(), member.clusterId());
+
+  const options = { data: makeFolder(t), shards: 1 };
+  const first = await open(options);
+  const id = first.clusterId();
+  await first.close();
+  assert.notEqual(id, member.clusterId());
+  assert.throws(() => first.clusterId(), { code: 'RING_CLOSED' });
+  const second = await open(options);
+  const again = second.clusterId();
+  await second.close();
+  assert.equal(again, id);
+});
+
+test('the owners of a slot are those of its keys', async (t) => {
+  const options = neighbours(t);
+  const a = await openOne(t, options('a'));
+  const moved = once(a, 'move');
+  await openOne(t, { ...options('b'), join: [options('a').listen] });
+  await moved;
+  const keys = Array.from({ length: 64 }, (_, key) => `key ${key}`);
+  for (const key of keys) assert.deepEqual(a.slotOwners(a.slot(key), 3), a.owners(key, 3));
+  assert.equal(new Set(keys.map((key) => a.slotOwners(a.slot(key), 1).join())).size, 2);
+  assert.deepEqual([a.slotOwners(0, 9).length, a.slotOwners(65_535, 1).length], [2, 1]);
+  for (const slot of [-1, 65_536, 0.5, NaN])
+    assert.throws(() => a.slotOwners(slot, 1), /^TypeError: slot: /);
+  assert.throws(() => a.slotOwners(0, 0), /^TypeError: count: /);
 });

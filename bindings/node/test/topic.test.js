@@ -98,3 +98,20 @@ test('a transaction has the ids of its logs, and refuses a claim that never was'
   const acked = node.transact((other) => other.ack(String(token)));
   await assert.rejects(acked, { code: 'RING_NO_CLAIM' });
 });
+
+test('another node ends a claim with the token that inspect gives', async (t) => {
+  const { member, client } = await openTwo(t);
+  await member.topic('t').commit('a');
+  const proc = member.topic('t').proc('p', { reclaimTimeout: Infinity });
+  const token = async () => (await client.topic('t').existingProc('p').inspect()).token;
+  const first = await proc.claim(WAIT);
+  assert.equal(await token(), first?.token);
+  await client.reclaim(String(await token()));
+  assert.equal(await token(), undefined);
+
+  const second = await proc.claim(WAIT);
+  assert.notEqual(second?.token, first?.token);
+  assert.equal((await client.procs())[0].token, second?.token);
+  await client.ack(String(await token()));
+  assert.deepEqual([await token(), (await proc.inspect()).lag], [undefined, 0]);
+});

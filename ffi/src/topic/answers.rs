@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::BufMut;
 use libring::{
-    Claimed, Error, LogId, OnMaxReclaims, ProcInfo, Retention, TopicAnswer, TopicInfo, TopicOutcome,
+    ClaimToken, Claimed, Error, LogId, OnMaxReclaims, ProcInfo, Retention, TopicAnswer, TopicInfo,
+    TopicOutcome,
 };
 use ring_core::ids::len_u64;
 use ring_core::time::Instant;
@@ -103,6 +104,7 @@ pub(super) fn proc_json(info: &ProcInfo) -> Value {
         OnMaxReclaims::Continue => ("continue", None),
         OnMaxReclaims::DeadLetter(topic) => ("dead_letter", Some(text(topic))),
     };
+    let token = |(id, _)| ClaimToken { topic: info.topic.clone(), name: info.name.clone(), id };
     json!({
         "topic": text(&info.topic),
         "name": text(&info.name),
@@ -115,6 +117,7 @@ pub(super) fn proc_json(info: &ProcInfo) -> Value {
         "next": info.next,
         "lag": info.lag,
         "claimed": info.claim.map_or(0, |(_, count)| count),
+        "token": info.claim.map(|claim| token(claim).to_string()),
         "reclaims": info.reclaims,
         "created_ms": info.created_ms,
         "claimed_ms": info.claimed_ms,

@@ -74,7 +74,7 @@ pub const RING_OP_GIVE_BACK: u16 = 40;
 /// The state of proc `key` of topic `partition` (empty: of whichever topic). DONE: `a` is how many
 /// logs are not acked, `data` a JSON object: topic, name, offset, max_reclaims, reclaim_timeout_ms,
 /// on_max_reclaims, dead_letter, disabled, next, lag, claimed, reclaims, created_ms, claimed_ms,
-/// acked_ms. RING_NO_PROC.
+/// acked_ms, and token: that of the open claim, or null. RING_NO_PROC.
 pub const RING_OP_PROC_INSPECT: u16 = 41;
 /// Proc `key` of topic `partition` hands out no more logs. An open claim goes on.
 pub const RING_OP_PROC_DISABLE: u16 = 42;
