@@ -363,25 +363,33 @@ async fn a_certificate_for_another_cluster_is_refused() {
 async fn a_node_does_not_start_with_the_keys_of_another() {
     let authority = Authority::new();
     let all = members(3, None);
-    let cases = [
-        (Role::Member, "n2", false, "give each member its own"),
-        (Role::Client, "n1", false, "--member n1"),
-        (Role::Member, "n1", true, "--client NAME"),
-    ];
-    for (role, name, as_client, way_out) in cases {
+    let cases =
+        [(Role::Member, "n2", "give each member its own"), (Role::Client, "n1", "--member n1")];
+    for (role, name, way_out) in cases {
         let keys = Some(authority.keys(role, name));
-        let options = if as_client { client(&all) } else { all[0].clone() };
-        let error = Node::open(Options { keys, ..options }).await.unwrap_err();
+        let error = Node::open(Options { keys, ..all[0].clone() }).await.unwrap_err();
         assert!(matches!(error, OpenError::Config(_)), "{error:?}");
         assert!(error.to_string().contains(way_out), "{error}");
     }
 }
 
-/// A program that does not check itself: it has the certificate of the member n1 and introduces
-/// itself as a client, and as the member n2.
+#[tokio::test]
+async fn a_client_may_use_the_keys_of_a_member() {
+    let cluster = Cluster::open().await;
+    let keys = cluster.options[0].keys.clone();
+    let caller = Node::open(Options { keys, ..client(&cluster.options) }).await.unwrap();
+    assert!(caller.whoami().is_client());
+    caller.partition("p").put("k", "v").await.unwrap();
+    assert_eq!(caller.status(cluster.nodes[0].whoami()).await.unwrap().name, "n1");
+    caller.close().await.unwrap();
+    cluster.prove_unharmed().await;
+}
+
+/// A program that does not check itself: it introduces itself as the member n2, with the
+/// certificate of another member, and with that of a client of the same name.
 #[tokio::test]
 async fn nobody_is_believed_to_be_whom_the_certificate_does_not_name() {
-    use ring_core::ids::{Boot, MemberId};
+    use ring_core::ids::Boot;
     use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN};
     use ring_core::wire::{Decoder, Encoder, Message};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -389,11 +397,7 @@ async fn nobody_is_believed_to_be_whom_the_certificate_does_not_name() {
     let mut cluster = Cluster::open().await;
     let until = SystemTime::now() + Duration::from_secs(3600);
     let n2 = cluster.nodes[1].whoami();
-    let cases = [
-        (Role::Member, "n3", n2, "n2"),
-        (Role::Member, "n3", MemberId::client(5), "n3"),
-        (Role::Client, "n2", n2, "n2"),
-    ];
+    let cases = [(Role::Member, "n3", n2, "n2"), (Role::Client, "n2", n2, "n2")];
     for (role, certified, member, name) in cases {
         let pair = cluster.authority.issue(&subject(role, certified), until);
         let mut stream = shake_hands(cluster.nodes[0].address().unwrap(), &pair).await;

@@ -173,8 +173,6 @@ fn a_dev_cluster_with_tls_is_found_with_its_keys() {
     user.run(&format!("kv get greeting {connect} --keys strange/clients/ops --timeout 2s"))
         .refused(3, &["its certificate is of another authority"]);
     drop(dev.wait_line("refused this node's certificate as another authority's"));
-    user.run(&format!("kv get greeting {connect} --keys strange/members/dev-1"))
-        .refused(2, &["keys", "a client needs a client's"]);
     user.run(&format!("kv get greeting {connect} --keys nowhere"))
         .refused(2, &["nowhere/ca.pem", "ring keys new"]);
 

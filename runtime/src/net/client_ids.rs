@@ -14,12 +14,12 @@ use ring_core::wire::Message;
 
 use super::stream::Peer;
 use crate::locks::Mutex;
-use crate::security::Right;
+use crate::security::{Right, Subject};
 use crate::shared::Shared;
 
-/// The name and right in the certificate of each client connection.
+/// The subject and right in the certificate of each client connection.
 #[derive(Debug, Default)]
-pub(crate) struct ClientIds(Mutex<BTreeMap<(MemberId, ConnId), (String, Right)>>);
+pub(crate) struct ClientIds(Mutex<BTreeMap<(MemberId, ConnId), (Subject, Right)>>);
 
 /// The id of one connection, bound until this value is dropped.
 pub(super) struct Binding<'a> {
@@ -37,7 +37,7 @@ impl<'a> Binding<'a> {
     pub(super) fn admits(&mut self, peer: &Peer, message: &Message) -> bool {
         let (Message::Hello(hello), Some(proof)) = (message, &peer.proof) else { return true };
         let id = hello.who.member;
-        if !id.is_client() || self.bind(id, &proof.subject.name, proof.right) {
+        if !id.is_client() || self.bind(id, &proof.subject, proof.right) {
             return true;
         }
         self.shared.counters.refused.fetch_add(1, Ordering::Relaxed);
@@ -49,16 +49,16 @@ impl<'a> Binding<'a> {
         false
     }
 
-    fn bind(&mut self, id: MemberId, name: &str, right: Right) -> bool {
+    fn bind(&mut self, id: MemberId, subject: &Subject, right: Right) -> bool {
         if let Some(bound) = self.id {
             return bound == id;
         }
         let mut ids = self.shared.client_ids.0.lock();
         let mut others = ids.range((id, ConnId(0))..=(id, ConnId(u64::MAX)));
-        if others.any(|(_, (other, has))| other != name && *has >= right) {
+        if others.any(|(_, (other, has))| other != subject && *has >= right) {
             return false;
         }
-        ids.insert((id, self.conn), (name.to_owned(), right));
+        ids.insert((id, self.conn), (subject.clone(), right));
         self.id = Some(id);
         true
     }

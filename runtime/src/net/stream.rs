@@ -67,7 +67,7 @@ impl Peer {
         } else {
             return Ok(());
         };
-        subject.fits(who)?;
+        subject.fits(who, self.dialled)?;
         // A member's own list is core's, which checks id and name; a client has only this.
         let genesis = known.or(told);
         let other = genesis

@@ -169,7 +169,7 @@ impl Keys {
             ));
         }
         match (own.role, client) {
-            (Role::Client, true) => Ok(()),
+            (Role::Client | Role::Member, true) => Ok(()),
             (Role::Member, false) if own.name == name => Ok(()),
             (Role::Member, false) => Err(format!(
                 "the keys in {place} are for {own}, and this member is \"{name}\": give each \
@@ -178,10 +178,6 @@ impl Keys {
             (Role::Client, false) => Err(format!(
                 "the keys in {place} are for {own}, and a member needs a member's (`ring keys add \
                  --member {name}`)"
-            )),
-            (Role::Member, true) => Err(format!(
-                "the keys in {place} are for {own}, and a client needs a client's (`ring keys add \
-                 --client NAME`)"
             )),
         }
     }

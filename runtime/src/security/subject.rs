@@ -26,7 +26,7 @@ pub struct Subject {
 /// What the owner of a certificate may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// The member of that name, and no other.
+    /// The member of that name and no other member, or a client.
     Member,
     /// A client, under any name.
     Client,
@@ -121,12 +121,17 @@ impl Subject {
     /// and name. Which id belongs to a member's name is in the genesis: core checks that on a member
     /// (`Judge`), the reader of a connection on a client.
     ///
+    /// Any certificate may be a client's, but a peer that was `dialled` must be a member.
+    ///
     /// # Errors
     /// What does not fit.
-    pub(crate) fn fits(&self, who: &Identity) -> Result<(), Fault> {
+    pub(crate) fn fits(&self, who: &Identity, dialled: bool) -> Result<(), Fault> {
         let role = if who.member.is_client() { Role::Client } else { Role::Member };
-        let name_fits = role == Role::Client || self.name == who.name;
-        if self.cluster == who.cluster_name && self.role == role && name_fits {
+        let role_fits = match role {
+            Role::Client => !dialled,
+            Role::Member => self.role == Role::Member && self.name == who.name,
+        };
+        if self.cluster == who.cluster_name && role_fits {
             return Ok(());
         }
         let claim = Self { cluster: who.cluster_name.clone(), role, name: who.name.clone() };
