@@ -263,6 +263,7 @@ typedef struct {
   uint32_t reserved4;
   const ring_limit_t *limits;
   size_t n_limits;
+  ring_bytes_t secret;
 } ring_options_t;
 typedef struct {
   uint32_t op;

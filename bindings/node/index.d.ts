@@ -54,7 +54,9 @@ export interface Options {
   memory?: boolean | undefined;
   /** The directory with this node's keys, as `ring keys` makes it. */
   keys?: string | undefined;
-  /** Allows listening beyond this machine without keys. */
+  /** A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes. */
+  secret?: string | Uint8Array | undefined;
+  /** Allows listening beyond this machine without keys or a secret. */
   insecure?: boolean | undefined;
   /** Turns requests without a handler away until `serve()` is called. */
   holdRequests?: boolean | undefined;

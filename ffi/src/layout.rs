@@ -22,7 +22,7 @@ layout!(ring_stream_t, 24, name: 0, ways: 16, reserved: 20);
 layout!(ring_error_t, 256, size: 0, code: 4, detail: 8, text: 16);
 layout!(ring_cq_options_t, 24, size: 0, flags: 4, wake: 8, wake_arg: 16);
 layout!(ring_event_t, 64, tag: 0, id: 8, kind: 16, status: 20, a: 24, b: 32, data: 40, owner: 56);
-layout!(ring_options_t, 304, size: 0, flags: 4, name: 8, cluster: 24, listen: 40, data_dir: 56, members: 72, n_members: 80, join: 88, n_join: 96, shards: 104, replication: 108, max_inflight: 112, reserved: 116, timeout_ns: 120, open_timeout_ns: 128, keys_dir: 136, advertise: 152, weight: 168, reserved2: 172, tags: 176, n_tags: 184, expect: 192, reserved3: 196, metrics: 200, replace_after_ns: 216, probe_interval_ns: 224, probe_timeout_ns: 232, sync_interval_ns: 240, suspicion_min: 248, suspicion_max: 252, log: 256, log_arg: 264, log_free: 272, log_level: 280, reserved4: 284, limits: 288, n_limits: 296);
+layout!(ring_options_t, 320, size: 0, flags: 4, name: 8, cluster: 24, listen: 40, data_dir: 56, members: 72, n_members: 80, join: 88, n_join: 96, shards: 104, replication: 108, max_inflight: 112, reserved: 116, timeout_ns: 120, open_timeout_ns: 128, keys_dir: 136, advertise: 152, weight: 168, reserved2: 172, tags: 176, n_tags: 184, expect: 192, reserved3: 196, metrics: 200, replace_after_ns: 216, probe_interval_ns: 224, probe_timeout_ns: 232, sync_interval_ns: 240, suspicion_min: 248, suspicion_max: 252, log: 256, log_arg: 264, log_free: 272, log_level: 280, reserved4: 284, limits: 288, n_limits: 296, secret: 304);
 layout!(ring_limit_t, 24, name: 0, value: 16);
 layout!(ring_limit_info_t, 48, name: 0, unit: 16, reserved: 20, lowest: 24, highest: 32, default_value: 40);
 layout!(ring_change_t, 40, op: 0, reserved: 4, key: 8, value: 24);

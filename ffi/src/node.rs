@@ -7,7 +7,7 @@ use std::mem::size_of;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use libring::{Data, Detector, Options};
+use libring::{Data, Detector, OpenError, Options, Secret};
 use ring_core::ids::len_usize;
 
 use crate::cq::{self, lend, ring_cq_t};
@@ -476,6 +476,8 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         weight,
         // Read by a thread of the library's.
         keys: None,
+        // SAFETY: as above.
+        secret: unsafe { read_secret(o.secret)? },
         data,
         // SAFETY: as above.
         tags: unsafe { read_tags(o.tags, o.n_tags)? },
@@ -495,6 +497,17 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
     // SAFETY: as above.
     unsafe { crate::limits::read(o.limits, o.n_limits, &mut options)? };
     Ok((options, keys_dir))
+}
+
+/// An empty secret is an error, not "none": it mostly comes from a variable that was not filled in.
+///
+/// # Safety
+/// The view is as [`raw::bytes`] asks.
+unsafe fn read_secret(view: ring_bytes_t) -> Result<Option<Secret>, Fault> {
+    // SAFETY: the caller's.
+    let bytes = unsafe { raw::bytes(view, "secret")? };
+    let secret = (!view.ptr.is_null()).then(|| Secret::new(bytes));
+    Ok(secret.transpose().map_err(OpenError::Config)?)
 }
 
 fn detector(o: &ring_options_t) -> Detector {

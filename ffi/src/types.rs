@@ -324,6 +324,10 @@ pub struct ring_options_t {
     pub limits: *const crate::limits::ring_limit_t,
     /// How many limits there are.
     pub n_limits: usize,
+    /// A secret that all members and clients share, in place of `keys_dir`: 1 to 4,096 bytes,
+    /// without a leading byte order mark and trailing CR and LF. A NULL `ptr` means none; any other
+    /// empty view is RING_INVALID.
+    pub secret: ring_bytes_t,
 }
 
 /// The node cannot go on, or lost something.

@@ -10,7 +10,7 @@ use ring_core::store::StoreState;
 use crate::descriptors::Shares;
 use crate::error::OpenError;
 use crate::options::Options;
-use crate::security::Keys;
+use crate::security::{Keys, Role, Subject};
 
 /// Checks the options that core never sees.
 pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
@@ -53,6 +53,27 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
         return wrong("keys", &problem);
     }
     Ok(())
+}
+
+/// Sets `keys` from `secret`, if there is one. Blocks for the derivation.
+pub(crate) fn with_derived_keys(options: Options) -> Result<Options, OpenError> {
+    let Some(secret) = &options.secret else { return Ok(options) };
+    let wrong = |field, problem: &str| {
+        Err(OpenError::Config(ConfigError { field, problem: problem.into() }))
+    };
+    if options.keys.is_some() {
+        return wrong("secret", "a node has either `secret` or `keys`: remove one of them");
+    }
+    // Core checks names later, but no certificate can be issued for an empty one.
+    for (field, name) in [("cluster", &options.cluster), ("name", &options.name)] {
+        if name.is_empty() {
+            return wrong(field, "empty; 1 to 255 bytes are allowed");
+        }
+    }
+    let role = if options.client { Role::Client } else { Role::Member };
+    let subject = Subject { cluster: options.cluster.clone(), role, name: options.name.clone() };
+    let keys = secret.issue(&subject).map_err(OpenError::System)?;
+    Ok(Options { keys: Some(keys), ..options })
 }
 
 /// Says what the program and its system keep this node from doing well.

@@ -55,8 +55,9 @@
 //!
 //! # Limits
 //!
-//! - Without [`Options::keys`] connections are neither encrypted nor authenticated, and nodes listen
-//!   on loopback addresses only, unless [`Options::insecure`] is set.
+//! - Without [`Options::keys`] or [`Options::secret`] connections are neither encrypted nor
+//!   authenticated, and nodes listen on loopback addresses only, unless [`Options::insecure`] is
+//!   set.
 //! - The store holds open scans' snapshots; what they see is not reclaimed before they end.
 //!
 //! # Source
@@ -206,7 +207,7 @@ pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
 pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal, Role};
 pub use scan::{Item, Range, Scan};
-pub use security::{Denied, Keys, KeysError, Right};
+pub use security::{Denied, Keys, KeysError, Right, Secret};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use topic::{

@@ -149,12 +149,12 @@ async fn listen_at(
     acceptor.map(Entrance::Own).map_err(|source| OpenError::Listen { address, source })
 }
 
-/// Where to listen; beyond this machine only with keys, or if that was asked for.
+/// Where to listen; beyond this machine only with keys or a secret, or if that was asked for.
 async fn find(options: &Options, address: String) -> Result<Listening, OpenError> {
     let mut found = look_up(&address).await?;
     // Datagrams come to the first one.
     found.sort_by_key(|found| found.ip().is_loopback());
-    let beyond = options.insecure || options.keys.is_some();
+    let beyond = options.insecure || options.keys.is_some() || options.secret.is_some();
     if !found.iter().all(|found| found.ip().is_loopback()) {
         return match beyond {
             true => Ok(Listening { addresses: found, passed_over: None }),
@@ -172,8 +172,8 @@ async fn find(options: &Options, address: String) -> Result<Listening, OpenError
         Others::At(other) if !beyond => {
             let problem = format!(
                 "{address:?} leads to {} on this machine (see /etc/hosts), where {other} and other \
-                 machines do not reach this member; to listen on all addresses give it keys (`ring \
-                 keys new`), or set `insecure` if you trust the network",
+                 machines do not reach this member; to listen on all addresses give it a \
+                 `secret` or keys (`ring keys new`), or set `insecure` if you trust the network",
                 own.ip()
             );
             return Err(OpenError::Config(ConfigError { field: "listen", problem }));

@@ -65,6 +65,7 @@ use crate::inbox::Item;
 use crate::locks::Mutex;
 use crate::mailbox::Closed;
 use crate::options::Data;
+use crate::rejections::Rejection;
 use crate::security::{Fault, Whom};
 use crate::shared::Shared;
 
@@ -401,15 +402,19 @@ impl Shared {
         let counters = &self.counters;
         let counter = if fault.is_refusal() { &counters.refused } else { &counters.unsecured };
         counter.fetch_add(1, Ordering::Relaxed);
+        let with_secret = self.options.secret.as_ref().and_then(|_| fault.with_secret());
+        let (what, why) = with_secret.unwrap_or_else(|| (fault.what(), fault.to_string()));
         if peer.dialled {
-            self.events.refused(&format!("{}: {fault}", peer.address));
-            self.rejections.record(std::time::Instant::now(), &peer.address, fault.into());
+            // Recorded first: the next line wakes an opening client, which reads the record.
+            let rejection = Rejection::of_fault(fault, why.clone());
+            self.rejections.record(Instant::now(), &peer.address, rejection);
+            self.events.refused(&format!("{}: {why}", peer.address));
         }
-        let Some(before) = self.events.notice(peer.whom(), fault.what()) else {
+        let Some(before) = self.events.notice(peer.whom(), what) else {
             return;
         };
-        tracing::warn!(peer = peer.address, before, "not connected: {fault}");
-        self.events.report(peer.fault(fault.what()));
+        tracing::warn!(peer = peer.address, before, "not connected: {why}");
+        self.events.report(peer.fault(what));
     }
 
     /// Whoever is at an address that was dialled does not let this node in. Core is told of it too.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use ring_core::directory::Table;
 use ring_core::ids::MemberId;
@@ -12,6 +13,7 @@ use tokio::runtime::{self, RuntimeFlavor};
 use tokio::sync::{oneshot, watch};
 
 use crate::calls::wrong;
+use crate::checks::with_derived_keys;
 use crate::coop::on_any_executor;
 use crate::error::{Error, OpenError};
 use crate::events::{Events, Listener, Phase};
@@ -278,7 +280,7 @@ impl Node {
     }
 
     pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
-        let (shared, threads, address) = threads::start(options, listener)?;
+        let (shared, threads, address) = threads::start(with_derived_keys(options)?, listener)?;
         let requests = Arc::clone(&threads.requests);
         let inner = Inner { shared, requests, address, threads: Mutex::new(Some(threads)) };
         let inner = Arc::new(inner);
@@ -294,15 +296,32 @@ impl Node {
             return up.await;
         }
         let late = self.inner.alarm(shared.options.deadline);
+        let given_up = async {
+            tokio::select! {
+                () = late => {}
+                () = secret_mismatch(shared), if shared.options.secret.is_some() => {}
+            }
+        };
         tokio::select! {
             done = up => done,
-            () = late => {
+            () = given_up => {
                 let refused = match &*shared.events.phase().borrow() {
                     Phase::Opening { refused } => refused.clone(),
                     Phase::Up | Phase::Halted(_) | Phase::Closed => None,
                 };
                 Err(OpenError::Unreachable { join: shared.options.join.clone(), refused })
             }
+        }
+    }
+}
+
+/// Resolves when the members at all addresses of `join` have another secret or cluster name. Unlike
+/// keys, these do not change while a node runs, so a client need not wait for its deadline.
+async fn secret_mismatch(shared: &Shared) {
+    let mut phase = shared.events.phase();
+    while !shared.rejections.are_all_foreign(Instant::now(), &shared.options.join) {
+        if phase.changed().await.is_err() {
+            std::future::pending::<()>().await;
         }
     }
 }

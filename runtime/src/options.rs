@@ -9,7 +9,7 @@ use ring_core::config::{Config, ConfigError, Detector, Limits, Timers};
 use tracing::Dispatch;
 
 use crate::address::{host_without_port, parse_address, unix_path};
-use crate::security::Keys;
+use crate::security::{Keys, Secret};
 use crate::transport::Transport;
 
 /// How a node is started. Everything has a default: a cluster of one, in the directory `ring-data`.
@@ -57,7 +57,10 @@ pub struct Options {
     /// With keys every connection is encrypted, and both of its sides prove who they are; without,
     /// none is and nobody does. All members of a cluster and all clients have keys, or none.
     pub keys: Option<Keys>,
-    /// Allows listening beyond this machine without keys.
+    /// A shared secret in place of `keys`, with the same encryption. All members and clients need
+    /// the same secret and the same `cluster`.
+    pub secret: Option<Secret>,
+    /// Allows listening beyond this machine without keys or a secret.
     pub insecure: bool,
     /// How nodes reach each other in place of sockets. None: over TCP, or over Unix domain sockets where an address says so.
     pub transport: Option<Arc<dyn Transport>>,
@@ -114,6 +117,7 @@ impl Default for Options {
             metrics: None,
             data: Data::Dir(PathBuf::from("ring-data")),
             keys: None,
+            secret: None,
             insecure: false,
             transport: None,
             hold_requests: false,

@@ -23,6 +23,8 @@ pub(crate) struct Rejection {
     pub(crate) kind: Kind,
     /// The reason and the remedy.
     pub(crate) why: String,
+    /// The peer's certificate is of another authority or another cluster.
+    pub(crate) is_foreign: bool,
 }
 
 /// Which side rejected the connection.
@@ -47,6 +49,12 @@ impl Rejections {
         all.insert(address.to_owned(), (now, rejection));
     }
 
+    /// Whether a foreign certificate is the last that was seen at each of these addresses.
+    pub(crate) fn are_all_foreign(&self, now: Instant, addresses: &[String]) -> bool {
+        let recent = self.recent(now);
+        addresses.iter().all(|address| recent.get(address).is_some_and(|last| last.is_foreign))
+    }
+
     /// The entries that have not expired, by address.
     pub(crate) fn recent(&self, now: Instant) -> BTreeMap<String, Rejection> {
         let all = self.by_address.lock();
@@ -61,12 +69,13 @@ impl From<&Refusal> for Rejection {
         Self {
             kind: if is_other { Kind::OtherCluster } else { Kind::ByPeer },
             why: explain(refusal),
+            is_foreign: false,
         }
     }
 }
 
-impl From<&Fault> for Rejection {
-    fn from(fault: &Fault) -> Self {
+impl Rejection {
+    pub(crate) fn of_fault(fault: &Fault, why: String) -> Self {
         let by_peer = matches!(
             fault,
             Fault::RefusedExpired
@@ -74,7 +83,8 @@ impl From<&Fault> for Rejection {
                 | Fault::RefusedMissing
                 | Fault::RefusedOther { .. }
         );
-        Self { kind: if by_peer { Kind::ByPeer } else { Kind::Handshake }, why: fault.to_string() }
+        let is_foreign = matches!(fault, Fault::Foreign | Fault::OtherCluster { .. });
+        Self { kind: if by_peer { Kind::ByPeer } else { Kind::Handshake }, why, is_foreign }
     }
 }
 
@@ -87,7 +97,7 @@ mod tests {
     #[test]
     fn a_rejection_expires_unless_it_is_repeated() {
         let (rejections, start) = (Rejections::new(Duration::from_secs(1)), Instant::now());
-        let rejection = Rejection { kind: Kind::ByPeer, why: "full".into() };
+        let rejection = Rejection { kind: Kind::ByPeer, why: "full".into(), is_foreign: false };
         rejections.record(start, "a", rejection.clone());
         rejections.record(start, "b", rejection.clone());
         rejections.record(start + Duration::from_secs(1), "b", rejection.clone());

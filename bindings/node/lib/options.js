@@ -30,6 +30,19 @@ function addresses(field, value) {
   return typeof value === 'string' ? [check.filled(field, value)] : check.texts(field, value);
 }
 
+/**
+ * Unlike other checks, this one never shows the value in its error.
+ * @param {string} field
+ * @param {unknown} value
+ */
+function secret(field, value) {
+  if (typeof value !== 'string' && typeof value !== 'object')
+    throw check.invalid(`${field}: a string or bytes is wanted, not a ${typeof value}`);
+  const bytes = Buffer.from(check.bytes(field, value));
+  if (bytes.length > 0) return bytes;
+  throw check.invalid(`${field}: empty; generate one with \`openssl rand -hex 32\``);
+}
+
 const upTo65535 = (/** @type {string} */ field, /** @type {unknown} */ value) =>
   check.positive(field, value, 0xffff);
 
@@ -63,6 +76,7 @@ const TEXTS = {
   keys: check.filled,
   advertise: check.filled,
   metrics: check.filled,
+  secret,
 };
 
 /** Flags, and what sets them. @type {{ [name: string]: [when: boolean, flag: number] }} */

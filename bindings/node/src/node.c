@@ -3,6 +3,7 @@
 #include "addon.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 void node_forget(node_t *node) {
   if (atomic_fetch_sub(&node->references, 1) != 1) return;
@@ -52,7 +53,7 @@ enum {
   PROBE_INTERVAL, PROBE_TIMEOUT, SYNC_INTERVAL, SUSPICION_MIN, SUSPICION_MAX, LOG_LEVEL, NUMBERS
 };
 /* Its texts. */
-enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, TEXTS };
+enum { NAME, CLUSTER, LISTEN, DATA, KEYS, ADVERTISE, METRICS, SECRET, TEXTS };
 
 /* `list` has a value for each limit, in the order of ring_limit_info(); 0: not given. */
 static bool read_limits(napi_env env, node_t *node, napi_value list) {
@@ -82,7 +83,7 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   if (type != napi_float64_array || n_numbers != NUMBERS) return false;
   ring_options_init(o, sizeof *o);
   /* Bytes would belong to JavaScript, and the thread that opens reads them later: all of these are
-   * texts. */
+   * texts, except the secret, which is copied below. */
   if (!read_list(env, &node->texts, args[1], &texts, &n_texts) || n_texts != TEXTS) return false;
   if (!read_list(env, &node->texts, args[2], &members, &o->n_members)) return false;
   if (!read_list(env, &node->texts, args[3], &join, &o->n_join)) return false;
@@ -114,6 +115,12 @@ static bool read_options(napi_env env, node_t *node, napi_value *args) {
   o->keys_dir = texts[KEYS];
   o->advertise = texts[ADVERTISE];
   o->metrics = texts[METRICS];
+  if (texts[SECRET].len > 0) {
+    void *copy = arena_take(&node->texts, texts[SECRET].len);
+    if (!copy) return false;
+    memcpy(copy, texts[SECRET].ptr, texts[SECRET].len);
+    o->secret = (ring_bytes_t){copy, texts[SECRET].len};
+  }
   o->members = members;
   o->join = join;
   o->tags = (const ring_pair_t *)tags; /* a pair is two views */

@@ -57,6 +57,7 @@ use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use ring_core::ids::{ClusterId, MemberId};
 use ring_core::time::Instant;
 
+pub(super) use self::file::file_with;
 pub use self::file::{DatagramKeys, KEYS_MAX, KeyFileError, Step, new_file, rotate};
 use self::window::Window;
 

@@ -95,6 +95,38 @@ impl Fault {
         }
     }
 
+    /// What happened and what to do, for a node that has a secret in place of keys. `None` if the
+    /// usual text fits such a node too.
+    pub(crate) fn with_secret(&self) -> Option<(&'static str, String)> {
+        let (what, remedy) = match self {
+            Self::Foreign | Self::RefusedForeign => {
+                ("has another secret, or keys", "give all nodes the same secret".into())
+            }
+            Self::OtherCluster { certificate: Subject { cluster, .. } } => (
+                "belongs to another cluster",
+                format!("its name is {cluster:?}, and a secret works only with the same name"),
+            ),
+            Self::RefusedOther { .. } => (
+                "refused this node's certificate",
+                "give all nodes the same secret and the same cluster name".into(),
+            ),
+            Self::NoCertificate | Self::NotTls | Self::TooSlow | Self::Cut => {
+                (self.what(), "does it have the secret, as this node has?".into())
+            }
+            Self::Expired
+            | Self::NotYetValid
+            | Self::BadCertificate { .. }
+            | Self::NotAMember { .. }
+            | Self::OtherName { .. }
+            | Self::WantsTls
+            | Self::TooMuch
+            | Self::RefusedExpired
+            | Self::RefusedMissing
+            | Self::Protocol { .. } => return None,
+        };
+        Some((what, format!("it {what}: {remedy}")))
+    }
+
     /// Whether this side refused the other's certificate.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
@@ -226,11 +258,9 @@ impl fmt::Display for Fault {
             Self::OtherName { certificate, claim } => write!(
                 f,
                 "it introduced itself as {claim}, and its certificate is for {certificate}: {}",
-                match (claim.role, certificate.role) {
-                    (Role::Client, Role::Member) =>
-                        "a client needs a client's keys (`ring keys add --client`)",
-                    (Role::Client | Role::Member, Role::Client) | (Role::Member, Role::Member) =>
-                        "give each member its own keys",
+                match claim.role {
+                    Role::Client => "correct the address, or its keys",
+                    Role::Member => "give each member its own keys",
                 }
             ),
             Self::NotTls => write!(
@@ -239,7 +269,8 @@ impl fmt::Display for Fault {
             ),
             Self::WantsTls => write!(
                 f,
-                "it speaks TLS and this node has no keys: give it those of the cluster (--keys)"
+                "it speaks TLS and this node has no keys: give it those of the cluster (--keys), \
+                 or the cluster's secret"
             ),
             Self::TooMuch => write!(f, "it sends more than a TLS handshake needs"),
             Self::TooSlow => {

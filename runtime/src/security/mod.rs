@@ -10,8 +10,10 @@
 //! 2. It is for this cluster, and whoever is dialled is a member (`tls`).
 //! 3. Who speaks on the connection is who the certificate names: the handshake of the protocol
 //!    (`Hello`, `Welcome`) says cluster, name and id, and none of them may be another's (the reader
-//!    of a connection, by `Subject::fits`). So a member's certificate is of use to nobody but that
-//!    member, and a client's makes no member.
+//!    of a connection, by `Subject::fits`). So a member's certificate makes no other member, and a
+//!    client's makes no member. A client may use either, since a member has all rights anyway.
+//!
+//! With a [`Secret`], each node derives the authority and issues its own certificate.
 //!
 //! Until then a connection is a stranger's: strangers are counted (`Limits::strangers`), have as
 //! much time as a handshake may take (`Timers::handshake`, once for TLS and once for the protocol's
@@ -38,12 +40,14 @@ mod keys;
 mod notices;
 mod reload;
 mod revoked;
+mod secret;
 mod subject;
 mod tls;
 
 pub use fault::Fault;
 pub use keys::{Keys, KeysError};
 pub use ring_core::rights::{Denied, Right};
+pub use secret::Secret;
 pub use subject::{Role, Subject, SubjectError};
 
 pub(crate) use notices::{Notices, Whom};

@@ -33,6 +33,7 @@ const options: Required<Omit<Options, 'signal' | 'log'>> & Pick<Options, 'signal
   data: 'data',
   memory: false,
   keys: 'keys/members/one',
+  secret: new Uint8Array(32),
   insecure: false,
   holdRequests: true,
   shards: 64,

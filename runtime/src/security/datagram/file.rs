@@ -110,7 +110,12 @@ impl std::error::Error for KeyFileError {}
 /// # Errors
 /// [`KeyFileError::Random`].
 pub fn new_file() -> Result<String, KeyFileError> {
-    Ok(write(&[Line { seals: true, id: 1, secret: draw()? }]))
+    draw().map(file_with)
+}
+
+/// A file with this key alone.
+pub(crate) fn file_with(secret: [u8; 32]) -> String {
+    write(&[Line { seals: true, id: 1, secret }])
 }
 
 /// The next step of a rotation: the file as all members must have it before the step after.

@@ -1,0 +1,73 @@
+// @ts-check
+'use strict';
+
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { inspect } = require('node:util');
+const { open } = require('../index.js');
+const { makeFolder, openOne } = require('./nodes.js');
+
+const SECRET = 'correct horse ✓';
+
+/**
+ * Opens a member with the secret, and returns the options of its clients.
+ * @param {import('node:test').TestContext} t
+ * @param {import('../index.js').Options} [options]
+ */
+async function secured(t, options) {
+  const listen = `unix:${makeFolder(t)}/socket`;
+  const member = await openOne(t, { gossip: false, listen, secret: SECRET, ...options });
+  return { member, client: { client: true, join: [listen] } };
+}
+
+test('a secret is a string or its bytes, which are copied at the call', async (t) => {
+  const { member, client } = await secured(t);
+  await member.partition('p').put('k', 'v');
+  const bytes = new TextEncoder().encode(`__${SECRET}\n`).subarray(2);
+  const opening = [SECRET, bytes].map((secret) => open({ ...client, secret }));
+  bytes.fill(0);
+  for (const node of await Promise.all(opening)) {
+    t.after(() => node.close());
+    assert.equal(String((await node.partition('p').get('k'))?.value), 'v');
+  }
+});
+
+test('a wrong secret or cluster name fails before the timeout', { timeout: 60_000 }, async (t) => {
+  const { client } = await secured(t);
+  const patient = { ...client, timeout: 3_600_000 };
+  await assert.rejects(open({ ...patient, secret: 'wrong' }), {
+    code: 'RING_TIMEOUT',
+    message: /has another secret/,
+  });
+  await assert.rejects(open({ ...patient, secret: SECRET, cluster: 'shop' }), {
+    message: /its name is "ring", and a secret works only with the same name/,
+  });
+});
+
+test('a secret that cannot be used is refused without being shown', async () => {
+  /** @type {[unknown, RegExp][]} */
+  const cases = [
+    ['', /^secret: empty/],
+    [Buffer.alloc(0), /^secret: empty/],
+    ['\n', /secret: empty/],
+    ['1234'.repeat(1025), /secret: longer than 4096 bytes/],
+    [1234, /^secret: a string or bytes/],
+    [['1234'], /^secret: a string or bytes/],
+  ];
+  for (const [value, message] of cases) {
+    const opening = open({ memory: true, secret: /** @type {string} */ (value) });
+    await assert.rejects(opening, { code: 'RING_INVALID', message });
+    await assert.rejects(opening, (/** @type {Error} */ error) => !error.message.includes('1234'));
+  }
+});
+
+test('neither the log nor the inspected node shows the secret', async (t) => {
+  /** @type {string[]} */
+  const lines = [];
+  const { member } = await secured(t, { logLevel: 'trace', log: (_, line) => lines.push(line) });
+  await member.partition('p').put('k', 'v');
+  const shown = inspect(member, { showHidden: true, depth: null, getters: true });
+  await member.close();
+  assert.ok(lines.length > 0);
+  assert.doesNotMatch([shown, ...lines].join('\n'), /horse|68 6f 72 73 65/);
+});

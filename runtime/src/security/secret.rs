@@ -1,0 +1,179 @@
+//! A shared secret, from which each node derives its own [`Keys`].
+//!
+//! Argon2id (RFC 9106) stretches the secret to 64 bytes, salted with a label and the cluster's
+//! name. The first half is the Ed25519 key of the cluster's authority, the second the key of
+//! datagrams. A node signs a certificate for itself, with a new key at each start. From there on
+//! nothing differs from keys that were read from files.
+//!
+//! The derivation and the name of the authority are part of the protocol: nodes that differ in
+//! either cannot connect.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use std::{fmt, io, process, thread};
+
+use argon2::{Algorithm, Argon2, Params, Version};
+use aws_lc_rs::signature::Ed25519KeyPair;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ED25519, SanType, date_time_ymd,
+};
+use ring_core::ConfigError;
+
+use super::datagram;
+use super::keys::Keys;
+use super::subject::{Role, Subject};
+use crate::locks::{Mutex, MutexGuard};
+
+/// A secret that all members and clients of a cluster share, in place of [`Keys`]. Cheap to clone.
+///
+/// Every holder has all rights. Anyone who can reach a member can test guesses offline, so use a
+/// long random value, such as the output of `openssl rand -hex 32`.
+#[derive(Clone)]
+pub struct Secret(Arc<[u8]>);
+
+/// What all nodes of a cluster derive from its secret.
+#[derive(Clone, Copy)]
+struct Derived {
+    authority_seed: [u8; 32],
+    datagram_key: [u8; 32],
+}
+
+/// The most recently used derivations, the newest last, by secret and cluster name.
+type Cache = VecDeque<(Secret, String, Derived)>;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+impl Secret {
+    /// The longest secret, in bytes.
+    pub const BYTES_MAX: usize = 4096;
+
+    /// Takes any bytes. A leading UTF-8 byte order mark and trailing CR and LF are not part of the
+    /// secret, so the contents of a file and the same text in a variable agree.
+    ///
+    /// # Errors
+    /// The secret is empty, or longer than [`Secret::BYTES_MAX`].
+    pub fn new(secret: impl AsRef<[u8]>) -> Result<Self, ConfigError> {
+        let wrong = |problem| Err(ConfigError { field: "secret", problem });
+        let given = secret.as_ref();
+        let mut bytes = given.strip_prefix("\u{feff}".as_bytes()).unwrap_or(given);
+        while let [rest @ .., b'\r' | b'\n'] = bytes {
+            bytes = rest;
+        }
+        if bytes.is_empty() {
+            return wrong(format!("empty; {GENERATE}"));
+        }
+        if bytes.len() > Self::BYTES_MAX {
+            return wrong(format!("longer than {} bytes; {GENERATE}", Self::BYTES_MAX));
+        }
+        Ok(Self(bytes.into()))
+    }
+
+    /// Issues the keys of one node. Blocks for the derivation, unless its result is cached.
+    pub(crate) fn issue(&self, subject: &Subject) -> io::Result<Keys> {
+        let keys = self.derive_cached(&subject.cluster).and_then(|derived| derived.issue(subject));
+        keys.map_err(|e| io::Error::other(format!("cannot derive keys from the secret: {e}")))
+    }
+
+    /// Holds the lock during a derivation, so nodes that start together share one.
+    fn derive_cached(&self, cluster: &str) -> Result<Derived, Failure> {
+        let Some(mut cache) = lock_cache() else { return self.derive(cluster) };
+        let found =
+            cache.iter().position(|(secret, name, _)| secret.0 == self.0 && name == cluster);
+        let derived = match found.and_then(|at| cache.remove(at)) {
+            Some((_, _, derived)) => derived,
+            None => self.derive(cluster)?,
+        };
+        if cache.len() == CACHED_MAX {
+            cache.pop_front();
+        }
+        cache.push_back((self.clone(), cluster.to_owned(), derived));
+        Ok(derived)
+    }
+
+    fn derive(&self, cluster: &str) -> Result<Derived, Failure> {
+        let params = Params::new(MEMORY_KIB, PASSES, 1, None)?;
+        let salt = [SALT_LABEL, cluster.as_bytes()].concat();
+        let mut halves = [[0; 32]; 2];
+        let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
+        argon2.hash_password_into(&self.0, &salt, halves.as_flattened_mut())?;
+        let [authority_seed, datagram_key] = halves;
+        Ok(Derived { authority_seed, datagram_key })
+    }
+}
+
+/// Shows nothing of the secret, not even its length.
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret").finish_non_exhaustive()
+    }
+}
+
+impl Derived {
+    fn authority(&self) -> Result<CertifiedIssuer<'static, KeyPair>, Failure> {
+        let key = Ed25519KeyPair::from_seed_unchecked(&self.authority_seed)?.to_pkcs8v1()?;
+        let mut params = timeless(AUTHORITY_NAME);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        Ok(CertifiedIssuer::self_signed(params, KeyPair::try_from(key.as_ref())?)?)
+    }
+
+    fn issue(&self, subject: &Subject) -> Result<Keys, Failure> {
+        let (authority, key) = (self.authority()?, KeyPair::generate_for(&PKCS_ED25519)?);
+        let is_member = subject.role == Role::Member;
+        let mut params = timeless(subject.role.as_str());
+        params.subject_alt_names = vec![SanType::URI(subject.to_uri().try_into()?)];
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages.extend(is_member.then_some(ExtendedKeyUsagePurpose::ServerAuth));
+        let certificate = params.signed_by(&key, &authority)?;
+        let datagram = is_member.then(|| datagram::file_with(self.datagram_key));
+        Ok(Keys::from_pem(
+            authority.pem().as_bytes(),
+            certificate.pem().as_bytes(),
+            key.serialize_pem().as_bytes(),
+            datagram.as_deref(),
+        )?)
+    }
+}
+
+/// A certificate that is valid whatever a clock says. An expiry would protect nothing, since a
+/// holder of the secret can issue another certificate.
+fn timeless(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    (params.not_before, params.not_after) =
+        (date_time_ymd(1970, 1, 1), date_time_ymd(9999, 12, 31));
+    params
+}
+
+/// Never blocks on the lock: a child of `fork()` may have inherited it without the thread that
+/// holds it. `None` means that the caller has to do without the cache.
+fn lock_cache() -> Option<MutexGuard<'static, Cache>> {
+    static CACHE: Mutex<Cache> = Mutex::new(VecDeque::new());
+    static LAST_HOLDER: AtomicU32 = AtomicU32::new(0);
+    for attempt in 0..LOCK_ATTEMPTS {
+        if let Some(cache) = CACHE.try_lock() {
+            LAST_HOLDER.store(process::id(), Ordering::Relaxed);
+            return Some(cache);
+        }
+        // At the first attempt a holder in this process may not have stored its id yet.
+        if attempt > 0 && LAST_HOLDER.load(Ordering::Relaxed) != process::id() {
+            break;
+        }
+        thread::sleep(LOCK_PAUSE);
+    }
+    None
+}
+
+const SALT_LABEL: &[u8] = b"libring shared secret 1\0";
+const MEMORY_KIB: u32 = 32 << 10;
+const PASSES: u32 = 4;
+const AUTHORITY_NAME: &str = "libring shared secret";
+const CACHED_MAX: usize = 16;
+const LOCK_ATTEMPTS: u32 = 1000;
+const LOCK_PAUSE: Duration = Duration::from_millis(5);
+const GENERATE: &str = "generate one with `openssl rand -hex 32`";
