@@ -177,9 +177,12 @@
 #define RING_UNIT_COUNT 1
 #define RING_UNIT_BYTES 2
 #define RING_UNIT_NS 3
+#define RING_EV_CONNECT 35
+#define RING_EV_CONNECT_CANCELLED 36
 typedef struct ring_core_t ring_core_t;
 typedef struct ring_cq_t ring_cq_t;
 typedef struct ring_node_t ring_node_t;
+typedef struct ring_transport_t ring_transport_t;
 typedef int32_t ring_status_t;
 typedef struct {
   const uint8_t *ptr;
@@ -264,6 +267,7 @@ typedef struct {
   const ring_limit_t *limits;
   size_t n_limits;
   ring_bytes_t secret;
+  ring_transport_t *transport;
 } ring_options_t;
 typedef struct {
   uint32_t op;
@@ -469,6 +473,20 @@ ring_status_t ring_backup_start(ring_node_t *n,
                                 ring_id_t *id,
                                 ring_error_t *err);
 ring_status_t ring_backup_cancel(ring_cq_t *cq, ring_id_t id);
+ring_status_t ring_transport_open(ring_cq_t *cq,
+                                  uint64_t tag,
+                                  ring_transport_t **out,
+                                  ring_error_t *err);
+ring_status_t ring_transport_connected(ring_transport_t *t,
+                                       ring_id_t id,
+                                       int32_t fd,
+                                       ring_error_t *err);
+ring_status_t ring_transport_failed(ring_transport_t *t, ring_id_t id, ring_bytes_t reason);
+ring_status_t ring_transport_accept(ring_transport_t *t,
+                                    int32_t fd,
+                                    ring_bytes_t from,
+                                    ring_error_t *err);
+void ring_transport_free(ring_transport_t *t);
 ring_status_t ring_core_open(const ring_core_options_t *o, ring_core_t **out, ring_error_t *err);
 ring_status_t ring_core_input(ring_core_t *c, uint64_t now_ns, const ring_input_t *input);
 ring_status_t ring_core_submit(ring_core_t *c,

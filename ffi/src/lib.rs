@@ -35,9 +35,10 @@
 //! | [`topic`] | topics and procs |
 //! | [`backup`] | backups, restores and recoveries |
 //! | [`transaction`] | the steps of a transaction, and its conflict |
+//! | [`transport`] | connections that the host makes and accepts |
 //!
-//! `unsafe` stands only in the modules that export and in `raw`, `guard` and `wake`. The others are
-//! safe, and hold everything that decides.
+//! `unsafe` stands only in the modules that export and in `raw`, `guard`, `wake` and
+//! `transport::socket`. The others are safe, and hold everything that decides.
 
 #![cfg_attr(
     not(test),
@@ -77,5 +78,6 @@ mod stream;
 mod sync;
 mod topic;
 mod transaction;
+mod transport;
 mod types;
 mod wake;

@@ -158,6 +158,8 @@ pub unsafe extern "C" fn ring_node_open(
                 // SAFETY: the caller's handle.
                 Some(Arc::clone(unsafe { cq::queue(events)? }))
             };
+            // SAFETY: the caller's handle, or NULL.
+            let _opening = unsafe { crate::transport::exports::attach(o.transport, &mut options)? };
             let handle = Handle::open(options, keys_dir, timeout, events)?;
             let node = Box::into_raw(Box::new(ring_node_t { handle, log }));
             // SAFETY: checked above; the caller's place for a pointer.

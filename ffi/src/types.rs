@@ -328,6 +328,8 @@ pub struct ring_options_t {
     /// without a leading byte order mark and trailing CR and LF. A NULL `ptr` means none; any other
     /// empty view is RING_INVALID.
     pub secret: ring_bytes_t,
+    /// Carries all connections of this node: see TRANSPORTS above. NULL: the node's own sockets.
+    pub transport: *mut crate::transport::exports::ring_transport_t,
 }
 
 /// The node cannot go on, or lost something.

@@ -37,8 +37,8 @@ fn the_list_of_exports_is_what_the_header_declares() {
 fn header() -> String {
     let mut builder = Builder::new().with_config(config());
     let types = ["status", "types", "topic/types", "backup/types"];
-    for module in types.into_iter().chain(["abi", "limits", "cq", "node", "backup/exports", "sans"])
-    {
+    let exports = ["abi", "limits", "cq", "node", "backup/exports", "transport/exports", "sans"];
+    for module in types.into_iter().chain(exports) {
         let file = format!("src/{module}.rs");
         builder = builder.with_src(Path::new(env!("CARGO_MANIFEST_DIR")).join(file));
     }
