@@ -9,6 +9,7 @@ import type { PruneOptions, Topic, TopicInfo } from './topics.js';
 export * from './backups.js';
 export * from './limits.js';
 export * from './topics.js';
+export * from './transport.js';
 
 /** A key or a value: bytes, or a text as UTF-8. */
 export type Bytes = string | Uint8Array | ArrayBuffer | ArrayBufferView;
@@ -46,6 +47,8 @@ export interface Options {
   gossip?: boolean | undefined;
   /** Where to listen, `host:port` or `unix:/path`. */
   listen?: string | undefined;
+  /** Carries all connections in place of the node's own sockets. Addresses are then any texts. */
+  transport?: import('./transport.js').Transport | undefined;
   /** Where to serve metrics to Prometheus, `host:port`. */
   metrics?: string | undefined;
   /** The directory for the data. Default: `ring-data`. */

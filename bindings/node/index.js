@@ -11,6 +11,7 @@ const { Claim, Proc } = require('./lib/proc.js');
 const { Election, Lock, Semaphore } = require('./lib/semaphore.js');
 const { Topic } = require('./lib/topic.js');
 const { Transaction } = require('./lib/transaction.js');
+const { Transport } = require('./lib/transport.js');
 
 module.exports = {
   Claim,
@@ -26,6 +27,7 @@ module.exports = {
   Semaphore,
   Topic,
   Transaction,
+  Transport,
   checkBackup,
   listBackup,
   open,

@@ -17,8 +17,8 @@ const { ADDON, SOURCES, build } = require('../build.js');
  *   resource: object) => [slate: ArrayBuffer, records: ArrayBuffer, asked: number]} start
  * @property {(change: number) => number} hold
  * @property {(number: number, numbers: Float64Array, texts: string[],
- *   members: string[], join: string[], tags: string[], limits: Float64Array) =>
- *   Handle | [status: number, text: string]} openNode
+ *   members: string[], join: string[], tags: string[], limits: Float64Array,
+ *   hasTransport?: boolean) => Handle | [status: number, text: string]} openNode
  * @property {(queue: Handle) => [status: number, text: string] | undefined} opened
  * @property {(queue: Handle) => void} cancelOpen
  * @property {(queue: Handle, timeout: number) => number} closeNode
@@ -38,6 +38,9 @@ const { ADDON, SOURCES, build } = require('../build.js');
  *   replication: number, shards: number, texts: (string | undefined)[]) =>
  *   number | [status: number, text: string]} startJob
  * @property {(queue: Handle, id: number) => void} cancelJob
+ * @property {(queue: Handle, id: number) => number} connected
+ * @property {(queue: Handle, id: number, reason: string) => void} connectFailed
+ * @property {(queue: Handle, from: string) => number} accept
  * @property {(key: string | Uint8Array) => number} slot
  * @property {(status: number) => string} statusName
  * @property {{ readonly [name: string]: number }} constants

@@ -12,6 +12,7 @@ const { attach, rejectAwaited, sample } = require('./origin.js');
 const { Record, numbers, ASKED } = require('./record.js');
 
 const { RING_OK, RING_CANCELLED, RING_OUTCOME_UNKNOWN, RING_HANDLER_ERROR } = addon.constants;
+const { RING_EV_CONNECT, RING_EV_CONNECT_CANCELLED } = addon.constants;
 const { RING_INTERRUPTED, RING_COMPACTED, RING_CLOSED, RING_CONFLICT } = addon.constants;
 const {
   RING_EV_DONE,
@@ -202,6 +203,8 @@ class Calls {
   onEvent = () => {};
   /** @type {Handlers | undefined} */
   handlers = undefined;
+  /** Of a node with a transport. @type {import('./transport.js').Connections | undefined} */
+  connections = undefined;
 
   /**
    * @param {string} [name] the node's
@@ -220,6 +223,7 @@ class Calls {
   /** The node has ended, and no event comes any more. */
   forget() {
     removeReader(this.number);
+    this.connections?.close();
     for (const stream of this.#streams.values()) stream.fail(RING_CLOSED);
   }
 
@@ -257,6 +261,10 @@ class Calls {
       this.#streams.get(record.id)?.onWritable(record);
     } else if (kind === RING_EV_REQUEST) {
       this.handlers?.onRequest(record);
+    } else if (kind === RING_EV_CONNECT) {
+      this.connections?.onConnect(Number(record.id), record.text());
+    } else if (kind === RING_EV_CONNECT_CANCELLED) {
+      this.connections?.onCancelled(Number(record.id));
     } else if (kind === RING_EV_GONE) {
       this.handlers?.onGone(record.id, record.a === 1);
     } else if (kind === RING_EV_NEXT) {

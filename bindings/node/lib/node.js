@@ -17,6 +17,7 @@ const { fire, request } = require('./requests.js');
 const { CONTENDED, Election, Lock, Semaphore } = require('./semaphore.js');
 const { Topics } = require('./topics.js');
 const { Transaction } = require('./transaction.js');
+const { Connections } = require('./transport.js');
 
 const { RING_OK, RING_INVALID, RING_CLOSED, RING_EV_CLOSED } = addon.constants;
 const {
@@ -129,13 +130,15 @@ function open(given) {
     if (signal?.aborted) throw cancelled('open', signal);
     const calls = new Calls(options.name, options.timeout);
     const node = new RingNode(calls, options.onGathering);
-    const { numbers, texts, members, join, tags, limits, log } = options;
-    const queue = addon.openNode(calls.number, numbers, texts, members, join, tags, limits);
+    const { numbers, texts, members, join, tags, limits, log, transport } = options;
+    const { number } = calls;
+    const queue = addon.openNode(number, numbers, texts, members, join, tags, limits, !!transport);
     if (Array.isArray(queue)) {
       calls.forget();
       throw new RingError(...queue);
     }
     calls.queue = queue;
+    if (transport) calls.connections = new Connections(transport, queue);
     // The process lives until it is known what became of it.
     addon.hold(1);
     // The promise is rejected when the node has stopped, so that its port can be used again.

@@ -5,6 +5,7 @@
 const addon = require('./addon.js');
 const check = require('./check.js');
 const limits = require('./limits.js');
+const { checkTransport } = require('./transport.js');
 
 const { RING_CLIENT, RING_MEMORY, RING_INSECURE, RING_NO_GOSSIP, RING_HOLD } = addon.constants;
 
@@ -88,9 +89,10 @@ const FLAGS = {
   holdRequests: [true, RING_HOLD],
 };
 
-const OTHERS = ['members', 'join', 'tags', 'limits', 'log', 'signal', 'onGathering'];
+const OTHERS = ['members', 'join', 'tags', 'limits', 'log', 'signal', 'onGathering', 'transport'];
 const KNOWN = [...Object.keys(FLAGS), ...Object.keys(TEXTS), ...Object.keys(NUMBERS), ...OTHERS];
 
+/** @typedef {import('./transport.js').Transport} Transport */
 /** @typedef {(level: string, line: string) => void} Log */
 
 /** Without `log`, only warnings about procs are shown. @type {Log} */
@@ -148,6 +150,7 @@ function read(given) {
     tags: /** @type {string[]} */ ((of('tags', check.pairs) ?? []).flat()),
     limits: limits.read(options.limits),
     log: log.write,
+    transport: /** @type {Transport | undefined} */ (of('transport', checkTransport)),
     signal: /** @type {AbortSignal | undefined} */ (of('signal', check.signal)),
     onGathering: /** @type {((event: object) => void) | undefined} */ (
       of('onGathering', check.callable)

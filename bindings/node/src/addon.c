@@ -52,6 +52,8 @@ NAPI_MODULE_INIT() {
       {"cancel", op_cancel},       {"write", stream_write},     {"credit", stream_credit},
       {"reset", stream_reset},     {"slot", slot},              {"statusName", status_name},
       {"leaseLeft", op_lease_left}, {"startJob", job_start},   {"cancelJob", job_cancel},
+      {"connected", transport_connected}, {"connectFailed", transport_failed},
+      {"accept", transport_accept},
   };
   /* build.js makes the list of all that ring.h defines. */
   static const struct {

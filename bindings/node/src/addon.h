@@ -64,7 +64,7 @@ struct node {
   queue_t queue; /* for all but scans and watches, which have their own in the host's list */
   enum node_state state; /* under the host's lock while it opens */
   ring_node_t *handle;
-  ring_options_t options;
+  ring_options_t options; /* the node owns their transport */
   arena_t texts; /* what `options` points to */
   ring_status_t status;
   ring_error_t error;
@@ -147,6 +147,13 @@ napi_value stream_credit(napi_env env, napi_callback_info info);
 napi_value stream_reset(napi_env env, napi_callback_info info);
 napi_value job_start(napi_env env, napi_callback_info info);
 napi_value job_cancel(napi_env env, napi_callback_info info);
+napi_value transport_connected(napi_env env, napi_callback_info info);
+napi_value transport_failed(napi_env env, napi_callback_info info);
+napi_value transport_accept(napi_env env, napi_callback_info info);
+
+/* transport.c */
+bool transport_begin(napi_env env, node_t *node, napi_value wanted);
+void transport_end(node_t *node);
 
 /* queue.c */
 ring_status_t queue_begin(queue_t *queue, ring_error_t *error);

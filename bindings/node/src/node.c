@@ -17,6 +17,7 @@ void node_end(node_t *node) {
   ring_node_free(node->handle);
   node->handle = NULL;
   node->state = NODE_FREED;
+  transport_end(node);
   queue_end(&node->queue);
   queue_forget(node->host, node);
 }
@@ -41,6 +42,7 @@ static void *open_thread(void *arg) {
     host_post(host, MESSAGE_OPENED, node->queue.number);
   } else {
     ring_node_free(node->handle);
+    transport_end(node);
     ring_cq_free(node->queue.cq);
   }
   node_forget(node);
@@ -134,11 +136,11 @@ static void on_collected(napi_env env, void *queue, void *hint) {
   node_forget(((queue_t *)queue)->node);
 }
 
-/* (number, numbers, texts, members, join, tags, limits) => the node's queue, or [status, text].
- * MESSAGE_OPENED follows. */
+/* (number, numbers, texts, members, join, tags, limits, has a transport) => the node's queue, or
+ * [status, text]. MESSAGE_OPENED follows. */
 napi_value node_open(napi_env env, napi_callback_info info) {
-  size_t argc = 7;
-  napi_value args[7], queue;
+  size_t argc = 8;
+  napi_value args[8], queue;
   ring_error_t error = {.size = sizeof error, .code = RING_INVALID, .text = "the options cannot be read"};
   pthread_t thread;
   host_t *host = NULL;
@@ -155,11 +157,13 @@ napi_value node_open(napi_env env, napi_callback_info info) {
   node->error.size = sizeof node->error;
   host_add_node(node);
   if (read_options(env, node, args + 1) && queue_begin(&node->queue, &error) == RING_OK) {
-    if (pthread_create(&thread, NULL, open_thread, node) == 0) {
+    bool is_ready = transport_begin(env, node, args[7]);
+    if (is_ready && pthread_create(&thread, NULL, open_thread, node) == 0) {
       pthread_detach(thread);
       napi_create_external(env, &node->queue, on_collected, NULL, &queue);
       return queue;
     }
+    transport_end(node);
     queue_end(&node->queue);
     error = (ring_error_t){.size = sizeof error, .code = RING_IO, .text = "the system refuses a thread"};
   }

@@ -1,0 +1,92 @@
+/* A node's transport. Each connection is a socket pair: the library gets one end, and JavaScript
+ * the other. */
+#include "addon.h"
+
+#include <sys/socket.h>
+#include <unistd.h>
+
+/* Its events come to the node's queue. False: it is wanted and cannot be made. */
+bool transport_begin(napi_env env, node_t *node, napi_value wanted) {
+  bool is_wanted = false;
+  napi_get_value_bool(env, wanted, &is_wanted);
+  if (!is_wanted) return true;
+  return ring_transport_open(node->queue.cq, 0, &node->options.transport, NULL) == RING_OK;
+}
+
+void transport_end(node_t *node) {
+  ring_transport_free(node->options.transport);
+  node->options.transport = NULL;
+}
+
+/* NULL, which the library refuses: the node has ended, or its thread is about to free it. Only the
+ * calling thread moves a node into those states. */
+static ring_transport_t *to_transport(napi_env env, napi_value value) {
+  queue_t *queue = to_queue(env, value);
+  if (!queue || !queue->node) return NULL;
+  node_t *node = queue->node;
+  pthread_mutex_lock(&node->host->lock);
+  bool is_alive = node->state == NODE_OPENING || node->state == NODE_OPEN;
+  pthread_mutex_unlock(&node->host->lock);
+  return is_alive ? node->options.transport : NULL;
+}
+
+/* A text for the log, cut to what the library keeps of it. */
+typedef struct {
+  char bytes[256];
+} short_text_t;
+
+static ring_bytes_t read_short(napi_env env, napi_value value, short_text_t *text) {
+  size_t length = 0;
+  napi_get_value_string_utf8(env, value, text->bytes, sizeof text->bytes, &length);
+  return (ring_bytes_t){(const uint8_t *)text->bytes, length};
+}
+
+/* The library has duplicated the first end, or refused it. => the second end, or the status. */
+static napi_value keep_second(napi_env env, const int ends[2], ring_status_t status) {
+  close(ends[0]);
+  if (status != RING_OK) close(ends[1]);
+  return make_number(env, status == RING_OK ? ends[1] : status);
+}
+
+static bool make_pair(int ends[2]) {
+  return socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) == 0;
+}
+
+/* (queue, id) => a descriptor that the caller owns, or a negative status. */
+napi_value transport_connected(napi_env env, napi_callback_info info) {
+  size_t argc = 2;
+  napi_value args[2];
+  int64_t id = 0;
+  int ends[2];
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  napi_get_value_int64(env, args[1], &id);
+  if (!make_pair(ends)) return make_number(env, RING_IO);
+  ring_transport_t *transport = to_transport(env, args[0]);
+  return keep_second(env, ends, ring_transport_connected(transport, (ring_id_t)id, ends[0], NULL));
+}
+
+/* (queue, id, reason) */
+napi_value transport_failed(napi_env env, napi_callback_info info) {
+  size_t argc = 3;
+  napi_value args[3];
+  int64_t id = 0;
+  short_text_t reason;
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  napi_get_value_int64(env, args[1], &id);
+  ring_transport_t *transport = to_transport(env, args[0]);
+  ring_transport_failed(transport, (ring_id_t)id, read_short(env, args[2], &reason));
+  return NULL;
+}
+
+/* (queue, from) => a descriptor that the caller owns, or a negative status. */
+napi_value transport_accept(napi_env env, napi_callback_info info) {
+  size_t argc = 2;
+  napi_value args[2];
+  short_text_t text;
+  int ends[2];
+  napi_get_cb_info(env, info, &argc, args, NULL, NULL);
+  if (!make_pair(ends)) return make_number(env, RING_IO);
+  ring_transport_t *transport = to_transport(env, args[0]);
+  ring_bytes_t from = read_short(env, args[1], &text);
+  return keep_second(env, ends, ring_transport_accept(transport, ends[0], from, NULL));
+}

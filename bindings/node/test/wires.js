@@ -1,0 +1,91 @@
+// @ts-check
+'use strict';
+// Networks for the tests of transports: pairs of streams within the process.
+
+const { Duplex } = require('node:stream');
+const { Transport, open } = require('../index.js');
+
+/** @typedef {import('node:test').TestContext} TestContext */
+/** @typedef {import('../index.js').OpenOptions} OpenOptions */
+
+/**
+ * Two connected streams with backpressure. The end and the destruction of one end the other.
+ * @param {typeof Duplex} [Kind] an older implementation
+ * @returns {Duplex[]}
+ */
+function pair(Kind = Duplex) {
+  const ends = [new Kind({}), new Kind({})];
+  /** The write that waits until this end is read. @type {((() => void) | undefined)[]} */
+  const blocked = [];
+  ends.forEach((end, at) => {
+    const other = ends[1 - at];
+    let hasEnded = false;
+    const finish = () => {
+      if (!hasEnded) other.push(null);
+      hasEnded = true;
+    };
+    end._read = () => {
+      const resume = blocked[at];
+      blocked[at] = undefined;
+      resume?.();
+    };
+    end._write = (chunk, _, done) => {
+      blocked[1 - at] = done;
+      other.push(chunk);
+    };
+    end.on('finish', finish).on('close', finish);
+  });
+  return ends;
+}
+
+/** Transports that reach each other by address. */
+class Wires {
+  /** @type {Map<string, Transport>} */
+  #transports = new Map();
+  /** Each connection that was made: the dialler's end, then the other. @type {Duplex[][]} */
+  made = [];
+  isCut = false;
+  #Kind;
+
+  /** @param {typeof Duplex} [Kind] */
+  constructor(Kind) {
+    this.#Kind = Kind;
+  }
+
+  /** The same transport for each call with an address. @param {string} address */
+  at(address) {
+    const transport = this.#transports.get(address) ?? new Transport((to) => this.#connect(to));
+    this.#transports.set(address, transport);
+    return transport;
+  }
+
+  /** @param {string} address */
+  #connect(address) {
+    const ends = pair(this.#Kind);
+    if (this.isCut || !this.at(address).accept(ends[1])) throw new Error(`${address} is down`);
+    this.made.push(ends);
+    return ends[0];
+  }
+
+  /** @param {TestContext} t @param {string} listen @param {OpenOptions} [options] */
+  member(t, listen, options) {
+    const transport = this.at(listen);
+    return openFor(t, { memory: true, shards: 1, name: listen, listen, transport, ...options });
+  }
+
+  /** @param {TestContext} t @param {string} join @param {OpenOptions} [options] */
+  client(t, join, options) {
+    return openFor(t, { client: true, join, transport: this.at('client'), ...options });
+  }
+}
+
+/** Closed when the test ends. @param {TestContext} t @param {OpenOptions} options */
+async function openFor(t, options) {
+  const node = await open({ signal: t.signal, ...options });
+  t.after(() => node.close({ timeout: 1 }));
+  return node;
+}
+
+exports.Wires = Wires;
+exports.openFor = openFor;
+exports.pair = pair;
