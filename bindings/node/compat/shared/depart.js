@@ -1,0 +1,41 @@
+// @ts-check
+'use strict';
+// An orderly exit from a cluster.
+
+const { setTimeout: delay } = require('node:timers/promises');
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+
+/** Milliseconds without a finished move after which a leave is abandoned. */
+const PATIENCE = { healthy: 60_000, degraded: 5000 };
+
+/**
+ * Hands a member's replicas to the others, for as long as that makes progress. Members in memory
+ * that only closed would destroy the majority one by one.
+ * @param {RingNode} node
+ * @returns {Promise<boolean>} whether the member has left
+ */
+async function depart(node) {
+  const self = node.whoami();
+  const active = () => node.members().filter((m) => m.id !== self && m.standing === 'Active');
+  const hasHeir = () => active().some(({ connected }) => connected);
+  if (!hasHeir()) return false;
+  const left = node.leave().then(
+    () => true,
+    () => false,
+  );
+  let replicas = Infinity;
+  let progressAt = performance.now();
+  while (hasHeir()) {
+    const outcome = await Promise.race([left, delay(50)]);
+    if (outcome !== undefined) return outcome;
+    const { groups } = await node.status();
+    if (groups.length < replicas) [replicas, progressAt] = [groups.length, performance.now()];
+    const isHealthy =
+      active().every(({ connected }) => connected) && groups.every(({ leader }) => leader);
+    if (performance.now() - progressAt > PATIENCE[isHealthy ? 'healthy' : 'degraded']) break;
+  }
+  return false;
+}
+
+exports.depart = depart;

@@ -1,0 +1,153 @@
+// @ts-check
+'use strict';
+// Opens the successive nodes of one member: at the same address, in memory or on disk.
+
+const { randomUUID } = require('node:crypto');
+const { open } = require('../../index.js');
+const { earlierClosed } = require('./directory.js');
+const network = require('./network.js');
+const { Seat } = require('./seat.js');
+
+/** @typedef {import('../../index.js').OpenOptions} OpenOptions */
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {import('./member.js').MemberOptions} MemberOptions */
+
+/** The old packages noticed a dead node in about one second. */
+const TIMERS = { probeInterval: 200, replaceAfter: 3000 };
+
+class Opener {
+  /** Where others reach the member. Its port is 0 until the first node is open. */
+  address;
+  /** @type {string | undefined} */
+  directory;
+  /** @type {Seat | undefined} */
+  #seat;
+  #options;
+  #host;
+  #port;
+  #name = '';
+  /** Whether the open node runs on a generation that is not committed yet. */
+  #isNext = false;
+
+  /** @param {MemberOptions} given */
+  constructor({ host, oldDefaultHost, port, options, ring, cookie, directory, isStateless }) {
+    const defaults = isStateless ? { ...TIMERS, shards: 1 } : TIMERS;
+    const { data, memory, listen, ...rest } = {
+      ...defaults,
+      ...options,
+      ...network.withSecurity(ring, cookie),
+    };
+    /** @type {OpenOptions} */
+    this.#options = rest;
+    this.directory = memory ? undefined : (data ?? directory);
+    const at = listen === undefined ? undefined : network.parseAddress(listen);
+    this.#host = at?.host ?? (host || network.defaultHost(rest, oldDefaultHost));
+    this.#port = at?.port ?? Number(port ?? 0);
+    this.address = this.#advertised(this.#port);
+  }
+
+  /** @param {string} name */
+  set cluster(name) {
+    this.#options.cluster = name;
+  }
+
+  /** Milliseconds that a call may take. */
+  get timeout() {
+    return this.#options.timeout ?? 10_000;
+  }
+
+  /**
+   * Opens the member that is on disk, or else a new cluster of one.
+   * @param {AbortSignal} signal
+   * @returns {Promise<RingNode>}
+   */
+  async resume(signal) {
+    if (this.directory === undefined) return this.#open({ memory: true, signal }, this.#newName());
+    await earlierClosed(this.directory);
+    const seat = (this.#seat = await Seat.take(this.directory));
+    if (!seat.saved) await seat.commit(this.#newName(), this.#port, false);
+    const { name, port } = /** @type {import('./seat.js').Saved} */ (seat.saved);
+    const options = { data: seat.current, signal };
+    this.#isNext = false;
+    if (this.#port !== 0 || port === 0) return this.#open(options, name);
+    // The other members look for this one at its last port.
+    return this.#open(options, name, port).catch((error) => {
+      if (error.code !== 'RING_IO') throw error;
+      return this.#open(options, name);
+    });
+  }
+
+  /**
+   * Opens a member without data.
+   * @param {string[]} join members of its cluster; none: a new cluster of one
+   * @param {AbortSignal} signal
+   * @returns {Promise<RingNode>}
+   */
+  async restart(join, signal) {
+    const store = this.#seat ? { data: await this.#seat.next() } : { memory: true };
+    this.#isNext = true;
+    const cluster = join.length > 0 ? { join, shards: undefined } : {};
+    return this.#open({ ...store, ...cluster, signal }, this.#newName());
+  }
+
+  /** Makes the open node the one that a later process resumes. */
+  async commit() {
+    await this.#seat?.commit(this.#name, this.#port, this.#isNext);
+    this.#isNext = false;
+  }
+
+  /**
+   * @param {string[]} join
+   * @param {OpenOptions} options
+   * @returns {Promise<RingNode>}
+   */
+  async openClient(join, options) {
+    const all = { ...this.#options, ...MEMBER_ONLY, client: true, join, ...options };
+    return open(all).catch((error) => Promise.reject(network.explainOpen(error, all)));
+  }
+
+  async release() {
+    await this.#seat?.release();
+  }
+
+  /**
+   * @param {OpenOptions} options
+   * @param {string} name
+   * @param {number} port
+   * @returns {Promise<RingNode>}
+   */
+  async #open(options, name, port = this.#port) {
+    const listen = network.formatAddress(this.#host, port);
+    const advertise = this.#advertised(port);
+    const all = { ...this.#options, name, listen, advertise, holdRequests: true, ...options };
+    const node = await open(all).catch((error) => Promise.reject(network.explainOpen(error, all)));
+    this.#name = name;
+    if (port === 0) {
+      const self = node.members().find(({ id }) => id === node.whoami());
+      port = network.parseAddress(String(self?.address)).port;
+    }
+    [this.#port, this.address] = [port, this.#advertised(port)];
+    return node;
+  }
+
+  /** A restarted member takes over the replicas of the dead one that had its name. */
+  #newName() {
+    return this.#options.name ?? (this.#port === 0 ? randomUUID() : this.#advertised(this.#port));
+  }
+
+  /** @param {number} port */
+  #advertised(port) {
+    const isWildcard = ['0.0.0.0', '::', '[::]'].includes(this.#host);
+    const host = isWildcard ? network.defaultHost(this.#options) : this.#host;
+    return this.#options.advertise ?? network.formatAddress(host, port);
+  }
+}
+
+/** @type {OpenOptions} */
+const MEMBER_ONLY = Object.fromEntries(
+  ['name', 'advertise', 'tags', 'weight', 'shards', 'replication', 'members', 'expect'].map(
+    (option) => [option, undefined],
+  ),
+);
+
+exports.Opener = Opener;

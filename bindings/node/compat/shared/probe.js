@@ -1,0 +1,62 @@
+// @ts-check
+'use strict';
+// Talks to a member of another cluster, through a short-lived client.
+
+const { once } = require('node:events');
+const { failure } = require('./callbacks.js');
+const { QUORUM_TIMEOUT } = require('./rank.js');
+
+/** @typedef {import('./rank.js').Rank} Rank */
+/**
+ * @typedef {object} Greeting
+ * @property {Rank} [rank] the sender's; without it the receiver only reports its own
+ * @property {string} [knownFrom] the cluster in which the sender knew the receiver
+ */
+
+const GREET = 'meeting/greet';
+/** Default milliseconds to wait for a first answer. */
+const JOIN_TIMEOUT = 5000;
+/** Milliseconds to wait for a connection. */
+const PROBE_TIMEOUT = 1500;
+
+/**
+ * @param {import('./opener.js').Opener} opener
+ * @param {string} address
+ * @param {() => Promise<Greeting>} greeting made when the connection is up, so that it is fresh
+ * @param {AbortSignal} signal
+ * @returns {Promise<Rank | undefined>} the member's rank; undefined if it disconnected first
+ */
+async function probe(opener, address, greeting, signal) {
+  const quiet = { metrics: undefined, log: () => {}, logLevel: /** @type {const} */ ('error') };
+  const options = { ...quiet, openTimeout: PROBE_TIMEOUT, signal };
+  const client = await opener.openClient([address], options);
+  // The member disconnects when it moves. The request would wait for it until its timeout.
+  const stop = new AbortController();
+  const abort = () => stop.abort();
+  client.on('disconnect', () => setImmediate(abort));
+  signal.addEventListener('abort', abort);
+  try {
+    signal.throwIfAborted();
+    const [{ member }] = await once(client, 'connect', { signal: stop.signal });
+    const call = { timeout: 3 * QUORUM_TIMEOUT, once: true, signal: stop.signal };
+    return await (await client.requestTo(member, GREET, await greeting(), call)).json();
+  } catch (error) {
+    if (stop.signal.aborted && !signal.aborted) return undefined;
+    throw error;
+  } finally {
+    signal.removeEventListener('abort', abort);
+    await client.close({ timeout: 1 });
+  }
+}
+
+/**
+ * @param {string[]} addresses
+ * @param {Error} cause
+ * @returns {Error}
+ */
+function joinFailed(addresses, cause) {
+  const text = `cannot join ${addresses.join(', ')}: ${cause.message}`;
+  return Object.assign(failure('RING_TIMEOUT', text, cause), { name: 'JoinFailedError' });
+}
+
+module.exports = { GREET, JOIN_TIMEOUT, PROBE_TIMEOUT, joinFailed, probe };

@@ -1,0 +1,86 @@
+// @ts-check
+'use strict';
+// Which of two clusters that meet gives way.
+//
+// One replicated key, the *fate* of a cluster, decides between a first write and a move: the write
+// sets it to `data`, the move to its destination, and only one of them can succeed. A cluster whose
+// data cannot be carried over therefore never moves after it has acknowledged a write.
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {'data' | { to: string[] }} Fate */
+/**
+ * @typedef {object} Rank
+ * @property {string} id the cluster's id
+ * @property {string} address the member that reports this rank
+ * @property {string[]} addresses the cluster's live members
+ * @property {'none' | 'movable' | 'fixed' | 'unknown'} data `unknown`: it may be `fixed`
+ * @property {boolean} hasMajority whether it can admit members
+ * @property {boolean} isUp whether the member has told its program that it is up
+ * @property {string[]} dissolved clusters that the member knows to have moved without data
+ * @property {string[]} left clusters that the member has left on purpose
+ */
+
+const PARTITION = 'libring.meeting';
+/** Milliseconds after which a cluster that does not answer counts as having no majority. */
+const QUORUM_TIMEOUT = 1500;
+
+/**
+ * @param {RingNode} node
+ * @returns {Promise<Fate | undefined>}
+ */
+async function readFate(node) {
+  const found = await node.partition(PARTITION).get('fate', { timeout: QUORUM_TIMEOUT });
+  return found && JSON.parse(found.value.toString());
+}
+
+/**
+ * Sets the fate unless it is set.
+ * @param {RingNode} node
+ * @param {Fate} fate
+ * @returns {Promise<Fate>} the fate that is in force
+ */
+async function decideFate(node, fate) {
+  const options = { timeout: QUORUM_TIMEOUT };
+  const { swapped } = await node
+    .partition(PARTITION)
+    .compareAndSet('fate', { absent: true }, JSON.stringify(fate), options);
+  return swapped ? fate : /** @type {Fate} */ (await readFate(node));
+}
+
+/**
+ * The verdict on two different clusters. Both sides reach the same one from the same two ranks.
+ * @param {Rank} ours
+ * @param {Rank} theirs
+ * @returns {'we move' | 'they move' | 'conflict' | 'no majority'}
+ */
+function judge(ours, theirs) {
+  const [ourScore, theirScore] = [score(ours, theirs), score(theirs, ours)];
+  const place = ourScore.findIndex((value, i) => value !== theirScore[i]);
+  const weWin = place < 0 ? ours.id > theirs.id : ourScore[place] > theirScore[place];
+  const [winner, loser] = weWin ? [ours, theirs] : [theirs, ours];
+  if (ours.data === 'fixed' && theirs.data === 'fixed') return 'conflict';
+  if (!winner.hasMajority || isPinned(loser, winner)) return 'no majority';
+  return weWin ? 'they move' : 'we move';
+}
+
+/**
+ * @param {Rank} rank
+ * @param {Rank} other
+ * @returns {number[]} most significant first
+ */
+function score(rank, other) {
+  const isValid = !other.dissolved.includes(rank.id);
+  const flags = [isValid, isPinned(rank, other), rank.data === 'movable', rank.hasMajority];
+  return [...flags.map(Number), Number(rank.isUp), rank.addresses.length];
+}
+
+/**
+ * @param {Rank} rank
+ * @param {Rank} other
+ * @returns {boolean} whether a move of `rank` could lose data
+ */
+function isPinned({ id, data }, other) {
+  return data === 'fixed' || (data === 'unknown' && !other.dissolved.includes(id));
+}
+
+module.exports = { PARTITION, QUORUM_TIMEOUT, decideFate, judge, readFate };

@@ -1,0 +1,145 @@
+// @ts-check
+'use strict';
+// A member's place on disk: one numbered subdirectory of the directory that its program names.
+//
+//     DIRECTORY/0/member.json    name, port, and the current generation
+//     DIRECTORY/0/data-N/        the node's data; each move to another cluster increments N
+//
+// `member.json` is written before the first data. It names a new generation only when that holds
+// all that was carried over, so a crash during a move restarts the member in its old cluster.
+
+const { createHash } = require('node:crypto');
+const { once } = require('node:events');
+const fs = require('node:fs/promises');
+const net = require('node:net');
+const path = require('node:path');
+const { failure } = require('./callbacks.js');
+
+/** @typedef {{ name: string, port: number, generation: number }} Saved */
+
+class Seat {
+  #lock;
+
+  /**
+   * @param {string} folder
+   * @param {net.Server} lock
+   * @param {Saved | undefined} saved
+   */
+  constructor(folder, lock, saved) {
+    this.folder = folder;
+    this.#lock = lock;
+    /** Undefined until the first `commit`. */
+    this.saved = saved;
+  }
+
+  /**
+   * Takes the first subdirectory that no other member uses.
+   * @param {string} directory
+   * @returns {Promise<Seat>}
+   */
+  static async take(directory) {
+    await fs.mkdir(directory, { recursive: true });
+    const root = await fs.realpath(directory);
+    for (let number = 0; ; number++) {
+      const folder = path.join(root, String(number));
+      const lock = await tryLock(folder);
+      if (!lock) continue;
+      try {
+        await fs.mkdir(folder, { recursive: true });
+        return new Seat(folder, lock, await readSaved(folder));
+      } catch (error) {
+        lock.close();
+        throw error;
+      }
+    }
+  }
+
+  /** The data directory of the last `commit`. */
+  get current() {
+    return this.#data(this.saved?.generation ?? 0);
+  }
+
+  /** @returns {Promise<string>} an empty data directory, which the next `commit` makes current */
+  async next() {
+    const data = this.#data((this.saved?.generation ?? 0) + 1);
+    await fs.rm(data, { recursive: true, force: true });
+    return data;
+  }
+
+  /**
+   * Durably records the member, then deletes the previous generation.
+   * @param {string} name
+   * @param {number} port
+   * @param {boolean} isNext whether the node runs on the directory from `next`
+   */
+  async commit(name, port, isNext) {
+    const saved = { name, port, generation: (this.saved?.generation ?? 0) + Number(isNext) };
+    const file = path.join(this.folder, 'member.json');
+    await fs.writeFile(`${file}.new`, `${JSON.stringify(saved)}\n`);
+    await sync(`${file}.new`);
+    await fs.rename(`${file}.new`, file);
+    await sync(this.folder);
+    await sync(path.dirname(this.folder));
+    this.saved = saved;
+    await fs.rm(this.#data(saved.generation - 1), { recursive: true, force: true });
+  }
+
+  async release() {
+    await new Promise((resolve) => this.#lock.close(resolve));
+  }
+
+  /** @param {number} generation */
+  #data(generation) {
+    return path.join(this.folder, `data-${generation}`);
+  }
+}
+
+/**
+ * The node's own lock lapses between two generations, and Node.js has no `flock`. An abstract
+ * socket has one owner and ends with its process.
+ * @param {string} folder
+ * @returns {Promise<net.Server | undefined>}
+ */
+async function tryLock(folder) {
+  const name = `\0libring-${createHash('sha256').update(folder).digest('hex')}`;
+  const server = net.createServer((socket) => socket.destroy()).unref();
+  try {
+    await once(server.listen({ path: name, exclusive: true }), 'listening');
+    return server;
+  } catch (error) {
+    if (Object(error).code === 'EADDRINUSE') return undefined;
+    throw error;
+  }
+}
+
+/**
+ * @param {string} folder
+ * @returns {Promise<Saved | undefined>}
+ */
+async function readSaved(folder) {
+  const file = path.join(folder, 'member.json');
+  const entries = await fs.readdir(folder);
+  const damaged = (/** @type {string} */ what) =>
+    failure('RING_IO', `${file} is ${what}: restore it, or delete ${folder} to start empty`);
+  if (!entries.includes('member.json')) {
+    if (entries.some((entry) => entry.startsWith('data-'))) throw damaged('missing');
+    return undefined;
+  }
+  const text = await fs.readFile(file, 'utf8');
+  try {
+    const { name, port, generation } = JSON.parse(text);
+    if (typeof name === 'string' && [port, generation].every(Number.isSafeInteger))
+      return { name, port, generation };
+  } catch {
+    // Reported below.
+  }
+  throw damaged('damaged');
+}
+
+/** @param {string} file */
+async function sync(file) {
+  const handle = await fs.open(file);
+  await handle.sync().finally(() => handle.close());
+}
+
+exports.Seat = Seat;

@@ -1,0 +1,280 @@
+// @ts-check
+'use strict';
+// Members that start alone and meet, within one process.
+
+const assert = require('node:assert/strict');
+const { execFileSync } = require('node:child_process');
+const { once } = require('node:events');
+const fs = require('node:fs');
+const net = require('node:net');
+const os = require('node:os');
+const path = require('node:path');
+const { after, describe, test } = require('node:test');
+const { judge } = require('../../compat/shared/rank.js');
+const { findBuilt } = require('../nodes.js');
+const { Keys } = require('./meeting-program.js');
+const { until } = require('./processes.js');
+
+/** @typedef {import('node:test').TestContext} TestContext */
+/** @typedef {import('./meeting-program.js').Kind} Kind */
+/** @typedef {import('./meeting-program.js').MemberOptions} MemberOptions */
+
+delete process.env.RING_SECRET;
+delete process.env.RING_INSECURE;
+const root = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+after(() => fs.rmSync(root, { recursive: true }));
+
+/**
+ * Members of one test. Their cluster has the test's name, so no other test's member fits in.
+ * @param {TestContext} t
+ * @param {Kind} kind
+ * @param {MemberOptions} [shared]
+ */
+function members(t, kind, shared) {
+  /** @type {Keys[]} */
+  const all = [];
+  t.after(() => Promise.all(all.map((member) => member.close())));
+  const make = (/** @type {MemberOptions} */ options = {}) => {
+    all.push(new Keys(kind, { options: { shards: 2, cluster: t.name }, ...shared, ...options }));
+    return all[all.length - 1];
+  };
+  const start = async (/** @type {MemberOptions} */ options = {}) => {
+    const member = make(options);
+    await member.start();
+    return member;
+  };
+  return { make, start };
+}
+
+/** @param {Keys[]} all @param {number} [live] */
+function united(all, live = all.length) {
+  return until(`one cluster of ${live}`, () => {
+    const views = all.map((member) => member.view());
+    return views.every((view) => view.id === views[0].id && view.live === live);
+  });
+}
+
+/** An address that accepts connections and never answers. @param {TestContext} t */
+async function silent(t) {
+  const server = net.createServer((socket) => socket.on('error', () => {}).resume());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  return `127.0.0.1:${/** @type {net.AddressInfo} */ (server.address()).port}`;
+}
+
+describe('meeting', { concurrency: 6 }, () => {
+  test('a base that never answers fails the start and the calls that wait', async (t) => {
+    const base = [await silent(t)];
+    const member = members(t, 'fixed').make({ base, joinTimeout: 1 });
+    const failed = { name: 'JoinFailedError', message: new RegExp(`cannot join ${base}`) };
+    await Promise.all([member.add('a'), member.start()].map((p) => assert.rejects(p, failed)));
+  });
+
+  test('one base that answers is enough, however small the timeout', async (t) => {
+    const { start } = members(t, 'stateless');
+    const a = await start();
+    const b = await start({ base: [await silent(t), a.address], joinTimeout: 1 });
+    assert.equal(b.view().id, a.view().id);
+  });
+
+  test('a member may name itself', async (t) => {
+    const a = await members(t, 'stateless').start();
+    const { id } = a.view();
+    await a.meet([a.address, a.address.replace('127.0.0.1', 'localhost')]);
+    assert.equal(a.view().id, id);
+  });
+
+  test('eight members that all meet in one tick form one cluster', async (t) => {
+    const { start } = members(t, 'stateless');
+    const all = await Promise.all(Array.from({ length: 8 }, () => start()));
+    const addresses = all.map(({ address }) => address);
+    await Promise.all(all.map((member, i) => member.meet(addresses[(i + 1) % 8])));
+    await united(all);
+    assert.deepEqual(all.map(({ address }) => address), addresses);
+  });
+
+  test('a larger side without data gives way to a side with data', async (t) => {
+    const { start } = members(t, 'fixed');
+    const [a, b] = [await start(), await start()];
+    const c = await start({ base: [b.address] });
+    await a.add('kept');
+    await a.meet(c.address);
+    await united([a, b, c]);
+    assert.deepEqual(await b.keys(), ['kept']);
+  });
+
+  test('two sides with data do not meet, and keep it', async (t) => {
+    const { start } = members(t, 'fixed');
+    const [a, b] = [await start(), await start()];
+    await Promise.all([a.add('a'), b.add('b')]);
+    await assert.rejects(a.meet(b.address), { code: 'RING_CONFLICT', message: /both sides/ });
+    assert.deepEqual([await a.keys(), await b.keys()], [['a'], ['b']]);
+  });
+
+  test('a first write that races with a meeting is never dropped', async (t) => {
+    const { start } = members(t, 'fixed');
+    for (let turns = 0; turns < 8; turns++) {
+      const [a, b] = [await start(), await start()];
+      await a.add('a');
+      const node = /** @type {import('../../index.js').RingNode} */ (b.node);
+      const met = a.meet(b.address).then(() => true, (error) => assert.equal(error.code, 'RING_CONFLICT'));
+      await once(node, 'connect').catch(() => {});
+      for (let turn = 0; turn < turns; turn++) await b.keys().catch(() => {});
+      await b.add('b');
+      assert.deepEqual(await b.keys(), (await met) ? ['a', 'b'] : ['b']);
+      await Promise.all([a.close(), b.close()]);
+    }
+  });
+
+  test('carried data arrives whole, with the writes made during the move', async (t) => {
+    const { start } = members(t, 'carried');
+    const [a, b] = [await start(), await start()];
+    const all = [a, b, await start({ base: [a.address] }), await start({ base: [b.address] })];
+    /** @type {string[]} */
+    const acknowledged = [];
+    let isMet = false;
+    const writers = all.map(async (member, i) => {
+      for (let n = 0; !isMet && n < 500; n++)
+        await member.add(`${i}-${n}`).then(() => acknowledged.push(`${i}-${n}`), () => {});
+    });
+    await until('writes on both sides', () => ['0-0', '1-0'].every((k) => acknowledged.includes(k)));
+    await a.meet(b.address);
+    await united(all);
+    isMet = true;
+    await Promise.all(writers);
+    const kept = new Set(await a.keys());
+    assert.deepEqual(acknowledged.filter((key) => !kept.has(key)), []);
+    assert.deepEqual(all.flatMap(({ warnings }) => warnings), []);
+  });
+
+  test('members that close one by one hand their data over', async (t) => {
+    const { start } = members(t, 'fixed');
+    const a = await start();
+    await a.add('kept');
+    const [b, c] = [await start({ base: [a.address] }), await start({ base: [a.address] })];
+    await united([a, b, c]);
+    await a.close();
+    await b.close();
+    assert.deepEqual(await c.keys(), ['kept']);
+  });
+
+  test('a member that leaves, or is told to, stays out until it meets again', async (t) => {
+    const { start } = members(t, 'carried');
+    const a = await start();
+    await a.add('kept');
+    const [b, c] = [await start({ base: [a.address] }), await start({ base: [a.address] })];
+    await united([a, b, c]);
+    await a.leave();
+    const id = await c.use((node) => node.whoami());
+    await Promise.all([once(c, 'left'), b.use((node) => node.tellToLeave(id))]);
+    assert.deepEqual([await a.keys(), await b.keys(), await c.keys()], [[], ['kept'], []]);
+    await b.leave();
+    assert.deepEqual(await b.keys(), ['kept'], 'the last member keeps the data');
+    await a.meet([b.address, c.address]);
+    await united([a, b, c]);
+  });
+
+  test('a client follows its members into another cluster', async (t) => {
+    const { start } = members(t, 'fixed');
+    const [a, b] = [await start(), await start()];
+    const client = await start({ client: true, base: [b.address] });
+    await a.add('kept');
+    await a.meet(b.address);
+    await until('the client has moved', () => client.view().id === a.view().id);
+    assert.deepEqual(await client.keys(), ['kept']);
+  });
+
+  test('members on one directory restart with their names, ports and data', async (t) => {
+    const { make, start } = members(t, 'fixed', { directory: path.join(root, 'restart') });
+    const a = await start();
+    const b = await start({ base: [a.address] });
+    await b.add('kept');
+    await united([a, b]);
+    const closed = Promise.all([a.close(), b.close()]);
+    const again = [make(), make()];
+    await Promise.all([closed, ...again.map((member) => member.start())]);
+    await again[0].meet(again[1].address);
+    assert.deepEqual(await again[0].keys(), ['kept']);
+    const files = (/** @type {string} */ seat) => fs.readdirSync(path.join(root, 'restart', seat));
+    assert.deepEqual(files('.'), ['0', '1']);
+    assert.deepEqual(files('1'), ['data-1', 'member.json']);
+  });
+
+  test('a damaged record on disk is an error, and the data stays', async (t) => {
+    const directory = path.join(root, 'damaged');
+    const { start } = members(t, 'fixed', { directory });
+    await (await start()).close();
+    const file = path.join(directory, '0/member.json');
+    fs.writeFileSync(file, '{');
+    await assert.rejects(start(), { code: 'RING_IO', message: /member\.json is damaged/ });
+    fs.rmSync(file);
+    await assert.rejects(start(), { code: 'RING_IO', message: /member\.json is missing/ });
+    assert.deepEqual(fs.readdirSync(path.dirname(file)), ['data-0']);
+  });
+
+  test('all members move to disk at once with their data', async (t) => {
+    const { start } = members(t, 'carried');
+    const a = await start();
+    const all = [a, await start({ base: [a.address] }), await start({ base: [a.address] })];
+    await a.add('kept');
+    await united(all);
+    await Promise.all(all.map((member) => member.reopen({ directory: path.join(root, 'late') })));
+    await united(all);
+    assert.deepEqual(await a.keys(), ['kept']);
+  });
+
+  test('only the same secret and cluster name meet', async (t) => {
+    const { start } = members(t, 'stateless', { cookie: 'one', host: '127.0.0.1', joinTimeout: 1 });
+    const base = [(await start()).address];
+    await start({ base });
+    const failed = (/** @type {RegExp} */ message) => ({ name: 'JoinFailedError', message });
+    await Promise.all([
+      assert.rejects(start({ base, cookie: 'two' }), failed(/secret/)),
+      assert.rejects(start({ base, options: { cluster: 'other' } }), failed(/name/)),
+    ]);
+  });
+
+  test('members with keys meet', async (t) => {
+    const keys = path.join(root, 'keys');
+    const names = ['--member', 'a', '--member', 'b'];
+    execFileSync(findBuilt('ring', 'ring-cli'), ['keys', 'new', keys, ...names]);
+    const { start } = members(t, 'stateless', { host: '127.0.0.1', options: {} });
+    const ring = (/** @type {string} */ name) => ({ name, keys: `${keys}/members/${name}` });
+    const a = await start({ ring: ring('a') });
+    await united([a, await start({ ring: ring('b'), base: [a.address] })]);
+  });
+
+  test('a host beyond loopback needs protection', async (t) => {
+    const message = /RING_SECRET.*ring\.keys.*RING_INSECURE/;
+    await assert.rejects(members(t, 'stateless').start({ host: '0.0.0.0' }), { message });
+  });
+
+  test('a close during the start ends it', async (t) => {
+    const member = members(t, 'fixed').make({ base: [await silent(t)], joinTimeout: 600_000 });
+    const started = assert.rejects(member.start(), { code: 'RING_CLOSED' });
+    await until('a port', () => !member.address.endsWith(':0'));
+    await Promise.all([member.close(), member.close(), started]);
+  });
+});
+
+test('both sides reach the same verdict, and it never moves data that must stay', () => {
+  const same = { address: '', left: [] };
+  const ranks = (/** @type {string} */ id, /** @type {string} */ other) =>
+    /** @type {const} */ (['none', 'movable', 'fixed', 'unknown']).flatMap((data) =>
+      Array.from({ length: 16 }, (_, bits) => ({
+        ...{ ...same, id, data, hasMajority: Boolean(bits & 1), isUp: Boolean(bits & 2) },
+        addresses: bits & 4 ? ['1', '2'] : ['1'],
+        dissolved: bits & 8 ? [other] : [],
+      })),
+    );
+  const mirror = { 'we move': 'they move', 'they move': 'we move' };
+  for (const ours of ranks('a', 'b')) {
+    for (const theirs of ranks('b', 'a')) {
+      const verdict = judge(ours, theirs);
+      assert.equal(judge(theirs, ours), Object(mirror)[verdict] ?? verdict);
+      if (verdict !== 'we move') continue;
+      assert.ok(theirs.hasMajority && ours.data !== 'fixed');
+      assert.ok(ours.data !== 'unknown' || theirs.dissolved.includes('a'));
+    }
+  }
+});
