@@ -24,7 +24,7 @@ const PROBE_TIMEOUT = 1500;
  * @param {string} address
  * @param {() => Promise<Greeting>} greeting made when the connection is up, so that it is fresh
  * @param {AbortSignal} signal
- * @returns {Promise<Rank | undefined>} the member's rank; undefined if it disconnected first
+ * @returns {Promise<Rank | undefined>} the member's rank; undefined if it is moving or leaving
  */
 async function probe(opener, address, greeting, signal) {
   const quiet = { metrics: undefined, log: () => {}, logLevel: /** @type {const} */ ('error') };
@@ -41,8 +41,9 @@ async function probe(opener, address, greeting, signal) {
     const call = { timeout: 3 * QUORUM_TIMEOUT, once: true, signal: stop.signal };
     return await (await client.requestTo(member, GREET, await greeting(), call)).json();
   } catch (error) {
-    if (stop.signal.aborted && !signal.aborted) return undefined;
-    throw error;
+    signal.throwIfAborted();
+    if (Object(error).code !== 'RING_NO_HANDLER') return undefined;
+    throw failure('RING_NO_HANDLER', 'that member runs the native API, not this module', error);
   } finally {
     signal.removeEventListener('abort', abort);
     await client.close({ timeout: 1 });

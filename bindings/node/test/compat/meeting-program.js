@@ -3,6 +3,7 @@
 // The smallest module on `Member`: a set of keys. Run as a program, it serves one member.
 
 const { Member } = require('../../compat/shared/member.js');
+const { readFate } = require('../../compat/shared/rank.js');
 const { serve } = require('./processes.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
@@ -66,6 +67,7 @@ if (require.main === module) {
     leave: () => keys.leave(),
     add: (key) => keys.add(key),
     keys: () => keys.keys(),
+    fate: async () => (await keys.use(readFate)) ?? 'none',
     view: () => keys.view(),
   });
 }

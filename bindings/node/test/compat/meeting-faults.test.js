@@ -1,0 +1,166 @@
+// @ts-check
+'use strict';
+// Meetings of real processes, under seeded orders of starts, meetings, leaves and faults.
+
+const assert = require('node:assert/strict');
+const { randomUUID } = require('node:crypto');
+const { describe, test } = require('node:test');
+const { setTimeout: delay } = require('node:timers/promises');
+const { Program, ROUNDS, seeded, split, until } = require('./processes.js');
+
+/** @typedef {import('node:test').TestContext} TestContext */
+/** @typedef {import('./meeting-program.js').Kind} Kind */
+/** @typedef {InstanceType<typeof Program> & { address: string }} Peer */
+/** @typedef {{ id?: string, live?: number, warnings: string[] }} View */
+
+const SIZE = 5;
+const STEPS = 24;
+/** The errors with which a meeting or a call may end. */
+const CLEAR = /^RING_(TIMEOUT|CONFLICT|CLOSED|OUTCOME_UNKNOWN)$/;
+
+/** @param {TestContext} t @param {Kind} kind */
+function cluster(t, kind) {
+  const options = { shards: 2, cluster: randomUUID() };
+  /** @param {import('./meeting-program.js').MemberOptions} [given] @returns {Promise<Peer>} */
+  return async (given) => {
+    const program = new Program(t, require.resolve('./meeting-program.js'));
+    const address = await program.call('start', kind, { options, joinTimeout: 1, ...given });
+    return Object.assign(program, { address, port: Number(address.split(':')[1]) });
+  };
+}
+
+/** @param {Peer[]} peers @returns {Promise<View[]>} */
+const views = (peers) => Promise.all(peers.map((peer) => peer.call('view')));
+
+/** @param {Peer} peer */
+const fate = (peer) => until('the fate can be read', () => peer.call('fate').catch(expectClear));
+
+/** @param {Peer[]} peers */
+async function united(peers) {
+  await until(`one cluster of ${peers.length}`, async () =>
+    (await views(peers)).every(({ id, live }, _, all) => id === all[0].id && live === peers.length),
+  ).catch(async (error) => assert.fail(`${error.message}: ${JSON.stringify(await views(peers))}`));
+}
+
+/** @param {{ code?: string, message: string }} error */
+function expectClear({ code, message }) {
+  assert.match(String(code), CLEAR, message);
+}
+
+/**
+ * Runs random steps without waiting for their outcomes, then heals the network.
+ * @param {TestContext} t
+ * @param {Kind} kind
+ * @param {number} round
+ */
+async function shuffle(t, kind, round) {
+  const { below, pick } = seeded(t, round);
+  const start = cluster(t, kind);
+  const peers = await Promise.all([start(), start(), start()]);
+  /** @type {{ met: [Peer, Peer][], added: string[] }} */
+  const { met, added } = { met: [], added: [] };
+  /** @type {Promise<unknown>[]} */
+  const outcomes = [];
+  const meet = (a = pick(peers), b = pick(peers)) =>
+    a.call('meet', b.address).then(() => met.push([a, b]));
+  const add = (key = randomUUID()) => pick(peers).call('add', key).then(() => added.push(key));
+  const pause = async (peer = pick(peers)) => {
+    peer.pause();
+    await delay(below(600));
+    peer.resume();
+  };
+  const cut = async () => {
+    const side = peers.filter(() => below(2));
+    split(side, peers.filter((peer) => !side.includes(peer)));
+  };
+  const steps = [meet, meet, meet, meet, cut, async () => split(peers), pause];
+  if (kind !== 'stateless') steps.push(add);
+  if (kind === 'carried') steps.push(add, () => pick(peers).call('leave'));
+  for (let step = 0; step < STEPS; step++) {
+    if (peers.length < SIZE && below(4) === 0) peers.push(await start());
+    outcomes.push(pick(steps)().catch(expectClear));
+    await delay(below(150));
+  }
+  split(peers);
+  await Promise.all(outcomes);
+  return { peers, met, added, meet };
+}
+
+/**
+ * @param {Peer[]} peers
+ * @param {string[]} added
+ * @returns {Promise<string[]>} the acknowledged keys that no peer has
+ */
+async function lost(peers, added) {
+  const read = (/** @type {Peer} */ peer) =>
+    until('the keys can be read', () => peer.call('keys').catch(expectClear));
+  const kept = new Set((await Promise.all(peers.map(read))).flat());
+  return added.filter((key) => !kept.has(key));
+}
+
+describe('meetings under faults', { concurrency: 3 }, () => {
+  for (let round = 0; round < ROUNDS; round++) {
+    test('members that have met end in one cluster', async (t) => {
+      const { peers, met, meet } = await shuffle(t, 'stateless', round);
+      await until('every meeting that succeeded holds', async () => {
+        const pairs = await Promise.all(met.map(views));
+        return pairs.every(([a, b]) => a.id !== undefined && a.id === b.id);
+      });
+      await Promise.all(peers.map((peer) => meet(peer, peers[0])));
+      await united(peers);
+    });
+
+    test('data that cannot move is kept, and only such data keeps clusters apart', async (t) => {
+      const { peers, added, meet } = await shuffle(t, 'fixed', round);
+      for (const peer of peers) {
+        await meet(peer, peers[0]).catch(async (error) => {
+          assert.equal(error.code, 'RING_CONFLICT', error.message);
+          assert.deepEqual(await Promise.all([peer, peers[0]].map(fate)), ['data', 'data']);
+        });
+      }
+      assert.deepEqual(await lost(peers, added), []);
+    });
+
+    test('data that moves is kept, or its loss is reported', async (t) => {
+      const { peers, added, meet } = await shuffle(t, 'carried', round);
+      await Promise.all(peers.map((peer) => meet(peer, peers[0])));
+      await united(peers);
+      const warnings = (await views(peers)).flatMap((view) => view.warnings);
+      const missing = await lost(peers, added);
+      t.diagnostic(`${missing.length} of ${added.length} lost, ${warnings.length} warnings`);
+      if (!warnings.some((text) => /without its data/.test(text))) assert.deepEqual(missing, []);
+    });
+  }
+
+  test('a member that missed its move follows when the network heals', async (t) => {
+    const start = cluster(t, 'fixed');
+    const [a, other] = await Promise.all([start(), start()]);
+    const [b, c] = await Promise.all([1, 2].map(() => start({ base: [a.address] })));
+    await other.call('add', 'kept');
+    await united([a, b, c]);
+    await until('every member reads', () => c.call('keys'));
+    split([a, b, other], [c]);
+    await b.call('meet', other.address);
+    split([a, b, c, other]);
+    await united([a, b, c, other]);
+    assert.deepEqual(await c.call('keys'), ['kept']);
+  });
+
+  test('the survivor of a ring without a majority moves to a newcomer', async (t) => {
+    const start = cluster(t, 'stateless');
+    const a = await start();
+    const [b, c] = await Promise.all([1, 2].map(() => start({ base: [a.address] })));
+    await united([a, b, c]);
+    await Promise.all([a.kill(), b.kill()]);
+    await united([c, await start({ base: [c.address] })]);
+  });
+
+  test('a member that restarts without a base is found by its old peers', async (t) => {
+    const start = cluster(t, 'stateless');
+    const a = await start();
+    const [b, c] = await Promise.all([1, 2].map(() => start({ base: [a.address] })));
+    await united([a, b, c]);
+    await c.kill();
+    await united([a, b, await start({ port: c.port })]);
+  });
+});
