@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from helpers import one, until
+from helpers import member_and_client, one, until
 
 import libring
 from libring import HandlerError, Misuse, NoHandler, Request, Response, RingTimeout, StreamBroken
@@ -178,6 +178,17 @@ async def test_a_request_that_wants_no_answer() -> None:
         await node.fire("k", "note", "hello")
         request = await came
         assert (request.text(), request.one_way) == ("hello", True)
+
+
+async def test_a_one_way_request_to_a_member() -> None:
+    async with member_and_client() as (member, client):
+        came: asyncio.Future[Request] = asyncio.get_running_loop().create_future()
+        member.handle("note", lambda request: came.set_result(request))
+        await client.fire_to(member.whoami(), "note", "hello")
+        request = await came
+        assert (request.text(), request.one_way, request.key) == ("hello", True, None)
+        with pytest.raises(ValueError, match="member: 0"):
+            await client.fire_to(0, "note")
 
 
 async def test_requests_are_held_until_all_handlers_are_there() -> None:

@@ -226,6 +226,20 @@ async def test_a_holder_that_names_itself() -> None:
             await jobs.release("me", token)
 
 
+async def test_named_holders_of_a_lock_try_and_are_released_without_a_token() -> None:
+    async with member_and_client() as (member, client):
+        door, same = member.lock("door", lease=60), client.lock("door", lease=60)
+        token, _ = await door.shared().acquire_as("ada")
+        assert await same.shared().try_acquire_as("bob") is not None
+        assert await same.try_acquire_as("eve") is None
+        assert (await same.renew("ada", token)).token == token
+        assert await same.release("ada", token) and await door.release("bob")
+        assert not await door.release("bob")
+        writer = await same.try_acquire_as("eve")
+        assert writer is not None and writer.token > token
+        assert await door.shared().try_acquire_as("ada") is None
+
+
 async def test_a_name_is_one_thing_and_says_so() -> None:
     async with one() as node:
         await node.semaphore("jobs", 2).create()

@@ -165,6 +165,8 @@ def test_semaphores_and_locks(node: sync.Node) -> None:
     jobs.destroy()
     assert jobs.read() is None
     door = node.lock("door")
+    assert door.try_acquire_as("me") is not None and door.try_acquire_as("you") is None
+    assert door.release("me")
     with door.shared(), door.shared():
         assert door.try_acquire() is None
     taken = door.try_acquire()

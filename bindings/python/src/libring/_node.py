@@ -406,6 +406,19 @@ class Node(Topics):
         op = new_request(lib.RING_ONE_WAY, 0, to_view(key, "key"), route, body, headers, None)
         await self._perform(op)
 
+    async def fire_to(
+        self,
+        member: int,
+        route: str,
+        body: Data | Json = None,
+        *,
+        headers: Mapping[str, Data] | None = None,
+    ) -> None:
+        """Sends a request to a member, once, and does not wait for an answer."""
+        to = to_count(member, "member", least=1)
+        flags = lib.RING_ONE_WAY | lib.RING_TO_MEMBER
+        await self._perform(new_request(flags, to, b"", route, body, headers, None))
+
     def start_request(
         self,
         key: Data,

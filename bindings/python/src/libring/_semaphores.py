@@ -155,7 +155,62 @@ class Claim(Place):
         await self._entered.pop(asyncio.current_task()).__aexit__(kind, error, trace)
 
 
-class Semaphore(Claim):
+class NamedClaim(Claim):
+    """A semaphore or a lock, whose holders may also name themselves."""
+
+    async def acquire_as(self, holder: Data) -> Holding:
+        """Acquires for a holder that names itself, and has to `renew` its lease before it ends.
+
+        A holder that asks again gets what it has, also from another process. So two tasks must not
+        share a name.
+        """
+        return await self._acquire_as(holder, 0)
+
+    async def try_acquire_as(self, holder: Data) -> Holding | None:
+        """As `acquire_as`, without waiting. None: others hold it, or wait for it."""
+        try:
+            return await self._acquire_as(holder, lib.RING_TRY)
+        except Taken:
+            return None
+
+    async def renew(self, holder: Data, token: int) -> Holding:
+        """Makes a lease last from now on; never shortens it. `NotHeld`: it is over."""
+        op = self._of_holder(lib.RING_OP_RENEW, holder)
+        op.c.expect = to_count(token, "token", least=1)
+        op.c.lease_ns = self._lease
+        return await self._hold(op)
+
+    async def release(self, holder: Data, token: int | None = None) -> bool:
+        """Releases what a holder has; false: it had nothing.
+
+        Without a token it releases the holder's current lease, whichever that is.
+        `Fenced`: its lease had ended, and another holder has had its turn since.
+        """
+        op = self._of_holder(lib.RING_OP_RELEASE, holder)
+        if token is not None:
+            op.c.expect = to_count(token, "token", least=1)
+        answer = await self._calls.perform(op)
+        if answer[0] not in (0, lib.RING_NOT_HELD):
+            raise error_of(answer[0], answer[3])
+        return answer[0] == 0
+
+    async def _acquire_as(self, holder: Data, flags: int) -> Holding:
+        name = to_view(holder, "holder")
+        if not len(name):  # the library would generate another name for each call
+            raise ValueError("holder: the name is empty; use acquire() for a holder without a name")
+        return await self._hold(self._new_acquire(name, lib.RING_BY_HAND | flags))
+
+    def _of_holder(self, code: int, holder: Data) -> Op:
+        op = self._new(code)
+        op.view(op.c.key, to_view(holder, "holder"))
+        return op
+
+    async def _hold(self, op: Op) -> Holding:
+        _, token, left, _, _ = await self._perform(op)
+        return Holding(token, left / 1e9)
+
+
+class Semaphore(NamedClaim):
     """A semaphore: so many may hold it at once, and others wait, first come, first served.
 
     `async with semaphore as lease:` runs a block while it holds a permit; see `Lease`. Several
@@ -187,45 +242,8 @@ class Semaphore(Claim):
         """Removes it. Waiters get `NotFound`; permits that are out count until they end."""
         await self._perform(self._new(lib.RING_OP_DESTROY))
 
-    async def acquire_as(self, holder: Data) -> Holding:
-        """Takes a permit for a holder that names itself, and has to `renew` it before it ends.
 
-        A holder that asks again gets what it has, also from another process. So two tasks must not
-        share a name.
-        """
-        name = to_view(holder, "holder")
-        if not len(name):  # the library would generate another name for each call
-            raise ValueError("holder: the name is empty; use acquire() for a holder without a name")
-        return await self._hold(self._new_acquire(name, lib.RING_BY_HAND))
-
-    async def renew(self, holder: Data, token: int) -> Holding:
-        """Makes a lease last from now on; never shortens it. `NotHeld`: it is over."""
-        op = self._of_holder(lib.RING_OP_RENEW, holder, token)
-        op.c.lease_ns = self._lease
-        return await self._hold(op)
-
-    async def release(self, holder: Data, token: int) -> bool:
-        """Gives a permit back; false: the holder had none any more.
-
-        `Fenced`: its lease had ended, and another holder has had its turn since.
-        """
-        answer = await self._calls.perform(self._of_holder(lib.RING_OP_RELEASE, holder, token))
-        if answer[0] not in (0, lib.RING_NOT_HELD):
-            raise error_of(answer[0], answer[3])
-        return answer[0] == 0
-
-    def _of_holder(self, code: int, holder: Data, token: int) -> Op:
-        op = self._new(code)
-        op.view(op.c.key, to_view(holder, "holder"))
-        op.c.expect = to_count(token, "token", least=1)
-        return op
-
-    async def _hold(self, op: Op) -> Holding:
-        _, token, left, _, _ = await self._perform(op)
-        return Holding(token, left / 1e9)
-
-
-class Lock(Claim):
+class Lock(NamedClaim):
     """A read/write lock: one holds it alone, or several share it. First come, first served.
 
     `async with lock as lease:` runs a block while it holds the lock; see `Lease`. Several tasks may

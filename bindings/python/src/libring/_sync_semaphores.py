@@ -8,7 +8,7 @@ import threading
 import libring
 from libring._blocking import background, now, step
 from libring._leases import Entered
-from libring._semaphores import Claim, Holding, Leader, SemaphoreInfo
+from libring._semaphores import Holding, Leader, NamedClaim, SemaphoreInfo
 from libring._values import Data
 
 
@@ -72,7 +72,7 @@ class Lease:
 class Blocks:
     """What semaphores and locks have in common: `with` takes them, and gives them back."""
 
-    def __init__(self, claim: Claim) -> None:
+    def __init__(self, claim: NamedClaim) -> None:
         self._claim = claim
         self._entered: Entered[Lease] = Entered()
         self.name = claim.name
@@ -92,6 +92,22 @@ class Blocks:
     def read(self) -> SemaphoreInfo | None:
         """Who holds it, and how many wait. None: there is no such semaphore, or nobody has it."""
         return now(self._claim.read())
+
+    def acquire_as(self, holder: Data) -> Holding:
+        """Acquires for a holder that names itself, and has to `renew` its lease before it ends."""
+        return now(self._claim.acquire_as(holder))
+
+    def try_acquire_as(self, holder: Data) -> Holding | None:
+        """As `acquire_as`, without waiting. None: others hold it, or wait for it."""
+        return now(self._claim.try_acquire_as(holder))
+
+    def renew(self, holder: Data, token: int) -> Holding:
+        """Makes a lease last from now on; never shortens it. `NotHeld`: it is over."""
+        return now(self._claim.renew(holder, token))
+
+    def release(self, holder: Data, token: int | None = None) -> bool:
+        """Releases what a holder has, without a token its current lease; false: it had nothing."""
+        return now(self._claim.release(holder, token))
 
     def __enter__(self) -> Lease:
         lease = self.acquire().__enter__()
@@ -116,18 +132,6 @@ class Semaphore(Blocks):
     def destroy(self) -> None:
         """Removes it. Waiters get `NotFound`; permits that are out count until they end."""
         now(self._semaphore.destroy())
-
-    def acquire_as(self, holder: Data) -> Holding:
-        """Takes a permit for a holder that names itself, and has to `renew` it before it ends."""
-        return now(self._semaphore.acquire_as(holder))
-
-    def renew(self, holder: Data, token: int) -> Holding:
-        """Makes a lease last from now on; never shortens it. `NotHeld`: it is over."""
-        return now(self._semaphore.renew(holder, token))
-
-    def release(self, holder: Data, token: int) -> bool:
-        """Gives a permit back; false: the holder had none any more."""
-        return now(self._semaphore.release(holder, token))
 
 
 class Lock(Blocks):

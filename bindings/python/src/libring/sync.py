@@ -281,6 +281,17 @@ class Node(Topics):
         """Sends a request to the owner of a key, once, and does not wait for an answer."""
         self._run(self._node.fire(key, route, body, headers=headers))
 
+    def fire_to(
+        self,
+        member: int,
+        route: str,
+        body: Data | Json = None,
+        *,
+        headers: Mapping[str, Data] | None = None,
+    ) -> None:
+        """Sends a request to a member, once, and does not wait for an answer."""
+        self._run(self._node.fire_to(member, route, body, headers=headers))
+
     def start_request(
         self,
         key: Data,
