@@ -1,0 +1,128 @@
+// @ts-check
+'use strict';
+// The semaphores, holders and locks that a node takes along to another cluster.
+
+const os = require('node:os');
+const { codeOf } = require('./limits.js');
+const { HOLDERS, LONG, storeOf } = require('./store.js');
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {import('./store.js').Entry} Entry */
+/** @typedef {import('./store.js').Store} Store */
+/** @typedef {(text: string) => void} Warn */
+/**
+ * A semaphore, or with 0 permits a lock. `ends` and `at` are in milliseconds since 1970.
+ * @typedef {{ name: string, permits: number, holders: Holder[] }} Item
+ * @typedef {{ holder: string, ends: number }} Holder
+ * @typedef {{ machine: string, at: number, items: Item[] }} Saved
+ */
+
+const CONCURRENCY = 32;
+
+/**
+ * @template T, R
+ * @param {T[]} items
+ * @param {(item: T) => Promise<R>} work
+ * @returns {Promise<R[]>}
+ */
+async function inBatches(items, work) {
+  const results = [];
+  for (let at = 0; at < items.length; at += CONCURRENCY)
+    results.push(...(await Promise.all(items.slice(at, at + CONCURRENCY).map(work))));
+  return results;
+}
+
+/**
+ * @param {RingNode} node
+ * @param {Warn} warn
+ * @returns {Promise<Saved>}
+ */
+async function save(node, warn) {
+  const [store, at] = [storeOf(node), Date.now()];
+  const [semaphores, ...entries] = await Promise.all([
+    store.semaphores(),
+    store.entries(HOLDERS),
+    store.entries(LONG),
+  ]);
+  /** @type {Map<string, Map<number, Entry>>} */
+  const names = new Map(semaphores.map((name) => [name, new Map()]));
+  for (const entry of entries.flat())
+    names.set(entry.name, (names.get(entry.name) ?? new Map()).set(entry.token, entry));
+  const items = await inBatches([...names], ([name, known]) => saveItem(store, name, known, warn));
+  return { machine: os.hostname(), at, items: items.flat() };
+}
+
+/**
+ * @param {Store} store
+ * @param {string} name
+ * @param {Map<number, Entry>} entries by token
+ * @param {Warn} warn
+ * @returns {Promise<Item[]>} none if it does not exist
+ */
+async function saveItem(store, name, entries, warn) {
+  const found = await store.node.semaphore(name).read();
+  if (!found?.permits) return [];
+  const holders = found.holders.map(({ holder, token, left }) => {
+    const entry = entries.get(token);
+    const isLong = entry?.key.toString().startsWith(LONG);
+    return { holder, ends: entry && isLong ? entry.ends : Date.now() + left };
+  });
+  if (found.active > holders.length) {
+    const last = found.holders[holders.length - 1].token;
+    const unlisted = [...entries.values()].filter(({ token }) => token > last);
+    // Only a renewal shows whether a holder beyond the list still holds.
+    const held = await inBatches(unlisted, (entry) => store.renew(entry));
+    for (const [at, { holder, ends }] of unlisted.entries())
+      if (held[at]) holders.push({ holder, ends });
+    if (found.active > holders.length)
+      warn(`${found.active - holders.length} holders of ${name} are not carried over`);
+  }
+  return [{ name, permits: found.kind === 'semaphore' ? found.permits : 0, holders }];
+}
+
+/**
+ * @param {RingNode} node
+ * @param {Saved} saved
+ * @param {Warn} warn
+ */
+async function restore(node, { machine, at, items }, warn) {
+  const store = storeOf(node);
+  const semaphores = items.filter(({ permits }) => permits > 0);
+  await inBatches(semaphores, (item) => restoreSemaphore(store, item, warn));
+  // Another machine's clock must not shorten a lease, so its times count from now.
+  const shift = machine === os.hostname() ? 0 : Date.now() - at;
+  const holds = items.flatMap(({ name, holders }) =>
+    holders.map(({ holder, ends }) => ({ name, holder, ends: ends + shift })),
+  );
+  await inBatches(holds, (hold) => restoreHolder(store, hold, warn));
+}
+
+/**
+ * @param {Store} store
+ * @param {Item} item
+ * @param {Warn} warn
+ */
+async function restoreSemaphore(store, { name, permits }, warn) {
+  try {
+    await store.create(name, permits);
+  } catch (error) {
+    if (codeOf(error) !== 'RING_CONFLICT') throw error;
+    warn(`semaphore ${name} had n = ${permits}, and has n = ${Object(error).permits} in this ring`);
+  }
+}
+
+/**
+ * @param {Store} store
+ * @param {Holder & { name: string }} hold
+ * @param {Warn} warn
+ */
+async function restoreHolder(store, hold, warn) {
+  const time = hold.ends - Date.now();
+  if (time <= 0) return;
+  const fits = await store.acquire(hold, time).catch((error) => {
+    if (codeOf(error) !== 'RING_NOT_FOUND') throw error;
+  });
+  if (!fits) warn(`holder ${hold.holder} of ${hold.name} does not fit in this ring: dropped`);
+}
+
+module.exports = { restore, save };

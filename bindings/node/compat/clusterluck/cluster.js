@@ -1,0 +1,77 @@
+// @ts-check
+'use strict';
+
+const { EventEmitter } = require('node:events');
+const { settle } = require('../shared/callbacks.js');
+const { hostOf, startKernel } = require('./kernel.js');
+
+/** @typedef {import('./gossip.js').GossipRing} GossipRing */
+/** @typedef {import('./kernel.js').NetKernel} NetKernel */
+
+/** A kernel and its gossip, started and stopped together. Events: `ready`, `stop` and `error`. */
+class ClusterNode extends EventEmitter {
+  #kernel;
+  #gossip;
+
+  /**
+   * @param {NetKernel} kernel
+   * @param {GossipRing} gossip
+   */
+  constructor(kernel, gossip) {
+    super();
+    this.#kernel = kernel;
+    this.#gossip = gossip;
+  }
+
+  kernel() {
+    return this.#kernel;
+  }
+
+  gossip() {
+    return this.#gossip;
+  }
+
+  /** @param {(error: null) => void} [callback] */
+  load(callback) {
+    this.#gossip.load(callback);
+    return this;
+  }
+
+  /**
+   * @param {string} [cookie]
+   * @param {string} [ringID]
+   * @param {(error?: Error) => void} [callback]
+   * @param {import('./index.js').KernelOptions} [options]
+   */
+  start(cookie, ringID, callback, options) {
+    const host = hostOf(this.#kernel);
+    this.#gossip.start(ringID);
+    startKernel(this.#kernel, { ring: options?.ring, cookie }, (error) => {
+      if (!error) {
+        this.emit('ready');
+        callback?.();
+      } else if (host.isStopped) {
+        callback?.(error);
+      } else if (!callback) {
+        this.emit('error', error);
+      } else {
+        // The old callback had no argument, so many programs do not look at it.
+        if (this.listenerCount('error') > 0) this.emit('error', error);
+        else host.warn('start failed', error);
+        callback(error);
+      }
+    });
+    return this;
+  }
+
+  stop() {
+    this.#kernel.stop();
+    settle(hostOf(this.#kernel).stop(), () => {
+      this.#gossip.stop();
+      this.emit('stop');
+    });
+    return this;
+  }
+}
+
+exports.ClusterNode = ClusterNode;

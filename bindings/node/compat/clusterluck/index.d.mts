@@ -1,0 +1,4 @@
+import clusterluck from './index.js';
+
+export * from './index.js';
+export default clusterluck;

@@ -1,0 +1,53 @@
+// @ts-check
+'use strict';
+// Holders whose time exceeds the longest lease. Each is renewed by the owner of its catalog key,
+// so it does not depend on the node that acquired it.
+
+const { LONG, storeOf } = require('./store.js');
+
+/** @typedef {import('./host.js').Host} Host */
+/** @typedef {import('./store.js').Entry} Entry */
+
+const SWEEP_INTERVAL = 5 * 60 * 1000;
+
+/**
+ * Renews this node's share until the returned function is called.
+ * @param {Host} host
+ * @returns {() => void}
+ */
+function keepLongHolds(host) {
+  /** @type {Set<NodeJS.Timeout>} */
+  const timers = new Set();
+  /** @param {unknown} error */
+  const report = (error) => {
+    if (!host.isStopped) host.warn('cannot maintain holders of more than 24 hours', error);
+  };
+  /** @param {Entry} entry */
+  const endInTime = (entry) => {
+    const cluster = host.node?.clusterId();
+    const end = () => {
+      timers.delete(timer);
+      // A token has no meaning in another cluster.
+      const ended = host.write(async (node) => {
+        if (node.clusterId() === cluster) await storeOf(node).end(entry, entry.token);
+      });
+      ended.catch(report);
+    };
+    const timer = setTimeout(end, Math.max(entry.ends - Date.now(), 0)).unref();
+    timers.add(timer);
+  };
+  /** @param {import('../../index.js').RingNode} node */
+  const sweep = async (node) => {
+    const store = storeOf(node);
+    for (const entry of await store.entries(LONG)) {
+      if (!node.isMine(entry.key)) continue;
+      if (!(await store.renew(entry)))
+        await store.catalog.compareAndSet(entry.key, { revision: entry.revision });
+      else if (entry.ends < Date.now() + SWEEP_INTERVAL) endInTime(entry);
+    }
+  };
+  timers.add(setInterval(() => host.use(sweep).catch(report), SWEEP_INTERVAL).unref());
+  return () => timers.forEach(clearTimeout);
+}
+
+module.exports = { keepLongHolds };

@@ -1,0 +1,171 @@
+// @ts-check
+'use strict';
+
+const { Node } = require('./node.js');
+const { parseAddress } = require('../shared/network.js');
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {import('../../index.js').Member} Member */
+/** @typedef {import('./host.js').Host} Host */
+/**
+ * A live member other than this node. `gone` is aborted when it is no longer one.
+ * @typedef {object} Peer
+ * @property {bigint} member
+ * @property {Node} node
+ * @property {AbortSignal} gone
+ * @property {() => void} drop
+ * @property {'new' | 'asked' | 'ready'} stage
+ */
+
+const ROUTE = 'clusterluck/ready';
+const CHANGES = /** @type {const} */ (['member', 'connect', 'disconnect', 'move', 'steal']);
+/** Both in milliseconds. */
+const ASK_TIMEOUT = 2000;
+const ASK_AGAIN = 100;
+
+/** @param {Node} self @returns {{ [name: string]: string }} the member's tags */
+function tagsOf(self) {
+  return { 'clusterluck.id': JSON.stringify(self.id()), 'clusterluck.host': self.host() };
+}
+
+/**
+ * @param {Member} member
+ * @returns {Node | undefined} undefined: it is not a live node of this module
+ */
+function toNode({ state, standing, tags, address }) {
+  if ((state !== 'alive' && state !== 'suspect') || standing === 'Lost') return undefined;
+  try {
+    const { port } = parseAddress(address);
+    return new Node(JSON.parse(tags['clusterluck.id']), tags['clusterluck.host'], port);
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * The other nodes of the ring. A node enters the program's view only when it has re-created what it
+ * carried, so a program that waits for `process` finds that node's semaphores.
+ */
+class Peers {
+  #host;
+  #onChange;
+  /** @type {Map<bigint, Peer>} */
+  #byMember = new Map();
+  /** @type {Map<string, Peer>} */
+  #byId = new Map();
+  #isScheduled = false;
+
+  /**
+   * @param {Host} host
+   * @param {() => void} onChange called after each refresh
+   */
+  constructor(host, onChange) {
+    this.#host = host;
+    this.#onChange = onChange;
+  }
+
+  /** @param {RingNode} node a newly opened one */
+  setUp(node) {
+    this.#byMember = new Map();
+    this.#byId = new Map();
+    node.handle(ROUTE, () => this.#host.use(async () => {}));
+    for (const event of CHANGES) node.on(event, () => this.schedule());
+  }
+
+  /** @param {string} id */
+  find(id) {
+    return this.#byId.get(id);
+  }
+
+  /** @returns {Node[]} */
+  ready() {
+    return [...this.#byId.values()].flatMap(({ stage, node }) => (stage === 'ready' ? node : []));
+  }
+
+  /** Whether every live member is in the view. */
+  get isComplete() {
+    return [...this.#byMember.values()].every(({ stage }) => stage === 'ready');
+  }
+
+  /**
+   * @param {string | Buffer} key
+   * @returns {string[]} the ids of the nodes in line for it, the owner first
+   */
+  rank(key) {
+    const { node, self } = this.#host;
+    if (!node) return [];
+    const me = node.whoami();
+    return node.owners(key, this.#byMember.size + 1).flatMap((member) => {
+      return member === me ? self.id() : (this.#byMember.get(member)?.node.id() ?? []);
+    });
+  }
+
+  /** Refreshes the view soon. It waits while the node is reopened, and ends with the node. */
+  schedule() {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => {
+      this.#isScheduled = false;
+      // A reopen that outlasts this call schedules another one.
+      this.#host.use(async (node) => this.refresh(node)).catch(() => {});
+    });
+  }
+
+  /** @param {RingNode} node */
+  refresh(node) {
+    const [me, before] = [node.whoami(), this.#byMember];
+    const members = node.members();
+    this.#byMember = new Map();
+    for (const member of members) {
+      const found = member.id === me ? undefined : toNode(member);
+      if (!found) continue;
+      const known = before.get(member.id);
+      this.#byMember.set(member.id, known?.node.equals(found) ? known : newPeer(member.id, found));
+    }
+    for (const peer of before.values()) if (this.#byMember.get(peer.member) !== peer) peer.drop();
+    // After a restart an id has two members for a moment. The connected one is the new one.
+    const connected = new Set(members.flatMap(({ id, connected }) => (connected ? id : [])));
+    this.#byId = new Map();
+    for (const peer of this.#byMember.values()) {
+      const id = peer.node.id();
+      if (!this.#byId.has(id) || connected.has(peer.member)) this.#byId.set(id, peer);
+      if (peer.stage === 'new') this.#ask(node, peer);
+    }
+    this.#onChange();
+  }
+
+  /**
+   * @param {RingNode} node
+   * @param {Peer} peer
+   */
+  #ask(node, peer) {
+    peer.stage = 'asked';
+    const options = { timeout: ASK_TIMEOUT, signal: peer.gone };
+    node.requestTo(peer.member, ROUTE, undefined, options).then(
+      () => {
+        peer.stage = 'ready';
+        this.schedule();
+      },
+      () => {
+        const again = () => {
+          peer.stage = 'new';
+          this.schedule();
+        };
+        setTimeout(again, ASK_AGAIN).unref();
+      },
+    );
+  }
+}
+
+/**
+ * @param {bigint} member
+ * @param {Node} node
+ * @returns {Peer}
+ */
+function newPeer(member, node) {
+  const presence = new AbortController();
+  return { member, node, gone: presence.signal, drop: () => presence.abort(), stage: 'new' };
+}
+
+exports.Peers = Peers;
+exports.tagsOf = tagsOf;

@@ -1,0 +1,285 @@
+// @ts-check
+'use strict';
+// Semaphores and locks as they are stored in the cluster.
+//
+// They are libring's own, with named holders. A meeting must find all of them, but libring lists
+// no names and only the first 256 holders of a name. A partition, the catalog, has the rest:
+//
+//   semaphore/NAME      each semaphore
+//   holder/NAME\nHOLDER each holder of a lock, and each of a semaphore that `read` may not list
+//   long/NAME\nHOLDER   each holder whose time exceeds the longest lease
+//
+// An entry is written before the call is acknowledged. It may outlive its holder, so the lease
+// decides whether the holder exists.
+
+const { codeOf, shorten } = require('./limits.js');
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {{ name: string, holder: string }} Hold */
+/**
+ * `ends` is in milliseconds since 1970.
+ * @typedef {Hold & { token: number, ends: number, key: Buffer, revision: number }} Entry
+ */
+/**
+ * What a `read` showed of a semaphore. Holders up to token `upTo` are among the first 256. Before
+ * `expires`, later ones are too if `isSmall`, and no other `read` is made.
+ * @typedef {{ upTo: number, isSmall: boolean, expires: number }} Listing
+ */
+
+const CATALOG = 'libring.clusterluck';
+const [SEMAPHORES, HOLDERS, LONG] = ['semaphore/', 'holder/', 'long/'];
+/** The first characters of a holder's name: the mode, which `read` does not report. */
+const [PERMIT, READER, WRITER] = ['', 'read:', 'write:'];
+
+const LISTED_MAX = 256;
+const LISTINGS_MAX = 16_384;
+/** All in milliseconds. */
+const LISTING_TTL = 1000;
+const LEASE_MIN = 100;
+const LEASE_MAX = 24 * 3600 * 1000;
+const TIME_MAX = 3650 * LEASE_MAX;
+
+/**
+ * @param {'dsm' | 'dlm'} kind
+ * @param {string} server
+ * @param {string} id
+ */
+function nameOf(kind, server, id) {
+  return shorten(JSON.stringify([server, id]), kind);
+}
+
+/**
+ * @param {string} mode
+ * @param {string} holder
+ */
+function holderOf(mode, holder) {
+  return shorten(JSON.stringify(holder), mode);
+}
+
+/** @param {Hold} hold */
+function isLock({ name }) {
+  return name.startsWith('dlm');
+}
+
+/**
+ * @param {RingNode} node
+ * @param {Hold} hold
+ */
+function queueOf(node, hold) {
+  if (!isLock(hold)) return node.semaphore(hold.name);
+  return hold.holder.startsWith(READER) ? node.lock(hold.name).shared : node.lock(hold.name);
+}
+
+/** @param {number} time */
+function leaseOf(time) {
+  return Math.min(Math.max(time, LEASE_MIN), LEASE_MAX);
+}
+
+/** @param {unknown} error whether it says that a token is no longer held */
+function isOver(error) {
+  return codeOf(error) === 'RING_NOT_HELD' || codeOf(error) === 'RING_FENCED';
+}
+
+/** The semaphores and locks of one open node. Every call is idempotent. */
+class Store {
+  /** @type {Map<string, Listing>} */
+  #listings = new Map();
+  /** @type {Map<string, Promise<Listing>>} */
+  #reading = new Map();
+
+  /** @param {RingNode} node */
+  constructor(node) {
+    this.node = node;
+    this.catalog = node.partition(CATALOG);
+  }
+
+  /**
+   * @param {string} name
+   * @param {number} permits
+   */
+  async create(name, permits) {
+    const semaphore = this.node.semaphore(name, permits);
+    this.#listings.delete(name);
+    // The first entry covers a crash after the creation, the second a concurrent `destroy`.
+    await this.catalog.put(SEMAPHORES + name, '');
+    await semaphore.create();
+    await this.catalog.put(SEMAPHORES + name, '');
+  }
+
+  /**
+   * @param {string} name
+   * @returns {Promise<{ n: number, active: number } | undefined>}
+   */
+  async read(name) {
+    const found = await this.node.semaphore(name).read();
+    return found?.permits ? { n: found.permits, active: found.active } : undefined;
+  }
+
+  /** @param {string} name */
+  async destroy(name) {
+    const semaphore = this.node.semaphore(name);
+    const entry = await this.catalog.get(SEMAPHORES + name);
+    await semaphore.destroy().catch((error) => {
+      if (codeOf(error) !== 'RING_NOT_FOUND') throw error;
+    });
+    // With permits it was created again, and its holders may be new.
+    for (let found = await semaphore.read(); found?.permits === 0; found = await semaphore.read()) {
+      const ends = found.holders.map(({ holder, token }) => this.end({ name, holder }, token));
+      await Promise.all(ends);
+    }
+    if (entry) await this.catalog.compareAndSet(SEMAPHORES + name, { revision: entry.revision });
+  }
+
+  /**
+   * Acquires without waiting. A repeated call restarts the holder's time.
+   * @param {Hold} hold
+   * @param {number} time milliseconds
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<boolean>} false: others hold it
+   */
+  async acquire(hold, time, signal) {
+    const options = { lease: leaseOf(time), signal };
+    const held = await queueOf(this.node, hold).tryAcquireAs(hold.holder, options);
+    if (!held) return false;
+    const { token, left } = held;
+    if (time > LEASE_MAX) {
+      const ends = Date.now() + Math.min(time, TIME_MAX);
+      await this.catalog.put(keyOf(LONG, hold), JSON.stringify({ token, ends }));
+    } else if (isLock(hold) || !(await this.#isListed(hold.name, token))) {
+      // The lease is longer than `time` if an earlier call of the holder asked for more.
+      const ttl = Math.max(options.lease, left / 0.98);
+      const value = JSON.stringify({ token, ends: Date.now() + ttl });
+      await this.catalog.put(keyOf(HOLDERS, hold), value, { ttl: Math.ceil(ttl) });
+    }
+    return true;
+  }
+
+  /**
+   * @param {Hold} hold
+   * @returns {Promise<boolean>} false: the holder had nothing
+   */
+  async release(hold) {
+    // Deleted afterwards, it could be the entry of the holder's next lease.
+    if (isLock(hold)) await this.catalog.delete(keyOf(HOLDERS, hold));
+    return queueOf(this.node, hold).release(hold.holder);
+  }
+
+  /**
+   * Ends one lease, unless it is over.
+   * @param {Hold} hold
+   * @param {number} token
+   */
+  async end(hold, token) {
+    try {
+      await queueOf(this.node, hold).release(hold.holder, token);
+    } catch (error) {
+      if (!isOver(error)) throw error;
+    }
+  }
+
+  /**
+   * Restarts the lease of an entry.
+   * @param {Entry} entry
+   * @returns {Promise<boolean>} false: it is over
+   */
+  async renew(entry) {
+    try {
+      await queueOf(this.node, entry).renew(entry.holder, entry.token, { lease: LEASE_MIN });
+      return true;
+    } catch (error) {
+      if (isOver(error)) return false;
+      throw error;
+    }
+  }
+
+  /** @returns {Promise<string[]>} the names of all semaphores, and perhaps of destroyed ones */
+  async semaphores() {
+    const names = [];
+    for await (const { key } of this.catalog.scan({ prefix: SEMAPHORES }))
+      names.push(key.toString().slice(SEMAPHORES.length));
+    return names;
+  }
+
+  /**
+   * @param {string} prefix `HOLDERS` or `LONG`
+   * @returns {Promise<Entry[]>}
+   */
+  async entries(prefix) {
+    const entries = [];
+    for await (const { key, value, revision } of this.catalog.scan({ prefix })) {
+      const [name, holder] = key.toString().slice(prefix.length).split('\n');
+      entries.push({ ...JSON.parse(value.toString()), name, holder, key, revision });
+    }
+    return entries;
+  }
+
+  /**
+   * Whether `read` lists this holder for as long as it holds. Most posts need no `read` for that.
+   * @param {string} name
+   * @param {number} token
+   * @returns {Promise<boolean>}
+   */
+  async #isListed(name, token) {
+    let listing = this.#listings.get(name);
+    if (!listing || (token > listing.upTo && performance.now() > listing.expires)) {
+      const reading = this.#reading.get(name) ?? this.#readListing(name, token);
+      this.#reading.set(name, reading);
+      listing = await reading;
+    }
+    return listing.isSmall || token <= listing.upTo;
+  }
+
+  /**
+   * Holders are listed in the order of their tokens, and each later holder has a token of its own.
+   * So at most `active + t - token` holders stand before a holder with token `t`.
+   * @param {string} name
+   * @param {number} token one that was granted before this call
+   * @returns {Promise<Listing>}
+   */
+  async #readListing(name, token) {
+    try {
+      const { permits = 0, active = 0 } = (await this.node.semaphore(name).read()) ?? {};
+      const isSmall = permits > 0 && permits <= LISTED_MAX;
+      const isCrowded = active > (LISTED_MAX * 3) / 4;
+      const expires = isSmall || isCrowded ? performance.now() + LISTING_TTL : 0;
+      const upTo = active > LISTED_MAX ? 0 : token + LISTED_MAX - active;
+      const listing = { upTo, isSmall, expires };
+      if (this.#listings.size >= LISTINGS_MAX) this.#listings.clear();
+      this.#listings.set(name, listing);
+      return listing;
+    } finally {
+      this.#reading.delete(name);
+    }
+  }
+}
+
+/**
+ * @param {string} prefix
+ * @param {Hold} hold neither name has a line break, since both are JSON or a hash
+ */
+function keyOf(prefix, { name, holder }) {
+  return `${prefix}${name}\n${holder}`;
+}
+
+/** @type {WeakMap<RingNode, Store>} */
+const stores = new WeakMap();
+
+/** @param {RingNode} node */
+function storeOf(node) {
+  let store = stores.get(node);
+  if (!store) stores.set(node, (store = new Store(node)));
+  return store;
+}
+
+exports.HOLDERS = HOLDERS;
+exports.LONG = LONG;
+exports.PERMIT = PERMIT;
+exports.READER = READER;
+exports.Store = Store;
+exports.WRITER = WRITER;
+exports.holderOf = holderOf;
+exports.isLock = isLock;
+exports.leaseOf = leaseOf;
+exports.nameOf = nameOf;
+exports.queueOf = queueOf;
+exports.storeOf = storeOf;

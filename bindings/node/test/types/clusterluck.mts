@@ -1,0 +1,5 @@
+import cl, { Node, createCluster, type From } from 'libring/clusterluck';
+
+const node: cl.ClusterNode = createCluster('a');
+const from: From = { tag: null, node: new Node('b', 'localhost', 7023) };
+cl.createGenServer(node).cast({ id: 'server', node: from.node }, 'note');
