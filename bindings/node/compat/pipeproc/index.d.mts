@@ -1,0 +1,4 @@
+import pipeproc = require('./index.js');
+
+export * from './index.js';
+export default pipeproc;

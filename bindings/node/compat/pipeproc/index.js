@@ -1,0 +1,195 @@
+// @ts-check
+'use strict';
+// The API of PipeProc on libring's topics.
+
+const { planConnect } = require('./connect.js');
+const { invalid, noActiveNode, translate } = require('./errors.js');
+const { liveProc } = require('./live.js');
+const { encodeLogs, readRange, topicToRead } = require('./logs.js');
+const { storedName } = require('./procs.js');
+const { Session } = require('./session.js');
+const { planSpawn } = require('./spawn.js');
+const { register } = require('./system.js');
+
+/** @typedef {import('./index.js').PipeProcClient} Client */
+/** @typedef {import('./procs.js').Procs} Procs */
+/** @typedef {() => Session} Current the client's session; throws if there is none */
+
+/**
+ * Its methods do not use `this`, so a program may detach them.
+ * @returns {Client}
+ */
+function PipeProc() {
+  /** @type {Session | undefined} */
+  let session;
+  /** @type {ReturnType<Client['shutdown']> | undefined} */
+  let closing;
+
+  /** @type {Current} */
+  function current() {
+    if (!session) throw noActiveNode();
+    return session;
+  }
+
+  /**
+   * @param {() => import('./session.js').Plan} plan
+   * @returns {Promise<boolean>} false: the client has a node already
+   */
+  async function start(plan) {
+    if (session) return session.started.then(() => false);
+    const own = (session = new Session(plan()));
+    try {
+      await own.started;
+    } catch (error) {
+      if (session === own) session = undefined;
+      throw error;
+    }
+    if (session === own) client.pipeProcNode = { address: own.opened.address };
+    return true;
+  }
+
+  /** @type {Client} */
+  const client = {
+    pipeProcNode: undefined,
+    async spawn(options) {
+      const isNew = await start(() => planSpawn(options ?? {}));
+      return isNew ? 'spawned_and_connected' : 'node_already_active';
+    },
+    async connect(options) {
+      return (await start(() => planConnect(options ?? {}))) ? 'connected' : 'already_connected';
+    },
+    async shutdown() {
+      if (!session && closing) return closing;
+      const closed = (closing = current().close());
+      session = client.pipeProcNode = undefined;
+      return closed.finally(() => {
+        if (closing === closed) closing = undefined;
+      });
+    },
+    ...logCalls(current),
+    ...procCalls(current),
+    liveProc: (options) => liveProc(options, current),
+  };
+  return client;
+}
+
+/**
+ * Runs a call, and gives its errors the messages of PipeProc.
+ * @template T
+ * @param {Current} current
+ * @param {(session: Session) => Promise<T>} work
+ * @returns {Promise<T>}
+ */
+async function call(current, work) {
+  try {
+    return await work(current());
+  } catch (error) {
+    throw translate(error);
+  }
+}
+
+/**
+ * @param {Current} current
+ * @returns {Pick<Client, 'commit' | 'range' | 'revrange' | 'length'>}
+ */
+function logCalls(current) {
+  /** @type {<T>(work: (node: import('../../index.js').RingNode) => Promise<T>) => Promise<T>} */
+  const read = (work) =>
+    call(current, (session) => session.order.read(() => work(session.opened.node)));
+  /**
+   * @param {string} topic
+   * @param {import('./index.js').RangeOptions} options
+   * @param {boolean} isReverse
+   */
+  const range = (topic, options, isReverse) =>
+    read((node) => readRange(node, topic, options, isReverse));
+  /** @param {unknown} logs */
+  const commit = (logs) =>
+    call(current, (session) => {
+      const encoded = encodeLogs(logs);
+      if (encoded.length === 0) throw invalid('uncommited');
+      /** @type {() => Promise<string | string[]>} */
+      const work = () =>
+        encoded.length === 1
+          ? session.opened.node.topic(encoded[0].topic).commit(encoded[0].body)
+          : session.opened.node.commit(encoded);
+      return session.order.commit(work);
+    });
+  return {
+    commit: /** @type {Client['commit']} */ (commit),
+    range: (topic, options) => range(topic, { ...options }, false),
+    revrange: (topic, options) => range(topic, { ...options }, true),
+    length: (topic) => read((node) => topicToRead(node, topic).length()),
+  };
+}
+
+/** @param {Current} current */
+function procCalls(current) {
+  /** @type {<T>(name: string, work: (procs: Procs) => Promise<T>) => Promise<T>} */
+  const onProc = (name, work) =>
+    call(current, (session) => session.order.onProc(name, () => work(session.opened.procs)));
+  /** @type {Client['reclaimProc']} */
+  const reclaim = (name) => onProc(name, (procs) => procs.reclaim(name));
+  /** @satisfies {Partial<Client>} */
+  const calls = {
+    proc: (topic, options) => call(current, (session) => claim(session, topic, { ...options })),
+    availableProc: (list) => call(current, (session) => claimAny(session, list)),
+    ack: (name) => onProc(name, (procs) => procs.ack(name)),
+    async ackCommit(name, logs) {
+      current();
+      const encoded = encodeLogs(logs);
+      return onProc(name, (procs) => procs.ackCommit(name, encoded));
+    },
+    reclaimProc: reclaim,
+    reclaim,
+    inspectProc: (name) => onProc(name, (procs) => procs.inspect(name)),
+    disableProc: (name) => onProc(name, (procs) => procs.setDisabled(name, true)),
+    resumeProc: (name) => onProc(name, (procs) => procs.setDisabled(name, false)),
+    destroyProc: (name) => onProc(name, (procs) => procs.destroy(name)),
+    systemProc: /** @type {Client['systemProc']} */ (
+      (/** @type {import('./index.js').SystemProcOptions} */ given) => {
+        const options = { ...given };
+        return call(current, (own) => own.order.exclusive(() => register(own.opened, options)));
+      }
+    ),
+    waitForProcs: (names) => call(current, (session) => waitForProcs(session, names)),
+  };
+  return calls;
+}
+
+/**
+ * @param {Session} session
+ * @param {string} topic
+ * @param {import('./index.js').ProcOptions} options
+ */
+function claim(session, topic, options) {
+  const work = () => session.opened.procs.claim(topic, options);
+  if (session.mayCreateAtEnd(options)) return session.order.exclusive(work);
+  return session.order.onProc(options.name, work);
+}
+
+/**
+ * @param {Session} session
+ * @param {Parameters<Client['availableProc']>[0]} given
+ */
+function claimAny(session, given) {
+  if (!Array.isArray(given)) throw invalid('availableProc needs an array of procs');
+  const list = given.map((options) => ({ ...options }));
+  const work = () => session.opened.procs.available(list);
+  const isExclusive = list.some((options) => session.mayCreateAtEnd(options));
+  return isExclusive ? session.order.exclusive(work) : session.order.read(work);
+}
+
+/**
+ * @param {Session} session
+ * @param {string | readonly string[] | undefined} names
+ */
+function waitForProcs(session, names) {
+  const { signal } = session;
+  const stored = [names || []].flat().map(storedName);
+  return session.order
+    .read(() => session.opened.node.waitForProcs(stored, { signal }))
+    .catch((error) => Promise.reject(signal.aborted ? noActiveNode(error) : error));
+}
+
+module.exports = { PipeProc };

@@ -1,0 +1,4 @@
+import pipeproc from './index.js';
+
+export const { PipeProc } = pipeproc;
+export default pipeproc;

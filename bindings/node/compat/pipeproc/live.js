@@ -1,0 +1,207 @@
+// @ts-check
+'use strict';
+// Live procs: subscriptions that hand their logs to a callback in this process.
+
+const { randomUUID } = require('node:crypto');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { codeOf, invalid, noActiveNode, positive, translate, warn } = require('./errors.js');
+const { checkTopic, encodeLogs } = require('./logs.js');
+
+/** @typedef {import('./index.js').LiveProc} Api */
+/** @typedef {import('./index.js').Proc} ProcState */
+/** @typedef {import('./index.js').Listener} Listener */
+/** @typedef {import('./procs.js').Procs} Procs */
+/** @typedef {import('./session.js').Session} Session */
+/**
+ * @typedef {object} Subscribed
+ * @property {Session} session
+ * @property {import('./procs.js').Entry} entry
+ * @property {import('../../index.js').Subscription} subscription
+ */
+
+/** Milliseconds: the wait of one call for logs, and the pause after an error. */
+const [LONG_WAIT, PAUSE] = [30_000, 500];
+/** Milliseconds after which logs that were not acked come again. */
+const RECLAIM_TIMEOUT = 10_000;
+
+const nothing = () => undefined;
+
+class Live {
+  #name = `liveproc-${randomUUID()}`;
+  #options;
+  #current;
+  /** @type {Session | undefined} */
+  #session = undefined;
+  /** @type {Promise<Subscribed> | undefined} */
+  #subscribed = undefined;
+  /** Aborted by `cancel`, `destroy` and the shutdown. */
+  #stop = new AbortController();
+  #abort = () => this.#stop.abort();
+  /** @type {Promise<void> | undefined} */
+  #cancelled = undefined;
+  /** Its state when `cancel` removed it. @type {ProcState | undefined} */
+  #last = undefined;
+
+  /**
+   * @param {import('./index.js').LiveProcOptions} options
+   * @param {() => Session} current the client's session; throws if there is none
+   */
+  constructor(options, current) {
+    this.#options = { ...options };
+    this.#current = current;
+    // A failure is reported by the call that tries again.
+    this.#subscribe().catch(nothing);
+  }
+
+  /**
+   * @template T
+   * @param {(procs: Procs, name: string) => Promise<T>} work
+   */
+  async call(work) {
+    try {
+      const subscribed = this.#subscribe();
+      subscribed.catch(nothing);
+      const session = this.#session;
+      if (!session) await subscribed;
+      if (!session || session.signal.aborted) throw noActiveNode();
+      return await session.order.onProc(this.#name, async () => {
+        await subscribed;
+        return work(session.opened.procs, this.#name);
+      });
+    } catch (error) {
+      throw translate(error);
+    }
+  }
+
+  inspect() {
+    return this.call(async (procs, name) => this.#last ?? procs.inspect(name));
+  }
+
+  destroy() {
+    this.#stop.abort();
+    return this.call(async () => this.#last ?? this.#remove());
+  }
+
+  /** Stops the delivery. Logs that the listener holds can be acked until their claim times out. */
+  cancel() {
+    this.#stop.abort();
+    if (!this.#subscribed || this.#session?.signal.aborted) return Promise.resolve();
+    const remove = async () => void (this.#last ??= await this.#remove());
+    this.#cancelled ??= this.call(async () => {
+      const { entry } = await this.#subscribe();
+      await entry.proc.disable();
+      if (!entry.own) return remove();
+      setTimeout(() => this.call(remove).catch(nothing), RECLAIM_TIMEOUT).unref();
+    }).catch((error) => {
+      this.#cancelled = undefined;
+      if (codeOf(error) !== 'RING_NO_PROC') throw error;
+    });
+    return this.#cancelled;
+  }
+
+  /**
+   * Calls the listener with each claim or error, one at a time.
+   * @param {Api} api
+   * @param {Listener} listener
+   */
+  async deliver(api, listener) {
+    const { signal } = this.#stop;
+    while (!signal.aborted) {
+      try {
+        const { session, entry } = await this.#subscribe();
+        const { node, procs } = session.opened;
+        const options = { count: this.#count(), wait: LONG_WAIT, signal };
+        const claim = await node.available([entry.proc], options);
+        if (claim) await this.#notify(api, listener, null, procs.take(entry, claim));
+      } catch (error) {
+        if (signal.aborted) return;
+        await this.#notify(api, listener, translate(error), undefined);
+        if (codeOf(error) === 'RING_NO_PROC') return;
+        await sleep(PAUSE, undefined, { ref: false });
+      }
+    }
+  }
+
+  /**
+   * Resolves when the listener asks for more. It runs outside the promise chain, so a throw in it
+   * is an uncaught exception.
+   * @param {Api} api
+   * @param {Listener} listener
+   * @param {Error | null} error
+   * @param {Parameters<Listener>[1]} logs
+   * @returns {Promise<void>}
+   */
+  #notify(api, listener, error, logs) {
+    return new Promise((resolve) => {
+      const next = () => resolve();
+      process.nextTick(() => {
+        if (this.#stop.signal.aborted) return next();
+        const returned = listener.call(api, error, logs, next);
+        if (typeof Object(returned).then !== 'function') return;
+        const onRejected = (/** @type {unknown} */ reason) =>
+          warn(`the listener of a liveProc on ${this.#options.topic} failed`, reason);
+        Promise.resolve(returned).catch(onRejected).then(next);
+      });
+    });
+  }
+
+  /** @returns {Promise<Subscribed>} */
+  async #subscribe() {
+    if (this.#subscribed) return this.#subscribed;
+    const { topic, mode = 'live' } = this.#options;
+    if (mode !== 'live' && mode !== 'all') throw invalid('the mode of a liveProc is live or all');
+    const options = { offset: mode === 'all' ? '>' : '$>', reclaimTimeout: RECLAIM_TIMEOUT };
+    const session = (this.#session = this.#current());
+    session.signal.addEventListener('abort', this.#abort);
+    this.#subscribed = session.order.exclusive(async () => {
+      const { node, procs } = session.opened;
+      const subscription = await node.topic(checkTopic(topic)).subscribe(options);
+      return { session, subscription, entry: procs.addLive(this.#name, subscription.proc) };
+    });
+    this.#subscribed.catch(() => (this.#subscribed = undefined));
+    return this.#subscribed;
+  }
+
+  #count() {
+    return positive('count', this.#options.count, 1);
+  }
+
+  async #remove() {
+    const { session, subscription } = await this.#subscribe();
+    const state = await session.opened.procs.destroy(this.#name);
+    session.signal.removeEventListener('abort', this.#abort);
+    await subscription.cancel();
+    return state;
+  }
+}
+
+/**
+ * @param {import('./index.js').LiveProcOptions} options
+ * @param {() => Session} current
+ * @returns {Api}
+ */
+function liveProc(options, current) {
+  const live = new Live(options, current);
+  /** @type {Api} */
+  const api = {
+    changes(listener) {
+      if (typeof listener !== 'function') throw invalid('changes needs a function');
+      live.deliver(api, listener);
+      return api;
+    },
+    ack: () => live.call((procs, name) => procs.ack(name)),
+    async ackCommit(logs) {
+      const encoded = encodeLogs(logs);
+      return live.call((procs, name) => procs.ackCommit(name, encoded));
+    },
+    reclaim: () => live.call((procs, name) => procs.reclaim(name)),
+    inspect: () => live.inspect(),
+    disable: () => live.call((procs, name) => procs.setDisabled(name, true)),
+    resume: () => live.call((procs, name) => procs.setDisabled(name, false)),
+    destroy: () => live.destroy(),
+    cancel: () => live.cancel(),
+  };
+  return api;
+}
+
+module.exports = { liveProc };

@@ -1,0 +1,123 @@
+// @ts-check
+'use strict';
+// The order of one client's calls. PipeProc ran them one at a time, so a program need not await a
+// call before it makes the next one. Here a call waits only for those that it could depend on.
+
+const { failure } = require('../shared/callbacks.js');
+
+/** Most calls that wait at the gate, and most that are under way behind it. */
+const CALLS_MAX = 65_536;
+
+const nothing = () => undefined;
+
+class Order {
+  /** While it is set, every call waits for it. @type {Promise<unknown> | undefined} */
+  #gate = undefined;
+  #waiting = 0;
+  /** The last commit. One shard applies the earlier ones first. @type {Promise<unknown>} */
+  #commit = Promise.resolve();
+  /** The last call under way on each proc. @type {Map<unknown, Promise<unknown>>} */
+  #lanes = new Map();
+  /** The calls under way, except commits. @type {Set<Promise<unknown>>} */
+  #running = new Set();
+
+  /**
+   * Runs a commit, which waits only for the gate.
+   * @template T
+   * @param {() => Promise<T>} work
+   */
+  commit(work) {
+    return this.#enter(() => (this.#commit = work()), false);
+  }
+
+  /**
+   * Runs a call after the earlier commits, and the earlier calls on its proc.
+   * @template T
+   * @param {unknown} name
+   * @param {() => Promise<T>} work
+   */
+  onProc(name, work) {
+    return this.#enter(() => {
+      const last = this.#lanes.get(name);
+      const before = last ? Promise.allSettled([last, this.#commit]) : this.#commit;
+      const result = this.#run(before, work, () => {
+        if (this.#lanes.get(name) === result) this.#lanes.delete(name);
+      });
+      this.#lanes.set(name, result);
+      return result;
+    }, false);
+  }
+
+  /**
+   * Runs a call after all earlier changes.
+   * @template T
+   * @param {() => Promise<T>} work
+   */
+  read(work) {
+    return this.#enter(() => this.#run(this.#changes(), work, nothing), false);
+  }
+
+  /**
+   * As `read`, and all later calls wait for its end. A proc that starts at the next commit needs
+   * this, or it would miss that commit.
+   * @template T
+   * @param {() => Promise<T>} work
+   */
+  exclusive(work) {
+    return this.#enter(() => this.#run(this.#changes(), work, nothing), true);
+  }
+
+  /** Resolves when all calls so far have ended. */
+  async drained() {
+    await this.#gate;
+    await Promise.allSettled([this.#commit, ...this.#running]);
+  }
+
+  #changes() {
+    return Promise.allSettled([this.#commit, ...this.#lanes.values()]);
+  }
+
+  /**
+   * @template T
+   * @param {() => Promise<T>} begin
+   * @param {boolean} holdsGate
+   * @returns {Promise<T>}
+   */
+  #enter(begin, holdsGate) {
+    if (!this.#gate && !holdsGate) return begin();
+    if (this.#waiting >= CALLS_MAX) throw tooMany();
+    this.#waiting++;
+    const before = this.#gate ?? Promise.resolve();
+    const result = before.then(begin);
+    const pass = () => {
+      if (--this.#waiting === 0) this.#gate = undefined;
+    };
+    this.#gate = (holdsGate ? result : before).then(pass, pass);
+    return result;
+  }
+
+  /**
+   * @template T
+   * @param {Promise<unknown>} before
+   * @param {() => Promise<T>} work
+   * @param {() => void} onEnd
+   * @returns {Promise<T>}
+   */
+  #run(before, work, onEnd) {
+    if (this.#running.size >= CALLS_MAX) throw tooMany();
+    const result = before.then(work, work);
+    const end = () => {
+      this.#running.delete(result);
+      onEnd();
+    };
+    this.#running.add(result);
+    result.then(end, end);
+    return result;
+  }
+}
+
+function tooMany() {
+  return failure('RING_AGAIN', `${CALLS_MAX} calls are waiting: await some before making more`);
+}
+
+exports.Order = Order;

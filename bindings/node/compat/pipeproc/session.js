@@ -1,0 +1,71 @@
+// @ts-check
+'use strict';
+// One node of a client, from `spawn` or `connect` until `shutdown`.
+
+const { setMaxListeners } = require('node:events');
+const { earlierClosed, markClosing } = require('../shared/directory.js');
+const { noActiveNode } = require('./errors.js');
+const { Order } = require('./order.js');
+const { Procs } = require('./procs.js');
+
+/**
+ * @typedef {object} Opened
+ * @property {import('../../index.js').RingNode} node
+ * @property {string} address as the option `socket` writes it
+ * @property {string} [refusal] why its workers run no systemProcs
+ * @property {() => Promise<void>} close
+ */
+/**
+ * @typedef {object} Plan checked options of `spawn` or `connect`
+ * @property {() => Promise<Opened>} open
+ * @property {string[]} resources the address and the directory that the node occupies
+ * @property {'closed' | 'disconnected'} closed the result of `shutdown`
+ */
+
+class Session {
+  order = new Order();
+  #plan;
+  #end = new AbortController();
+  /** Aborted at the shutdown: it ends the calls that wait without a limit. */
+  signal = this.#end.signal;
+  /** @type {(Opened & { procs: Procs }) | undefined} */
+  #opened = undefined;
+  /** @type {unknown} */
+  #failure = undefined;
+
+  /** @param {Plan} plan */
+  constructor(plan) {
+    this.#plan = plan;
+    setMaxListeners(0, this.signal);
+    const earlier = plan.resources.map(earlierClosed);
+    this.started = this.order.exclusive(async () => {
+      await Promise.all(earlier);
+      const opened = await plan.open().catch((error) => Promise.reject((this.#failure = error)));
+      this.#opened = { ...opened, procs: new Procs(opened.node.ref()) };
+    });
+  }
+
+  /** For calls that `order` has admitted. It throws if the start has failed. */
+  get opened() {
+    if (!this.#opened) throw noActiveNode(this.#failure);
+    return this.#opened;
+  }
+
+  /**
+   * Whether a call may create a proc that starts at the next commit.
+   * @param {import('./index.js').ProcOptions} options
+   */
+  mayCreateAtEnd({ name, offset }) {
+    return offset === '$>' && !this.#opened?.procs.knows(name);
+  }
+
+  /** Closes the node after the calls that were made before. */
+  close() {
+    this.#end.abort();
+    const closed = this.order.drained().then(() => this.opened.close());
+    for (const resource of this.#plan.resources) markClosing(resource, closed);
+    return closed.then(() => this.#plan.closed);
+  }
+}
+
+exports.Session = Session;

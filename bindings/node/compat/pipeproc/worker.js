@@ -1,0 +1,48 @@
+// @ts-check
+'use strict';
+// The program of a worker process: a client of the node that runs the stored systemProcs.
+
+const { once } = require('node:events');
+const { deserialize } = require('node:v8');
+const { Worker } = require('node:worker_threads');
+const { open } = require('../../index.js');
+const { toError } = require('../shared/callbacks.js');
+const { Runner } = require('./runner.js');
+
+/** Milliseconds. The default, the timeout of a call, may be too short to derive keys. */
+const OPEN_TIME = 30_000;
+
+const send = /** @type {NonNullable<typeof process.send>} */ (process.send).bind(process);
+// A processor that finds `process.send` would take this channel for that of its own supervisor.
+process.send = undefined;
+
+/**
+ * Resolves when the report is written, so that it arrives even if this process then dies.
+ * @param {import('./workers.js').Report} message
+ */
+function report(message) {
+  return new Promise((resolve) => send(message, resolve));
+}
+
+async function main() {
+  new Worker(require.resolve('./watchdog.js')).unref();
+  const [first] = await once(process, 'message');
+  /** @type {import('./workers.js').Settings} */
+  const settings = deserialize(Buffer.from(first, 'base64'));
+  const node = await open({ ...settings.client, openTimeout: OPEN_TIME });
+  const runner = new Runner(node.ref(), settings, (claim) => report([claim.proc, claim.token]));
+  process.on('message', () => runner.stop());
+  await report('ready');
+  await runner.run();
+  await node.close({ timeout: 500 });
+}
+
+// A processor may have left timers or sockets open.
+main().then(
+  () => process.exit(0),
+  async (error) => {
+    console.error('libring/pipeproc: a worker failed:', error);
+    await report({ failed: toError(error).message });
+    process.exit(1);
+  },
+);

@@ -1,0 +1,198 @@
+// @ts-check
+'use strict';
+// Starts and replaces the worker processes, and frees the claims of those that die.
+//
+// A worker reports each claim before it runs the processor. When the worker dies, its reported
+// claims count as failed. It may also have had a claim that it never reported, so every open claim
+// of a systemProc that no live worker reports is then released. A wrong guess only repeats a run:
+// the ack of a released claim is fenced.
+
+const { fork } = require('node:child_process');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { serialize } = require('node:v8');
+const { failure } = require('../shared/callbacks.js');
+const { codeOf, ignoreEnded, warn } = require('./errors.js');
+const { flush, readDefinitions } = require('./store.js');
+
+/**
+ * @typedef {object} Settings the first message to a worker; a command line would show the secret
+ * @property {import('../../index.js').OpenOptions} client
+ * @property {number} concurrency
+ * @property {number} restartAfter
+ */
+/** @typedef {'ready' | { failed: string } | [proc: string, token: string]} Report */
+/**
+ * @typedef {object} Worker
+ * @property {import('node:child_process').ChildProcess} child
+ * @property {Map<string, string>} claims its last token of each proc
+ * @property {boolean} isReady
+ * @property {Promise<string>} ended resolves with the reason
+ */
+
+/** Milliseconds for runs under way to finish at a shutdown. */
+const STOP_TIME = 1000;
+/** Milliseconds for a claim to reach the member, and for its report to reach this process. */
+const REPORT_TIME = 100;
+/** Milliseconds before a failed start of a worker, or a failed release, is tried again. */
+const RETRY_TIME = 1000;
+
+const nothing = () => undefined;
+
+class Workers {
+  #node;
+  #settings;
+  /** @type {Set<Worker>} */
+  #live = new Set();
+  #stop = new AbortController();
+  /** The claims that dead workers have reported. @type {Set<string>} */
+  #failed = new Set();
+  #isSweepDue = false;
+  /** @type {Promise<void> | undefined} */
+  #sweeping = undefined;
+
+  /**
+   * @param {import('../../index.js').RingNode} node
+   * @param {Settings} settings
+   */
+  constructor(node, settings) {
+    this.#node = node;
+    this.#settings = settings;
+  }
+
+  /** Resolves when all workers are connected. @param {number} count */
+  async start(count) {
+    // The workers of an earlier process have ended with it.
+    for (const token of await this.#openClaims())
+      await this.#node.giveBack(token).catch(ignoreEnded);
+    const started = () => new Promise((resolve, reject) => this.#keepOne(resolve, reject));
+    await Promise.all(Array.from({ length: count }, started));
+  }
+
+  /** Resolves when no worker is left. The next start releases the claims of killed ones. */
+  async stop() {
+    this.#stop.abort();
+    const workers = [...this.#live];
+    for (const { child, isReady } of workers) {
+      if (isReady) child.send('stop', nothing);
+      else child.kill('SIGKILL');
+    }
+    const kill = () => workers.forEach(({ child }) => child.kill('SIGKILL'));
+    const timer = setTimeout(kill, STOP_TIME);
+    await Promise.all([...workers.map(({ ended }) => ended), this.#sweeping]);
+    clearTimeout(timer);
+  }
+
+  /**
+   * Keeps one worker running until `stop`.
+   * @param {(value?: unknown) => void} onReady
+   * @param {(error: Error) => void} onFailed called if the first worker does not start
+   */
+  async #keepOne(onReady, onFailed) {
+    for (let isFirst = true; !this.#stop.signal.aborted; isFirst = false) {
+      let reason;
+      try {
+        const worker = this.#fork(onReady);
+        reason = await worker.ended;
+        this.#onEnded(worker);
+        if (worker.isReady || this.#stop.signal.aborted) continue;
+      } catch (error) {
+        reason = error;
+      }
+      if (isFirst) return onFailed(failure('RING_IO', `a worker did not start: ${reason}`));
+      warn('a worker did not start, and is started again', reason);
+      await this.#pause(RETRY_TIME);
+    }
+  }
+
+  /**
+   * @param {() => void} onReady
+   * @returns {Worker}
+   */
+  #fork(onReady) {
+    // Descriptor 4 is the pipe whose end tells the worker's watchdog that this process is gone.
+    const child = fork(require.resolve('./worker.js'), {
+      execArgv: [],
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc', 'pipe'],
+    });
+    let failed = '';
+    const ended = new Promise((resolve) => {
+      child.once('exit', (code, signal) => resolve(failed || signal || `exit code ${code}`));
+      child.on('error', (error) => child.pid === undefined && resolve(error.message));
+    });
+    const worker = { child, claims: new Map(), isReady: false, ended };
+    child.on('message', (/** @type {Report} */ report) => {
+      if (Array.isArray(report)) worker.claims.set(report[0], report[1]);
+      else if (report === 'ready') {
+        worker.isReady = true;
+        onReady();
+      } else failed = report?.failed;
+    });
+    child.stdio?.[4]?.on('error', nothing);
+    if (child.connected) child.send(encodeSettings(this.#settings), nothing);
+    this.#live.add(worker);
+    return worker;
+  }
+
+  /** @param {Worker} worker */
+  #onEnded(worker) {
+    this.#live.delete(worker);
+    if (this.#stop.signal.aborted) return;
+    for (const token of worker.claims.values()) this.#failed.add(token);
+    this.#isSweepDue = true;
+    this.#sweeping ??= this.#sweepWhileDue();
+  }
+
+  async #sweepWhileDue() {
+    while (this.#isSweepDue && !this.#stop.signal.aborted) {
+      this.#isSweepDue = false;
+      try {
+        await this.#sweep();
+      } catch (error) {
+        if (codeOf(error) === 'RING_HALTED') break;
+        warn("a dead worker's claims were not released yet", error);
+        this.#isSweepDue = true;
+        await this.#pause(RETRY_TIME);
+      }
+    }
+    this.#sweeping = undefined;
+  }
+
+  async #sweep() {
+    await this.#reclaimFailed();
+    await this.#pause(REPORT_TIME);
+    await flush(this.#node);
+    const open = await this.#openClaims();
+    if (open.length > 0) await this.#pause(REPORT_TIME);
+    await this.#reclaimFailed();
+    const held = new Set([...this.#live].flatMap(({ claims }) => [...claims.values()]));
+    for (const token of open) {
+      if (!held.has(token) && !this.#stop.signal.aborted)
+        await this.#node.giveBack(token).catch(ignoreEnded);
+    }
+  }
+
+  async #reclaimFailed() {
+    for (const token of this.#failed) {
+      await this.#node.reclaim(token).catch(ignoreEnded);
+      this.#failed.delete(token);
+    }
+  }
+
+  /** The tokens of all open claims of systemProcs. */
+  async #openClaims() {
+    const [system, procs] = await Promise.all([readDefinitions(this.#node), this.#node.procs()]);
+    return procs.flatMap(({ name, token }) => (token && system.has(name) ? [token] : []));
+  }
+
+  /** @param {number} time */
+  #pause(time) {
+    return sleep(time, undefined, { signal: this.#stop.signal }).catch(nothing);
+  }
+}
+
+/** JSON would lose a secret of bytes, and a timeout of Infinity. @param {Settings} settings */
+function encodeSettings(settings) {
+  return serialize(settings).toString('base64');
+}
+
+exports.Workers = Workers;
