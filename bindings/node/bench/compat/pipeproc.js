@@ -58,18 +58,24 @@ function fed(target, consume) {
   };
 }
 
-/** @param {number} concurrency */
-function commits(concurrency) {
+/**
+ * @param {string} name
+ * @param {number} concurrency
+ * @param {typeof LOG | (typeof LOG)[]} logs
+ */
+function commits(name, concurrency, logs) {
+  // Each of the two forms has its own overload.
+  const given = /** @type {typeof LOG} */ (logs);
   return {
-    name: `commit, ${concurrency} at once`,
+    name: `${name}, ${concurrency} at once`,
     floor: 0.7,
     async module() {
       const { client, close } = await spawned(0);
-      return { run: repeat(concurrency, () => client.commit(LOG)), close };
+      return { run: repeat(concurrency, () => client.commit(given)), close };
     },
     async native() {
       const { node, close } = await opened();
-      return { run: repeat(concurrency, () => node.commit(LOG)), close };
+      return { run: repeat(concurrency, () => node.commit(given)), close };
     },
   };
 }
@@ -128,4 +134,10 @@ async function work(join) {
 
 if (require.main === module) work(process.argv[2]);
 
-exports.cases = [commits(1), commits(64), procAndAck, systemProc];
+exports.cases = [
+  commits('commit', 1, LOG),
+  commits('commit', 64, LOG),
+  commits('commit to two topics', 64, [LOG, { ...LOG, topic: 'other' }]),
+  procAndAck,
+  systemProc,
+];

@@ -108,12 +108,7 @@ function logCalls(current) {
     call(current, (session) => {
       const encoded = encodeLogs(logs);
       if (encoded.length === 0) throw invalid('uncommited');
-      /** @type {() => Promise<string | string[]>} */
-      const work = () =>
-        encoded.length === 1
-          ? session.opened.node.topic(encoded[0].topic).commit(encoded[0].body)
-          : session.opened.node.commit(encoded);
-      return session.order.commit(work);
+      return session.order.commit(() => session.opened.commits.commit(encoded));
     });
   return {
     commit: /** @type {Client['commit']} */ (commit),

@@ -14,7 +14,7 @@ class Order {
   /** While it is set, every call waits for it. @type {Promise<unknown> | undefined} */
   #gate = undefined;
   #waiting = 0;
-  /** The last commit. One shard applies the earlier ones first. @type {Promise<unknown>} */
+  /** The last commit. The earlier ones take effect before it. @type {Promise<unknown>} */
   #commit = Promise.resolve();
   /** The last call under way on each proc. @type {Map<unknown, Promise<unknown>>} */
   #lanes = new Map();

@@ -4,6 +4,7 @@
 
 const { setMaxListeners } = require('node:events');
 const { earlierClosed, markClosing } = require('../shared/directory.js');
+const { Commits } = require('./commits.js');
 const { noActiveNode } = require('./errors.js');
 const { Order } = require('./order.js');
 const { Procs } = require('./procs.js');
@@ -28,7 +29,7 @@ class Session {
   #end = new AbortController();
   /** Aborted at the shutdown: it ends the calls that wait without a limit. */
   signal = this.#end.signal;
-  /** @type {(Opened & { procs: Procs }) | undefined} */
+  /** @type {(Opened & { procs: Procs, commits: Commits }) | undefined} */
   #opened = undefined;
   /** @type {unknown} */
   #failure = undefined;
@@ -41,7 +42,8 @@ class Session {
     this.started = this.order.exclusive(async () => {
       await Promise.all(earlier);
       const opened = await plan.open().catch((error) => Promise.reject((this.#failure = error)));
-      this.#opened = { ...opened, procs: new Procs(opened.node.ref()) };
+      const node = opened.node.ref();
+      this.#opened = { ...opened, procs: new Procs(node), commits: new Commits(node) };
     });
   }
 

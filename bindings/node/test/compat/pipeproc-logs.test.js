@@ -38,11 +38,25 @@ test('commits that are not awaited keep their order, also over several topics', 
   const client = await connected(t, await spawned(t));
   const all = Array.from({ length: 300 }, (_, n) => n);
   const commits = all.map((n) => {
-    const topics = [['a'], ['a', 'b'], ['b', 'a'], ['a']][n % 4];
+    const topics = n < 20 ? ['a'] : [['a'], ['a', 'b'], ['b', 'a'], ['a']][n % 4];
     return client.commit(topics.map((topic) => ({ topic, body: { n } })));
   });
   assert.deepEqual(numbers(await client.range('a')), all);
-  await Promise.all(commits);
+  const ids = await Promise.all(commits);
+  for (const [n, { id }] of (await client.range('a')).entries())
+    assert.equal(Array.isArray(ids[n]) ? ids[n][n % 4 === 1 ? 0 : 1] : ids[n], id);
+});
+
+test('a commit above a limit fails none of those around it', async (t) => {
+  const client = await spawned(t, { ring: { limits: { valueBytes: 4096 } } });
+  const commit = (/** @type {object} */ body) =>
+    client.commit(['a', 'b'].map((topic) => ({ topic, body })));
+  await Promise.all([
+    commit({ n: 0 }),
+    assert.rejects(commit({ text: 'x'.repeat(5000) }), { code: 'RING_INVALID' }),
+    commit({ n: 1 }),
+  ]);
+  assert.deepEqual(numbers(await client.range('b')), [0, 1]);
 });
 
 test('a commit with a bad log adds nothing', async (t) => {

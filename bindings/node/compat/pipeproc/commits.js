@@ -1,0 +1,91 @@
+// @ts-check
+'use strict';
+// Keeps one client's commits in order. libring does so for commits to a single topic, but one over
+// several topics may overtake others. So it runs alone, and those that wait for it follow together.
+
+const { failure } = require('../shared/callbacks.js');
+const { codeOf } = require('./errors.js');
+const { oneOrMany } = require('./logs.js');
+
+/** @typedef {import('./logs.js').EncodedLog} EncodedLog */
+/**
+ * @typedef {object} Waiting
+ * @property {EncodedLog[]} logs
+ * @property {number} size characters in its bodies
+ * @property {(ids: string | string[]) => void} resolve
+ * @property {(error: unknown) => void} reject
+ */
+
+/** Most commits, and most characters of bodies, that wait. */
+const [WAITING_MAX, WAITING_SIZE_MAX] = [65_536, 64 << 20];
+/** Most logs, and most characters of bodies, in a group. A commit has at most 256 topics. */
+const [GROUP_LOGS_MAX, GROUP_SIZE_MAX] = [256, 1 << 20];
+
+const nothing = () => undefined;
+
+class Commits {
+  #node;
+  /** The last commit that did not wait. @type {Promise<unknown>} */
+  #direct = Promise.resolve();
+  /** A commit stays here until it has ended. @type {Waiting[]} */
+  #waiting = [];
+  #size = 0;
+
+  /** @param {import('../../index.js').RingNode} node */
+  constructor(node) {
+    this.#node = node;
+  }
+
+  /**
+   * @param {EncodedLog[]} logs at least one
+   * @returns {Promise<string | string[]>}
+   */
+  commit(logs) {
+    const [{ topic, body }] = logs;
+    if (this.#waiting.length === 0 && logs.every((log) => log.topic === topic)) {
+      const node = this.#node;
+      return (this.#direct = logs.length > 1 ? node.commit(logs) : node.topic(topic).commit(body));
+    }
+    if (this.#waiting.length >= WAITING_MAX || this.#size >= WAITING_SIZE_MAX)
+      throw failure('RING_AGAIN', 'too many commits are waiting: await some before making more');
+    return new Promise((resolve, reject) => {
+      const size = logs.reduce((sum, log) => sum + log.body.length, 0);
+      this.#size += size;
+      if (this.#waiting.push({ logs, size, resolve, reject }) === 1) this.#drain();
+    });
+  }
+
+  async #drain() {
+    await this.#direct.catch(nothing);
+    while (this.#waiting.length > 0) {
+      const group = this.#nextGroup();
+      await this.#send(group);
+      for (const { size } of this.#waiting.splice(0, group.length)) this.#size -= size;
+    }
+  }
+
+  #nextGroup() {
+    let [logs, size] = [0, 0];
+    const end = this.#waiting.findIndex((commit, at) => {
+      logs += commit.logs.length;
+      size += commit.size;
+      return at > 0 && (logs > GROUP_LOGS_MAX || size > GROUP_SIZE_MAX);
+    });
+    return this.#waiting.slice(0, end < 0 ? undefined : end);
+  }
+
+  /** @param {Waiting[]} group */
+  async #send(group) {
+    try {
+      const ids = await this.#node.commit(group.flatMap(({ logs }) => logs));
+      for (const { logs, resolve } of group) resolve(oneOrMany(ids.splice(0, logs.length)));
+    } catch (error) {
+      // A commit above a limit must not fail the others. A refused group has added nothing.
+      if (group.length > 1 && codeOf(error) === 'RING_INVALID')
+        for (const commit of group) await this.#send([commit]);
+      else for (const { reject } of group) reject(error);
+    }
+  }
+}
+
+exports.Commits = Commits;
