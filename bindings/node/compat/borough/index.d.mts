@@ -1,0 +1,4 @@
+import Borough from './index.js';
+
+export type * from './types.js';
+export default Borough;

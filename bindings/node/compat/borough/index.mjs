@@ -1,0 +1,3 @@
+import Borough from './index.js';
+
+export default Borough;

@@ -1,0 +1,67 @@
+// @ts-check
+'use strict';
+// The replicas of partitions: their addresses, and the wait for them after a meeting.
+
+const { setTimeout: delay } = require('node:timers/promises');
+const { parseAddress } = require('../shared/network.js');
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {{ address: string, skiff: string, leader: boolean, connected: boolean }} Replica */
+
+const SLOTS = 65_536;
+/** Milliseconds for which a start waits for replicas. Much data takes longer to copy. */
+const REPLICAS_WAIT = 5000;
+
+/**
+ * @param {RingNode} node
+ * @param {string} name
+ * @returns {Promise<Replica[]>} the leader first
+ */
+async function replicasOf(node, name) {
+  const { replicas, leader } = await node.partition(name).info();
+  const members = node.members().filter(({ id }) => replicas.includes(id));
+  const all = members.map(({ id, address, connected }) => {
+    const { host, port } = parseAddress(address);
+    const skiff = `/${host.includes(':') ? 'ip6' : 'ip4'}/${host}/tcp/${port}/p/${name}`;
+    return { address, skiff, leader: id === leader, connected };
+  });
+  return all.sort((a, b) => Number(b.leader) - Number(a.leader));
+}
+
+/**
+ * Waits until every shard has as many replicas as the members allow. A write that is acknowledged
+ * before that may exist on the first member alone.
+ * @param {import('../shared/member.js').Member} member
+ * @param {number} [shards]
+ * @returns {Promise<void>}
+ */
+async function replicated(member, shards = 16) {
+  const end = performance.now() + REPLICAS_WAIT;
+  const limit = () => ({ timeout: Math.max(end - performance.now(), 1) });
+  const isDone = async (/** @type {RingNode} */ node) => {
+    const live = node.members().filter((one) => one.connected && one.standing === 'Active');
+    if (live.length <= 1) return true;
+    const wanted = Math.min(await node.replication(limit()), live.length);
+    const names = namesOfShards(node, shards);
+    const infos = await Promise.all(names.map((name) => node.partition(name).info(limit())));
+    return infos.every(({ replicas }) => replicas.length >= wanted);
+  };
+  // An error means that the node has closed, is being replaced, or has no majority.
+  while (performance.now() < end && !(await member.use(isDone).catch(() => true))) await delay(20);
+}
+
+/**
+ * @param {RingNode} node
+ * @param {number} shards they divide the slots into equal ranges
+ * @returns {string[]} the name of an empty partition in each shard
+ */
+function namesOfShards(node, shards) {
+  const names = new Map();
+  for (let number = 0; names.size < shards; number++) {
+    const name = `libring.probe.${number}`;
+    names.set(Math.floor((node.slot(name) * shards) / SLOTS), name);
+  }
+  return [...names.values()];
+}
+
+module.exports = { replicasOf, replicated };

@@ -1,0 +1,4 @@
+import UpRing from './index.js';
+
+export type * from './types.js';
+export default UpRing;

@@ -1,0 +1,3 @@
+import UpRing from './index.js';
+
+export default UpRing;

@@ -1,0 +1,136 @@
+// @ts-check
+'use strict';
+// The life cycle of plugins: `use`, `after`, `ready` and `onClose`.
+
+const { failure, toError } = require('../shared/callbacks.js');
+
+/** @typedef {(error?: unknown) => void} Done */
+/** @typedef {(error: Error | null) => Promise<Error | null>} Step */
+
+class Plugins {
+  #instance;
+  #onError;
+  /** Where `use` and `after` add a step: the list of the step that runs. @type {Step[]} */
+  #steps = [];
+  /** @type {Function[]} */
+  #onClose = [];
+  #isIdle = false;
+
+  /**
+   * @param {object} instance
+   * @param {(error: Error) => void} onError gets the failure of a step that is added after `load`
+   */
+  constructor(instance, onError) {
+    this.#instance = instance;
+    this.#onError = onError;
+  }
+
+  /**
+   * Adds a plugin. It is skipped if an earlier step failed.
+   * @param {unknown} plugin
+   * @param {unknown} options
+   */
+  use(plugin, options) {
+    const run = callable('use', plugin);
+    this.#add(async (error) => error ?? call(run, [this.#instance, options]));
+  }
+
+  /** @param {unknown} hook */
+  after(hook) {
+    const run = callable('after', hook);
+    this.#add((error) => this.notify(run, error));
+  }
+
+  /** @param {unknown} hook */
+  onClose(hook) {
+    this.#onClose.push(callable('onClose', hook));
+  }
+
+  /**
+   * Calls a hook of `after` or `ready`: `()`, `(error)`, `(error, done)` or
+   * `(error, instance, done)`. A hook that takes the error has handled it.
+   * @param {Function} hook
+   * @param {Error | null} error
+   * @returns {Promise<Error | null>} the error that remains
+   */
+  async notify(hook, error) {
+    const own = await call(hook, hook.length < 3 ? [error] : [error, this.#instance]);
+    return hook.length === 0 ? (error ?? own) : own;
+  }
+
+  /**
+   * Runs the steps in order. Those that a step adds run before the next one.
+   * @returns {Promise<Error | null>} the error that no hook handled
+   */
+  async load() {
+    this.#isIdle = false;
+    let error = null;
+    /** @type {Step[]} */
+    const stack = [];
+    for (;;) {
+      stack.unshift(...this.#steps.splice(0));
+      const step = stack.shift();
+      if (!step) break;
+      error = await step(error);
+    }
+    this.#isIdle = true;
+    return error;
+  }
+
+  /**
+   * Runs the hooks of `onClose`, the last one first.
+   * @returns {Promise<Error | null>} the first failure
+   */
+  async close() {
+    let first = null;
+    for (const hook of this.#onClose.splice(0).reverse()) {
+      const error = await call(hook, [this.#instance]);
+      first ??= error;
+    }
+    return first;
+  }
+
+  /** @param {Step} step */
+  #add(step) {
+    this.#steps.push(step);
+    if (!this.#isIdle) return;
+    this.#isIdle = false;
+    process.nextTick(async () => {
+      const error = await this.load();
+      if (error) process.nextTick(this.#onError, error);
+    });
+  }
+}
+
+/**
+ * Calls a function that ends by a callback behind `args`, by its promise, or by returning.
+ * @param {Function} run
+ * @param {unknown[]} args
+ * @returns {Promise<Error | null>}
+ */
+function call(run, args) {
+  return new Promise((resolve) => {
+    const fail = (/** @type {unknown} */ thrown) => resolve(toError(thrown));
+    /** @type {Done} */
+    const done = (error) => (error ? fail(error) : resolve(null));
+    try {
+      const result = run(...args, done);
+      if (typeof result?.then === 'function') result.then(() => done(), fail);
+      else if (run.length <= args.length) done();
+    } catch (thrown) {
+      fail(thrown);
+    }
+  });
+}
+
+/**
+ * @param {string} call
+ * @param {unknown} value
+ * @returns {Function}
+ */
+function callable(call, value) {
+  if (typeof value === 'function') return value;
+  throw failure('RING_INVALID', `${call}: the argument must be a function`);
+}
+
+module.exports = { Plugins, callable };

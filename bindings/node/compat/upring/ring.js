@@ -1,0 +1,346 @@
+// @ts-check
+'use strict';
+// The ring as upring shows it: peers, owners of keys, and the events of their changes.
+//
+// A meeting replaces the node. Until the new one is open, answers come from the last known ring.
+
+const { setTimeout: delay } = require('node:timers/promises');
+const { parseAddress } = require('../shared/network.js');
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {import('../../index.js').Slots} Slots */
+/** @typedef {import('./types.js').Key} Key */
+/** @typedef {import('./types.js').Peer} Peer */
+
+/** The number of slots, and also the number of 32-bit hashes in each. */
+const SLOTS = 65_536;
+const MEMBERS_MAX = 1024;
+/** Milliseconds for which `peerUp` waits for a peer's tags, which arrive by gossip. */
+const TAGS_WAIT = 500;
+const CONVERGE_WAIT = 2000;
+const KNOWS = 'upring/knows';
+
+/** For each slot, 1 + a number whose decimal text is in that slot. @type {Uint32Array} */
+const samples = new Uint32Array(SLOTS);
+let sampled = 0;
+
+class Ring {
+  #member;
+  #events;
+  #onChange;
+  /** The last node. It computes slots even when it is closed. @type {RingNode | undefined} */
+  #node;
+  #me = 0n;
+  /** 1 for each slot of this member, as the node's events report them. */
+  #mine = new Uint8Array(SLOTS);
+  /** The slots before a reopen, until they are compared. @type {Uint8Array | undefined} */
+  #former;
+  /** The members that own keys. @type {Map<bigint, Peer>} */
+  #live = new Map();
+  /** Also the failed members, which `steal` names. @type {Map<bigint, Peer>} */
+  #known = new Map();
+  /** The peers for which `peerUp` was emitted, by address. @type {Map<string, Peer>} */
+  #announced = new Map();
+  /** Whether a live member has no tags yet. */
+  #lacksTags = false;
+  /** @type {NodeJS.Timeout | undefined} */
+  #tagsTimer;
+  /** Whether the node has yet to place a change of its members. */
+  #isBehind = false;
+  /** @type {NodeJS.Timeout | undefined} */
+  #behindTimer;
+  #isEmitting = false;
+  #isStopped = false;
+
+  /**
+   * @param {import('../shared/member.js').Member} member
+   * @param {import('node:events').EventEmitter} events gets the events of upring
+   * @param {() => void} onChange called when owners may have changed
+   */
+  constructor(member, events, onChange) {
+    this.#member = member;
+    this.#events = events;
+    this.#onChange = onChange;
+    member.on('open', (node) => {
+      this.#read();
+      // A node emits its first events one turn after it has opened.
+      setImmediate(() => this.#compare(node));
+    });
+  }
+
+  /** @param {RingNode} node a newly opened one */
+  attach(node) {
+    this.#node = node;
+    this.#me = node.whoami();
+    this.#former ??= this.#mine;
+    const mine = (this.#mine = new Uint8Array(SLOTS));
+    node.on('move', ({ to, slots }) => {
+      for (const [start, end] of slots) mine.fill(0, start, end);
+      this.#update(node, () => this.#emitRanges('move', 'to', to, slots));
+    });
+    node.on('steal', ({ from, slots }) => {
+      for (const [start, end] of slots) mine.fill(1, start, end);
+      this.#update(node, () => this.#emitRanges('steal', 'from', from, slots));
+    });
+    node.on('member', () => this.#update(node));
+    node.handle(KNOWS, ({ body }) => this.#knows(node, body.toString()));
+  }
+
+  /** Begins to emit events, with a `peerUp` for each peer that is there. */
+  start() {
+    this.#isEmitting = true;
+    if (this.#node) this.#update(this.#node);
+  }
+
+  stop() {
+    this.#isEmitting = false;
+    this.#isStopped = true;
+    clearTimeout(this.#tagsTimer);
+  }
+
+  /**
+   * Waits until this member and its peers have each other in their rings, so that they agree on
+   * owners when a meeting is reported as done. A peer that does not answer only delays it.
+   */
+  async converge() {
+    for (const end = performance.now() + CONVERGE_WAIT; performance.now() < end; await delay(5)) {
+      const node = this.#member.node;
+      if (this.#isStopped || !this.#node) return;
+      if (!node || this.#former) continue;
+      this.#read();
+      if (this.#isBehind) continue;
+      if (!this.#live.has(this.#me)) return; // a client
+      const options = { timeout: Math.max(end - performance.now(), 1) };
+      const ask = (/** @type {bigint} */ id) =>
+        node.requestTo(id, KNOWS, this.#member.address, options).then(
+          (response) => response.json(),
+          () => false,
+        );
+      if ((await Promise.all([...this.#live.keys()].map(ask))).every(Boolean)) return;
+    }
+  }
+
+  get hasOpened() {
+    return this.#node !== undefined;
+  }
+
+  /** @returns {Peer[]} the live members other than this one */
+  peers() {
+    this.#read();
+    return [...this.#live.values()].filter(({ id }) => id !== this.#member.address);
+  }
+
+  /**
+   * @param {string} address
+   * @returns {bigint | undefined} the live member with this address
+   */
+  memberAt(address) {
+    for (const [id, peer] of this.#live) if (peer.id === address) return id;
+    return undefined;
+  }
+
+  /**
+   * @param {Key} key a number is a 32-bit hash
+   * @returns {number}
+   */
+  slot(key) {
+    return typeof key === 'number' ? key >>> 16 : this.#opened().slot(key);
+  }
+
+  /**
+   * @param {Key} key
+   * @returns {number} the middle of the key's slot, so that it is never the bound of a range
+   */
+  hash(key) {
+    return typeof key === 'number' ? key : this.slot(key) * SLOTS + SLOTS / 2;
+  }
+
+  /**
+   * A key for the node that has the same slot. Finding one for every slot takes about 800,000
+   * hashes, once in a process.
+   * @param {Key} key
+   * @returns {string | Uint8Array}
+   */
+  nativeKey(key) {
+    if (typeof key !== 'number') return key;
+    const slot = this.slot(key);
+    for (; samples[slot] === 0; sampled++) samples[this.slot(String(sampled))] = sampled + 1;
+    return String(samples[slot] - 1);
+  }
+
+  /** @param {number} slot */
+  isMine(slot) {
+    const node = this.#member.node;
+    if (!node) return (this.#former ?? this.#mine)[slot] === 1;
+    return node.slotOwners(slot, 1)[0] === this.#me;
+  }
+
+  /**
+   * As `isMine`, but much cheaper for a foreign slot. A slot that has just arrived counts as
+   * foreign until its event is emitted.
+   * @param {number} slot
+   */
+  isLocal(slot) {
+    return (this.#mine[slot] === 1 || this.#former !== undefined) && this.isMine(slot);
+  }
+
+  /**
+   * @param {number} slot
+   * @param {number} count
+   * @returns {Peer[]} the first members in line for a slot, its owner first
+   */
+  owners(slot, count) {
+    const node = this.#member.node;
+    if (!node) {
+      const isMine = this.isMine(slot);
+      const me = [...this.#live.values()].filter(({ id }) => id === this.#member.address);
+      return (isMine ? [...me, ...this.peers()] : [...this.peers(), ...me]).slice(0, count);
+    }
+    const ids = node.slotOwners(slot, Math.min(count, MEMBERS_MAX));
+    if (this.#former || ids.some((id) => !this.#known.has(id))) this.#read();
+    return ids.flatMap((id) => this.#known.get(id) ?? []);
+  }
+
+  /**
+   * @param {RingNode} node
+   * @param {string} address
+   * @returns {boolean} whether the member is in this ring, and its events have been emitted
+   */
+  #knows(node, address) {
+    if (node !== this.#member.node || this.#former) return false;
+    const isPeer = address !== this.#member.address;
+    if (this.#isEmitting && isPeer) return this.#announced.has(address);
+    return this.memberAt(address) !== undefined;
+  }
+
+  #opened() {
+    if (this.#node) return this.#node;
+    throw new Error('hashring not up yet');
+  }
+
+  #read() {
+    const node = this.#member.node;
+    if (!node) return;
+    const owning = new Set(node.slotOwners(0, MEMBERS_MAX));
+    const before = new Map([...this.#known.values()].map((peer) => [peer.id, peer]));
+    // A member that has left may be gone from the registry when its slots arrive.
+    this.#known = new Map(this.#former ? [] : this.#live);
+    this.#live = new Map();
+    this.#lacksTags = this.#isBehind = false;
+    for (const { id, address, tags, standing, state } of node.members()) {
+      if (!address) continue;
+      const isAlive = standing === 'Active' && (state === 'alive' || state === 'suspect');
+      this.#isBehind ||= isAlive !== owning.has(id);
+      const fresh = toPeer(address, tags.meta);
+      // Programs compare peers by identity and keep them.
+      const peer = before.get(address) ?? fresh;
+      this.#known.set(id, peer);
+      if (!owning.has(id)) continue;
+      this.#live.set(id, peer);
+      if (tags.meta === undefined) this.#lacksTags = true;
+      else peer.meta = fresh.meta;
+    }
+  }
+
+  /**
+   * @param {RingNode} node
+   * @param {() => void} [emitRanges]
+   */
+  #update(node, emitRanges) {
+    if (node !== this.#member.node || this.#former) return;
+    this.#read();
+    // A client has no slots, so no event tells it that the new placement is ready.
+    clearTimeout(this.#behindTimer);
+    if (this.#isBehind) this.#behindTimer = setTimeout(() => this.#update(node), 50).unref();
+    if (!this.#isEmitting) return;
+    this.#announce(false);
+    emitRanges?.();
+    this.#onChange();
+  }
+
+  /**
+   * Emits `move` for the slots that a reopen took away. As when a node joins, the slots that it
+   * brought cause no `steal`.
+   * @param {RingNode} node
+   */
+  #compare(node) {
+    if (node !== this.#member.node) return;
+    this.#read();
+    const former = this.#former;
+    this.#former = undefined;
+    this.#update(node, () => {
+      if (!former || this.#events.listenerCount('move') === 0) return;
+      for (const [to, slots] of lostSlots(node, former)) this.#emitRanges('move', 'to', to, slots);
+    });
+  }
+
+  /** @param {boolean} isOverdue whether the wait for tags is over */
+  #announce(isOverdue) {
+    const peers = new Map([...this.#live.values()].map((peer) => [peer.id, peer]));
+    peers.delete(this.#member.address);
+    for (const [address, peer] of this.#announced) {
+      if (peers.has(address)) continue;
+      this.#announced.delete(address);
+      this.#events.emit('peerDown', peer);
+    }
+    const added = [...peers.values()].filter(({ id }) => !this.#announced.has(id));
+    if (added.length > 0 && this.#lacksTags && !isOverdue) {
+      this.#tagsTimer ??= setTimeout(() => this.#announce(true), TAGS_WAIT);
+      return;
+    }
+    clearTimeout(this.#tagsTimer);
+    this.#tagsTimer = undefined;
+    for (const peer of added) this.#announced.set(peer.id, peer);
+    for (const peer of added) this.#events.emit('peerUp', peer);
+  }
+
+  /**
+   * @param {'move' | 'steal'} event
+   * @param {'to' | 'from'} field
+   * @param {bigint | undefined} id
+   * @param {Slots} slots
+   */
+  #emitRanges(event, field, id, slots) {
+    const peer = this.#known.get(id ?? 0n);
+    if (!peer) return;
+    for (const [start, end] of slots) {
+      if (!this.#isEmitting || this.#events.listenerCount(event) === 0) return;
+      this.#events.emit(event, { start: start * SLOTS, end: end * SLOTS, [field]: peer });
+    }
+  }
+}
+
+/**
+ * @param {RingNode} node
+ * @param {Uint8Array} former 1 for each slot that this member had
+ * @returns {Map<bigint, Slots>} those that others own now, by owner
+ */
+function lostSlots(node, former) {
+  const me = node.whoami();
+  /** @type {Map<bigint, Slots>} */
+  const lost = new Map();
+  for (let slot = 0; slot < SLOTS; slot++) {
+    const owner = former[slot] ? (node.slotOwners(slot, 1)[0] ?? me) : me;
+    if (owner === me) continue;
+    const ranges = lost.get(owner) ?? [];
+    const last = ranges.at(-1);
+    if (last?.[1] === slot) last[1]++;
+    else ranges.push([slot, slot + 1]);
+    lost.set(owner, ranges);
+  }
+  return lost;
+}
+
+/**
+ * @param {string} address
+ * @param {string} [meta] the JSON of the member's option `hashring.meta`
+ * @returns {Peer}
+ */
+function toPeer(address, meta = '{}') {
+  const { host, port } = parseAddress(address);
+  const upring = { address: host, port };
+  return { id: address, meta: { ...JSON.parse(meta), upring }, points: [] };
+}
+
+exports.Ring = Ring;
+exports.toPeer = toPeer;

@@ -1,0 +1,96 @@
+// @ts-check
+'use strict';
+// `track` and `replica`: notifications, once each, that a key has left or arrived.
+//
+// Owners are compared after each change of the ring, so a tracker outlives a reopened node.
+
+const { EventEmitter } = require('node:events');
+
+/** @typedef {import('./types.js').Key} Key */
+/** @typedef {import('./types.js').Peer} Peer */
+/**
+ * @typedef {object} Tracked
+ * @property {number} slot
+ * @property {(peer: Peer | null) => void} onMove
+ * @property {(next: Peer, previous: Peer | null) => void} [onNext]
+ * @property {Peer} [next]
+ */
+
+class Trackers {
+  #ring;
+  /** @type {Set<Tracked>} */
+  #tracked = new Set();
+  /** @type {Set<{ key: Key, callback: () => void }>} */
+  #awaited = new Set();
+
+  /** @param {import('./ring.js').Ring} ring */
+  constructor(ring) {
+    this.#ring = ring;
+  }
+
+  /**
+   * @param {Tracked} tracked
+   * @returns {() => void} cancels
+   */
+  track(tracked) {
+    this.#tracked.add(tracked);
+    if (tracked.onNext) process.nextTick(() => this.#checkOne(tracked));
+    return () => void this.#tracked.delete(tracked);
+  }
+
+  /**
+   * @param {number} slot
+   * @param {boolean} withReplica
+   * @returns {EventEmitter & { end(): void }}
+   */
+  emitter(slot, withReplica) {
+    const emitter = new EventEmitter();
+    /** @type {Tracked} */
+    const tracked = { slot, onMove: (peer) => emitter.emit('move', peer) };
+    if (withReplica) tracked.onNext = (next, previous) => emitter.emit('replica', next, previous);
+    return Object.assign(emitter, { end: this.track(tracked) });
+  }
+
+  /**
+   * @param {Key} key
+   * @param {() => void} callback
+   */
+  awaitKey(key, callback) {
+    this.#awaited.add({ key, callback });
+  }
+
+  /** The ring has changed. */
+  check() {
+    // Copies, because callbacks track again.
+    for (const tracked of [...this.#tracked]) this.#checkOne(tracked);
+    for (const awaited of [...this.#awaited]) {
+      const hasArrived = this.#ring.isMine(this.#ring.slot(awaited.key));
+      if (hasArrived && this.#awaited.delete(awaited)) awaited.callback();
+    }
+  }
+
+  close() {
+    this.#awaited.clear();
+    for (const tracked of [...this.#tracked]) {
+      if (this.#tracked.delete(tracked)) tracked.onMove(null);
+    }
+  }
+
+  /** @param {Tracked} tracked */
+  #checkOne(tracked) {
+    if (!this.#tracked.has(tracked)) return;
+    const isMine = this.#ring.isMine(tracked.slot);
+    if (isMine && !tracked.onNext) return;
+    const [owner, next] = this.#ring.owners(tracked.slot, 2);
+    if (isMine) {
+      const previous = tracked.next;
+      tracked.next = next;
+      if (next && next.id !== previous?.id) tracked.onNext?.(next, previous ?? null);
+    } else if (owner) {
+      this.#tracked.delete(tracked);
+      tracked.onMove(owner);
+    }
+  }
+}
+
+module.exports = { Trackers };
