@@ -57,10 +57,10 @@ function wrap(wire, { read, write }) {
       done(error);
     },
   };
+  const Type = read && write ? Duplex : read ? Readable : Writable;
   const modes = { readableObjectMode: read === 'objects', writableObjectMode: write === 'objects' };
-  const oneSide = { ...options, objectMode: (read ?? write) === 'objects' };
-  const Type = /** @type {new (options: object) => Duplex} */ (read ? Readable : Writable);
-  const stream = read && write ? new Duplex({ ...options, ...modes }) : new Type(oneSide);
+  const mode = Type === Duplex ? modes : { objectMode: (read ?? write) === 'objects' };
+  const stream = /** @type {Duplex} */ (Reflect.construct(Type, [{ ...options, ...mode }]));
   // The other end can break at any time, which must not end this process.
   stream.on('error', ignore);
   finished(wire, { readable: read !== null, writable: write !== null }, (error) => {
