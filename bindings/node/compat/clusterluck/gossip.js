@@ -51,7 +51,9 @@ class GossipRing extends EventEmitter {
     this.#ring = this.#ringOf([]);
     this.#host.on('view', () => this.#update(this.#host.peers.ready()));
     this.#host.on('left', () => {
-      if (!this.#isLeaving) process.nextTick(() => this.#onLeft());
+      if (this.#isLeaving) return;
+      this.#ringID = undefined;
+      this.#onLeft();
     });
   }
 
@@ -178,6 +180,7 @@ class GossipRing extends EventEmitter {
   /** @param {() => void} done also called after a failure */
   #leave(done) {
     this.#isLeaving = true;
+    this.#ringID = undefined;
     this.#track('cannot leave the ring', this.#host.leave(), (error) => {
       this.#isLeaving = false;
       if (!error) this.#onLeft();
@@ -186,7 +189,6 @@ class GossipRing extends EventEmitter {
   }
 
   #onLeft() {
-    this.#ringID = undefined;
     this.#update([]);
     this.emit('leave', this.ring());
   }

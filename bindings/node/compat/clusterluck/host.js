@@ -126,7 +126,7 @@ class Host extends EventEmitter {
 
   /**
    * @template T
-   * @param {(node: RingNode) => Promise<T>} work
+   * @param {(node: RingNode) => T | Promise<T>} work
    * @returns {Promise<T>}
    */
   use(work) {
@@ -135,7 +135,7 @@ class Host extends EventEmitter {
 
   /**
    * @template T
-   * @param {(node: RingNode) => Promise<T>} work
+   * @param {(node: RingNode) => T | Promise<T>} work
    * @returns {Promise<T>}
    */
   write(work) {
@@ -148,6 +148,7 @@ class Host extends EventEmitter {
     const isLocal = () => !this.#isPublic && node.host() === os.hostname();
     const address = () => formatAddress(isLocal() ? '127.0.0.1' : node.host(), node.port());
     this.#meetings++;
+    this.peers.remember(node.id());
     try {
       await this.#withMember((member) => member.meet([address()]));
     } finally {
@@ -162,7 +163,7 @@ class Host extends EventEmitter {
   /** @param {string} ringID */
   async useRing(ringID) {
     const cluster = shorten(String(ringID)) || DEFAULT_CLUSTER;
-    if (cluster === this.#cluster) return;
+    if (cluster === this.#cluster || this.#ring?.cluster !== undefined) return;
     this.#cluster = cluster;
     await this.#member?.reopen({ cluster });
   }
@@ -176,7 +177,7 @@ class Host extends EventEmitter {
     if (this.#disk) return this.#disk.opened;
     const name = shorten(querystring.escape(this.self.id()), 'libring-');
     const directory = path.resolve(parent, name);
-    const opened = this.#member?.reopen({ directory }) ?? this.use(async () => {});
+    const opened = this.#member?.reopen({ directory }) ?? this.use(() => {});
     opened.catch((error) => this.warn(`cannot keep the data in ${directory}`, error));
     this.#disk = { directory, opened };
     return opened;
@@ -250,7 +251,7 @@ class Host extends EventEmitter {
       this.peers.schedule();
     });
     member.on('left', () => this.emit('left'));
-    member.on('warning', (error) => this.warn('warning', error));
+    member.on('warning', (error) => this.warn(error.message));
     member.on('halt', (error) => this.emit('halt', error));
   }
 

@@ -53,16 +53,20 @@ function reviveBuffer(_key, value) {
   return Object.keys(value).length === 2 ? Buffer.from(value.data) : value;
 }
 
-/** @param {Node} node */
-function unknown(node) {
-  return failure('RING_NOT_FOUND', `Unknown node ${node.id()}`);
+/**
+ * @param {Node} node
+ * @param {unknown} [cause]
+ */
+function lost(node, cause) {
+  const code = Object(cause).outcomeUnknown ? 'RING_OUTCOME_UNKNOWN' : 'RING_TIMEOUT';
+  return failure(code, `Node ${node.id()} has left the ring or does not answer.`, cause);
 }
 
 /** @param {unknown} error whether the old package would have got no answer */
 function isSilence(error) {
   const code = codeOf(error);
   const isLost = code === 'RING_TIMEOUT' || code === 'RING_OUTCOME_UNKNOWN';
-  return isLost || code === 'RING_CANCELLED' || Object(error).handlerCode === NO_SERVER;
+  return isLost || Object(error).handlerCode === NO_SERVER;
 }
 
 /**
@@ -138,7 +142,8 @@ class Mail {
       timer = setTimeout(() => {
         const { stage, node } = letter;
         const maybe = stage === 'sent' && (cause === undefined || Object(cause).outcomeUnknown);
-        reject(stage === 'parked' ? unknown(node) : timedOut(maybe === true, cause));
+        if (stage === 'parked') letter.reject(this.#absent(node));
+        reject(timedOut(maybe === true, cause));
         letter.stage = 'expired';
       }, timeout);
     });
@@ -222,9 +227,9 @@ class Mail {
       setImmediate(() => this.#deliver(body, response, !resolve));
       return;
     }
-    const posted = host.use(async (node) => {
+    const posted = host.use((node) => {
       const peer = this.#parked.has(id) ? undefined : host.peers.find(id);
-      if (peer) await this.#send(node, peer, letter);
+      if (peer) this.#send(node, peer, letter);
       else this.#park(id, letter);
     });
     posted.catch(letter.reject);
@@ -234,16 +239,18 @@ class Mail {
    * @param {RingNode} node
    * @param {Peer} peer
    * @param {Letter} letter
-   * @returns {Promise<void> | undefined} never rejects
    */
   #send(node, { member, gone }, letter) {
-    if (letter.stage === 'expired') return undefined;
+    if (letter.stage === 'expired') return;
     letter.stage = 'sent';
     const { body, resolve, reject } = letter;
-    if (!resolve) return node.fireTo(member, ROUTE, body).catch(reject);
+    if (!resolve) return void node.fireTo(member, ROUTE, body).catch(reject);
     const timeout = Math.max(letter.deadline - performance.now(), 1);
     const replied = node.requestTo(member, ROUTE, body, { once: true, timeout, signal: gone });
-    return replied.then((response) => resolve(response.body.toString()), reject);
+    replied.then(
+      (response) => resolve(response.body.toString()),
+      (error) => reject(gone.aborted ? lost(letter.node, error) : error),
+    );
   }
 
   /**
@@ -255,13 +262,19 @@ class Mail {
     if (this.#parkedCount >= QUEUED_MAX) throw overloaded();
     const expire = () => {
       if (this.#host.isSettling) return;
-      for (const late of this.#unpark(id)) late.reject(unknown(late.node));
+      for (const late of this.#unpark(id)) late.reject(this.#absent(late.node));
     };
     const parked = this.#parked.get(id) ?? { letters: [], timer: setInterval(expire, GRACE) };
     this.#parked.set(id, parked);
     parked.letters.push(letter);
     letter.stage = 'parked';
     this.#parkedCount++;
+  }
+
+  /** @param {Node} node one that is not in the ring */
+  #absent(node) {
+    if (this.#host.peers.isKnown(node.id())) return lost(node);
+    return failure('RING_NOT_FOUND', `Unknown node ${node.id()}`);
   }
 
   /** @param {string} id */

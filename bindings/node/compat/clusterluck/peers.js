@@ -22,6 +22,7 @@ const CHANGES = /** @type {const} */ (['member', 'connect', 'disconnect', 'move'
 /** Both in milliseconds. */
 const ASK_TIMEOUT = 2000;
 const ASK_AGAIN = 100;
+const KNOWN_MAX = 4096;
 
 /** @param {Node} self @returns {{ [name: string]: string }} the member's tags */
 function tagsOf(self) {
@@ -53,6 +54,8 @@ class Peers {
   #byMember = new Map();
   /** @type {Map<string, Peer>} */
   #byId = new Map();
+  /** The ids of nodes that were in the ring or were met. @type {Set<string>} */
+  #known = new Set();
   #isScheduled = false;
 
   /**
@@ -68,13 +71,24 @@ class Peers {
   setUp(node) {
     this.#byMember = new Map();
     this.#byId = new Map();
-    node.handle(ROUTE, () => this.#host.use(async () => {}));
+    node.handle(ROUTE, () => this.#host.use(() => {}));
     for (const event of CHANGES) node.on(event, () => this.schedule());
   }
 
   /** @param {string} id */
   find(id) {
     return this.#byId.get(id);
+  }
+
+  /** @param {string} id */
+  remember(id) {
+    const [oldest] = this.#known.add(id);
+    if (this.#known.size > KNOWN_MAX) this.#known.delete(oldest);
+  }
+
+  /** @param {string} id */
+  isKnown(id) {
+    return this.#known.has(id);
   }
 
   /** @returns {Node[]} */
@@ -107,7 +121,7 @@ class Peers {
     setImmediate(() => {
       this.#isScheduled = false;
       // A reopen that outlasts this call schedules another one.
-      this.#host.use(async (node) => this.refresh(node)).catch(() => {});
+      this.#host.use((node) => this.refresh(node)).catch(() => {});
     });
   }
 
@@ -128,6 +142,7 @@ class Peers {
     this.#byId = new Map();
     for (const peer of this.#byMember.values()) {
       const id = peer.node.id();
+      this.remember(id);
       if (!this.#byId.has(id) || connected.has(peer.member)) this.#byId.set(id, peer);
       if (peer.stage === 'new') this.#ask(node, peer);
     }

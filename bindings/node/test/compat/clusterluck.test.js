@@ -277,6 +277,12 @@ describe('GenServer', { concurrency: 3 }, () => {
     assert.ok(!a.server.idle());
     await Promise.all([assert.rejects(open, Error), b.stop()]);
     assert.ok(a.server.idle());
+    await formed(a);
+    /** @type {(timeout?: number) => Promise<unknown>} */
+    const late = (timeout) =>
+      outcome((done) => a.server.call({ id: 'server', node: b.self }, 'ping', 0, done, timeout));
+    await assert.rejects(late(50), { message: 'Timeout.', outcomeUnknown: false });
+    await assert.rejects(late(), /Node b has left the ring/);
   });
 
   test('a throw in a callback is an uncaught exception', async () => {

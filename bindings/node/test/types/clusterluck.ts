@@ -1,4 +1,4 @@
-import cl = require('libring/clusterluck');
+import cl = require('../../compat/clusterluck/index.js');
 
 const node = cl.createCluster('a', 'localhost', 7022, { gossipOpts: { interval: 100 } });
 node.load(() => node.start('cookie', 'ring', (error) => console.log(error?.code)));
