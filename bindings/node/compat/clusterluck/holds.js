@@ -15,6 +15,10 @@ const { isLock, leaseOf, queueOf, storeOf } = require('./store.js');
  * @template T
  * @typedef {(store: Store, signal: AbortSignal | undefined) => Promise<T>} Work
  */
+/**
+ * In milliseconds: how long to hold, to wait for a turn, and to wait for the cluster.
+ * @typedef {{ time: number, wait: number, timeout: number }} Limits
+ */
 /** @typedef {{ deadline: number, signal: AbortSignal | undefined, maybeDone: boolean }} Progress */
 
 /** The codes of a call that the cluster did not answer, or whose node was reopened. */
@@ -72,40 +76,51 @@ class Holds {
     const { name, holder } = hold;
     // The release of a lock has two steps, which a later acquire must not overtake.
     const kind = isLock(hold) ? 'unlock' : 'hold';
-    return this.#run({ name, kind, holder }, timeout, async (store) => {
-      return (await store.release(hold)) || isLock(hold) || (await store.read(name)) !== undefined;
-    });
+    return this.#run({ name, kind, holder }, timeout, (store) => store.release(hold));
   }
 
   /**
    * Waiting happens outside `member.write`, so it delays no meeting. But a turn that comes then may
    * be too late to be carried over. So only an acquire inside `member.write` counts.
    * @param {Hold} hold
-   * @param {{ time: number, wait: number, timeout: number }} limits in milliseconds
+   * @param {Limits} limits
    * @returns {Promise<boolean>} false: its turn did not come within `wait`
    */
-  async acquire(hold, { time, wait, timeout }) {
+  acquire(hold, limits) {
+    const first = this.#try(hold, limits);
+    return first.then((isHeld) => isHeld || this.#persist(hold, limits));
+  }
+
+  /**
+   * @param {Hold} hold
+   * @param {Limits} limits
+   */
+  #try(hold, { time, timeout }) {
     const place = { name: hold.name, kind: 'hold', holder: hold.holder };
-    /** @type {Work<Store | undefined>} */
-    const attempt = async (store, signal) =>
-      (await store.acquire(hold, time, signal)) ? undefined : store;
-    let end;
-    for (let takenAt; (takenAt = await this.#run(place, timeout, attempt));) {
-      const now = performance.now();
-      end ??= now + wait;
-      if (now >= end) return false;
-      await this.#wait(takenAt, hold, { time, wait: Math.ceil(end - now), timeout });
+    return this.#run(place, timeout, (store, signal) => store.acquire(hold, time, signal));
+  }
+
+  /**
+   * @param {Hold} hold
+   * @param {Limits} limits
+   */
+  async #persist(hold, limits) {
+    const end = performance.now() + limits.wait;
+    for (let wait = limits.wait; wait > 0; wait = Math.ceil(end - performance.now())) {
+      const { node } = this.#host;
+      if (node) await this.#wait(node, hold, { ...limits, wait });
+      if (await this.#try(hold, limits)) return true;
     }
-    return true;
+    return false;
   }
 
   /**
    * Queues until the turn has come, the time is up, or the node closes.
-   * @param {Store} store
+   * @param {import('../../index.js').RingNode} node
    * @param {Hold} hold
-   * @param {{ time: number, wait: number, timeout: number }} limits
+   * @param {Limits} limits
    */
-  async #wait({ node }, hold, { time, wait, timeout }) {
+  async #wait(node, hold, { time, wait, timeout }) {
     const queue = queueOf(node, hold);
     const outage = new AbortController();
     // A queued acquire outlasts any outage, but a call without a majority must fail.
@@ -135,7 +150,7 @@ class Holds {
     const expiry = timeout === Infinity ? undefined : new AbortController();
     const deadline = performance.now() + (expiry ? timeout : this.#host.timeout);
     const progress = { deadline, signal: expiry?.signal, maybeDone: false };
-    const done = this.#order.run(place, () => this.#attempt(place.kind === 'read', progress, work));
+    const done = this.#attempt(place, progress, work);
     if (!expiry) return done;
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
@@ -147,32 +162,39 @@ class Holds {
   }
 
   /**
-   * Repeats `work` until the cluster answers or the deadline has passed.
+   * Repeats `work`, in its place in the order, until the cluster answers or the deadline has passed.
    * @template T
-   * @param {boolean} isRead
+   * @param {Place} place
    * @param {Progress} progress
    * @param {Work<T>} work
    * @returns {Promise<T>}
    */
-  async #attempt(isRead, progress, work) {
+  async #attempt(place, progress, work) {
     const host = this.#host;
+    const isRead = place.kind === 'read';
     /** @param {import('../../index.js').RingNode} node */
     const begin = (node) => {
       progress.signal?.throwIfAborted();
       progress.maybeDone = !isRead;
       return work(storeOf(node), progress.signal);
     };
-    let cause;
-    while (performance.now() < progress.deadline) {
-      try {
-        return await (isRead ? host.use(begin) : host.write(begin));
-      } catch (error) {
-        if (host.isStopped || !UNANSWERED.has(codeOf(error) ?? '')) throw error;
-        cause = error;
+    const turn = this.#order.enter(place);
+    if (turn) await turn;
+    try {
+      let cause;
+      for (let isFirst = !turn; isFirst || performance.now() < progress.deadline; isFirst = false) {
+        try {
+          return await (isRead ? host.use(begin) : host.write(begin));
+        } catch (error) {
+          if (host.isStopped || !UNANSWERED.has(codeOf(error) ?? '')) throw error;
+          cause = error;
+        }
+        await delay(RETRY_DELAY);
       }
-      await delay(RETRY_DELAY);
+      throw timedOut(progress.maybeDone, cause);
+    } finally {
+      this.#order.leave(place);
     }
-    throw timedOut(progress.maybeDone, cause);
   }
 }
 

@@ -24,15 +24,6 @@ const LOCK_COMMANDS = new Map([
 ]);
 
 /**
- * @param {Field} field
- * @param {unknown} value
- */
-function isValid(field, value) {
-  if (field === 'id' || field === 'holder') return typeof value === 'string';
-  return typeof value === 'number' && value > 0;
-}
-
-/**
  * @template T
  * @param {Commands} commands
  * @param {T} job
@@ -47,7 +38,14 @@ function parseJob(commands, job, command) {
     const name = typeof command === 'object' ? JSON.stringify(command) : String(command);
     return failure('RING_INVALID', `Malformed job; unrecognized command '${name}'`);
   }
-  const fails = fields.filter((field) => !isValid(field, Reflect.get(job, field)));
+  const { id, holder, n, timeout } = /** @type {{ [field: string]: unknown }} */ (job);
+  const valid = {
+    id: typeof id === 'string',
+    holder: typeof holder === 'string',
+    n: typeof n === 'number' && n > 0,
+    timeout: typeof timeout === 'number' && timeout > 0,
+  };
+  const fails = fields.filter((field) => !valid[field]);
   if (fails.length === 0) return job;
   const error = failure('RING_INVALID', `Malformed job for command '${command}'.`);
   return Object.assign(error, { fails });

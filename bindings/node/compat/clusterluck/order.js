@@ -14,6 +14,9 @@ const { QUEUED_MAX, overloaded } = require('./limits.js');
  * @property {{ place: Place, start: () => void }[]} queue
  */
 
+/** Up to this number, an empty lane is kept for the next call. */
+const LANES_KEPT = 1024;
+
 /**
  * Keeps the order of one node's calls on a semaphore or lock. Programs rely on it: they call
  * `post` without waiting for `create`, and `read` after `closeAsync`.
@@ -24,44 +27,36 @@ class Order {
   #queued = 0;
 
   /**
-   * @template T
+   * Unless this throws, `leave` must follow.
    * @param {Place} place
-   * @param {() => Promise<T>} work
-   * @returns {Promise<T>}
+   * @returns {Promise<void> | undefined} undefined: the call may start at once
    */
-  async run(place, work) {
-    let lane = this.#lanes.get(place.name);
-    if (!lane) {
-      lane = { kind: place.kind, holders: new Set(), queue: [] };
-      this.#lanes.set(place.name, lane);
-    }
-    const { queue } = lane;
-    if (queue.length === 0 && fits(lane, place)) {
-      enter(lane, place);
-    } else {
-      if (this.#queued >= QUEUED_MAX) throw overloaded();
-      this.#queued++;
-      await new Promise((resolve) => queue.push({ place, start: () => resolve(undefined) }));
-      this.#queued--;
-    }
-    try {
-      return await work();
-    } finally {
-      this.#leave(lane, place);
-    }
+  enter(place) {
+    const lane = this.#lanes.get(place.name) ?? this.#addLane(place);
+    if (lane.queue.length === 0 && fits(lane, place)) return void occupy(lane, place);
+    if (this.#queued >= QUEUED_MAX) throw overloaded();
+    this.#queued++;
+    return new Promise((start) => lane.queue.push({ place, start }));
   }
 
-  /**
-   * @param {Lane} lane
-   * @param {Place} place
-   */
-  #leave(lane, { name, holder }) {
+  /** @param {Place} place */
+  leave({ name, holder }) {
+    const lane = /** @type {Lane} */ (this.#lanes.get(name));
     lane.holders.delete(holder);
     while (lane.queue.length > 0 && fits(lane, lane.queue[0].place)) {
-      enter(lane, lane.queue[0].place);
+      occupy(lane, lane.queue[0].place);
       lane.queue.shift()?.start();
+      this.#queued--;
     }
-    if (lane.holders.size === 0) this.#lanes.delete(name);
+    if (lane.holders.size === 0 && this.#lanes.size > LANES_KEPT) this.#lanes.delete(name);
+  }
+
+  /** @param {Place} place */
+  #addLane({ name, kind }) {
+    /** @type {Lane} */
+    const lane = { kind, holders: new Set(), queue: [] };
+    this.#lanes.set(name, lane);
+    return lane;
   }
 }
 
@@ -77,7 +72,7 @@ function fits(lane, { kind, holder }) {
  * @param {Lane} lane
  * @param {Place} place
  */
-function enter(lane, { kind, holder }) {
+function occupy(lane, { kind, holder }) {
   lane.kind = kind;
   lane.holders.add(holder);
 }

@@ -7,10 +7,9 @@ const { GenServer, TRACK } = require('./gen-server.js');
 const { LOCK_COMMANDS, SEMAPHORE_COMMANDS, parseJob } = require('./jobs.js');
 const { hostOf } = require('./kernel.js');
 const { codeOf, toTimeout } = require('./limits.js');
-const { PERMIT, READER, WRITER, holderOf, nameOf } = require('./store.js');
+const { PERMIT, READER, WRITER, holderOf, namesOf } = require('./store.js');
 
 /** @typedef {import('./gossip.js').GossipRing} GossipRing */
-/** @typedef {import('./jobs.js').Commands} Commands */
 /** @typedef {import('./kernel.js').NetKernel} NetKernel */
 /** @typedef {import('./node.js').Node} Node */
 /** @typedef {import('./index.js').ServerOptions} ServerOptions */
@@ -25,22 +24,25 @@ const serverDefaults = () => ({ minWaitTimeout: 10, maxWaitTimeout: 100, disk: f
 /** Members that both kinds of server use, and programs do not. */
 const RUN = Symbol('run');
 const LIMITS = Symbol('limits');
+const NAME = Symbol('name');
 
 /** What the two servers have in common. */
 class HoldServer extends GenServer {
   #host;
+  #kind;
   #commands;
+  #names;
   #meanWait;
   /** @type {string | undefined} */
   #path;
   #isStopping = false;
 
   /**
-   * @param {Commands} commands
+   * @param {'dsm' | 'dlm'} kind
    * @param {NetKernel} kernel
    * @param {ServerOptions} [options]
    */
-  constructor(commands, kernel, options) {
+  constructor(kind, kernel, options) {
     super(kernel);
     const defaults = serverDefaults();
     const min = options?.minWaitTimeout ?? defaults.minWaitTimeout;
@@ -50,7 +52,9 @@ class HoldServer extends GenServer {
     if (![min, max].every((wait) => typeof wait === 'number' && wait >= 0))
       throw failure('RING_INVALID', 'minWaitTimeout and maxWaitTimeout must be 0 ms or more');
     this.#host = hostOf(kernel);
-    this.#commands = commands;
+    this.#kind = kind;
+    this.#commands = kind === 'dsm' ? SEMAPHORE_COMMANDS : LOCK_COMMANDS;
+    this.#names = namesOf(kind, super.id());
     this.#meanWait = (min + max) / 2;
     this.#path = options?.disk ? options.path : undefined;
   }
@@ -66,6 +70,7 @@ class HoldServer extends GenServer {
   /** @param {string} [name] */
   start(name) {
     super.start(name);
+    this.#names = namesOf(this.#kind, this.id());
     if (this.#path) this.#host.useDisk(this.#path);
     return this;
   }
@@ -117,6 +122,11 @@ class HoldServer extends GenServer {
     return this;
   }
 
+  /** @param {string} id */
+  [NAME](id) {
+    return this.#names(id);
+  }
+
   /**
    * @param {number} time
    * @param {number | undefined} reqTimeout
@@ -145,7 +155,7 @@ class DSMServer extends HoldServer {
    * @param {ServerOptions} [options]
    */
   constructor(_gossip, kernel, options) {
-    super(SEMAPHORE_COMMANDS, kernel, options);
+    super('dsm', kernel, options);
   }
 
   /**
@@ -166,7 +176,7 @@ class DSMServer extends HoldServer {
   create(id, n, callback, reqTimeout) {
     return this[RUN]('create', { id, n }, callback, async (holds) => {
       try {
-        await holds.create(this.#name(id), n, toTimeout(reqTimeout));
+        await holds.create(this[NAME](id), n, toTimeout(reqTimeout));
       } catch (error) {
         const { permits } = Object(error);
         if (permits === undefined) throw error;
@@ -183,7 +193,7 @@ class DSMServer extends HoldServer {
    */
   read(id, callback, reqTimeout) {
     return this[RUN]('read', { id }, callback, async (holds) => {
-      const found = await holds.read(this.#name(id), toTimeout(reqTimeout));
+      const found = await holds.read(this[NAME](id), toTimeout(reqTimeout));
       if (!found) throw missing(id);
       return found;
     });
@@ -196,7 +206,7 @@ class DSMServer extends HoldServer {
    */
   destroy(id, callback, reqTimeout) {
     return this[RUN]('destroy', { id }, callback, (holds) =>
-      holds.destroy(this.#name(id), toTimeout(reqTimeout)),
+      holds.destroy(this[NAME](id), toTimeout(reqTimeout)),
     );
   }
 
@@ -240,17 +250,12 @@ class DSMServer extends HoldServer {
     return this.close(id, holder);
   }
 
-  /** @param {string} id */
-  #name(id) {
-    return nameOf('dsm', this.id(), id);
-  }
-
   /**
    * @param {string} id
    * @param {string} holder
    */
   #hold(id, holder) {
-    return { name: this.#name(id), holder: holderOf(PERMIT, holder) };
+    return { name: this[NAME](id), holder: holderOf(PERMIT, holder) };
   }
 }
 
@@ -265,7 +270,7 @@ class DLMServer extends HoldServer {
    * @param {ServerOptions} [options]
    */
   constructor(gossip, kernel, options) {
-    super(LOCK_COMMANDS, kernel, options);
+    super('dlm', kernel, options);
     this.#gossip = gossip;
     this.#rfactor = options?.rfactor ?? 3;
   }
@@ -346,7 +351,7 @@ class DLMServer extends HoldServer {
    * @param {string} holder
    */
   #hold(id, mode, holder) {
-    return { name: nameOf('dlm', this.id(), id), holder: holderOf(mode, holder) };
+    return { name: this[NAME](id), holder: holderOf(mode, holder) };
   }
 }
 

@@ -30,9 +30,11 @@ const CATALOG = 'libring.clusterluck';
 const [SEMAPHORES, HOLDERS, LONG] = ['semaphore/', 'holder/', 'long/'];
 /** The first characters of a holder's name: the mode, which `read` does not report. */
 const [PERMIT, READER, WRITER] = ['', 'read:', 'write:'];
+/** A holder that needs no encoding, and differs from every encoded one. */
+const PLAIN = /^[\w .:@/-]{1,200}$/;
 
 const LISTED_MAX = 256;
-const LISTINGS_MAX = 16_384;
+const CACHED_MAX = 16_384;
 /** All in milliseconds. */
 const LISTING_TTL = 1000;
 const LEASE_MIN = 100;
@@ -42,10 +44,18 @@ const TIME_MAX = 3650 * LEASE_MAX;
 /**
  * @param {'dsm' | 'dlm'} kind
  * @param {string} server
- * @param {string} id
+ * @returns {(id: string) => string} gives the native name of an id of that server
  */
-function nameOf(kind, server, id) {
-  return shorten(JSON.stringify([server, id]), kind);
+function namesOf(kind, server) {
+  /** Encoding a name for each call would cost a tenth of the rate. @type {Map<string, string>} */
+  const names = new Map();
+  return (id) => {
+    let name = names.get(id);
+    if (name !== undefined) return name;
+    if (names.size >= CACHED_MAX) names.clear();
+    names.set(id, (name = shorten(JSON.stringify([server, id]), kind)));
+    return name;
+  };
 }
 
 /**
@@ -53,7 +63,7 @@ function nameOf(kind, server, id) {
  * @param {string} holder
  */
 function holderOf(mode, holder) {
-  return shorten(JSON.stringify(holder), mode);
+  return PLAIN.test(holder) ? mode + holder : shorten(JSON.stringify(holder), mode);
 }
 
 /** @param {Hold} hold */
@@ -145,7 +155,10 @@ class Store {
     if (time > LEASE_MAX) {
       const ends = Date.now() + Math.min(time, TIME_MAX);
       await this.catalog.put(keyOf(LONG, hold), JSON.stringify({ token, ends }));
-    } else if (isLock(hold) || !(await this.#isListed(hold.name, token))) {
+      return true;
+    }
+    const listing = isLock(hold) ? undefined : this.#listing(hold.name, token);
+    if (!isListed(listing instanceof Promise ? await listing : listing, token)) {
       // The lease is longer than `time` if an earlier call of the holder asked for more.
       const ttl = Math.max(options.lease, left / 0.98);
       const value = JSON.stringify({ token, ends: Date.now() + ttl });
@@ -156,12 +169,13 @@ class Store {
 
   /**
    * @param {Hold} hold
-   * @returns {Promise<boolean>} false: the holder had nothing
+   * @returns {Promise<boolean>} false: there is no such semaphore
    */
   async release(hold) {
     // Deleted afterwards, it could be the entry of the holder's next lease.
     if (isLock(hold)) await this.catalog.delete(keyOf(HOLDERS, hold));
-    return queueOf(this.node, hold).release(hold.holder);
+    const wasHeld = await queueOf(this.node, hold).release(hold.holder);
+    return wasHeld || isLock(hold) || (await this.read(hold.name)) !== undefined;
   }
 
   /**
@@ -214,19 +228,17 @@ class Store {
   }
 
   /**
-   * Whether `read` lists this holder for as long as it holds. Most posts need no `read` for that.
+   * Most posts find a listing that covers them, and need no `read`.
    * @param {string} name
    * @param {number} token
-   * @returns {Promise<boolean>}
+   * @returns {Listing | Promise<Listing>}
    */
-  async #isListed(name, token) {
-    let listing = this.#listings.get(name);
-    if (!listing || (token > listing.upTo && performance.now() > listing.expires)) {
-      const reading = this.#reading.get(name) ?? this.#readListing(name, token);
-      this.#reading.set(name, reading);
-      listing = await reading;
-    }
-    return listing.isSmall || token <= listing.upTo;
+  #listing(name, token) {
+    const listing = this.#listings.get(name);
+    if (listing && (token <= listing.upTo || performance.now() < listing.expires)) return listing;
+    const reading = this.#reading.get(name) ?? this.#readListing(name, token);
+    this.#reading.set(name, reading);
+    return reading;
   }
 
   /**
@@ -244,7 +256,7 @@ class Store {
       const expires = isSmall || isCrowded ? performance.now() + LISTING_TTL : 0;
       const upTo = active > LISTED_MAX ? 0 : token + LISTED_MAX - active;
       const listing = { upTo, isSmall, expires };
-      if (this.#listings.size >= LISTINGS_MAX) this.#listings.clear();
+      if (this.#listings.size >= CACHED_MAX) this.#listings.clear();
       this.#listings.set(name, listing);
       return listing;
     } finally {
@@ -254,8 +266,17 @@ class Store {
 }
 
 /**
+ * @param {Listing | undefined} listing
+ * @param {number} token
+ * @returns {boolean} whether `read` lists the holder for as long as it holds
+ */
+function isListed(listing, token) {
+  return listing !== undefined && (listing.isSmall || token <= listing.upTo);
+}
+
+/**
  * @param {string} prefix
- * @param {Hold} hold neither name has a line break, since both are JSON or a hash
+ * @param {Hold} hold neither name has a line break
  */
 function keyOf(prefix, { name, holder }) {
   return `${prefix}${name}\n${holder}`;
@@ -280,6 +301,6 @@ exports.WRITER = WRITER;
 exports.holderOf = holderOf;
 exports.isLock = isLock;
 exports.leaseOf = leaseOf;
-exports.nameOf = nameOf;
+exports.namesOf = namesOf;
 exports.queueOf = queueOf;
 exports.storeOf = storeOf;

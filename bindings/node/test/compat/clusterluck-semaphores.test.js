@@ -266,7 +266,7 @@ describe('semaphores and locks', { concurrency: 4 }, () => {
     assert.equal(a.warnings.length, 3);
     assert.match(a.warnings[0], /"jobs".* had n = 2, and has n = 1/);
     for (const id of ['jobs', 'door'])
-      assert.ok(a.warnings.some((line) => line.match(`"ada".*"${id}".* does not fit`)));
+      assert.ok(a.warnings.some((line) => line.match(`ada .*"${id}".* does not fit`)));
   });
 
   test('on disk, semaphores and holders survive a clean stop of the whole ring', async (t) => {
