@@ -63,7 +63,21 @@ describe('values', () => {
   });
 });
 
-describe('rings', { concurrency: 3 }, () => {
+describe('rings', { concurrency: 4 }, () => {
+  test('a meeting with another cookie or ring id is only logged', async (t) => {
+    const [a, b, c, d] = await Promise.all([
+      start(t, 'a', { cookie: 'one' }),
+      start(t, 'b', { cookie: 'two' }),
+      start(t, 'c'),
+      start(t, 'd', { ringID: 'other' }),
+    ]);
+    await Promise.all([once(a.gossip.meet(b.self), 'idle'), once(c.gossip.meet(d.self), 'idle')]);
+    await until('the warnings', () => a.warnings.length > 0 && c.warnings.length > 0);
+    assert.match(a.warnings[0], /node a: cannot meet b: /);
+    assert.match(c.warnings[0], /node c: cannot meet d: /);
+    for (const { gossip } of [a, b, c, d]) assert.equal(gossip.ring().numberNodes(), 1);
+  });
+
   test('the example runs', async () => {
     assert.deepEqual(await runNode('examples/clusterluck.js'), {
       stdout: 'Failed to grab semaphore printer with holder bob.\nhello bob, this is a\n',
@@ -174,20 +188,6 @@ describe('rings', { concurrency: 3 }, () => {
     await Promise.all([once(c.gossip, 'leave'), formed(b), formed(c)]);
     assert.deepEqual(await b.read('jobs'), { n: 1, active: 0 });
   });
-
-  test('a meeting with another cookie or ring id is only logged', async (t) => {
-    const [a, b, c, d] = await Promise.all([
-      start(t, 'a', { cookie: 'one' }),
-      start(t, 'b', { cookie: 'two' }),
-      start(t, 'c'),
-      start(t, 'd', { ringID: 'other' }),
-    ]);
-    await Promise.all([once(a.gossip.meet(b.self), 'idle'), once(c.gossip.meet(d.self), 'idle')]);
-    await until('the warnings', () => a.warnings.length > 0 && c.warnings.length > 0);
-    assert.match(a.warnings[0], /node a: cannot meet b: /);
-    assert.match(c.warnings[0], /node c: cannot meet d: /);
-    for (const { gossip } of [a, b, c, d]) assert.equal(gossip.ring().numberNodes(), 1);
-  });
 });
 
 describe('GenServer', { concurrency: 3 }, () => {
@@ -259,7 +259,9 @@ describe('GenServer', { concurrency: 3 }, () => {
         outcome((done) => a.server.call({ id, node: self }, event, null, done, timeout));
       server.on('mute', () => {}).on('ping', (_, from) => server.reply(from, 'pong'));
       const timeout = { name: 'Error', message: 'Timeout.', code: 'RING_TIMEOUT' };
-      await assert.rejects(call('mute', 50), { ...timeout, outcomeUnknown: true });
+      // A message to another node may not even have been sent in that time.
+      const known = server === a.server ? { outcomeUnknown: true } : {};
+      await assert.rejects(call('mute', 50), { ...timeout, ...known });
       await assert.rejects(call('ping', 50, 'absent'), timeout);
       await assert.rejects(call('ping', undefined, 'absent'), /No running server 'absent'/);
       await assert.rejects(call('error'), { code: 'RING_HANDLER_ERROR' });
