@@ -29,8 +29,7 @@ const { QUORUM_TIMEOUT, decideFate, judge, readFate } = require('./rank.js');
  * @property {() => RingNode | undefined} node the open node, also while calls are held
  * @property {() => boolean} isUp
  * @property {<T>(work: () => Promise<T>) => Promise<T>} exclusive
- * @property {(open: () => Promise<RingNode>, fill?: (node: RingNode) => Promise<void>) =>
- *   Promise<void>} replace
+ * @property {(open: () => Promise<RingNode>) => Promise<void>} replace
  * @property {() => Promise<() => void>} seal
  * @property {() => void} flush
  * @property {(error: unknown) => void} warn
@@ -55,15 +54,14 @@ class Meeting {
   #missing = new Map();
   /** This member's clusters since it last left one. @type {string[]} */
   #history = [];
-  /** @type {string[]} */
-  #left = [];
-  /** @type {string[]} */
-  #dissolved = [];
+  /** Counts leaves: a meeting that began before one must not undo it. */
+  #leaves = 0;
   /** The node whose cluster is known to hold data. @type {RingNode | undefined} */
   #withData;
   #isMarking = false;
   #isLeaving = false;
   #isSearching = false;
+  #isYielding = false;
 
   /**
    * @param {Host} host
@@ -76,17 +74,16 @@ class Meeting {
     setMaxListeners(0, host.signal);
   }
 
-  /** @param {RingNode} node */
+  /** @param {RingNode} node @returns {Promise<void>} resolves when the node may take calls */
   attach(node) {
     const id = node.clusterId();
-    this.#isLeaving = false;
     this.#history = [...this.#history, id].slice(-IDS_MAX);
-    this.#mover.attach(node);
     node.handle(GREET, async (request) => this.#onGreeting(node, await request.json()));
     node.on('refused', ({ address, byUs }) => {
       if (!byUs && address && node === this.#host.node() && peersOf(node).includes(address))
         this.#miss(address, id);
     });
+    return this.#mover.attach(node);
   }
 
   /**
@@ -114,12 +111,12 @@ class Meeting {
   async meet(addresses, timeout = JOIN_TIMEOUT) {
     addresses.forEach(parseAddress);
     const open = new Set(addresses);
-    const left = this.#left;
+    const leaves = this.#leaves;
     /** @type {Set<string>} */
     const answering = new Set();
     const progress = { hasSelf: false, metAt: Infinity, isOver: false };
     const visit = async (/** @type {string} */ address) => {
-      const isDone = () => progress.isOver || left !== this.#left;
+      const isDone = () => progress.isOver || leaves !== this.#leaves;
       const isNeeded = () => !progress.hasSelf && progress.metAt === Infinity;
       const outcome = await this.#visit(address, timeout, { answering, isDone, isNeeded });
       open.delete(address);
@@ -140,7 +137,7 @@ class Meeting {
     const [cause] = errors.values();
     if (cause && !progress.hasSelf && progress.metAt === Infinity)
       throw joinFailed(addresses, cause);
-    if (left === this.#left) for (const address of open) this.#miss(address);
+    if (leaves === this.#leaves) for (const address of open) this.#miss(address);
   }
 
   /**
@@ -148,11 +145,20 @@ class Meeting {
    * @param {boolean} hasLeft whether the node has handed over its replicas already
    */
   async leave(hasLeft) {
-    this.#isLeaving = true;
-    this.#left = [...this.#left, ...this.#history.splice(0)].slice(-IDS_MAX);
-    this.#missing.clear();
     const { opener, signal } = this.#host;
-    await this.#mover.exit(() => opener.restart([], signal), hasLeft);
+    const open = () => {
+      const { notes } = opener;
+      notes.left = [...notes.left, ...this.#history.splice(0)].slice(-IDS_MAX);
+      this.#missing.clear();
+      return opener.restart([], signal);
+    };
+    this.#leaves++;
+    this.#isLeaving = true;
+    try {
+      await this.#mover.exit(open, hasLeft);
+    } finally {
+      this.#isLeaving = false;
+    }
   }
 
   /**
@@ -215,15 +221,17 @@ class Meeting {
   async #greet(address, knownFrom) {
     const { opener, signal } = this.#host;
     if (address === opener.address) return 'self';
+    const leaves = this.#leaves;
     /** @type {{ node: RingNode, rank: Rank } | undefined} */
     let ours;
     const greeting = async () => {
       const node = await this.#host.exclusive(async () => this.#host.node());
       if (!node) throw failure('RING_HALTED', 'this node has halted');
       ours = { node, rank: await this.#rank(node) };
-      return { rank: ours.rank, knownFrom };
+      return leaves === this.#leaves ? { rank: ours.rank, knownFrom } : {};
     };
     const theirs = await probe(opener, address, greeting, signal);
+    if (leaves !== this.#leaves) return 'left';
     if (!theirs) return 'they move';
     const { node, rank } = /** @type {NonNullable<typeof ours>} */ (ours);
     if (theirs.id === rank.id) {
@@ -248,10 +256,27 @@ class Meeting {
     if (this.#isLeaving || this.#host.signal.aborted) throw new Error('the node is leaving');
     if (!theirs || theirs.id === ours.id || (knownFrom && ours.left.includes(knownFrom)))
       return ours;
-    // A move that fails is retried with the next greeting.
-    if (judge(ours, theirs) === 'we move')
-      setImmediate(() => this.#mover.lead(node, theirs).catch(() => {}));
+    if (judge(ours, theirs) === 'we move') void this.#yield(node, theirs);
     return ours;
+  }
+
+  /**
+   * Gives way to a member that has greeted this one. Being reached does not prove that the way back
+   * is open, and a move to an unreachable cluster would only break this one up.
+   * @param {RingNode} node
+   * @param {Rank} winner
+   */
+  async #yield(node, winner) {
+    if (this.#isYielding) return;
+    this.#isYielding = true;
+    const { opener, signal } = this.#host;
+    try {
+      const fresh = await probe(opener, winner.address, async () => ({}), signal);
+      if (fresh?.id === winner.id && fresh.hasMajority) await this.#mover.lead(node, fresh);
+    } catch {
+      // The next greeting tries again, and its sender reports a lasting failure.
+    }
+    this.#isYielding = false;
   }
 
   /**
@@ -260,7 +285,7 @@ class Meeting {
    */
   async #rank(node) {
     const { carry, isStateless } = this.#options;
-    const { address, directory } = this.#host.opener;
+    const { address, directory, notes } = this.#host.opener;
     const [id, self] = [node.clusterId(), node.whoami()];
     const others = node.members().filter((m) => m.id !== self && m.standing !== 'Lost');
     const live = others.filter(({ connected }) => connected).map((member) => member.address);
@@ -284,8 +309,8 @@ class Meeting {
       data,
       hasMajority: hasRegistry && !isGone && typeof fate !== 'object',
       isUp: this.#host.isUp(),
-      dissolved: this.#dissolved,
-      left: this.#left,
+      dissolved: notes.dissolved,
+      left: notes.left,
     };
   }
 
@@ -297,7 +322,7 @@ class Meeting {
   #learn(node, fate) {
     if (node !== this.#host.node()) return false;
     if (fate === 'data') this.#withData = node;
-    else if (fate) this.#mover.follow(node, { from: node.clusterId(), to: fate.to, isEmpty: true });
+    else if (fate) this.#mover.follow(node, { ...fate, from: node.clusterId(), isWhole: true });
     return fate === 'data';
   }
 
@@ -305,10 +330,11 @@ class Meeting {
    * @param {RingNode} node
    * @param {import('./mover.js').Move} move
    */
-  #onMove(node, { from, to, isEmpty }) {
-    if (isEmpty) this.#dissolved = [...this.#dissolved, from].slice(-IDS_MAX);
+  #onMove(node, { from, to, into, isWhole }) {
+    const { notes } = this.#host.opener;
+    if (isWhole) notes.dissolved = [...notes.dissolved, from].slice(-IDS_MAX);
     for (const address of peersOf(node)) this.#miss(address, from);
-    for (const address of to) this.#miss(address);
+    for (const address of to) this.#miss(address, into);
   }
 
   /**
@@ -343,13 +369,15 @@ class Meeting {
    * @param {Missing} missing
    */
   async #lookFor(address, missing) {
+    if (this.#isLeaving) return;
     missing.due = Infinity;
     const outcome = await this.#greet(address, missing.knownFrom).catch(() => undefined);
     const age = performance.now() - missing.since;
     missing.due = performance.now() + Math.min(age / 4, MISSING.pause);
     if (outcome === 'met' || outcome === 'self' || outcome === 'left' || age > MISSING.age)
       this.#missing.delete(address);
-    if (outcome !== 'conflict' || missing.isReported) return;
+    const isStuck = outcome === 'no majority' && age > MEETING_TIMEOUT;
+    if (missing.isReported || !(outcome === 'conflict' || isStuck)) return;
     missing.isReported = true;
     this.#host.warn(meetingError(address, outcome));
   }

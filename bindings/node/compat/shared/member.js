@@ -63,6 +63,7 @@ class Member extends EventEmitter {
   /** Calls wait while this is above 0. The first hold ends with `start`. */
   #holds = 1;
   #writes = 0;
+  #seals = 0;
   /** A node whose state may have been saved: it must acknowledge no further write. */
   #sealed = /** @type {RingNode | undefined} */ (undefined);
   /** The end of the last change of node. @type {Promise<unknown>} */
@@ -89,7 +90,7 @@ class Member extends EventEmitter {
       node: () => this.#node,
       isUp: () => this.#isUp,
       exclusive: (work) => this.#exclusive(work),
-      replace: (open, fill) => this.#replace(open, fill),
+      replace: (open) => this.#replace(open),
       seal: () => this.#seal(),
       flush: () => this.#gate.flush(),
       warn: (error) => this.#emit('warning', toError(error)),
@@ -253,11 +254,12 @@ class Member extends EventEmitter {
   async #seal() {
     const node = this.#node;
     this.#holds++;
+    this.#seals++;
     const end = performance.now() + GRACE;
     while (this.#writes > 0 && performance.now() < end) await delay(5);
     this.#sealed = node;
     return () => {
-      if (this.#holds === 1 && this.#sealed === this.#node) this.#sealed = undefined;
+      if (--this.#seals === 0 && this.#sealed === this.#node) this.#sealed = undefined;
       this.#release();
     };
   }
@@ -290,9 +292,8 @@ class Member extends EventEmitter {
   /**
    * Closes the node and opens the next. If that fails, the member halts.
    * @param {() => Promise<RingNode>} open
-   * @param {(node: RingNode) => Promise<void>} [fill] runs before the node takes calls
    */
-  async #replace(open, fill) {
+  async #replace(open) {
     const old = this.#node;
     this.#node = undefined;
     this.#holds++;
@@ -301,11 +302,11 @@ class Member extends EventEmitter {
       const node = (this.#node = await open());
       node.on('halt', (error) => this.#emit('halt', error));
       node.on('left', () => this.#onLeft(node));
-      this.#peers.attach(node);
+      const attached = this.#peers.attach(node);
       this.#given.setUp?.(node);
       if (!this.#given.client) node.serve();
-      await fill?.(node);
       await this.#opener.commit();
+      await attached;
     } catch (thrown) {
       if (this.#isUp && !this.#stop.signal.aborted) {
         this.#gate.close(toError(thrown));

@@ -6,40 +6,43 @@
 //    connected members and saves the data instead.
 // 2. It sends the destination, and what it saved, to those members.
 // 3. Each closes its node and joins the destination, or starts a cluster of one if that fails.
-// 4. The first to arrive restores the data. None takes calls before that.
+// 4. The first to arrive restores the data (`cargo.js`). None takes calls before that.
 //
 // A member that misses step 2 is found later: `meeting.js` keeps greeting former peers.
 
 const { randomUUID } = require('node:crypto');
 const { setTimeout: delay } = require('node:timers/promises');
-const { failure, toError } = require('./callbacks.js');
+const { failure } = require('./callbacks.js');
+const { Carrier } = require('./cargo.js');
 const { depart } = require('./depart.js');
 const { probe } = require('./probe.js');
-const { PARTITION, decideFate, readFate } = require('./rank.js');
+const { decideFate, readFate } = require('./rank.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
-/** @typedef {{ id: string, state: unknown }} Cargo */
 /**
  * @typedef {object} Move
  * @property {string} from the id of the cluster that gives way
  * @property {string[]} to addresses in the destination
- * @property {boolean} isEmpty whether `from` is known to hold no data
- * @property {Cargo} [cargo]
+ * @property {string} into the id of the destination
+ * @property {boolean} isWhole whether the move leaves no data behind
+ * @property {import('./cargo.js').Cargo} [cargo]
  */
 
 const [SEAL, MOVE] = ['meeting/seal', 'meeting/move'];
-/** Milliseconds for a member's answer, for `save`, and for a seal, which outlasts the two. */
-const [TELL_TIMEOUT, SAVE_TIMEOUT, SEAL_TTL] = [2000, 6000, 12_000];
+/** Milliseconds for a member's answer, and for a seal, which outlasts two answers and a save. */
+const [ANSWER_TIMEOUT, SEAL_TTL] = [2000, 12_000];
 /** Milliseconds after which a join is abandoned although the destination answers. */
 const JOIN_LIMIT = 20_000;
 
 class Mover {
   #host;
-  #carry;
+  #carrier;
   #isStateless;
   #onMove;
   /** Ends the seals of the current node. @type {Set<() => void>} */
   #seals = new Set();
+  /** Names the time for which this member has been sealed without a break. */
+  #sealId = '';
 
   /**
    * @param {import('./meeting.js').Host} host
@@ -48,19 +51,20 @@ class Mover {
    */
   constructor(host, { carry, isStateless }, onMove) {
     this.#host = host;
-    this.#carry = carry;
+    this.#carrier = carry && new Carrier(host, carry);
     this.#isStateless = isStateless;
     this.#onMove = onMove;
     host.signal.addEventListener('abort', () => this.#unseal());
   }
 
-  /** @param {RingNode} node */
-  attach(node) {
+  /** @param {RingNode} node @returns {Promise<void>} resolves when the node may take calls */
+  async attach(node) {
     node.handle(SEAL, () => this.#seal());
     node.handle(MOVE, async (request) => {
       const move = await request.json();
       setImmediate(() => this.follow(node, move)); // the answer goes out first
     });
+    await this.#carrier?.unload(node);
   }
 
   /**
@@ -75,18 +79,25 @@ class Mover {
       let peers = node.members().flatMap(({ id, connected }) => {
         return connected && id !== node.whoami() ? [id] : [];
       });
+      const goal = { to: winner.addresses, into: winner.id };
       /** @type {Move} */
-      const move = { from: node.clusterId(), to: winner.addresses, isEmpty: true };
-      if (!this.#isStateless && !winner.dissolved.includes(move.from)) {
-        const fate = await decideFate(node, { to: move.to }).catch(() => 'data');
-        move.isEmpty = fate !== 'data';
+      const move = { ...goal, from: node.clusterId(), isWhole: true };
+      const fate = this.#isStateless ? goal : await decideFate(node, goal).catch(() => {});
+      if (!fate && winner.dissolved.includes(move.from)) {
+        this.#carrier?.reportLoss('only changes since its peers moved are lost');
+      } else if (!fate || fate === 'data') {
+        if (!this.#carrier) return;
+        const [sealed, own] = await Promise.all([broadcast(node, peers, SEAL), this.#seal()]);
+        peers = [...sealed.keys()];
+        // Members that lead at the same time save the same state, and agree on its id.
+        const [id] = [own, ...sealed.values()].sort();
+        move.cargo = await this.#carrier.save(node, id).catch((error) => {
+          this.#unseal();
+          throw error;
+        });
+        move.isWhole = move.cargo !== undefined;
       }
-      if (!move.isEmpty) {
-        if (!this.#carry) return;
-        [peers] = await Promise.all([tell(node, peers, SEAL), this.#seal()]);
-        move.cargo = await this.#save(node);
-      }
-      await tell(node, peers, MOVE, move);
+      await broadcast(node, peers, MOVE, move);
       await this.#move(node, move);
     });
   }
@@ -112,52 +123,15 @@ class Mover {
     if (!node) throw failure('RING_HALTED', 'this node has halted');
     const unseal = await this.#host.seal();
     try {
-      const isCarried = !hasLeft && !(await depart(node)) && this.#carry !== undefined;
-      const hasData = isCarried && (await readFate(node).catch(() => 'data')) === 'data';
-      const cargo = hasData ? await this.#save(node) : undefined;
-      await this.#host.replace(open, (fresh) => this.#restore(fresh, cargo));
+      const isAlone = !hasLeft && !(await depart(node)) && !this.#isStateless;
+      const hasData = isAlone && (await readFate(node).catch(() => 'data')) === 'data';
+      if (hasData && !this.#carrier)
+        throw failure('RING_CONFLICT', 'no other member can take over the data: add one first');
+      const cargo = hasData ? await this.#carrier?.save(node, randomUUID()) : undefined;
+      this.#carrier?.load(cargo, false);
+      await this.#host.replace(open);
     } finally {
       unseal();
-    }
-  }
-
-  /**
-   * Data on disk may get its majority back, so only data in memory is ever given up.
-   * @param {RingNode} node
-   * @returns {Promise<Cargo | undefined>}
-   */
-  async #save(node) {
-    const late = delay(SAVE_TIMEOUT, undefined, { ref: false }).then(() => {
-      throw failure('RING_TIMEOUT', 'the cluster has no majority');
-    });
-    try {
-      return { id: randomUUID(), state: await Promise.race([this.#carry?.save(node), late]) };
-    } catch (error) {
-      if (this.#host.opener.directory === undefined) return void this.#lost('read', error);
-      this.#unseal();
-      throw error;
-    }
-  }
-
-  /**
-   * Restores a cargo once, however many members bring it: a second time would undo later changes.
-   * @param {RingNode} node
-   * @param {Cargo | undefined} cargo
-   */
-  async #restore(node, cargo) {
-    if (!cargo) return;
-    const [partition, key] = [node.partition(PARTITION), `restored/${cargo.id}`];
-    const once = async () => {
-      if (await partition.get(key)) return;
-      await decideFate(node, 'data');
-      await this.#carry?.restore(node, cargo.state);
-      await partition.put(key, '');
-    };
-    const hold = { lease: 3000, wait: JOIN_LIMIT, signal: this.#host.signal };
-    try {
-      await node.lock(`{${PARTITION}}${key}`).run(once, hold);
-    } catch (error) {
-      this.#lost('written', error);
     }
   }
 
@@ -168,9 +142,10 @@ class Mover {
   async #move(node, move) {
     this.#onMove(node, move);
     const { opener, signal } = this.#host;
-    const open = () => this.#join(move.to).catch(() => opener.restart([], signal));
+    const open = () => this.#join(move.to, move.into).catch(() => opener.restart([], signal));
     try {
-      await this.#host.replace(open, (fresh) => this.#restore(fresh, move.cargo));
+      this.#carrier?.load(move.cargo, true);
+      await this.#host.replace(open);
     } finally {
       this.#unseal();
     }
@@ -180,19 +155,25 @@ class Mover {
    * Joins for as long as the destination could admit this member. Two clusters that give way to
    * each other would otherwise wait forever.
    * @param {string[]} to
+   * @param {string} into
    * @returns {Promise<RingNode>}
    */
-  async #join(to) {
+  async #join(to, into) {
     const { opener, signal: closing } = this.#host;
     const stop = new AbortController();
     const { signal } = stop;
     const abort = () => stop.abort();
+    /** @type {import('./rank.js').Rank | undefined} */
+    let successor;
     const admits = async (/** @type {string} */ address) => {
       const rank = await probe(opener, address, async () => ({}), signal);
-      if (rank?.hasMajority === false) throw new Error('no majority');
+      if (!rank || (rank.hasMajority && rank.id === into)) return;
+      // A join that has reached a cluster does not follow it into another.
+      if (rank.hasMajority) successor = rank;
+      throw new Error('it cannot admit this member');
     };
     const watch = async () => {
-      for (const end = performance.now() + JOIN_LIMIT; performance.now() < end; ) {
+      for (const end = performance.now() + JOIN_LIMIT; performance.now() < end;) {
         await delay(500 + Math.random() * 1000, undefined, { signal });
         await Promise.any(to.slice(0, 3).map(admits));
       }
@@ -202,36 +183,33 @@ class Mover {
     watch().then(abort, abort);
     try {
       return await opener.restart(to, signal);
+    } catch (error) {
+      if (!successor) throw error;
     } finally {
       closing.removeEventListener('abort', abort);
       abort();
     }
+    return this.#join(successor.addresses, successor.id);
   }
 
-  /** The seal expires, since the member that leads the move may die. */
+  /**
+   * The seal expires, since the member that leads the move may die.
+   * @returns {Promise<string>}
+   */
   async #seal() {
     const release = await this.#host.seal();
+    if (this.#seals.size === 0) this.#sealId = randomUUID();
     const end = () => {
       clearTimeout(timer);
       if (this.#seals.delete(end)) release();
     };
     const timer = setTimeout(end, SEAL_TTL).unref();
     this.#seals.add(end);
+    return this.#sealId;
   }
 
   #unseal() {
     for (const end of this.#seals) end();
-  }
-
-  /**
-   * @param {'read' | 'written'} step
-   * @param {unknown} cause
-   */
-  #lost(step, cause) {
-    const text =
-      `this node moves to another cluster without its data, which could not be ${step} ` +
-      `(${toError(cause).message}): create it again`;
-    this.#host.warn(failure('RING_CONFLICT', text, cause));
   }
 }
 
@@ -240,14 +218,17 @@ class Mover {
  * @param {bigint[]} peers
  * @param {string} route
  * @param {Move} [body]
- * @returns {Promise<bigint[]>} the peers that answered
+ * @returns {Promise<Map<bigint, string>>} the answers of the peers that gave one
  */
-async function tell(node, peers, route, body) {
-  const options = { timeout: TELL_TIMEOUT, once: true };
-  const answers = await Promise.allSettled(
-    peers.map((peer) => node.requestTo(peer, route, body, options)),
+async function broadcast(node, peers, route, body) {
+  const options = { timeout: ANSWER_TIMEOUT, once: true };
+  const answers = new Map();
+  await Promise.allSettled(
+    peers.map(async (peer) => {
+      answers.set(peer, await (await node.requestTo(peer, route, body, options)).text());
+    }),
   );
-  return peers.filter((_, i) => answers[i].status === 'fulfilled');
+  return answers;
 }
 
 exports.Mover = Mover;

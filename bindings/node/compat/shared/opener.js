@@ -11,6 +11,13 @@ const { Seat } = require('./seat.js');
 /** @typedef {import('../../index.js').OpenOptions} OpenOptions */
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('./member.js').MemberOptions} MemberOptions */
+/**
+ * What a member remembers across its nodes, and across restarts if it is on disk.
+ * @typedef {object} Notes
+ * @property {import('./cargo.js').Cargo[]} cargo data that is not restored yet
+ * @property {string[]} dissolved clusters that have moved, and left no data behind
+ * @property {string[]} left clusters that the member has left on purpose
+ */
 
 /** The old packages noticed a dead node in about one second. */
 const TIMERS = { probeInterval: 200, replaceAfter: 3000 };
@@ -20,14 +27,14 @@ class Opener {
   address;
   /** @type {string | undefined} */
   directory;
+  /** @type {Notes} */
+  notes = { cargo: [], dissolved: [], left: [] };
   /** @type {Seat | undefined} */
   #seat;
   #options;
   #host;
   #port;
   #name = '';
-  /** Whether the open node runs on a generation that is not committed yet. */
-  #isNext = false;
 
   /** @param {MemberOptions} given */
   constructor({ host, oldDefaultHost, port, options, ring, cookie, directory, isStateless }) {
@@ -63,12 +70,15 @@ class Opener {
    */
   async resume(signal) {
     if (this.directory === undefined) return this.#open({ memory: true, signal }, this.#newName());
+    signal.throwIfAborted(); // a member that is closing would wait for itself
     await earlierClosed(this.directory);
     const seat = (this.#seat = await Seat.take(this.directory));
-    if (!seat.saved) await seat.commit(this.#newName(), this.#port, false);
-    const { name, port } = /** @type {import('./seat.js').Saved} */ (seat.saved);
+    const { name = this.#newName(), port = this.#port, notes } = seat.saved ?? {};
+    this.notes.cargo.push(...(notes?.cargo ?? []));
+    this.notes.dissolved.push(...(notes?.dissolved ?? []));
+    this.notes.left.push(...(notes?.left ?? []));
+    await seat.commit({ name, port, notes: this.notes });
     const options = { data: seat.current, signal };
-    this.#isNext = false;
     if (this.#port !== 0 || port === 0) return this.#open(options, name);
     // The other members look for this one at its last port.
     return this.#open(options, name, port).catch((error) => {
@@ -84,16 +94,16 @@ class Opener {
    * @returns {Promise<RingNode>}
    */
   async restart(join, signal) {
-    const store = this.#seat ? { data: await this.#seat.next() } : { memory: true };
-    this.#isNext = true;
+    const name = this.#newName();
+    await this.#seat?.commit({ name, port: this.#port, notes: this.notes }, true);
+    const store = this.#seat ? { data: this.#seat.current } : { memory: true };
     const cluster = join.length > 0 ? { join, shards: undefined } : {};
-    return this.#open({ ...store, ...cluster, signal }, this.#newName());
+    return this.#open({ ...store, ...cluster, signal }, name);
   }
 
-  /** Makes the open node the one that a later process resumes. */
+  /** Stores the port and the notes, if the member is on disk. */
   async commit() {
-    await this.#seat?.commit(this.#name, this.#port, this.#isNext);
-    this.#isNext = false;
+    await this.#seat?.commit({ name: this.#name, port: this.#port, notes: this.notes });
   }
 
   /**

@@ -42,7 +42,9 @@ async function probe(opener, address, greeting, signal) {
     return await (await client.requestTo(member, GREET, await greeting(), call)).json();
   } catch (error) {
     signal.throwIfAborted();
-    if (Object(error).code !== 'RING_NO_HANDLER') return undefined;
+    const { code } = Object(error);
+    if (code === 'RING_HALTED') throw error;
+    if (code !== 'RING_NO_HANDLER') return undefined;
     throw failure('RING_NO_HANDLER', 'that member runs the native API, not this module', error);
   } finally {
     signal.removeEventListener('abort', abort);

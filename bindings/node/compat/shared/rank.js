@@ -7,7 +7,7 @@
 // data cannot be carried over therefore never moves after it has acknowledged a write.
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
-/** @typedef {'data' | { to: string[] }} Fate */
+/** @typedef {'data' | { to: string[], into: string }} Fate */
 /**
  * @typedef {object} Rank
  * @property {string} id the cluster's id
@@ -16,7 +16,7 @@
  * @property {'none' | 'movable' | 'fixed' | 'unknown'} data `unknown`: it may be `fixed`
  * @property {boolean} hasMajority whether it can admit members
  * @property {boolean} isUp whether the member has told its program that it is up
- * @property {string[]} dissolved clusters that the member knows to have moved without data
+ * @property {string[]} dissolved clusters that have moved, and left no data behind
  * @property {string[]} left clusters that the member has left on purpose
  */
 
@@ -37,10 +37,10 @@ async function readFate(node) {
  * Sets the fate unless it is set.
  * @param {RingNode} node
  * @param {Fate} fate
+ * @param {import('../../index.js').CallOptions} [options]
  * @returns {Promise<Fate>} the fate that is in force
  */
-async function decideFate(node, fate) {
-  const options = { timeout: QUORUM_TIMEOUT };
+async function decideFate(node, fate, options = { timeout: QUORUM_TIMEOUT }) {
   const { swapped } = await node
     .partition(PARTITION)
     .compareAndSet('fate', { absent: true }, JSON.stringify(fate), options);

@@ -2,11 +2,11 @@
 'use strict';
 // A member's place on disk: one numbered subdirectory of the directory that its program names.
 //
-//     DIRECTORY/0/member.json    name, port, and the current generation
+//     DIRECTORY/0/member.json    name, port, current generation, and notes of its meetings
 //     DIRECTORY/0/data-N/        the node's data; each move to another cluster increments N
 //
-// `member.json` is written before the first data. It names a new generation only when that holds
-// all that was carried over, so a crash during a move restarts the member in its old cluster.
+// `member.json` names a generation before that exists, and has the data that is carried there. A
+// member that crashes during a move therefore keeps both that data and the replicas it has taken.
 
 const { createHash } = require('node:crypto');
 const { once } = require('node:events');
@@ -15,10 +15,14 @@ const net = require('node:net');
 const path = require('node:path');
 const { failure } = require('./callbacks.js');
 
-/** @typedef {{ name: string, port: number, generation: number }} Saved */
+/** @typedef {import('./opener.js').Notes} Notes */
+/** @typedef {{ name: string, port: number, generation: number, notes: Notes }} Saved */
 
 class Seat {
   #lock;
+  /** @type {Promise<unknown>} */
+  #written = Promise.resolve();
+  #isReleased = false;
 
   /**
    * @param {string} folder
@@ -59,32 +63,32 @@ class Seat {
     return this.#data(this.saved?.generation ?? 0);
   }
 
-  /** @returns {Promise<string>} an empty data directory, which the next `commit` makes current */
-  async next() {
-    const data = this.#data((this.saved?.generation ?? 0) + 1);
-    await fs.rm(data, { recursive: true, force: true });
-    return data;
-  }
-
   /**
    * Durably records the member, then deletes the previous generation.
-   * @param {string} name
-   * @param {number} port
-   * @param {boolean} isNext whether the node runs on the directory from `next`
+   * @param {Omit<Saved, 'generation'>} member
+   * @param {boolean} [isNext] whether an empty generation begins
+   * @returns {Promise<void>}
    */
-  async commit(name, port, isNext) {
-    const saved = { name, port, generation: (this.saved?.generation ?? 0) + Number(isNext) };
-    const file = path.join(this.folder, 'member.json');
-    await fs.writeFile(`${file}.new`, `${JSON.stringify(saved)}\n`);
-    await sync(`${file}.new`);
-    await fs.rename(`${file}.new`, file);
-    await sync(this.folder);
-    await sync(path.dirname(this.folder));
-    this.saved = saved;
-    await fs.rm(this.#data(saved.generation - 1), { recursive: true, force: true });
+  commit(member, isNext = false) {
+    const done = this.#written.then(async () => {
+      if (this.#isReleased) return;
+      const saved = { ...member, generation: (this.saved?.generation ?? 0) + Number(isNext) };
+      const file = path.join(this.folder, 'member.json');
+      await fs.writeFile(`${file}.new`, `${JSON.stringify(saved)}\n`, { mode: 0o600 });
+      await sync(`${file}.new`);
+      await fs.rename(`${file}.new`, file);
+      await sync(this.folder);
+      await sync(path.dirname(this.folder));
+      this.saved = saved;
+      await fs.rm(this.#data(saved.generation - 1), { recursive: true, force: true });
+    });
+    this.#written = done.catch(() => {});
+    return done;
   }
 
   async release() {
+    this.#isReleased = true;
+    await this.#written;
     await new Promise((resolve) => this.#lock.close(resolve));
   }
 
@@ -127,9 +131,10 @@ async function readSaved(folder) {
   }
   const text = await fs.readFile(file, 'utf8');
   try {
-    const { name, port, generation } = JSON.parse(text);
-    if (typeof name === 'string' && [port, generation].every(Number.isSafeInteger))
-      return { name, port, generation };
+    const { name, port, generation, notes } = JSON.parse(text);
+    const hasNotes = [notes.cargo, notes.dissolved, notes.left].every(Array.isArray);
+    if (typeof name === 'string' && [port, generation].every(Number.isSafeInteger) && hasNotes)
+      return { name, port, generation, notes };
   } catch {
     // Reported below.
   }

@@ -63,7 +63,10 @@ async function shuffle(t, kind, round) {
   const outcomes = [];
   const meet = (a = pick(peers), b = pick(peers)) =>
     a.call('meet', b.address).then(() => met.push([a, b]));
-  const add = (key = randomUUID()) => pick(peers).call('add', key).then(() => added.push(key));
+  const add = (key = randomUUID()) =>
+    pick(peers)
+      .call('add', key)
+      .then(() => added.push(key));
   const pause = async (peer = pick(peers)) => {
     peer.pause();
     await delay(below(600));
@@ -71,8 +74,12 @@ async function shuffle(t, kind, round) {
   };
   const cut = async () => {
     const side = peers.filter(() => below(2));
-    split(side, peers.filter((peer) => !side.includes(peer)));
+    split(
+      side,
+      peers.filter((peer) => !side.includes(peer)),
+    );
   };
+  /** @type {(() => Promise<unknown>)[]} */
   const steps = [meet, meet, meet, meet, cut, async () => split(peers), pause];
   if (kind !== 'stateless') steps.push(add);
   if (kind === 'carried') steps.push(add, () => pick(peers).call('leave'));
@@ -144,6 +151,20 @@ describe('meetings under faults', { concurrency: 3 }, () => {
     split([a, b, c, other]);
     await united([a, b, c, other]);
     assert.deepEqual(await c.call('keys'), ['kept']);
+  });
+
+  test('a cluster does not give way to a member that it cannot reach', async (t) => {
+    const start = cluster(t, 'fixed');
+    const [a, other] = await Promise.all([start(), start()]);
+    await other.call('add', 'kept');
+    const { id } = await a.call('view');
+    a.block([other.port]);
+    const met = other.call('meet', a.address);
+    await delay(2000); // the length of the fault
+    assert.equal((await a.call('view')).id, id);
+    a.block([]);
+    await met;
+    assert.deepEqual(await a.call('keys'), ['kept']);
   });
 
   test('the survivor of a ring without a majority moves to a newcomer', async (t) => {

@@ -72,4 +72,5 @@ if (require.main === module) {
   });
 }
 
+exports.CARRY = CARRY;
 exports.Keys = Keys;

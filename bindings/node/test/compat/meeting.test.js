@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
-const { once } = require('node:events');
+const { EventEmitter, once } = require('node:events');
 const fs = require('node:fs');
 const net = require('node:net');
 const os = require('node:os');
@@ -12,7 +12,7 @@ const path = require('node:path');
 const { after, describe, test } = require('node:test');
 const { judge } = require('../../compat/shared/rank.js');
 const { findBuilt } = require('../nodes.js');
-const { Keys } = require('./meeting-program.js');
+const { CARRY, Keys } = require('./meeting-program.js');
 const { until } = require('./processes.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
@@ -62,7 +62,7 @@ async function silent(t) {
   return `127.0.0.1:${/** @type {net.AddressInfo} */ (server.address()).port}`;
 }
 
-describe('meeting', { concurrency: 6 }, () => {
+describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
   test('a base that never answers fails the start and the calls that wait', async (t) => {
     const base = [await silent(t)];
     const member = members(t, 'fixed').make({ base, joinTimeout: 1 });
@@ -90,7 +90,10 @@ describe('meeting', { concurrency: 6 }, () => {
     const addresses = all.map(({ address }) => address);
     await Promise.all(all.map((member, i) => member.meet(addresses[(i + 1) % 8])));
     await united(all);
-    assert.deepEqual(all.map(({ address }) => address), addresses);
+    assert.deepEqual(
+      all.map(({ address }) => address),
+      addresses,
+    );
   });
 
   test('a larger side without data gives way to a side with data', async (t) => {
@@ -117,7 +120,10 @@ describe('meeting', { concurrency: 6 }, () => {
       const [a, b] = [await start(), await start()];
       await a.add('a');
       const node = /** @type {import('../../index.js').RingNode} */ (b.node);
-      const met = a.meet(b.address).then(() => true, (error) => assert.equal(error.code, 'RING_CONFLICT'));
+      const met = a.meet(b.address).then(
+        () => true,
+        (error) => assert.equal(error.code, 'RING_CONFLICT'),
+      );
       await once(node, 'connect').catch(() => {});
       for (let turn = 0; turn < turns; turn++) await b.keys().catch(() => {});
       await b.add('b');
@@ -135,16 +141,27 @@ describe('meeting', { concurrency: 6 }, () => {
     let isMet = false;
     const writers = all.map(async (member, i) => {
       for (let n = 0; !isMet && n < 500; n++)
-        await member.add(`${i}-${n}`).then(() => acknowledged.push(`${i}-${n}`), () => {});
+        await member.add(`${i}-${n}`).then(
+          () => acknowledged.push(`${i}-${n}`),
+          () => {},
+        );
     });
-    await until('writes on both sides', () => ['0-0', '1-0'].every((k) => acknowledged.includes(k)));
+    await until('writes on both sides', () =>
+      ['0-0', '1-0'].every((k) => acknowledged.includes(k)),
+    );
     await a.meet(b.address);
     await united(all);
     isMet = true;
     await Promise.all(writers);
     const kept = new Set(await a.keys());
-    assert.deepEqual(acknowledged.filter((key) => !kept.has(key)), []);
-    assert.deepEqual(all.flatMap(({ warnings }) => warnings), []);
+    assert.deepEqual(
+      acknowledged.filter((key) => !kept.has(key)),
+      [],
+    );
+    assert.deepEqual(
+      all.flatMap(({ warnings }) => warnings),
+      [],
+    );
   });
 
   test('members that close one by one hand their data over', async (t) => {
@@ -221,6 +238,59 @@ describe('meeting', { concurrency: 6 }, () => {
     await Promise.all(all.map((member) => member.reopen({ directory: path.join(root, 'late') })));
     await united(all);
     assert.deepEqual(await a.keys(), ['kept']);
+  });
+
+  test('data on disk survives a close in the middle of its move', async (t) => {
+    const { make, start } = members(t, 'carried');
+    const directory = path.join(root, 'interrupted');
+    const a = await start();
+    const all = [a, await start({ base: [a.address] })];
+    const restore = async () => {
+      void b.close();
+      throw new Error('interrupted');
+    };
+    const b = make({ directory, carry: { save: async () => ['b'], restore } });
+    await b.start();
+    await Promise.all([a.add('a'), b.add('b'), united(all)]);
+    await assert.rejects(b.meet(a.address), { code: 'RING_CLOSED' });
+    await b.close();
+    const again = await start({ directory });
+    assert.equal(again.view().id, a.view().id);
+    await until('both keys', async () => String(await a.keys()) === 'a,b');
+  });
+
+  test('data that arrives while its destination moves goes along', async (t) => {
+    const { start } = members(t, 'carried');
+    const x = await start();
+    const all = [x, ...(await Promise.all([1, 2, 3].map(() => start({ base: [x.address] }))))];
+    const y = await start();
+    all.push(y, await start({ base: [y.address] }));
+    await Promise.all([united(all.slice(0, 4)), united(all.slice(4))]);
+    const arrived = new EventEmitter();
+    let isFirst = true;
+    /** @type {typeof CARRY.restore} */
+    const restore = async (node, keys) => {
+      if (!isFirst) return CARRY.restore(node, keys);
+      isFirst = false;
+      arrived.emit('restoring');
+      await once(y, 'open');
+      throw new Error('the cluster has moved');
+    };
+    const z = await start({ carry: { ...CARRY, restore } });
+    await Promise.all([x.add('x'), y.add('y'), z.add('z')]);
+    await Promise.all([
+      z.meet(y.address),
+      once(arrived, 'restoring').then(() => y.meet(x.address)),
+    ]);
+    await united([...all, z]);
+    await until('all keys', async () => String(await x.keys()) === 'x,y,z');
+  });
+
+  test('a member on disk closes right after its start', async (t) => {
+    const member = members(t, 'fixed').make({ directory: path.join(root, 'brief') });
+    const started = assert.rejects(member.start(), { code: 'RING_CLOSED' });
+    await null;
+    await Promise.all([member.close(), started]);
   });
 
   test('only the same secret and cluster name meet', async (t) => {
