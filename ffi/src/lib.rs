@@ -58,6 +58,7 @@ mod guide;
 mod handle;
 mod layout;
 mod limits;
+mod line;
 mod log;
 mod machine;
 mod message;

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use crate::backup::Jobs;
 use crate::fault::Fault;
 use crate::guard;
+use crate::line::Line;
 use crate::status::{self, ring_status_t};
 use crate::sync::{lock, wait, wait_until};
 use crate::types::ring_id_t;
@@ -78,6 +79,7 @@ pub(crate) struct Queue {
     ready: Mutex<VecDeque<Event>>,
     /// Who is to know when it is freed.
     users: Mutex<Vec<Weak<dyn User>>>,
+    pub(crate) line: Line,
     pub(crate) jobs: Jobs,
     /// True after ring_node_cancel_open().
     pub(crate) cancels_opens: watch::Sender<bool>,
@@ -127,6 +129,7 @@ impl Queue {
             changed: Condvar::new(),
             ready: Mutex::default(),
             users: Mutex::default(),
+            line: Line::default(),
             jobs: Jobs::default(),
             cancels_opens: watch::Sender::new(false),
         })
@@ -273,6 +276,7 @@ impl Queue {
             *ready = VecDeque::new();
         }
         drop(ready);
+        self.announce(self.line.admit(self));
         for follower in followers {
             follower.on_taken();
         }
@@ -281,6 +285,7 @@ impl Queue {
 
     /// Nobody drains it any more: what waits and what still comes is dropped.
     pub(crate) fn free(&self) {
+        self.line.close();
         let mut incoming = self.lock();
         incoming.freed = true;
         let dropped = std::mem::take(&mut incoming.events);

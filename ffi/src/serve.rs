@@ -2,14 +2,15 @@
 //!
 //! A request takes these steps, each at most once:
 //!
-//! 1. The runtime gives it to [`Route::serve`], a task. It waits for a place among the requests that wait in the queue:
-//!    a host that does not drain holds so many and no more, and core turns further ones away when too many wait.
-//! 2. It becomes a [`Session`] and an event. What the request says is kept until the event is drained. The event holds the
-//!    place until it leaves the queue, also if the request ends before: so no more events wait than there are places.
+//! 1. The runtime gives it to [`Route::hand_out`], in the order of arrival. It becomes a [`Session`],
+//!    which keeps what the request says until its event is drained, and a task awaits the answer.
+//! 2. It waits in its queue's [`Line`](crate::line::Line) for a place, and becomes an event. The
+//!    event holds the place until it leaves the queue, also if the request ends before: so no more
+//!    events wait than there are places. Core turns further requests away when too many wait.
 //! 3. The host answers: the answer goes to the task, and through it to core.
 //!
-//! At the request's deadline core drops the task, wherever it stands. Before 2. nobody knows of it; between 2. and the
-//! drain its event is taken back; after the drain the host is told by GONE. When the handler is cancelled or the queue
+//! At the request's deadline core drops the task, wherever it stands. Before the
+//! drain it is taken back; after the drain the host is told by GONE. When the handler is cancelled or the queue
 //! freed, what was not drained is answered with an error; when the node is closed or the queue freed, so is what was.
 
 use std::sync::atomic::Ordering;
@@ -84,18 +85,18 @@ impl Route {
         let does = Does::Handle(Arc::clone(&route));
         handle.own.add_op(id, Entry { tag, sink, does });
         let serving = Arc::clone(&route);
-        let serve = move |incoming| {
-            let (serving, handle) = (Arc::clone(&serving), Weak::clone(&serving.handle));
+        let serve = move |mut incoming| {
+            let (handle, mut handed) = (Weak::clone(&serving.handle), None);
+            if let Some(handle) = handle.upgrade() {
+                handle.safely(|| handed = serving.hand_out(&handle, &mut incoming));
+            }
             async move {
-                let served = Handle::task(handle, serving.serve(incoming)).await;
+                let served = Handle::task(handle, await_answer(handed, incoming)).await;
                 // The node halts, so its caller does not get this: whether it was handled is not known.
                 served.unwrap_or_else(|| Err(given_up()))
             }
         };
-        let added = match route.name.as_deref() {
-            Some(name) => handle.node.handle(name, serve),
-            None => handle.node.handle_rest(serve),
-        };
+        let added = handle.node.handle_in_order(route.name.as_deref(), serve);
         if let Err(error) = added
             && handle.own.take_op(id).is_some()
         {
@@ -114,7 +115,6 @@ impl Route {
             return false;
         }
         handle.node.unhandle(self.name.as_deref());
-        self.places.close();
         let waiting: Vec<Arc<Session>> = {
             let mut sessions = lock(&handle.own.sessions);
             let waits = |_: &u64, session: &mut Arc<Session>| {
@@ -128,35 +128,8 @@ impl Route {
         true
     }
 
-    async fn serve(self: Arc<Self>, mut incoming: Incoming) -> Result<Response, HandlerError> {
-        let place = tokio::select! {
-            biased;
-            // It frees its place among those that core has handled at a time.
-            () = incoming.cancelled() => return Err(given_up()),
-            place = Arc::clone(&self.places).acquire_owned() => place.map_err(|_| given_up())?,
-        };
-        let (session, mut answered) = self.hand_out(&mut incoming, place).ok_or_else(given_up)?;
-        let owed = Owed(session);
-        let answer = tokio::select! {
-            biased;
-            answer = &mut answered => answer,
-            () = incoming.cancelled() => {
-                if !owed.0.tell_gone() {
-                    return Err(given_up());
-                }
-                answered.await
-            }
-        };
-        answer.map_err(|_| given_up())?.give(&mut incoming)
-    }
-
-    /// Makes an event of a request; none: the handler is closed.
-    fn hand_out(
-        &self,
-        incoming: &mut Incoming,
-        place: OwnedSemaphorePermit,
-    ) -> Option<(Arc<Session>, oneshot::Receiver<Answer>)> {
-        let handle = self.handle.upgrade()?;
+    /// Puts a request in line for the host; none: the handler is closed.
+    fn hand_out(&self, handle: &Arc<Handle>, incoming: &mut Incoming) -> Option<Handed> {
         #[cfg(feature = "test-ops")]
         assert_ne!(incoming.route(), TEST_PANIC_ROUTE, "asked for, where a request is handed out");
         let streams = incoming.streams().to_vec();
@@ -175,12 +148,13 @@ impl Route {
             id,
             tag: self.tag,
             route: self.id,
+            attempt: incoming.attempt(),
+            places: Arc::clone(&self.places),
             queue: Arc::clone(&self.queue),
             handle: Weak::clone(&self.handle),
             streams: opened,
             state: Mutex::new(State { shown: Shown::No(Box::new(said)), answer: Some(answer) }),
         });
-        let event = session.event(incoming.attempt(), place);
         let is_closed = lock(&self.is_closed);
         if *is_closed || handle.closing.load(Ordering::SeqCst) {
             drop(is_closed);
@@ -188,7 +162,7 @@ impl Route {
             return None;
         }
         lock(&handle.own.sessions).open.insert(id, Arc::clone(&session));
-        let added = self.queue.add([event]);
+        let added = self.queue.line.push(Arc::clone(&session), &self.queue);
         drop(is_closed);
         self.queue.announce(added);
         if added == Added::Dropped {
@@ -196,8 +170,29 @@ impl Route {
             session.give_up();
             return None;
         }
-        Some((session, answered))
+        Some((Owed(session), answered))
     }
+}
+
+/// A request that was handed out, and where its answer arrives.
+type Handed = (Owed, oneshot::Receiver<Answer>);
+
+async fn await_answer(
+    handed: Option<Handed>,
+    mut incoming: Incoming,
+) -> Result<Response, HandlerError> {
+    let (owed, mut answered) = handed.ok_or_else(given_up)?;
+    let answer = tokio::select! {
+        biased;
+        answer = &mut answered => answer,
+        () = incoming.cancelled() => {
+            if !owed.0.tell_gone() {
+                return Err(given_up());
+            }
+            answered.await
+        }
+    };
+    answer.map_err(|_| given_up())?.give(&mut incoming)
 }
 
 /// A request that was handed out.
@@ -206,6 +201,9 @@ pub(crate) struct Session {
     tag: u64,
     /// The handler's operation.
     route: u64,
+    attempt: u32,
+    /// The handler's places in the queue.
+    places: Arc<Semaphore>,
     queue: Arc<Queue>,
     handle: Weak<Handle>,
     streams: Vec<Arc<Stream>>,
@@ -303,21 +301,23 @@ impl Session {
         &self.queue
     }
 
-    fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         matches!(lock(&self.state).shown, Shown::No(_) | Shown::Made)
     }
 
     /// What tells of it, which holds its place for as long as it waits: also when the request has ended long before.
-    fn event(self: &Arc<Self>, attempt: u32, place: OwnedSemaphorePermit) -> Event {
-        Event {
+    /// None: all places are taken.
+    pub(crate) fn event(self: &Arc<Self>) -> Option<Event> {
+        let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
+        Some(Event {
             tag: self.tag,
             id: self.id,
             kind: RING_EV_REQUEST,
-            b: u64::from(attempt),
+            b: u64::from(self.attempt),
             source: Some(Arc::new(Placed { session: Arc::clone(self), _place: place })),
             then: Some(Arc::<Self>::clone(self)),
             ..Event::default()
-        }
+        })
     }
 
     /// Nothing is answered any more: its caller gets an error. For who has taken it out of the table. True.
@@ -556,51 +556,4 @@ fn given_up() -> HandlerError {
 const TEST_PANIC_ROUTE: &str = "test-panic";
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// However often callers give up, a host that does not drain has no more events than places.
-    #[test]
-    fn a_request_that_ended_keeps_its_place_until_its_event_leaves_the_queue() {
-        let queue = Arc::new(Queue::new(None).unwrap());
-        let places = Arc::new(Semaphore::new(1));
-        let hand_out = |id| {
-            let place = Arc::clone(&places).try_acquire_owned().ok()?;
-            let said = Said {
-                route: "r".into(),
-                target: None,
-                headers: Vec::new(),
-                streams: Vec::new(),
-                name: libring::RequestName {
-                    caller: ring_core::ids::MemberId(1),
-                    boot: ring_core::ids::Boot(1),
-                    number: 1,
-                },
-                deadline: None,
-                one_way: false,
-                body: Bytes::new(),
-            };
-            let session = Arc::new(Session {
-                id,
-                tag: 0,
-                route: 0,
-                queue: Arc::clone(&queue),
-                handle: Weak::new(),
-                streams: Vec::new(),
-                state: Mutex::new(State { shown: Shown::No(Box::new(said)), answer: None }),
-            });
-            queue.push(session.event(1, place));
-            Some(session)
-        };
-        let drain = || queue.drain(|_| crate::queue::Take::Took).unwrap();
-        hand_out(1).unwrap().give_up();
-        assert!(hand_out(2).is_none(), "its event waits");
-        assert_eq!(drain(), 0, "there is nothing to tell");
-        let shown = hand_out(3).unwrap();
-        assert_eq!(drain(), 1);
-        assert!(matches!(lock(&shown.state).shown, Shown::Yes));
-        drop(hand_out(4).unwrap());
-        queue.free();
-        assert_eq!(places.available_permits(), 1);
-    }
-}
+mod tests;

@@ -532,6 +532,8 @@ pub const RING_OP_REQUEST: u16 = 11;
 /// member is responsible for, at most `limit` that wait to be drained; others wait outside of the queue until there is room
 /// or their deadline comes. RING_CONFLICT: the route has a handler. DONE when it was cancelled: no requests come
 /// any more, those that were not drained are answered for the host, the others are still to be answered.
+/// The requests of all handlers of one queue come in the order of their arrival, and first attempts
+/// of one node's requests arrive in the order of their submission.
 pub const RING_OP_HANDLE: u16 = 12;
 /// Answers request `target`; with RING_ERROR by an error. Those of its streams that come here and had no credit by then are
 /// given up; the others, and those that go from here, outlive it. DONE when it is on its way; RING_CANCELLED: nobody waited for it

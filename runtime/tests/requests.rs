@@ -716,3 +716,51 @@ fn handlers_go_on_when_the_runtime_of_their_program_does_not() {
         node.close().await.unwrap();
     });
 }
+
+/// The first requests are begun before the client has a connection to the member.
+#[tokio::test(flavor = "multi_thread")]
+async fn handlers_in_order_are_called_in_the_order_of_the_requests() {
+    const COUNT: u32 = 3000;
+    let nodes = three().await;
+    let join = vec![nodes[0].address().unwrap().to_string()];
+    let far = Node::open(Options { client: true, join, ..quick() }).await.unwrap();
+    let (tell, mut told) = mpsc::unbounded_channel();
+    for route in [Some("often"), None] {
+        let tell = tell.clone();
+        let handler = move |incoming: Incoming| {
+            tell.send(incoming.header("number").unwrap().clone()).unwrap();
+            async { Ok("") }
+        };
+        nodes[2].handle_in_order(route, handler).unwrap();
+    }
+
+    for caller in [&far, &nodes[1], &nodes[2]] {
+        let begin = |number: u32| {
+            let request = Request::new(if number.is_multiple_of(7) { "seldom" } else { "often" })
+                .header("number", number.to_string())
+                .body(vec![0; if number.is_multiple_of(100) { 200_000 } else { 1 }])
+                .deadline(3 * LIMIT);
+            let request = if number.is_multiple_of(3) { request.one_way() } else { request };
+            caller.call_member(nodes[2].whoami(), request).unwrap()
+        };
+        let calls: Vec<_> = (0..COUNT).map(begin).collect();
+        for (number, call) in calls.into_iter().enumerate() {
+            call.response().await.unwrap();
+            assert_eq!(timeout(LIMIT, told.recv()).await.unwrap().unwrap(), number.to_string());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_handler_in_order_that_panics_fails_its_request_only() {
+    let node = alone().await;
+    let handler = |incoming: Incoming| {
+        assert!(incoming.body().is_empty(), "asked for");
+        async { Ok("fine") }
+    };
+    node.handle_in_order(Some("r"), handler).unwrap();
+    let error = node.request("k", Request::new("r").body("x")).await.unwrap_err();
+    let Error::Request(RequestFailure::Handler { code, .. }) = error else { panic!("{error}") };
+    assert_eq!(code, HandlerError::PANICKED);
+    assert_eq!(node.request("k", Request::new("r")).await.unwrap().body, "fine");
+}

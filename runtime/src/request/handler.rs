@@ -1,7 +1,10 @@
 //! Handlers, and what they are given.
 
+use std::any::Any;
 use std::collections::HashMap;
 use std::fmt;
+use std::future::ready;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -318,6 +321,8 @@ type Answering = Pin<Box<dyn Future<Output = Result<Response, HandlerError>> + S
 pub(crate) struct Handler {
     act: Arc<dyn Fn(Incoming) -> Answering + Send + Sync>,
     executor: Option<runtime::Handle>,
+    /// `act` is called in core's turn. Tasks start in no particular order.
+    in_order: bool,
 }
 
 impl Handler {
@@ -331,7 +336,12 @@ impl Handler {
             let answer = handler(incoming);
             Box::pin(async move { answer.await.map(Into::into) })
         };
-        Self { act: Arc::new(act), executor }
+        Self { act: Arc::new(act), executor, in_order: false }
+    }
+
+    /// The same, called for each request as it arrives. Only its future runs on the executor.
+    pub(crate) fn in_order(self) -> Self {
+        Self { in_order: true, ..self }
     }
 
     /// Runs it; its answer goes to core. None: there is nowhere to run it any more.
@@ -344,16 +354,24 @@ impl Handler {
             answer: None,
         };
         let act = self.act;
+        let answering: Answering = if self.in_order {
+            let _context = executor.enter();
+            let begun = catch_unwind(AssertUnwindSafe(|| act(incoming)));
+            begun.unwrap_or_else(|panic| Box::pin(ready(Err(panicked(&*panic)))))
+        } else {
+            Box::pin(async move { act(incoming).await })
+        };
         let task = async move {
             let mut owed = owed;
-            let answer = catch(Box::pin(async move { act(incoming).await })).await;
-            owed.answer = Some(answer.unwrap_or_else(|panic| {
-                let text = panic_text(&*panic);
-                Err(HandlerError::new(HandlerError::PANICKED, format!("it panicked: {text}")))
-            }));
+            let answer = catch(answering).await;
+            owed.answer = Some(answer.unwrap_or_else(|panic| Err(panicked(&*panic))));
         };
         Some(executor.spawn(task).abort_handle())
     }
+}
+
+fn panicked(panic: &(dyn Any + Send)) -> HandlerError {
+    HandlerError::new(HandlerError::PANICKED, format!("it panicked: {}", panic_text(panic)))
 }
 
 /// The answer that a handler owes. Given when it is dropped, however the handler ended.

@@ -321,6 +321,28 @@ impl Node {
         self.add_handler(None, Handler::new(handler, self.inner.executor()))
     }
 
+    /// As [`Node::handle`], or without a route as [`Node::handle_rest`], but `handler` is called
+    /// for one request at a time, in the order of arrival on all such routes. The futures that it
+    /// returns run concurrently. First attempts of one node's requests arrive in the order in
+    /// which they were begun.
+    ///
+    /// The whole node waits while `handler` runs: it must return its future without blocking.
+    ///
+    /// # Errors
+    /// As [`Node::handle`].
+    pub fn handle_in_order<F, A, R>(
+        &self,
+        route: Option<&str>,
+        handler: F,
+    ) -> Result<(), HandleError>
+    where
+        F: Fn(Incoming) -> A + Send + Sync + 'static,
+        A: Future<Output = Result<R, HandlerError>> + Send + 'static,
+        R: Into<Response> + 'static,
+    {
+        self.add_handler(route, Handler::new(handler, self.inner.executor()).in_order())
+    }
+
     /// All handlers are there that are to be: from now on a request without one ends with
     /// [`RequestFailure::NoRoute`](crate::RequestFailure::NoRoute). For a node that was opened with
     /// [`Options::hold_requests`](crate::Options::hold_requests); any other serves from the beginning.
