@@ -308,3 +308,20 @@ async def test_a_stream_that_is_given_up_breaks_at_the_other_end() -> None:
             await response.stream("text").read()
         unread = await node.start_request("k", "breaks", streams={"text": "down"})
         del unread  # gives its stream up
+
+
+async def test_requests_reach_their_handlers_in_order() -> None:
+    seen: list[int] = []
+
+    async def note(request: libring.Request) -> str:
+        seen.append(int(request.body))
+        return ""
+
+    async with member_and_client() as (member, client):
+        member.handle("even", note)
+        member.handle("odd", note)
+        routes = ["even", "odd"] * 1500
+        await asyncio.gather(
+            *(client.request("k", route, str(at), timeout=60) for at, route in enumerate(routes))
+        )
+    assert seen == list(range(len(routes)))

@@ -115,3 +115,16 @@ def test_the_same_without_an_event_loop() -> None:
         [id] = transaction.commit()
         assert list(out.revrange(limit=1)) == [(id, b"b")]
         assert claim.ack_commit([("out", "again")]) == []
+
+
+async def test_inspect_gives_the_token_of_the_open_claim() -> None:
+    async with one() as node:
+        await node.topic("t").commit("a")
+        proc = node.topic("t").proc("p")
+        claim = await proc.claim()
+        token = (await proc.inspect()).token
+        assert claim is not None
+        assert token == claim.token
+        await node.ack(token)
+        info = await proc.inspect()
+        assert (info.token, info.lag) == (None, 0)

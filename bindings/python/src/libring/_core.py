@@ -12,7 +12,7 @@ import os
 import struct
 import threading
 import weakref
-from asyncio import AbstractEventLoop, Future, get_running_loop
+from asyncio import AbstractEventLoop, CancelledError, Future, get_running_loop, shield
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future as ThreadFuture
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, TypeVar
@@ -364,10 +364,16 @@ def refusal(id: int, op: Op | None) -> RingError:
     return error_of(status, f"{describe(op)}: {CAUSES.get(status) or error_of(status)}")
 
 
-async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callable[[T], None]) -> T:
+async def in_thread(
+    loop: AbstractEventLoop,
+    work: Callable[[], T],
+    undo: Callable[[T], None],
+    interrupt: Callable[[], object] | None = None,
+) -> T:
     """Does something that blocks on a thread of its own.
 
     When nobody waits for the result any more `undo` gets it, on that thread or another.
+    With `interrupt`, which makes the work end soon, a cancelled caller waits until it is undone.
     """
     future: Future[T] = loop.create_future()
 
@@ -385,7 +391,19 @@ async def in_thread(loop: AbstractEventLoop, work: Callable[[], T], undo: Callab
             undo(result)
 
     threading.Thread(target=run, name="libring", daemon=True).start()
-    return await future
+    if interrupt is None:
+        return await future
+    try:
+        return await shield(future)
+    except CancelledError:
+        interrupt()
+        try:
+            await future
+        finally:
+            # A second cancellation leaves the result to `settle`, unless it has come already.
+            if future.done() and not future.cancelled():
+                undo(future.result())
+        raise
 
 
 def forget_parents() -> None:

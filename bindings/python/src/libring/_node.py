@@ -94,7 +94,7 @@ class Opening:
         def undo(_: int) -> None:
             core.stop()
 
-        status = await in_thread(loop, work, undo)
+        status = await in_thread(loop, work, undo, lambda: lib.ring_node_cancel_open(core.queue))
         if status:
             core.release()
             raise error_of(status, ffi.string(failure.text))
@@ -105,7 +105,7 @@ def open(**options: Unpack[Options]) -> Opening:
     """Opens a node: `async with libring.open(...) as node:` or `node = await libring.open(...)`.
 
     By default it is a cluster of one, with its data in the directory "ring-data". The options are
-    those of `Options`.
+    those of `Options`. A cancelled open ends when its port and its directory are free.
     """
     return Opening(options)
 
@@ -231,6 +231,10 @@ class Node(Topics):
         """This node's own id."""
         return self._id
 
+    def cluster_id(self) -> int:
+        """The id of the cluster, which tells two clusters of one name apart."""
+        return self._ask(Op(lib.RING_OP_CLUSTER_ID))[0]
+
     def members(self, *, clients: bool = False) -> list[Member]:
         """The registered members; with `clients` also the clients that are connected here."""
         data = self._ask(Op(lib.RING_OP_MEMBERS, lib.RING_WITH_CLIENTS if clients else 0))[1]
@@ -265,6 +269,13 @@ class Node(Topics):
         """The first members in line for a key, its owner first."""
         op = Op(lib.RING_OP_OWNERS)
         op.view(op.c.key, to_view(key, "key"))
+        op.c.limit = to_count(count, "count", least=1)
+        return [id for (id,) in ID.iter_unpack(self._ask(op)[1])]
+
+    def slot_owners(self, slot: int, count: int) -> list[int]:
+        """The first members in line for the keys of a slot, its owner first."""
+        op = Op(lib.RING_OP_SLOT_OWNERS)
+        op.c.target = to_count(slot, "slot", most=65_535)
         op.c.limit = to_count(count, "count", least=1)
         return [id for (id,) in ID.iter_unpack(self._ask(op)[1])]
 

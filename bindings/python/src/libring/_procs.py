@@ -44,6 +44,8 @@ class ProcInfo:
     """Milliseconds since 1970."""
     claimed_ms: int | None
     acked_ms: int | None
+    token: str | None = None
+    """The token of the open claim, with which any node can ack or reclaim it."""
 
 
 class Link(NamedTuple):

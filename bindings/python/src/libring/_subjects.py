@@ -40,6 +40,8 @@ CALLS: Final = {
     lib.RING_OP_INFO: "info|of",
     lib.RING_OP_STATUS: "status",
     lib.RING_OP_OWNERS: "owners|of key",
+    lib.RING_OP_SLOT_OWNERS: "owners of a slot",
+    lib.RING_OP_CLUSTER_ID: "id of the cluster",
     lib.RING_OP_MEMBERS: "list of members",
     lib.RING_OP_LEAVE: "leave",
     lib.RING_OP_REQUEST: "request|to route",

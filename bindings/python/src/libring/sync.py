@@ -140,6 +140,10 @@ class Node(Topics):
         """This node's own id."""
         return self._node.whoami()
 
+    def cluster_id(self) -> int:
+        """The id of the cluster, which tells two clusters of one name apart."""
+        return self._node.cluster_id()
+
     def members(self, *, clients: bool = False) -> list[libring.Member]:
         """The registered members; with `clients` also the clients that are connected here."""
         return self._node.members(clients=clients)
@@ -165,6 +169,10 @@ class Node(Topics):
     def owners(self, key: Data, count: int) -> list[int]:
         """The first members in line for a key, its owner first."""
         return self._node.owners(key, count)
+
+    def slot_owners(self, slot: int, count: int) -> list[int]:
+        """The first members in line for the keys of a slot, its owner first."""
+        return self._node.slot_owners(slot, count)
 
     def next(self, key: Data, skip: Iterable[int] = ()) -> int | None:
         """The first member in line for a key that is neither its owner nor one of `skip`."""
