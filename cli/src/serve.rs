@@ -39,7 +39,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     );
     let chose_port = |at: &Listening| at.addresses.iter().any(|address| address.port() == 0);
     if let Some(address) = node.address().filter(|_| listening.as_ref().is_some_and(chose_port)) {
-        report.line("listening", format!("{who} listens at {address}"));
+        report.line("listening", format!("{who} has the address {address}"));
     }
     if let Some(address) = node.metrics_address() {
         report.line("metrics", format!("{who} tells its metrics at http://{address}/metrics"));

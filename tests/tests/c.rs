@@ -22,7 +22,7 @@ struct Case {
     valgrind: bool,
 }
 
-const CASES: [Case; 24] = [
+const CASES: [Case; 25] = [
     Case { name: "arguments", arguments: &[], valgrind: true },
     Case { name: "backup", arguments: &["DIR"], valgrind: true },
     Case { name: "callback", arguments: &[], valgrind: true },
@@ -38,6 +38,7 @@ const CASES: [Case; 24] = [
     Case { name: "limits", arguments: &[], valgrind: false },
     Case { name: "log", arguments: &["DIR", "ADDRESS"], valgrind: true },
     Case { name: "many", arguments: &["200"], valgrind: false },
+    Case { name: "opening", arguments: &["DIR", "ADDRESS"], valgrind: true },
     Case { name: "panic", arguments: &[], valgrind: true },
     Case { name: "requests", arguments: &[], valgrind: true },
     Case { name: "sans", arguments: &["1", "2", "3", "4", "5"], valgrind: false },

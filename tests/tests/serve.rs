@@ -390,3 +390,21 @@ fn metrics(address: &str) -> BTreeMap<String, u64> {
     let samples = answer.lines().filter_map(|line| line.rsplit_once(' '));
     samples.filter_map(|(name, value)| Some((name.to_owned(), value.parse().ok()?))).collect()
 }
+
+#[test]
+fn a_member_at_port_0_prints_its_port() {
+    let dir = tempfile::tempdir().expect("the temporary directory can be written");
+    let start = |name: &str, join: &[&str]| {
+        let mut command = serve(name, &dir.path().join(name), &["--listen", "127.0.0.1:0"]);
+        command.args(join);
+        let member = Program::spawn(command);
+        let line = member.wait_line(&format!("{name} has the address "));
+        let address = line.split_whitespace().last().expect("the line has words").to_owned();
+        (member, address)
+    };
+    let (_first, one) = start("a", &[]);
+    let (_second, two) = start("b", &["--join", &one]);
+    let members = run_ring(&["--connect", &two, "--timeout", "1m", "members"]);
+    let members = members.ok();
+    assert!(members.contains(&one) && members.contains(&two), "{members}");
+}

@@ -1,0 +1,60 @@
+/* A cancelled open frees its port and its directory. Arguments: a directory, an address. */
+#include "check.h"
+
+static void *cancel_when_it_waits(void *cq) {
+  while (next_event(cq, NULL, 0).kind != RING_EV_GATHERING) continue;
+  CHECK_STATUS(ring_node_cancel_open(cq), RING_OK);
+  return NULL;
+}
+
+/* `a` of an operation that ends at once. */
+static uint64_t ask(ring_node_t *node, uint16_t code, uint64_t target, ring_status_t expected) {
+  ring_op_t op = ring_op(code);
+  ring_event_t done;
+  op.target = target;
+  CHECK_STATUS(ring_call(node, &op, &done, NULL), expected);
+  ring_events_release(&done, 1);
+  return done.a;
+}
+
+int main(int argc, char **argv) {
+  CHECK(argc == 3);
+  ring_node_t *node = NULL;
+  ring_options_t options;
+  ring_options_init(&options, sizeof options);
+  options.shards = 1;
+  options.data_dir = ring_text(argv[1]);
+  options.listen = ring_text(argv[2]);
+  options.join = &options.listen;
+  options.n_join = 1;
+  options.expect = 2; /* the second member never comes */
+  CHECK_STATUS(ring_node_cancel_open(NULL), RING_INVALID);
+
+  for (int round = 0; round < 2; round++) {
+    ring_cq_t *cq = new_queue();
+    pthread_t thread;
+    CHECK(pthread_create(&thread, NULL, cancel_when_it_waits, cq) == 0);
+    CHECK_STATUS(ring_node_open(&options, cq, &node, NULL), RING_CANCELLED);
+    CHECK(pthread_join(thread, NULL) == 0);
+    CHECK_STATUS(ring_node_open(&options, cq, &node, NULL), RING_CANCELLED);
+    ring_cq_free(cq);
+  }
+  options.open_timeout_ns = 1; /* it ends while the node still starts */
+  CHECK_STATUS(ring_node_open(&options, NULL, &node, NULL), RING_TIMEOUT);
+  CHECK(node == NULL);
+
+  /* A node that is open is not affected. */
+  ring_cq_t *cq = new_queue();
+  options.open_timeout_ns = 0;
+  options.expect = 1;
+  CHECK_STATUS(ring_node_open(&options, cq, &node, NULL), RING_OK);
+  CHECK_STATUS(ring_node_cancel_open(cq), RING_OK);
+  ring_node_t *other = new_node();
+  CHECK(ask(node, RING_OP_CLUSTER_ID, 0, RING_OK) != ask(other, RING_OP_CLUSTER_ID, 0, RING_OK));
+  CHECK(ask(other, RING_OP_SLOT_OWNERS, 65535, RING_OK) == ask(other, RING_OP_MEMBERS, 0, RING_OK));
+  ask(other, RING_OP_SLOT_OWNERS, 65536, RING_INVALID);
+  ring_node_free(other);
+  ring_node_free(node);
+  ring_cq_free(cq);
+  return 0;
+}
