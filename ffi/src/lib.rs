@@ -23,6 +23,7 @@
 //! | [`own`] | what a node owes its host beside core's calls |
 //! | [`request`] | requests of a node, tracked keys |
 //! | [`serve`] | handlers of a node, and the requests that its host holds |
+//! | [`line`](mod@line) | the requests that wait for a place in a queue |
 //! | [`stream`] | ends of streams |
 //! | [`message`] | the fields of requests and responses |
 //! | [`pager`] | scans and watches under way |

@@ -85,7 +85,7 @@
 //! | `metrics` | numbers about a node, also over HTTP |
 //! | `compaction` | bytes on disk, and compaction on request |
 //! | `request` | requests, their handlers and streams |
-//! | `engine`, `threads` | core at work, and how a node's threads start and stop |
+//! | `engine`, `starting`, `threads` | core at work, and how a node's threads start and stop |
 //! | `node`, `view`, `submit` | the node: its handle, what it sees, what bindings call |
 //! | `diagnostics` | the cause of a failed call, and whether a stream retries it |
 //! | `replication` | the number of replicas |
