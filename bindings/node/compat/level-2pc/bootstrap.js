@@ -1,0 +1,67 @@
+// @ts-check
+'use strict';
+// Decides from the links whether a new node bootstraps a cluster or joins one.
+//
+// A node's closure is itself, its listed peers, their listed peers, and so on. The nodes of a
+// closure bootstrap together if each has all others in its own closure. They then all compute the
+// same set, which the length of a peer list would not give them. Every other node joins.
+
+/** @typedef {import('./link.js').Status} Status */
+/** @typedef {Pick<import('./mesh.js').Mesh, 'own' | 'at' | 'wasTried'>} Links */
+/**
+ * How to open the native node.
+ * @typedef {object} Plan
+ * @property {string[]} join member names
+ * @property {string[]} initial the names of the initial members, if this node is one
+ * @property {string} [cluster] the id of the cluster, if it exists
+ */
+
+/**
+ * @param {Links} links
+ * @param {Status} start
+ * @returns {{ nodes: Map<string, Status>, missing: string[] }} by id; addresses without a link
+ */
+function closureOf(links, start) {
+  const nodes = new Map([[start.id, start]]);
+  const missing = new Set();
+  for (const { listed } of nodes.values()) {
+    for (const address of listed) {
+      const status = links.at(address);
+      if (!status) missing.add(address);
+      else if (!nodes.has(status.id)) nodes.set(status.id, status);
+    }
+  }
+  return { nodes, missing: [...missing] };
+}
+
+/**
+ * @param {Links} links
+ * @returns {Plan | undefined} undefined: the node must wait
+ */
+function choosePlan(links) {
+  const { own } = links;
+  const { nodes, missing } = closureOf(links, own);
+  const others = [...nodes.values()].slice(1);
+  const cluster = others.find((status) => status.cluster && status.name)?.cluster;
+  if (cluster) {
+    // One of the remaining addresses may turn out to be this node's own.
+    if (!own.name && missing.some((address) => !links.wasTried(address))) return undefined;
+    return joining(others, cluster);
+  }
+  if (missing.length > 0) return undefined;
+  if (!others.every((status) => closureOf(links, status).nodes.has(own.id))) return undefined;
+  const names = [own, ...others].flatMap(({ name }) => name ?? []).sort();
+  return names.length === nodes.size ? { join: names, initial: names } : undefined;
+}
+
+/**
+ * @param {Status[]} others
+ * @param {string} cluster
+ * @returns {Plan | undefined} undefined: no member of that cluster is linked
+ */
+function joining(others, cluster) {
+  const join = others.flatMap((status) => (status.cluster === cluster && status.name) || []);
+  return join.length > 0 ? { join, initial: [], cluster } : undefined;
+}
+
+module.exports = { choosePlan, closureOf, joining };

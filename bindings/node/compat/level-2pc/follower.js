@@ -1,0 +1,143 @@
+// @ts-check
+'use strict';
+// Keeps the program's database equal to the partition.
+//
+// The database stores no position. Each start compares it with the partition, so a power cut that
+// loses the end of the database does no harm.
+
+const { failure, toError } = require('../shared/callbacks.js');
+const { pause } = require('./condition.js');
+const { DATA, HEAD } = require('./partition.js');
+
+/** @typedef {import('./store.js').Change} Change */
+
+const RETRY = 200;
+const REPAIR_CHANGES = 1000;
+const REPAIR_BYTES = 4 << 20;
+
+class Follower {
+  /** The database has every write up to this revision; -1: it is being compared. */
+  applied = -1;
+  /** Why the database refused the last write. @type {Error | undefined} */
+  error;
+  #partition;
+  #context;
+
+  /**
+   * @param {import('../../index.js').Partition} partition
+   * @param {import('./session.js').Context} context
+   */
+  constructor(partition, context) {
+    this.#partition = partition;
+    this.#context = context;
+  }
+
+  /** Follows until `signal` aborts. @param {AbortSignal} signal @returns {Promise<void>} */
+  async run(signal) {
+    while (!signal.aborted) {
+      try {
+        await this.#follow(signal);
+      } catch (thrown) {
+        const error = toError(thrown);
+        const { code } = Object(error);
+        if (code === 'RING_COMPACTED') this.applied = -1;
+        else if (code !== 'RING_TIMEOUT' && !signal.aborted) this.#context.report(error);
+      }
+      await pause(RETRY, signal);
+    }
+  }
+
+  /** @param {AbortSignal} signal */
+  async #follow(signal) {
+    const { store, changed, settings } = this.#context;
+    const after = this.applied < 0 ? undefined : this.applied;
+    // The watch stands before the scan, because the history may not outlast a long comparison.
+    const watch = this.#partition.watch({ after, signal });
+    try {
+      await watch.ready();
+      if (after === undefined) this.applied = await this.#repair(signal);
+      changed.notify();
+      /** @type {Change[]} */
+      let changes = [];
+      for await (const change of watch) {
+        if (change.revision <= this.applied) continue;
+        const value = change.type === 'put' ? change.value : undefined;
+        if (change.key[0] === DATA[0]) changes.push({ key: change.key.subarray(1), value });
+        if (change.key[0] !== HEAD[0]) continue;
+        await this.#write(changes);
+        // levelup emits the events of this node's own writes.
+        if (value?.toString() !== settings.id) store.announce(changes);
+        changes = [];
+        this.applied = change.revision;
+        changed.notify();
+      }
+    } finally {
+      await watch.return();
+    }
+  }
+
+  /**
+   * Writes the differences between one scan and the database.
+   * @param {AbortSignal} signal
+   * @returns {Promise<number>} the revision of the scan
+   */
+  async #repair(signal) {
+    const { store } = this.#context;
+    const scan = this.#partition.scan({ prefix: DATA, signal });
+    /** @type {Change[]} */
+    let changes = [];
+    let bytes = 0;
+    const flush = async () => {
+      await this.#write(changes);
+      store.announce(changes);
+      [changes, bytes] = [[], 0];
+    };
+    for await (const change of differences(scan, store.entries())) {
+      signal.throwIfAborted();
+      bytes += change.value?.length ?? 0;
+      if (changes.push(change) >= REPAIR_CHANGES || bytes >= REPAIR_BYTES) await flush();
+    }
+    await flush();
+    return Number(scan.revision);
+  }
+
+  /** @param {Change[]} changes */
+  async #write(changes) {
+    try {
+      await this.#context.store.write(changes);
+      this.error = undefined;
+    } catch (thrown) {
+      const text = `the database refused a replicated write: ${toError(thrown).message}`;
+      this.error = failure('RING_IO', text, thrown);
+      this.#context.changed.notify();
+      throw this.error;
+    }
+  }
+}
+
+/**
+ * The changes that make `local` equal to `scan`. Both are in the order of their keys.
+ * @param {import('../../index.js').Scan} scan
+ * @param {AsyncGenerator<import('./store.js').Entry, void>} local
+ * @returns {AsyncGenerator<Change>}
+ */
+async function* differences(scan, local) {
+  const next = async () => (await local.next()).value ?? undefined;
+  try {
+    let own = await next();
+    for await (const item of scan) {
+      const key = item.key.subarray(1);
+      for (; own && own.key.compare(key) < 0; own = await next()) yield { key: own.key };
+      const isHere = own?.key.equals(key);
+      if (!isHere || !own?.value.equals(item.value)) yield { key, value: item.value };
+      if (isHere) own = await next();
+    }
+    // Only a complete scan proves that the remaining keys were deleted.
+    if (scan.revision === undefined) throw failure('RING_CLOSED', 'the scan ended early');
+    for (; own; own = await next()) yield { key: own.key };
+  } finally {
+    await local.return();
+  }
+}
+
+exports.Follower = Follower;

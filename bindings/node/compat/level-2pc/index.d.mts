@@ -1,0 +1,4 @@
+import Replicator from './index.js';
+
+export { Replicator };
+export default Replicator;

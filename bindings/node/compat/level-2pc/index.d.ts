@@ -1,0 +1,84 @@
+/// <reference types="node" />
+import { EventEmitter } from 'node:events';
+import { Duplex } from 'node:stream';
+import type { OpenOptions } from '../../index.js';
+
+/** Replicates one levelup database. */
+interface Replicator extends EventEmitter<Replicator.Events> {
+  /** A new stream for one incoming connection. Pipe it to and from the socket. */
+  createServer(): Duplex;
+  /** Ends all connections and stops dialling. Afterwards reads are local, and writes fail. */
+  close(): void;
+}
+
+/** Changes `db`, a database of `level` 1 to 6, in place. */
+declare const Replicator: {
+  (db: Replicator.Database, options?: Replicator.Options): Replicator;
+  new (db: Replicator.Database, options?: Replicator.Options): Replicator;
+};
+
+declare namespace Replicator {
+  /** A levelup database. */
+  interface Database {
+    isOpen(): boolean;
+  }
+
+  /** A database that has a replicator: `db as Replicated<typeof db>`. */
+  type Replicated<D> = D & {
+    /** Dials one more peer. */
+    addPeer(peer: PeerOptions): void;
+  };
+
+  interface PeerOptions {
+    /** Default: `localhost`. */
+    host?: string | undefined;
+    port: number | string;
+  }
+
+  interface Peer extends PeerOptions {
+    host: string;
+  }
+
+  /** A duplex stream that emits `connect`. */
+  interface Connection extends NodeJS.ReadWriteStream {
+    destroy?(): unknown;
+  }
+
+  /** Times are in milliseconds. Unknown options are ignored. */
+  interface Options {
+    peers?: readonly PeerOptions[] | undefined;
+    /** This node's address. Default: the one at which a peer first dials it. */
+    host?: string | undefined;
+    port?: number | string | undefined;
+    /** Makes every outgoing connection. Default: `net.connect`. */
+    transport?: ((port: number, host: string) => Connection) | undefined;
+    /**
+     * Peers needed for `ready` and for a write, in addition to the rule of a majority. Default:
+     * all listed peers at first, then those that are connected.
+     */
+    minConsensus?: number | undefined;
+    /** `fail` is emitted after every `failAfter + 1` failed attempts in a row. Default: never. */
+    failAfter?: number | undefined;
+    /** First delay between two attempts to dial. Default: 100. */
+    initialDelay?: number | undefined;
+    /** Longest delay between two attempts to dial. Default: 10,000. */
+    maxDelay?: number | undefined;
+    /** Options of the native node, such as `secret`, `keys` or `timeout`. */
+    ring?: OpenOptions | undefined;
+    [ignored: string]: unknown;
+  }
+
+  /** Host and port are as they were listed. */
+  interface Events {
+    ready: [];
+    notready: [];
+    connect: [host: string, port: number];
+    disconnect: [host: string, port: number];
+    reconnect: [host: string, port: number];
+    fail: [host: string, port: number];
+    /** Emitted only if there is a listener. */
+    error: [error: Error];
+  }
+}
+
+export = Replicator;

@@ -1,0 +1,103 @@
+// @ts-check
+'use strict';
+// One link: a connection on which two replicators report their status, one JSON line at a time.
+//
+// Links are not authenticated. A status may delay a call or suggest an address, but it never
+// confirms a write, and never makes a node discard data.
+
+const { failure } = require('../shared/callbacks.js');
+const { notAPeer, readLines } = require('./wire.js');
+
+/** @typedef {import('node:stream').Duplex} Duplex */
+/**
+ * @typedef {object} Status
+ * @property {string} id random, for each replicator: two addresses may lead to one
+ * @property {string[]} listed the peers at its start, which decide who bootstraps
+ * @property {string[]} peers its peers now
+ * @property {string} [address] where it is reached, if it knows
+ * @property {string} [name] its member name, which is also its address for the native node
+ * @property {string} [cluster] the id of its cluster
+ * @property {number} [size] the nodes of that cluster, while it serves
+ * @property {boolean} [backlog] it holds writes that could not be sent yet
+ * @property {string} [to] from the side that dialled: the address that it used
+ * @property {boolean} [isPeer] from the side that dialled: it counts the other as a peer
+ */
+
+/** The first line of a connection says what it is for. */
+const LINK = 'libring/level-2pc 1 link';
+const NODE = 'libring/level-2pc 1 node';
+/** Heartbeats without a line from the other side that end a link. */
+const SILENCE_MAX = 5;
+const UNSENT_BYTES_MAX = 1 << 20;
+const ADDRESSES_MAX = 255;
+
+class Link {
+  /** The other side's last status. @type {Status | undefined} */
+  status;
+  #wire;
+  #silence = 0;
+  #sent = '';
+
+  /** @param {Duplex} wire */
+  constructor(wire) {
+    this.#wire = wire;
+  }
+
+  /** @param {() => void} onStatus @returns {void} */
+  read(onStatus) {
+    readLines(this.#wire, (line) => {
+      this.#silence = 0;
+      if (line === '') return true;
+      const status = parse(line);
+      if (!status) this.#wire.destroy(notAPeer());
+      else {
+        this.status = status;
+        onStatus();
+      }
+      return true;
+    });
+  }
+
+  /** Sends a status, unless it is the one sent last. @param {Status} status @returns {void} */
+  send(status) {
+    const line = `${JSON.stringify(status)}\n`;
+    if (line !== this.#sent) this.#write(line);
+    this.#sent = line;
+  }
+
+  /** Counts heartbeats, not time, so that a pause of this process ends no link. @returns {void} */
+  onHeartbeat() {
+    if (++this.#silence > SILENCE_MAX)
+      this.#wire.destroy(failure('RING_TIMEOUT', `the peer was silent for ${SILENCE_MAX} s`));
+    else if (this.#sent) this.#write('\n');
+  }
+
+  /** @param {string} text */
+  #write(text) {
+    if (this.#wire.writableLength > UNSENT_BYTES_MAX) this.#wire.destroy();
+    else if (this.#wire.writable) this.#wire.write(text);
+  }
+}
+
+/** @param {string} line @returns {Status | undefined} */
+function parse(line) {
+  /** @param {unknown} value */
+  const isText = (value) => typeof value === 'string' && /^\P{Cc}{1,255}$/u.test(value);
+  /** @param {unknown} list */
+  const isList = (list) =>
+    Array.isArray(list) && list.length <= ADDRESSES_MAX && list.every(isText);
+  try {
+    const status = JSON.parse(line);
+    const { id, listed, peers, address, name, cluster, to, size = 0 } = status;
+    const texts = [address, name, cluster, to].filter((text) => text !== undefined);
+    const isValid = isList([id, ...texts]) && isList(listed) && isList(peers);
+    return isValid && Number.isInteger(size) ? status : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+exports.ADDRESSES_MAX = ADDRESSES_MAX;
+exports.LINK = LINK;
+exports.Link = Link;
+exports.NODE = NODE;

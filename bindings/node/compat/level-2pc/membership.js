@@ -1,0 +1,216 @@
+// @ts-check
+'use strict';
+// Opens the native node of a database, and opens it again when its role or its cluster changes.
+
+const { Transport, open } = require('../../index.js');
+const { toError } = require('../shared/callbacks.js');
+const { earlierClosed } = require('../shared/directory.js');
+const { choosePlan, joining } = require('./bootstrap.js');
+const { pause, scope } = require('./condition.js');
+const { apart, moveData, mustMove } = require('./merge.js');
+const { Session } = require('./session.js');
+
+/** @typedef {import('./bootstrap.js').Plan} Plan */
+/** @typedef {import('./link.js').Status} Status */
+
+/** Milliseconds before the next attempt after a failure; it doubles up to `RETRY_MAX`. */
+const RETRY = 250;
+const RETRY_MAX = 8000;
+const REFRESH = 250;
+const BATCH_OPS_MAX = 32768;
+
+class Membership {
+  /** @type {Session | undefined} */
+  session;
+  /** The cluster that a merge has chosen. @type {string | undefined} */
+  #target;
+  #context;
+  #signal;
+
+  /**
+   * @param {import('./session.js').Context} context
+   * @param {AbortSignal} signal ends `run`
+   */
+  constructor(context, signal) {
+    this.#context = context;
+    this.#signal = signal;
+  }
+
+  /** Resolves when the node has closed for good. @returns {Promise<void>} */
+  async run() {
+    const { directory, report } = this.#context;
+    if (directory.root) await earlierClosed(directory.root);
+    for (let delay = RETRY; !this.#signal.aborted;) {
+      try {
+        await directory.load();
+        await this.#runNode();
+      } catch (error) {
+        if (!this.#signal.aborted) report(toError(error));
+        await pause(delay, this.#signal);
+        delay = Math.min(2 * delay, RETRY_MAX);
+      }
+    }
+  }
+
+  async #runNode() {
+    const { changed, directory, mesh } = this.#context;
+    const plan = await changed.until(() => (this.#chooseName(), this.#choosePlan()), this.#signal);
+    const { name } = mesh.own;
+    const member = name === undefined ? undefined : this.#record({ ...plan, name });
+    const node = await this.#open(member ?? plan, name);
+    if (!node) return;
+    const session = (this.session = new Session(node, this.#context, this.#signal));
+    try {
+      const cluster = node.clusterId();
+      if (member && !member.isOpened)
+        directory.save({ member: { ...member, cluster, isOpened: true } });
+      mesh.announce({ cluster });
+      await session.start(member);
+      await (member ? this.#serveAsMember(session) : this.#serveAsClient(session));
+    } finally {
+      mesh.announce({ size: undefined });
+      await session.close();
+      this.session = undefined;
+    }
+    if (this.#target) directory.forgetMember();
+    mesh.announce({ name: undefined, cluster: undefined });
+  }
+
+  /** A member keeps its name when its address changes, but a copy of it does not. */
+  #chooseName() {
+    const { directory, mesh, settings } = this.#context;
+    if (mesh.own.name) return;
+    const saved = directory.state.member;
+    const isAlone = mesh.own.listed.length === 0 && !this.#target;
+    const name =
+      settings.ring.name ??
+      (directory.isCopy ? undefined : saved?.name) ??
+      mesh.own.address ??
+      (isAlone ? (saved?.name ?? settings.id) : undefined);
+    // In one status, or a peer would take this member for a new one.
+    if (name) mesh.announce({ name, cluster: this.#saved(name)?.cluster });
+  }
+
+  /** @param {string | undefined} name */
+  #saved(name) {
+    const { root, state } = this.#context.directory;
+    return root && state.member?.isOpened && state.member.name === name ? state.member : undefined;
+  }
+
+  /** @returns {Plan | undefined} */
+  #choosePlan() {
+    const { mesh } = this.#context;
+    const target = this.#target && joining(mesh.others(), this.#target);
+    if (!target) this.#target = undefined;
+    return this.#saved(mesh.own.name) ?? (target || choosePlan(mesh));
+  }
+
+  /**
+   * Records the plan before the node acts on it.
+   * @param {Plan & { name: string, isOpened?: boolean }} member
+   */
+  #record(member) {
+    const { directory } = this.#context;
+    const before =
+      directory.state.member?.name === member.name ? directory.state.member : undefined;
+    // A join that never completed leaves nothing that another cluster could use.
+    if (before?.cluster && before.cluster !== member.cluster) directory.forgetMember();
+    // An interrupted bootstrap may have completed on the other members.
+    else if (before && member.initial.length === 0) member.initial = before.initial;
+    directory.save({ member });
+    return member;
+  }
+
+  /**
+   * @param {Plan & { isOpened?: boolean }} plan
+   * @param {string | undefined} name undefined: no peer can reach this node, so it is a client
+   * @returns {Promise<import('../../index.js').RingNode | undefined>} undefined: the plan is stale
+   */
+  async #open({ join, initial, cluster, isOpened }, name) {
+    const { changed, directory, mesh, settings } = this.#context;
+    const transport = new Transport((to, { signal }) => mesh.connect(to, signal));
+    mesh.onNode = (wire) => transport.accept(wire);
+    const attempt = scope(this.#signal);
+    const isStale = () => cluster && !isOpened && !joining(mesh.others(), cluster);
+    const unwatch = changed.watch(() => isStale() && attempt.abort());
+    const ring = { ...settings.ring, data: undefined, memory: undefined };
+    const own = name && {
+      ...directory.optionsOf(name),
+      name,
+      listen: name,
+      expect: initial.length || undefined,
+      shards: ring.shards ?? 1,
+      replication: ring.replication ?? 9,
+      holdRequests: true,
+    };
+    try {
+      return await open({
+        cluster: 'level-2pc',
+        ...ring,
+        ...(own || { client: true }),
+        limits: { batchOps: BATCH_OPS_MAX, ...ring.limits },
+        gossip: false,
+        join,
+        transport,
+        signal: attempt.signal,
+      });
+    } catch (error) {
+      if (attempt.signal.aborted) return undefined;
+      throw error;
+    } finally {
+      unwatch();
+      this.#target = undefined;
+    }
+  }
+
+  /** Returns when the node is to move to another cluster. @param {Session} session */
+  async #serveAsMember(session) {
+    const { mesh, report } = this.#context;
+    const { node, signal } = session;
+    const seeds = new Set([mesh.own.name]);
+    for (let [next, delay] = [0, RETRY]; ; await pause(REFRESH, signal)) {
+      signal.throwIfAborted();
+      mesh.announce({ size: node.members({ clients: true }).length });
+      // Of two members only one dials, unless the other has it as a seed. Its server may be down.
+      const names = joining(mesh.others(), node.clusterId())?.join ?? [];
+      for (const name of names.filter((name) => !seeds.has(name))) {
+        seeds.add(name);
+        await node.join(name, { signal });
+      }
+      const other = this.#foreign();
+      if (!other || performance.now() < next) continue;
+      try {
+        if (mustMove(mesh.own, other)) this.#target = await moveData(session, this.#context, other);
+        else if (mesh.own.size !== 1 && other.size !== 1)
+          throw apart(other, 'both have several nodes. Delete the databases of one side');
+        if (this.#target) return;
+      } catch (error) {
+        signal.throwIfAborted();
+        report(toError(error));
+        next = performance.now() + (delay = Math.min(2 * delay, RETRY_MAX));
+      }
+      session.isServing = true;
+    }
+  }
+
+  /** Returns when the node can be a member, or its cluster is gone. @param {Session} session */
+  async #serveAsClient(session) {
+    const { changed, mesh } = this.#context;
+    const isGone = () => this.#foreign() && !joining(mesh.others(), String(mesh.own.cluster));
+    await changed.until(() => mesh.own.address || isGone(), session.signal);
+    session.isServing = false;
+    await changed.until(() => session.busy === 0, session.signal);
+  }
+
+  /** @returns {Status | undefined} a member of another cluster, the largest first */
+  #foreign() {
+    const { mesh } = this.#context;
+    return mesh
+      .others()
+      .filter(({ cluster, name, size }) => cluster && name && size && cluster !== mesh.own.cluster)
+      .sort((a, b) => Number(b.size) - Number(a.size) || (`${a.cluster}` < `${b.cluster}` ? -1 : 1))
+      .at(0);
+  }
+}
+
+exports.Membership = Membership;

@@ -1,0 +1,76 @@
+// @ts-check
+'use strict';
+// What happens when links connect two clusters, as after `addPeer` on a node that started alone.
+//
+// A cluster of one node moves to the other cluster, unless a key has different values in the two.
+// Larger clusters stay apart. A link only suggests the move: a client of the other cluster, which
+// keys or a secret authenticate, checks it and copies the data first.
+
+const { Transport, open } = require('../../index.js');
+const { failure } = require('../shared/callbacks.js');
+const { addMissing } = require('./partition.js');
+
+/** @typedef {import('./link.js').Status} Status */
+/** @typedef {import('./session.js').Context} Context */
+/** @typedef {import('./session.js').Session} Session */
+
+const OPEN_TIMEOUT = 3000;
+
+/**
+ * Whether the cluster of `own` is the one to move. At most one of two sides finds so.
+ * @param {Status} own
+ * @param {Status} other
+ * @returns {boolean}
+ */
+function mustMove(own, other) {
+  if (own.size !== 1) return false;
+  return !own.address || other.size !== 1 || String(other.cluster) < String(own.cluster);
+}
+
+/**
+ * Copies this node's keys to the cluster of `other`. On success the session serves no longer.
+ * @param {Session} session
+ * @param {Context} context
+ * @param {Status} other
+ * @returns {Promise<string | undefined>} the cluster to join; undefined: the sides have changed
+ */
+async function moveData(session, context, other) {
+  const { mesh, settings, store, changed } = context;
+  const { signal } = session;
+  const { cluster = 'level-2pc', keys, secret, insecure, timeout } = settings.ring;
+  const transport = new Transport((name, attempt) => mesh.connect(name, attempt.signal));
+  const options = { cluster, keys, secret, insecure, timeout, gossip: false, transport, signal };
+  const client = await open({
+    ...options,
+    client: true,
+    join: String(other.name),
+    openTimeout: OPEN_TIMEOUT,
+  });
+  const isAlone = () => session.node.members({ clients: true }).length === 1;
+  try {
+    if (client.clusterId() !== other.cluster || !isAlone()) return undefined;
+    session.isServing = false;
+    await changed.until(() => session.busy === 0, signal);
+    await session.catchUp(performance.now() + settings.timeout);
+    const { count, first } = await addMissing(client, store, { signal, dryRun: true });
+    if (count > 0) {
+      const keys = `${count} keys, such as ${JSON.stringify(String(first))}, differ`;
+      throw apart(other, `${keys}. Delete them on one side`);
+    }
+    await addMissing(client, store, { signal });
+  } finally {
+    await client.close();
+  }
+  return isAlone() ? other.cluster : undefined;
+}
+
+/** @param {Status} other @param {string} reason @returns {Error} */
+function apart(other, reason) {
+  const peer = other.address ?? other.name;
+  return failure(
+    'RING_CONFLICT',
+    `peer ${peer} is in another cluster and gets no writes: ${reason}`,
+  );
+}
+
+module.exports = { apart, moveData, mustMove };

@@ -1,0 +1,107 @@
+// @ts-check
+'use strict';
+// The layout of the partition, and how a database adds its own keys to it.
+//
+// | key          | value                                                             |
+// | `d` + key    | the value in the databases                                        |
+// | `f` + name   | this member has added its keys; the initial members, if it is one |
+// | `h`          | the head: the id of the replicator that wrote last                |
+//
+// Every write ends with a put of the head. So the head's revision is the partition's, and a
+// follower knows where a batch ends.
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/** @typedef {import('./store.js').Entry} Entry */
+
+const PARTITION = 'level-2pc';
+const DATA = Buffer.from('d');
+const STARTED = 'f';
+const HEAD = Buffer.from('h');
+const CHUNK_KEYS = 256;
+const CHUNK_BYTES = 1 << 20;
+
+/**
+ * @param {import('./store.js').Change} change
+ * @returns {import('../../index.js').Change}
+ */
+function toPartition({ key, value }) {
+  const prefixed = Buffer.concat([DATA, key]);
+  return value ? { type: 'put', key: prefixed, value } : { type: 'delete', key: prefixed };
+}
+
+/**
+ * Adds the keys of a database that the partition lacks.
+ * @param {RingNode} node
+ * @param {import('./store.js').Store} store
+ * @param {{ signal: AbortSignal, dryRun?: boolean }} options
+ * @returns {Promise<{ count: number, first?: Buffer }>} the keys that have another value there
+ */
+async function addMissing(node, store, { signal, dryRun = false }) {
+  /** @type {{ count: number, first?: Buffer }} */
+  const conflicts = { count: 0 };
+  for await (const chunk of chunks(store.entries())) {
+    const keys = chunk.map(({ key }) => Buffer.concat([DATA, key]));
+    /** @param {import('../../index.js').Transaction} transaction */
+    const add = async (transaction) => {
+      const found = await Promise.all(keys.map((key) => transaction.get(PARTITION, key)));
+      if (!dryRun && found.includes(undefined)) {
+        chunk.forEach(({ value }, at) => found[at] || transaction.put(PARTITION, keys[at], value));
+        transaction.put(PARTITION, HEAD, '');
+      }
+      return chunk.filter(({ value }, at) => found[at]?.equals(value) === false);
+    };
+    const different = await node.transact(add, { signal });
+    conflicts.count += different.length;
+    conflicts.first ??= different[0]?.key;
+  }
+  return conflicts;
+}
+
+/**
+ * Records that a member has added its keys.
+ * @param {RingNode} node
+ * @param {string} name
+ * @param {string[]} initial
+ * @param {AbortSignal} signal
+ * @returns {Promise<void>}
+ */
+async function markStarted(node, name, initial, signal) {
+  const partition = node.partition(PARTITION);
+  const key = STARTED + name;
+  if (await partition.get(key, { signal })) return;
+  const head = /** @type {const} */ ({ type: 'put', key: HEAD, value: '' });
+  await partition.batch([{ type: 'put', key, value: JSON.stringify(initial) }, head], { signal });
+}
+
+/**
+ * Whether every initial member has added its keys. Until then a read could miss one, and a
+ * deleted key could return.
+ * @param {RingNode} node
+ * @param {AbortSignal} signal
+ * @returns {Promise<boolean>}
+ */
+async function haveAllStarted(node, signal) {
+  /** @type {Map<string, string[]>} */
+  const started = new Map();
+  for await (const { key, value } of node.partition(PARTITION).scan({ prefix: STARTED, signal }))
+    started.set(key.toString('utf8', 1), JSON.parse(value.toString()));
+  const isComplete = (/** @type {string[]} */ names) => names.every((name) => started.has(name));
+  return [...started.values()].some((initial) => initial.length > 0 && isComplete(initial));
+}
+
+/** @param {AsyncIterable<Entry>} entries @returns {AsyncGenerator<Entry[]>} */
+async function* chunks(entries) {
+  /** @type {Entry[]} */
+  let chunk = [];
+  let bytes = 0;
+  for await (const entry of entries) {
+    chunk.push(entry);
+    bytes += entry.key.length + entry.value.length;
+    if (chunk.length < CHUNK_KEYS && bytes < CHUNK_BYTES) continue;
+    yield chunk;
+    [chunk, bytes] = [[], 0];
+  }
+  if (chunk.length > 0) yield chunk;
+}
+
+module.exports = { DATA, HEAD, PARTITION, addMissing, haveAllStarted, markStarted, toPartition };

@@ -1,0 +1,156 @@
+// @ts-check
+'use strict';
+// Learns how far the other members' databases are. The requests use the native node's
+// connections, so keys or a secret authenticate every confirmation.
+
+const { failure, toError } = require('../shared/callbacks.js');
+const { pause, scope } = require('./condition.js');
+
+/** @typedef {import('../../index.js').RingNode} RingNode */
+/**
+ * @typedef {object} Replica
+ * @property {string} name
+ * @property {boolean} isConnected
+ * @property {number} applied the revision that its database has confirmed
+ * @property {number} excused up to this revision it was still starting, and is not waited for
+ * @property {{ revision: number, message: string }} [failed] its database's last refusal
+ * @property {AbortController} [asking]
+ */
+
+const ROUTE = 'level-2pc/applied';
+const STARTING = 'starting';
+/** Milliseconds for which writes wait for a member that compares its database. */
+const STARTING_MAX = 3000;
+const REFRESH = 250;
+const RETRY = 100;
+
+class Replicas {
+  /** By member id. @type {Map<bigint, Replica>} */
+  #all = new Map();
+  #wanted = 0;
+  #node;
+  #context;
+  #signal;
+
+  /**
+   * @param {RingNode} node
+   * @param {import('./session.js').Context} context
+   * @param {AbortSignal} signal
+   */
+  constructor(node, context, signal) {
+    this.#node = node;
+    this.#context = context;
+    this.#signal = signal;
+    const refresh = () => this.#refresh();
+    node.on('connect', refresh).on('disconnect', refresh).on('member', refresh);
+    // Without gossip, no event reports a new member.
+    const timer = setInterval(refresh, REFRESH);
+    signal.addEventListener('abort', () => clearInterval(timer));
+    refresh();
+  }
+
+  /** Answers the other members' requests. @param {import('./follower.js').Follower} follower */
+  serve(follower) {
+    const opened = performance.now();
+    this.#node.handle(ROUTE, (request) => {
+      const revision = Number(request.body.toString());
+      const deadline = performance.now() + request.timeLeft;
+      const progress = () => {
+        if (follower.applied >= revision) return String(follower.applied);
+        if (follower.error) throw follower.error;
+        const now = performance.now();
+        if (now > deadline) return String(follower.applied);
+        return follower.applied < 0 && now - opened > STARTING_MAX && STARTING;
+      };
+      // A member that closes has not failed: the writer waits until it is disconnected.
+      const { changed } = this.#context;
+      const ended = () => this.#signal.aborted && String(follower.applied);
+      return changed.until(() => ended() || progress(), request.signal);
+    });
+  }
+
+  /** @param {string | undefined} name @returns {boolean} */
+  isConnected(name) {
+    for (const replica of this.#all.values())
+      if (replica.name === name && replica.isConnected) return true;
+    return false;
+  }
+
+  /** Starts asking for a revision. @param {number} revision @returns {void} */
+  want(revision) {
+    if (this.#context.settings.minConsensus === 0) return;
+    this.#wanted = revision;
+    for (const [member, replica] of this.#all) void this.#ask(member, replica);
+  }
+
+  /**
+   * @param {number} revision
+   * @returns {boolean} whether enough databases have it; throws if a required one refused it
+   */
+  have(revision) {
+    const { settings, mesh } = this.#context;
+    const behind = [...this.#all.values()].filter(({ applied }) => applied < revision);
+    if (settings.minConsensus !== undefined)
+      return this.#all.size - behind.length >= settings.minConsensus;
+    // A member whose database is closed keeps its link, and still counts.
+    const isLinked = (/** @type {string} */ name) =>
+      mesh.others().some((status) => status.name === name && status.cluster === mesh.own.cluster);
+    const required = behind.filter(
+      ({ name, isConnected, excused }) => excused < revision && (isConnected || isLinked(name)),
+    );
+    for (const { name, failed } of required)
+      if (failed && failed.revision >= revision)
+        throw failure('RING_IO', `peer ${name}: ${failed.message}`);
+    return required.length === 0;
+  }
+
+  #refresh() {
+    if (this.#signal.aborted) return;
+    const before = this.#all;
+    this.#all = new Map();
+    const own = this.#node.whoami();
+    for (const { id, name, connected } of this.#node.members()) {
+      if (id === own) continue;
+      const replica = before.get(id) ?? { name, isConnected: false, applied: 0, excused: 0 };
+      this.#all.set(id, Object.assign(replica, { name, isConnected: connected }));
+      if (connected) void this.#ask(id, replica);
+    }
+    for (const [id, replica] of before) {
+      if (!this.#all.has(id)) replica.isConnected = false;
+      if (!replica.isConnected) replica.asking?.abort();
+    }
+    this.#context.changed.notify();
+  }
+
+  /**
+   * Keeps one request under way while the member is behind. Its response covers many writes.
+   * @param {bigint} member
+   * @param {Replica} replica
+   */
+  async #ask(member, replica) {
+    const isBehind = () => Math.max(replica.applied, replica.excused) < this.#wanted;
+    if (replica.asking || !replica.isConnected || !isBehind()) return;
+    const asking = (replica.asking = scope(this.#signal));
+    const { signal } = asking;
+    const isOptional = this.#context.settings.minConsensus === undefined;
+    while (!signal.aborted && isBehind()) {
+      const revision = this.#wanted;
+      try {
+        const { body } = await this.#node.requestTo(member, ROUTE, String(revision), { signal });
+        const response = body.toString();
+        if (Number(response) >= revision) replica.applied = Number(response);
+        else if (response === STARTING && isOptional) replica.excused = revision;
+        else await pause(RETRY, signal);
+      } catch (error) {
+        if (Object(error).code === 'RING_HANDLER_ERROR')
+          replica.failed = { revision, message: toError(error).message };
+        await pause(RETRY, signal);
+      }
+      this.#context.changed.notify();
+    }
+    asking.abort(null);
+    replica.asking = undefined;
+  }
+}
+
+exports.Replicas = Replicas;

@@ -1,0 +1,180 @@
+// @ts-check
+'use strict';
+// One replicator: it connects the database, the links and the native node, and decides on `ready`.
+
+const { failure } = require('../shared/callbacks.js');
+const { markClosing } = require('../shared/directory.js');
+const { closureOf } = require('./bootstrap.js');
+const { Calls } = require('./calls.js');
+const { Condition, scope } = require('./condition.js');
+const { Directory } = require('./directory.js');
+const { Membership } = require('./membership.js');
+const { Mesh } = require('./mesh.js');
+
+/** @typedef {import('./store.js').Done} Done */
+/** @typedef {{ membership: Membership, stop(): Promise<void> }} Run */
+
+class Replication {
+  isClosed = false;
+  #settings;
+  #emitter;
+  #changed = new Condition();
+  #calls;
+  #isReady = false;
+  /** Set while the database is open. @type {Run | undefined} */
+  #run;
+  /** Resolves when no earlier node uses the database. @type {Promise<unknown>} */
+  #stopped;
+  /** The last failure that was reported. @type {Error | undefined} */
+  #problem;
+
+  /**
+   * @param {import('./settings.js').Settings} settings
+   * @param {import('node:events').EventEmitter} emitter
+   * @param {Promise<unknown> | undefined} earlier the close of the database's last replicator
+   */
+  constructor(settings, emitter, earlier) {
+    this.#settings = settings;
+    this.#emitter = emitter;
+    this.#stopped = earlier ?? Promise.resolve();
+    this.mesh = new Mesh(settings, this.#changed, (event, ...args) => this.#emit(event, ...args));
+    const gate = {
+      forWrites: () => (this.#isReady ? this.#serving() : undefined),
+      forReads: () => (this.#serving() && !this.mesh.hasBacklog() ? this.#serving() : undefined),
+      onBacklog: (/** @type {boolean} */ backlog) => this.mesh.announce({ backlog }),
+      obstacle: () => this.#obstacle(),
+    };
+    this.#calls = new Calls(gate, settings.timeout);
+    this.#changed.watch(() => {
+      this.#setReady(this.#hasEnoughPeers());
+      this.#calls.drive();
+    });
+  }
+
+  /** @param {import('./store.js').Change[]} changes @param {Done} done @returns {void} */
+  write(changes, done) {
+    if (this.isClosed) process.nextTick(done, closed());
+    else this.#calls.write(changes, done);
+  }
+
+  /** @param {Done} done @returns {void} */
+  read(done) {
+    if (this.isClosed) done();
+    else this.#calls.read(done);
+  }
+
+  /** @param {import('./store.js').Store} store @returns {void} */
+  onOpen(store) {
+    if (this.isClosed || this.#run) return;
+    const life = scope();
+    const directory = new Directory(store, this.#settings.ring);
+    const context = {
+      settings: this.#settings,
+      changed: this.#changed,
+      mesh: this.mesh,
+      store,
+      directory,
+      report: (/** @type {Error} */ error) => this.#report(error),
+    };
+    const membership = new Membership(context, life.signal);
+    // After the constructor's tick, in which the program may still add peers.
+    const ended = this.#stopped.then(() => new Promise(setImmediate)).then(() => membership.run());
+    const stop = () => {
+      life.abort(closed());
+      if (directory.root) markClosing(directory.root, ended);
+      return ended;
+    };
+    this.#run = { membership, stop };
+  }
+
+  /** Closes the node with the database, whose directory may be deleted next. */
+  async onClose() {
+    const canEnd = () => this.#calls.isIdle || this.isClosed || !this.#isReady || !this.#serving();
+    await this.#changed.until(canEnd, scope().signal);
+    this.#calls.endAll(failure('RING_CLOSED', 'the database has closed'), true);
+    await this.#stop();
+  }
+
+  /** @returns {Promise<unknown>} */
+  close() {
+    if (this.isClosed) return this.#stopped;
+    this.isClosed = true;
+    this.#calls.endAll(closed(), !this.#run);
+    void this.#stop();
+    this.mesh.close();
+    this.#changed.notify();
+    this.#changed.close();
+    return this.#stopped;
+  }
+
+  #stop() {
+    if (this.#run) this.#stopped = this.#run.stop();
+    this.#run = undefined;
+    return this.#stopped;
+  }
+
+  #serving() {
+    const session = this.#run?.membership.session;
+    return session?.isServing && !session.signal.aborted && !this.mesh.isMeeting()
+      ? session
+      : undefined;
+  }
+
+  #hasEnoughPeers() {
+    const { minConsensus } = this.#settings;
+    if (this.#isReady && !minConsensus) return true;
+    if (this.isClosed) return false;
+    if (minConsensus === 0) return true;
+    const session = this.#run?.membership.session;
+    if (!session?.isServing) return false;
+    const { mesh } = this;
+    /** @param {import('./link.js').Status | undefined} status */
+    const isUp = (status) =>
+      status?.id === mesh.own.id || session.replicas.isConnected(status?.name);
+    if (minConsensus) return mesh.others(true).filter(isUp).length >= minConsensus;
+    return mesh.own.listed.every((address) => isUp(mesh.at(address)));
+  }
+
+  /** @param {boolean} isReady */
+  #setReady(isReady) {
+    if (isReady === this.#isReady) return;
+    this.#isReady = isReady;
+    this.#emit(isReady ? 'ready' : 'notready');
+  }
+
+  #obstacle() {
+    const { mesh } = this;
+    const { missing } = closureOf(mesh, mesh.own);
+    const reasons = [];
+    if (!this.#run) reasons.push('the database is not open');
+    else if (!mesh.own.cluster) reasons.push('a new cluster needs all of its peers');
+    else if (!this.#isReady) reasons.push('too few peers are connected');
+    else reasons.push('a majority, or a database that must confirm a write, does not respond');
+    if (missing.length > 0) reasons.push(`no connection to ${missing.join(', ')}`);
+    if (this.#problem) reasons.push(`last failure: ${this.#problem.message}`);
+    return reasons.join('; ');
+  }
+
+  /** Reports a failure that no call caused, and not again at each retry. @param {Error} error */
+  #report(error) {
+    if (error.message === this.#problem?.message) return;
+    this.#problem = error;
+    if (this.#emitter.listenerCount('error') > 0) this.#emit('error', error);
+    else process.emitWarning(`libring/level-2pc: ${error.message}`, 'RingWarning');
+  }
+
+  /** A listener runs outside the module's code, so it may throw or close the replicator. */
+  #emit(/** @type {string} */ event, /** @type {unknown[]} */ ...args) {
+    process.nextTick(() => {
+      if (event === 'error' && (this.isClosed || this.#emitter.listenerCount(event) === 0)) return;
+      this.#emitter.emit(event, ...args);
+    });
+  }
+}
+
+/** @returns {Error} */
+function closed() {
+  return failure('RING_CLOSED', 'the replicator is closed: writes need an open one');
+}
+
+exports.Replication = Replication;

@@ -1,0 +1,170 @@
+// @ts-check
+'use strict';
+// The reads and writes of a database while one native node is open.
+
+const { failure, toError } = require('../shared/callbacks.js');
+const { pause, scope } = require('./condition.js');
+const { Follower } = require('./follower.js');
+const { HEAD, PARTITION, addMissing, haveAllStarted, markStarted } = require('./partition.js');
+const { toPartition } = require('./partition.js');
+const { Replicas } = require('./replicas.js');
+
+/**
+ * What the parts of a replicator share while its database is open.
+ * @typedef {object} Context
+ * @property {import('./settings.js').Settings} settings
+ * @property {import('./condition.js').Condition} changed
+ * @property {import('./mesh.js').Mesh} mesh
+ * @property {import('./store.js').Store} store
+ * @property {import('./directory.js').Directory} directory
+ * @property {(error: Error) => void} report
+ */
+
+const RETRY = 500;
+
+class Session {
+  /** Whether calls may begin. */
+  isServing = false;
+  /** Writes and reads that have begun and not ended. */
+  busy = 0;
+  #context;
+  #partition;
+  #follower;
+  #life;
+  /** @type {Promise<void> | undefined} */
+  #following;
+
+  /**
+   * @param {import('../../index.js').RingNode} node
+   * @param {Context} context
+   * @param {AbortSignal} signal
+   */
+  constructor(node, context, signal) {
+    this.node = node;
+    this.#context = context;
+    this.#life = scope(signal);
+    this.signal = this.#life.signal;
+    this.#partition = node.partition(PARTITION);
+    this.#follower = new Follower(this.#partition, context);
+    this.replicas = new Replicas(node, context, this.signal);
+    node.on('halt', (error) => this.#life.abort(error));
+  }
+
+  /**
+   * Adds the database's own keys at its first start in this cluster, and then follows.
+   * @param {{ name: string, initial: string[] } | undefined} member undefined: a client
+   * @returns {Promise<void>}
+   */
+  async start(member) {
+    const { node, signal } = this;
+    if (member) {
+      this.replicas.serve(this.#follower);
+      node.serve();
+    }
+    await this.#retry(() => this.#addOwnKeys());
+    if (member) await this.#retry(() => markStarted(node, member.name, member.initial, signal));
+    this.#following = this.#follower.run(signal);
+    for (let seen = -1; ;) {
+      await this.#context.changed.until(() => this.#follower.applied > seen, signal);
+      seen = this.#follower.applied;
+      if (await this.#retry(() => haveAllStarted(node, signal))) break;
+    }
+    this.isServing = true;
+  }
+
+  /**
+   * Commits changes as one batch.
+   * @param {import('./store.js').Change[]} changes
+   * @param {number} deadline a time of `performance.now()`
+   * @returns {Promise<number>} their revision
+   */
+  commit(changes, deadline) {
+    const batch = changes.map(toPartition);
+    batch.push({ type: 'put', key: HEAD, value: this.#context.settings.id });
+    return this.#partition.batch(batch, this.#callOptions(deadline));
+  }
+
+  /**
+   * Resolves when this database and enough others have a committed revision.
+   * @param {number} revision
+   * @param {number} deadline
+   * @returns {Promise<void>}
+   */
+  async confirm(revision, deadline) {
+    this.replicas.want(revision);
+    await this.#until(() => this.#has(revision) && this.replicas.have(revision), deadline);
+  }
+
+  /**
+   * Resolves when this database has every write that was committed before the call.
+   * @param {number} deadline
+   * @returns {Promise<void>}
+   */
+  async catchUp(deadline) {
+    const head = await this.#partition.get(HEAD, this.#callOptions(deadline));
+    await this.#until(() => this.#has(head?.revision ?? 0), deadline);
+  }
+
+  /** Resolves when neither the node nor the database is in use. @returns {Promise<void>} */
+  async close() {
+    this.isServing = false;
+    this.#life.abort(failure('RING_CLOSED', 'the node has closed'));
+    this.#context.changed.notify();
+    await Promise.all([this.#following, this.node.close({ timeout: 1000 })]);
+  }
+
+  async #addOwnKeys() {
+    const { directory, store, report } = this.#context;
+    const cluster = this.node.clusterId();
+    if (directory.state.imported === cluster) return;
+    const { count, first } = await addMissing(this.node, store, { signal: this.signal });
+    this.signal.throwIfAborted();
+    // Durable before the member counts as started, or a restart could bring back deleted keys.
+    directory.save({ imported: cluster });
+    if (count === 0) return;
+    const keys = `${count} keys of this database, such as ${JSON.stringify(String(first))}`;
+    report(failure('RING_CONFLICT', `the cluster's values replace those of ${keys}`));
+  }
+
+  /** @param {number} revision */
+  #has(revision) {
+    if (this.#follower.applied >= revision) return true;
+    if (this.#follower.error) throw this.#follower.error;
+    return false;
+  }
+
+  /** @param {() => boolean} test @param {number} deadline */
+  #until(test, deadline) {
+    return this.#context.changed.until(() => {
+      if (test()) return true;
+      if (performance.now() < deadline) return false;
+      throw failure('RING_TIMEOUT', 'a database has not caught up in time');
+    }, this.signal);
+  }
+
+  /** @param {number} deadline */
+  #callOptions(deadline) {
+    return { timeout: Math.max(1, Math.ceil(deadline - performance.now())), signal: this.signal };
+  }
+
+  /**
+   * Repeats a step of the start. The node stays open meanwhile, because others need its vote.
+   * @template T
+   * @param {() => Promise<T>} step
+   * @returns {Promise<T>}
+   */
+  async #retry(step) {
+    for (;;) {
+      try {
+        return await step();
+      } catch (error) {
+        this.signal.throwIfAborted();
+        const isOutage = ['RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN'].includes(Object(error).code);
+        if (!isOutage) this.#context.report(toError(error));
+        await pause(RETRY, this.signal);
+      }
+    }
+  }
+}
+
+exports.Session = Session;
