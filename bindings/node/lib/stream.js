@@ -28,6 +28,7 @@ class RingStream extends Duplex {
   /** The ways in which this end reads and writes, 0 when that is over. */
   #reads;
   #writes;
+  #ways;
   /** Bytes that were allowed and have not come. */
   #allowed = 0;
   /**
@@ -58,6 +59,7 @@ class RingStream extends Duplex {
     this.#name = name;
     this.#reads = reads;
     this.#writes = writes;
+    this.#ways = ways;
     /** Whether bytes come here, or came. */
     this.comes = reads !== 0;
     // Its other end may go at any time. Whoever reads or writes is told; a process does not end by
@@ -75,6 +77,8 @@ class RingStream extends Duplex {
    */
   open(id) {
     this.#id = id;
+    // The other end of a stream that was destroyed before its response left must not wait.
+    if (this.destroyed) return void addon.reset(this.#calls.queue, id, this.#ways);
     this.#calls.addStream(id, this);
     // A handler that answers gives up what it has not allowed by then.
     if (this.#reads) this._read();

@@ -303,6 +303,16 @@ test('named streams go beside a request, and outlive its answer', async (t) => {
   assert.equal((await client.request('ada', 'log')).body.toString(), 'see lines');
 });
 
+test('a stream that is destroyed before its response is sent breaks at the caller', async (t) => {
+  const { client, member } = await openTwo(t);
+  member.handle('log', (_request, response) => {
+    response.addStream('lines', 'down').destroy();
+    response.end();
+  });
+  const { streams } = await client.request('ada', 'log', '', { takeStreams: true });
+  await assert.rejects(streams.lines.toArray(), { code: 'RING_RESET' });
+});
+
 test('a stream that breaks breaks at its other end, and nothing else', async (t) => {
   const { client, member } = await openTwo(t);
   let isRead = () => {};
