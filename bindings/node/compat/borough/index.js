@@ -18,6 +18,7 @@ const { replicasOf, replicated } = require('./replicas.js');
 /** @typedef {(error: Error | null) => void} Done */
 
 const ROUTE = 'borough/request';
+const CALLABLES_MAX = 1024;
 const LIMITS = { ...MESSAGE_LIMITS, valueBytes: 12 << 20, batchOps: 32_768 };
 
 class Node extends EventEmitter {
@@ -29,6 +30,8 @@ class Node extends EventEmitter {
   #isStartCalled = false;
   #hasOpened = false;
   #isStopped = false;
+  /** The partitions of recent requests, by name. @type {Map<string, Function>} */
+  #callables = new Map();
   /**
    * Requests that arrive before the callback of `start`, in which programs add their listener.
    * The node bounds their number.
@@ -120,6 +123,8 @@ class Node extends EventEmitter {
     return this;
   }
 
+  #otherPartition = (/** @type {string} */ name) => this.partition(name);
+
   /** The callback of a call that has none. @type {Done} */
   #report = (error) => void (error && this.emit('error', error));
 
@@ -175,10 +180,11 @@ class Node extends EventEmitter {
   #call(access, call) {
     /** @type {RingNode | undefined} */
     let used;
-    return this.#member[access]((node) => call((used = node))).catch((error) => {
+    const result = this.#member[access]((node) => call((used = node)));
+    return result.catch((error) => {
       const isReplaced = used !== undefined && used !== this.#member.node;
       const isRepeatable = access === 'use' || !error.outcomeUnknown;
-      if (used && isRepeatable && (isReplaced || error.code === 'RING_INTERRUPTED'))
+      if (isRepeatable && (isReplaced || error.code === 'RING_INTERRUPTED'))
         return this.#call(access, call);
       throw error;
     });
@@ -206,25 +212,31 @@ class Node extends EventEmitter {
     const listeners = this.rawListeners('request');
     try {
       if (listeners.length === 0) throw new Error('no request listener');
-      const otherPartition = (/** @type {string} */ name) => this.partition(name);
-      const partition = callable(this.partition(String(request.partition?.name)), otherPartition);
-      const incoming = { body: unpack(request), partition, otherPartition };
+      const partition = this.#callable(String(request.partition?.name));
+      const incoming = { body: unpack(request), partition, otherPartition: this.#otherPartition };
       // `emit` would leave the caller without an answer when an async listener rejects.
       for (const listener of listeners) listener.call(this, incoming, reply)?.catch?.(fail);
     } catch (thrown) {
       fail(thrown);
     }
   }
-}
 
-/**
- * The partition of a request, which also works as a function that returns another partition.
- * @param {ReturnType<typeof createPartition>} partition
- * @param {(name: string) => unknown} other
- */
-function callable({ name, ...methods }, other) {
-  const partition = Object.assign((/** @type {string} */ wanted) => other(wanted), methods);
-  return Object.defineProperty(partition, 'name', { value: name });
+  /**
+   * The partition of a request, which also works as a function that returns another partition.
+   * @param {string} given
+   */
+  #callable(given) {
+    const known = this.#callables.get(given);
+    if (known) return known;
+    const { name, ...methods } = this.partition(given);
+    const partition = Object.assign(
+      (/** @type {string} */ other) => this.partition(other),
+      methods,
+    );
+    if (this.#callables.size >= CALLABLES_MAX) this.#callables.clear();
+    this.#callables.set(name, partition);
+    return Object.defineProperty(partition, 'name', { value: name });
+  }
 }
 
 /**

@@ -62,6 +62,11 @@ function createPartition(name, store) {
     },
     /** @param {import('./types.js').IteratorOptions | null} [options] */
     iterator: (options) => new Iterator(store.read, { ...options }),
+    /** @type {(from: unknown, to: unknown, ...rest: unknown[]) => void} */
+    approximateSize(from, to, ...rest) {
+      const callback = callbackOf('approximateSize', rest);
+      settle(sizeOf(store, from, to), callback);
+    },
     /** @type {(...args: unknown[]) => void} */
     info(...args) {
       const callback = callbackOf('info', args);
@@ -80,6 +85,21 @@ async function get(store, key) {
   if (found) return decodeValue(found.value);
   const error = failure('RING_NOT_FOUND', 'Key not found in database');
   throw Object.assign(error, { notFound: true, status: 404 });
+}
+
+/**
+ * @param {Store} store
+ * @param {unknown} from
+ * @param {unknown} to
+ * @returns {Promise<number>} the bytes of the keys and values from `from` to before `to`
+ */
+async function sizeOf(store, from, to) {
+  const range = { from: encodeKey(from), to: encodeKey(to) };
+  return store.read(async (partition) => {
+    let bytes = 0;
+    for await (const { key, value } of partition.scan(range)) bytes += key.length + value.length;
+    return bytes;
+  });
 }
 
 /**

@@ -18,12 +18,15 @@ const REPLICAS_WAIT = 5000;
  * @returns {Promise<Replica[]>} the leader first
  */
 async function replicasOf(node, name) {
-  const { replicas, leader } = await node.partition(name).info();
+  const partition = node.partition(name);
+  // `info` names the leader only on a node that has a replica or has written to the shard.
+  const leader = await (await partition.request('monitoring/info')).json();
+  const { replicas } = await partition.info();
   const members = node.members().filter(({ id }) => replicas.includes(id));
-  const all = members.map(({ id, address, connected }) => {
+  const all = members.map(({ name: member, address, connected }) => {
     const { host, port } = parseAddress(address);
     const skiff = `/${host.includes(':') ? 'ip6' : 'ip4'}/${host}/tcp/${port}/p/${name}`;
-    return { address, skiff, leader: id === leader, connected };
+    return { address, skiff, leader: member === leader.name, connected };
   });
   return all.sort((a, b) => Number(b.leader) - Number(a.leader));
 }

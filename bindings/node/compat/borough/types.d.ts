@@ -92,6 +92,8 @@ export interface Partition {
   batch(operations: readonly Operation[], callback: Done): void;
   batch(operations: readonly Operation[], options: object, callback: Done): void;
   iterator(options?: IteratorOptions): Iterator;
+  /** Reads the keys from `from` to before `to`, and counts their bytes with the values'. */
+  approximateSize(from: Key, to: Key, callback: Callback<number>): void;
   info(callback: Callback<Info>): void;
 }
 

@@ -128,9 +128,11 @@ class Courier {
    * @param {RingError} error
    * @param {RingNode | undefined} node the one that sent it
    */
-  #hasMoved({ code, handlerCode, cause }, node) {
+  #hasMoved({ name, code, handlerCode, cause }, node) {
     if (code === 'RING_HANDLER_ERROR') return handlerCode === DROPPED;
     if (code === 'RING_NO_HANDLER' || cause === RELOCATED) return true;
+    // There is no deadline, so a repeated request has reached a node that was not serving.
+    if (code === 'RING_OUTCOME_UNKNOWN' && name !== 'AbortError') return true;
     return node !== undefined && node !== this.#member.node;
   }
 

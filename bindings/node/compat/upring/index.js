@@ -231,12 +231,11 @@ class Instance extends EventEmitter {
       isStateless: true,
       options: {
         cluster: hashring.ringname ?? hashring.name ?? name ?? 'hashring',
-        tags: this.#isClient ? undefined : { meta: this.#meta },
         limits: MESSAGE_LIMITS,
         logLevel: 'warn',
         log: (level, line) => (level === 'error' ? this.log.error(line) : this.log.debug(line)),
       },
-      ring,
+      ring: this.#isClient ? ring : { ...ring, tags: { ...ring?.tags, meta: this.#meta } },
       setUp: (node) => {
         this.#ring.attach(node);
         this.#receiver.attach(node);

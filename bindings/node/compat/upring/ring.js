@@ -15,9 +15,8 @@ const { parseAddress } = require('../shared/network.js');
 /** The number of slots, and also the number of 32-bit hashes in each. */
 const SLOTS = 65_536;
 const MEMBERS_MAX = 1024;
-/** Milliseconds for which `peerUp` waits for a peer's tags, which arrive by gossip. */
-const TAGS_WAIT = 500;
-const CONVERGE_WAIT = 2000;
+/** Milliseconds for which `peerUp` waits for a peer's `meta`, and a meeting for agreement. */
+const [META_WAIT, CONVERGE_WAIT] = [2000, 3000];
 const KNOWS = 'upring/knows';
 
 /** For each slot, 1 + a number whose decimal text is in that slot. @type {Uint32Array} */
@@ -41,10 +40,11 @@ class Ring {
   #known = new Map();
   /** The peers for which `peerUp` was emitted, by address. @type {Map<string, Peer>} */
   #announced = new Map();
-  /** Whether a live member has no tags yet. */
-  #lacksTags = false;
-  /** @type {NodeJS.Timeout | undefined} */
-  #tagsTimer;
+  /**
+   * The JSON of each live member's `meta`; undefined while it is being fetched.
+   * @type {Map<bigint, string | undefined>}
+   */
+  #metas = new Map();
   /** Whether the node has yet to place a change of its members. */
   #isBehind = false;
   /** @type {NodeJS.Timeout | undefined} */
@@ -73,6 +73,7 @@ class Ring {
     this.#node = node;
     this.#me = node.whoami();
     this.#former ??= this.#mine;
+    this.#metas = new Map();
     const mine = (this.#mine = new Uint8Array(SLOTS));
     node.on('move', ({ to, slots }) => {
       for (const [start, end] of slots) mine.fill(0, start, end);
@@ -95,7 +96,6 @@ class Ring {
   stop() {
     this.#isEmitting = false;
     this.#isStopped = true;
-    clearTimeout(this.#tagsTimer);
   }
 
   /**
@@ -108,15 +108,15 @@ class Ring {
       if (this.#isStopped || !this.#node) return;
       if (!node || this.#former) continue;
       this.#read();
-      if (this.#isBehind) continue;
-      if (!this.#live.has(this.#me)) return; // a client
+      if (this.#isBehind || this.#lacksMeta()) continue;
+      const me = this.#live.has(this.#me) ? this.#member.address : ''; // a client is in no ring
       const options = { timeout: Math.max(end - performance.now(), 1) };
-      const ask = (/** @type {bigint} */ id) =>
-        node.requestTo(id, KNOWS, this.#member.address, options).then(
-          (response) => response.json(),
-          () => false,
-        );
-      if ((await Promise.all([...this.#live.keys()].map(ask))).every(Boolean)) return;
+      const agrees = async (/** @type {bigint} */ id) => {
+        const theirs = await (await node.requestTo(id, KNOWS, me, options)).json();
+        return theirs.every((/** @type {string} */ address) => this.memberAt(address));
+      };
+      const answers = [...this.#live.keys()].map((id) => agrees(id).catch(() => false));
+      if ((await Promise.all(answers)).every(Boolean) && !this.#lacksMeta()) return;
     }
   }
 
@@ -202,15 +202,18 @@ class Ring {
   }
 
   /**
+   * Fails until the caller is in this ring and its `peerUp` has been emitted.
    * @param {RingNode} node
-   * @param {string} address
-   * @returns {boolean} whether the member is in this ring, and its events have been emitted
+   * @param {string} address the caller's; empty for a client
+   * @returns {string[]} the addresses of the ring
    */
   #knows(node, address) {
-    if (node !== this.#member.node || this.#former) return false;
-    const isPeer = address !== this.#member.address;
-    if (this.#isEmitting && isPeer) return this.#announced.has(address);
-    return this.memberAt(address) !== undefined;
+    const ring = [...this.#live.values()].map(({ id }) => id);
+    const isPeer = address !== '' && address !== this.#member.address;
+    const isKnown = this.#isEmitting ? this.#announced.has(address) : ring.includes(address);
+    if (node !== this.#member.node || this.#former || (isPeer && !isKnown))
+      throw new Error('the ring is changing');
+    return ring;
   }
 
   #opened() {
@@ -226,20 +229,38 @@ class Ring {
     // A member that has left may be gone from the registry when its slots arrive.
     this.#known = new Map(this.#former ? [] : this.#live);
     this.#live = new Map();
-    this.#lacksTags = this.#isBehind = false;
+    this.#isBehind = false;
+    for (const id of this.#metas.keys()) if (!owning.has(id)) this.#metas.delete(id);
     for (const { id, address, tags, standing, state } of node.members()) {
       if (!address) continue;
       const isAlive = standing === 'Active' && (state === 'alive' || state === 'suspect');
       this.#isBehind ||= isAlive !== owning.has(id);
-      const fresh = toPeer(address, tags.meta);
-      // Programs compare peers by identity and keep them.
-      const peer = before.get(address) ?? fresh;
+      // Programs keep peers, and compare them by identity.
+      const peer = before.get(address) ?? toPeer(address);
       this.#known.set(id, peer);
       if (!owning.has(id)) continue;
       this.#live.set(id, peer);
-      if (tags.meta === undefined) this.#lacksTags = true;
-      else peer.meta = fresh.meta;
+      if (tags.meta !== undefined) this.#metas.set(id, tags.meta);
+      else if (!this.#metas.has(id)) void this.#fetchMeta(node, id);
+      const meta = this.#metas.get(id);
+      if (meta !== undefined) peer.meta = toPeer(address, meta).meta;
     }
+  }
+
+  /**
+   * Gossip brings a member's tags some time after the member, and never to a client.
+   * @param {RingNode} node
+   * @param {bigint} id
+   */
+  async #fetchMeta(node, id) {
+    const metas = this.#metas.set(id, undefined);
+    const status = await node.status(id, { timeout: META_WAIT }).catch(() => undefined);
+    if (metas.get(id) === undefined) metas.set(id, new Map(status?.tags).get('meta') ?? '{}');
+    process.nextTick(() => this.#update(node));
+  }
+
+  #lacksMeta() {
+    return [...this.#metas.values()].includes(undefined);
   }
 
   /**
@@ -253,7 +274,7 @@ class Ring {
     clearTimeout(this.#behindTimer);
     if (this.#isBehind) this.#behindTimer = setTimeout(() => this.#update(node), 50).unref();
     if (!this.#isEmitting) return;
-    this.#announce(false);
+    this.#announce();
     emitRanges?.();
     this.#onChange();
   }
@@ -274,24 +295,19 @@ class Ring {
     });
   }
 
-  /** @param {boolean} isOverdue whether the wait for tags is over */
-  #announce(isOverdue) {
-    const peers = new Map([...this.#live.values()].map((peer) => [peer.id, peer]));
-    peers.delete(this.#member.address);
+  #announce() {
+    const others = [...this.#live].filter(([, peer]) => peer.id !== this.#member.address);
+    const addresses = new Set(others.map(([, peer]) => peer.id));
     for (const [address, peer] of this.#announced) {
-      if (peers.has(address)) continue;
+      if (addresses.has(address)) continue;
       this.#announced.delete(address);
       this.#events.emit('peerDown', peer);
     }
-    const added = [...peers.values()].filter(({ id }) => !this.#announced.has(id));
-    if (added.length > 0 && this.#lacksTags && !isOverdue) {
-      this.#tagsTimer ??= setTimeout(() => this.#announce(true), TAGS_WAIT);
-      return;
+    for (const [id, peer] of others) {
+      if (this.#announced.has(peer.id) || this.#metas.get(id) === undefined) continue;
+      this.#announced.set(peer.id, peer);
+      this.#events.emit('peerUp', peer);
     }
-    clearTimeout(this.#tagsTimer);
-    this.#tagsTimer = undefined;
-    for (const peer of added) this.#announced.set(peer.id, peer);
-    for (const peer of added) this.#events.emit('peerUp', peer);
   }
 
   /**

@@ -35,13 +35,12 @@ export interface PeerConnection {
   fire(message: unknown, callback?: (error: Error | null) => void): void;
 }
 
-export interface Tracker
-  extends EventEmitter<{
-    /** The new owner, or `null` when the node closes. */
-    move: [peer: Peer | null];
-    /** The peer that is next in line for the key. */
-    replica: [next: Peer, previous: Peer | null];
-  }> {
+export interface Tracker extends EventEmitter<{
+  /** The new owner, or `null` when the node closes. */
+  move: [peer: Peer | null];
+  /** The peer that is next in line for the key. */
+  replica: [next: Peer, previous: Peer | null];
+}> {
   end(): void;
 }
 
