@@ -294,7 +294,7 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
   });
 
   test('only the same secret and cluster name meet', async (t) => {
-    const { start } = members(t, 'stateless', { cookie: 'one', host: '127.0.0.1', joinTimeout: 1 });
+    const { start } = members(t, 'stateless', { cookie: 'one', host: '127.0.0.1' });
     const base = [(await start()).address];
     await start({ base });
     const failed = (/** @type {RegExp} */ message) => ({ name: 'JoinFailedError', message });
