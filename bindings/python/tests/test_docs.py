@@ -36,6 +36,11 @@ def test_the_synchronous_quick_start() -> None:
     assert (ended.stdout, ended.stderr) == ("ada is countess\nhello, Ada\n", "")
 
 
+def test_the_program_with_a_transport() -> None:
+    ended = run_python(blocks("Transports")[0])
+    assert (ended.stdout, ended.stderr) == ("countess\n", "")
+
+
 def test_the_program_of_the_page_about_semaphores() -> None:
     page = (CHECKOUT / "docs/semaphores.md").read_text()
     [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)

@@ -105,6 +105,7 @@ from libring._streams import Stream
 from libring._subscriptions import Subscription
 from libring._topics import Logs, Retention, Topic, TopicInfo
 from libring._transactions import Transaction
+from libring._transport import Transport
 from libring._values import Body, Data
 
 __version__: str = _ffi.string(_lib.ring_version()).decode()
@@ -200,6 +201,7 @@ __all__ = [
     "TopicInfo",
     "Track",
     "Transaction",
+    "Transport",
     "Unsupported",
     "Value",
     "Watch",

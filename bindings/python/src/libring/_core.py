@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from libring._leases import LeaseState
     from libring._messages import Request
     from libring._options import LogReader
+    from libring._transport import Connections
 
 T = TypeVar("T")
 
@@ -181,6 +182,7 @@ class Core:
         self.leases: dict[bytes, LeaseState] = {}
         self.consumers: weakref.WeakValueDictionary[int, Consumer] = weakref.WeakValueDictionary()
         self.log: LogReader | None = None
+        self.connections: Connections | None = None
         self.tasks: set[asyncio.Task[None]] = set()
         self.tags = itertools.count(FIRST_TAG, 2)
         self._events = Events(BATCH)
@@ -326,6 +328,8 @@ class Core:
             return
         if self.log is not None:
             self.log.close()
+        if self.connections is not None:
+            self.connections.close()
         if self.loop is not None and not self.loop.is_closed():
             self.loop.remove_reader(self.fd)
             self.lose_leases()

@@ -86,6 +86,7 @@ class Opening:
         options, failure = self._options, new_error()
         core = Core(loop)
         news = News(core)
+        options.open_transport(core)
         core.log = options.open_log(loop)
 
         def work() -> int:

@@ -11,9 +11,11 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias, TypedDict
 
+from libring._core import Core
 from libring._errors import InvalidArgument
 from libring._limits import Limits, to_limits
 from libring._ring import ffi, lib
+from libring._transport import Connections, Transport
 from libring._values import Data, Duration, to_count, to_nanos, to_text, to_view
 
 Log: TypeAlias = logging.Logger | Callable[[int, str], object]
@@ -45,6 +47,8 @@ class Options(TypedDict, total=False):
     """Whether members find out by gossip (UDP) who is alive; the same on all. Default: True."""
     listen: str
     """Where to listen. Default: at the own address of `members`."""
+    transport: Transport
+    """Carries all connections in place of the node's own sockets. Addresses are then any texts."""
     metrics: str
     """Where to serve metrics to Prometheus, "host:port"; not encrypted. Default: nowhere."""
     data: str | os.PathLike[str]
@@ -122,6 +126,9 @@ class NodeOptions:
         self._set_tags()
         self._set_limits()
         self._log = self._check_log()
+        if "transport" in given and not isinstance(options["transport"], Transport):
+            kind = type(options["transport"]).__name__
+            raise TypeError(f"transport: a Transport is wanted, not {kind}")
 
     def _set_flags(self) -> None:
         flags = 0
@@ -204,6 +211,18 @@ class NodeOptions:
         level = log.getEffectiveLevel() if isinstance(log, logging.Logger) else logging.INFO
         write = log.log if isinstance(log, logging.Logger) else log
         return to_count(self._given.get("log_level", level), "log_level"), write
+
+    def open_transport(self, core: Core) -> None:
+        """Connects the node's transport, if it has one. On an error it releases `core`."""
+        if "transport" not in self._given:
+            return
+        core.connections = Connections(self._given["transport"], core)
+        try:
+            core.connections.open()
+        except BaseException:
+            core.release()
+            raise
+        self.c.transport = core.connections.handle
 
     def open_log(self, loop: AbstractEventLoop) -> LogReader:
         """Connects the node's log, right before it is opened."""
