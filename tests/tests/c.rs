@@ -46,6 +46,7 @@ const CASES: [Case; 25] = [
     Case { name: "streams", arguments: &["ADDRESS"], valgrind: true },
     Case { name: "topic", arguments: &[], valgrind: false },
     Case { name: "transaction", arguments: &[], valgrind: false },
+    Case { name: "transport", arguments: &[], valgrind: false },
     Case { name: "waiting", arguments: &[], valgrind: true },
     Case { name: "watch", arguments: &["ADDRESS", "SECOND"], valgrind: false },
 ];
