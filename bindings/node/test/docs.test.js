@@ -50,7 +50,7 @@ async function findPort() {
 }
 
 test('the quick start prints what the manual says', async (t) => {
-  assert.equal(PROGRAMS.length, 5);
+  assert.equal(PROGRAMS.length, 6);
   assert.equal(await run(t, PROGRAMS[0]), 'ada: countess\nhello, Ada\n');
 });
 
@@ -80,6 +80,10 @@ test('the pipeline of the page about topics prints what it says', async (t) => {
 
 test('the backup of the manual is restored', async (t) => {
   assert.equal(await run(t, PROGRAMS[4]), 'countess\n');
+});
+
+test('the program with a transport prints what the manual says', async (t) => {
+  assert.equal(await run(t, PROGRAMS[5]), 'countess\n');
 });
 
 test('the client of the manual talks to `ring dev`', async (t) => {

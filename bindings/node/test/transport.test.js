@@ -10,7 +10,7 @@ const net = require('node:net');
 const path = require('node:path');
 const { describe, test } = require('node:test');
 const { Transport, open } = require('../index.js');
-const { findBuilt, makeFolder, runAlone } = require('./nodes.js');
+const { findBuilt, makeFolder, runAlone, warnings } = require('./nodes.js');
 const { Wires, openFor, pair } = require('./wires.js');
 
 /** @typedef {import('node:test').TestContext} TestContext */
@@ -241,6 +241,15 @@ describe('a transport', { concurrency: true, timeout: 120_000 }, () => {
     assert.ok(most > 0 && most <= 256 << 10, `${most} bytes were buffered`);
   });
 
+  test('destroys a stream that the node has dropped, even if its peer never ends', async (t) => {
+    const wires = new Wires();
+    await wires.member(t, 'a');
+    const [peer, stream] = pair();
+    assert.equal(wires.at('a').accept(stream), true);
+    peer.write('no message of any node\r\n');
+    await closed(stream);
+  });
+
   test('refuses wrong arguments', async () => {
     const invalid = { name: 'TypeError', code: 'RING_INVALID' };
     /** @type {any} */
@@ -253,6 +262,43 @@ describe('a transport', { concurrency: true, timeout: 120_000 }, () => {
   test('does not keep the process alive, and leaves no descriptor behind', async () => {
     assert.equal(await runAlone(ALONE), '0\n');
   });
+});
+
+test('a stream that throws or yields text loses its connection, with a warning', async (t) => {
+  const warned = warnings(t);
+  const wires = new Wires();
+  const [member, client] = [await wires.member(t, 'a'), await wires.client(t, 'a')];
+  /** @type {[spoil: (stream: Duplex) => void, warning: RegExp][]} */
+  const cases = [
+    [(stream) => (stream.write = () => assert.fail('no writes')), /no writes/],
+    [(stream) => stream.setEncoding('latin1'), /must yield bytes/],
+  ];
+  for (const [spoil, warning] of cases) {
+    await client.status(member.whoami(), PATIENT);
+    const streams = wires.made.splice(0).map(([stream]) => stream);
+    streams.forEach(spoil);
+    await Promise.all([replicates([client]), ...streams.map(closed)]);
+    assert.match(warned().join(), warning);
+  }
+});
+
+test('a stream that takes nothing for 30 s is destroyed', async (t) => {
+  const wires = new Wires();
+  const [member, client] = [await wires.member(t, 'a'), await wires.client(t, 'a')];
+  await client.status(member.whoami(), PATIENT);
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  /** @type {Promise<Duplex>} */
+  const full = new Promise((resolve) => {
+    for (const [stream] of wires.made) stream.write = () => (resolve(stream), false);
+  });
+  const writing = replicates([client]);
+  const stream = await full;
+  t.mock.timers.tick(29_999);
+  assert.ok(!stream.destroyed);
+  t.mock.timers.tick(1);
+  assert.ok(stream.destroyed);
+  t.mock.timers.reset();
+  await writing;
 });
 
 /**
