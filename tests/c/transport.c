@@ -42,8 +42,8 @@ static void *open_node(void *arg) {
   return NULL;
 }
 
-/* Begins to open node `n`, which looks for the first `members` addresses. */
-static void begin(opening_t *o, ring_transport_t *transport, int n, int members) {
+/* The options of node `n`, which looks for the first `members` addresses. */
+static void prepare(opening_t *o, ring_transport_t *transport, int n, int members) {
   memset(o, 0, sizeof *o);
   ring_options_init(&o->options, sizeof o->options);
   for (int i = 0; i < members; i++) o->join[i] = ring_text(ADDRESSES[i]);
@@ -57,6 +57,10 @@ static void begin(opening_t *o, ring_transport_t *transport, int n, int members)
   o->options.n_join = (size_t)members;
   o->options.transport = transport;
   o->events = new_queue();
+}
+
+static void begin(opening_t *o, ring_transport_t *transport, int n, int members) {
+  prepare(o, transport, n, members);
   CHECK(pthread_create(&o->thread, NULL, open_node, o) == 0);
 }
 
@@ -205,6 +209,43 @@ static void the_backlog_is_bounded_and_ends_with_its_transport(void) {
   for (int i = 0; i < BACKLOG; i++) expect_end(peers[i]);
 }
 
+static void on_line(void *events, int32_t level, ring_bytes_t line) {
+  static const char full[] = "too many attempts";
+  (void)level;
+  if (memmem(line.ptr, line.len, full, sizeof full - 1)) ring_cq_wakeup((ring_cq_t *)events);
+}
+
+/* Each address adds two events to the queue for each attempt that times out. */
+static void *attempts_fail_while_the_host_does_not_drain(void *arg) {
+  enum { COUNT = 300, EVENTS_MAX = 2048 };
+  static char texts[COUNT][16];
+  static ring_bytes_t join[COUNT];
+  static ring_event_t events[EVENTS_MAX + 1];
+  opening_t client;
+  ring_cq_t *cq = new_queue(), *full = new_queue();
+  for (int i = 0; i < COUNT; i++) {
+    snprintf(texts[i], sizeof texts[i], "%d", i);
+    join[i] = ring_text(texts[i]);
+  }
+  prepare(&client, new_transport(cq, 7), MEMBERS, 0);
+  client.options.join = join;
+  client.options.n_join = COUNT;
+  client.options.log = on_line;
+  client.options.log_arg = full;
+  client.options.log_level = RING_LOG_DEBUG;
+  CHECK(pthread_create(&client.thread, NULL, open_node, &client) == 0);
+  CHECK_STATUS(ring_cq_wait(full, 60 * SECONDS), RING_AGAIN);
+  ring_node_cancel_open(client.events);
+  finish(&client, RING_CANCELLED);
+  int32_t count = ring_cq_drain(cq, events, EVENTS_MAX + 1);
+  CHECK(count > COUNT && count <= EVENTS_MAX);
+  ring_events_release(events, (uint32_t)count);
+  ring_transport_free(client.options.transport);
+  ring_cq_free(full);
+  ring_cq_free(cq);
+  return arg;
+}
+
 static void connections_end_with_their_node(void) {
   opening_t member;
   int ends[2], status;
@@ -248,8 +289,11 @@ int main(void) {
 
   ring_node_free(new_node()); /* the first node of a process may open descriptors that stay */
   before = count_descriptors();
+  pthread_t beside; /* it mostly waits */
+  CHECK(pthread_create(&beside, NULL, attempts_fail_while_the_host_does_not_drain, NULL) == 0);
   a_cluster_bootstraps_and_serves_a_client();
   an_attempt_ends_once();
+  CHECK(pthread_join(beside, NULL) == 0);
   connections_end_with_their_node();
   CHECK(count_descriptors() == before);
   return 0;

@@ -259,6 +259,10 @@ describe('a transport', { concurrency: true, timeout: 120_000 }, () => {
     await assert.rejects(open({ memory: true, transport: wrong }), invalid);
   });
 
+  test('leaves no descriptor behind when its Worker is terminated', async () => {
+    assert.equal(await runAlone(TERMINATED), '0\n');
+  });
+
   test('does not keep the process alive, and leaves no descriptor behind', async () => {
     assert.equal(await runAlone(ALONE), '0\n');
   });
@@ -351,4 +355,26 @@ const ALONE = `
   for (let i = 0; i < 3; i++) await round();
   console.log(count() - before);
   globalThis.kept = await both();
+`;
+
+const IN_WORKER = `
+  const { Wires } = require(${JSON.stringify(require.resolve('./wires.js'))});
+  const [wires, t] = [new Wires(), { after() {} }];
+  wires.member(t, 'a').then(() => wires.client(t, 'a')).then((client) => {
+    client.ref();
+    require('node:worker_threads').parentPort.postMessage('connected');
+  });
+`;
+
+/** Prints how many descriptors a Worker with connected nodes leaks. */
+const TERMINATED = `
+  const { Worker } = require('node:worker_threads');
+  const round = async () => {
+    const worker = new Worker(${JSON.stringify(IN_WORKER)}, { eval: true });
+    await require('node:events').once(worker, 'message');
+    await worker.terminate();
+    return require('node:fs').readdirSync('/proc/self/fd').length;
+  };
+  const before = await round();
+  console.log((await round()) - before);
 `;

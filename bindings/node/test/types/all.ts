@@ -1,6 +1,6 @@
 // Every call and option of the package, as a user writes them. Only compiled.
 import { HandlerError, open, Partition, RingError, RingNode, version } from '../../index.js';
-import { Election, Lease, Lock, Semaphore, Transaction } from '../../index.js';
+import { Election, Lease, Lock, Semaphore, Transaction, Transport } from '../../index.js';
 import type {
   Changed,
   Holders,
@@ -20,6 +20,7 @@ const options: Required<Omit<Options, 'signal' | 'log'>> & Pick<Options, 'signal
   name: 'one',
   cluster: 'shop',
   client: false,
+  transport: new Transport(() => Promise.reject(new Error('down'))),
   members: { one: '127.0.0.1:4701' },
   join: ['127.0.0.1:4701'],
   expect: 3,
