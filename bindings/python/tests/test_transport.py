@@ -7,13 +7,15 @@ import logging
 import os
 import socket
 import ssl
+import subprocess
 import threading
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
+from pathlib import Path
 from typing import Any
 
 import pytest
-from helpers import one, run_python, until
+from helpers import find_built, one, run_python, until
 
 import libring
 import libring.sync
@@ -98,10 +100,12 @@ async def test_three_members_bootstrap_serve_a_client_and_reconnect() -> None:
         await replicates(client, *members)
 
 
-async def test_a_secret_keeps_strangers_out() -> None:
+async def test_keys_keep_strangers_out(tmp_path: Path) -> None:
+    keys, names = tmp_path / "keys", ["--cluster", "ring", "--member", "a", "--client", "app"]
+    subprocess.run([find_built("ring"), "keys", "new", keys, *names], check=True)
     wires = Wires()
-    async with wires.member("a", secret="correct horse") as member:
-        async with wires.client("a", secret="correct horse") as client:
+    async with wires.member("a", keys=keys / "members/a") as member:
+        async with wires.client("a", keys=keys / "clients/app") as client:
             await replicates(client, member)
         with pytest.raises(libring.RingTimeout):
             await wires.client("a", timeout=0.5)
