@@ -36,7 +36,7 @@ class Ring {
   #former;
   /** The members that own keys. @type {Map<bigint, Peer>} */
   #live = new Map();
-  /** Also the failed members, which `steal` names. @type {Map<bigint, Peer>} */
+  /** Also recent members that are gone, which `steal` names. @type {Map<bigint, Peer>} */
   #known = new Map();
   /** The peers for which `peerUp` was emitted, by address. @type {Map<string, Peer>} */
   #announced = new Map();
@@ -226,8 +226,9 @@ class Ring {
     if (!node) return;
     const owning = new Set(node.slotOwners(0, MEMBERS_MAX));
     const before = new Map([...this.#known.values()].map((peer) => [peer.id, peer]));
-    // A member that has left may be gone from the registry when its slots arrive.
-    this.#known = new Map(this.#former ? [] : this.#live);
+    for (const id of this.#known.keys()) {
+      if (this.#known.size > 2 * MEMBERS_MAX && !owning.has(id)) this.#known.delete(id);
+    }
     this.#live = new Map();
     this.#isBehind = false;
     for (const id of this.#metas.keys()) if (!owning.has(id)) this.#metas.delete(id);
