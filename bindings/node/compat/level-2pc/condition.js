@@ -33,14 +33,14 @@ class Condition {
    * Resolves with the first truthy result of `test`. Rejects if it throws, or `signal` aborts.
    * @template T
    * @param {() => T} test
-   * @param {AbortSignal} signal
+   * @param {AbortSignal} [signal]
    * @returns {Promise<Exclude<T, undefined | false>>}
    */
   until(test, signal) {
     return new Promise((resolve, reject) => {
       const check = () => {
         try {
-          signal.throwIfAborted();
+          signal?.throwIfAborted();
           const result = test();
           if (!result) return;
           resolve(/** @type {Exclude<T, undefined | false>} */ (result));
@@ -48,11 +48,11 @@ class Condition {
           reject(error);
         }
         this.#checks.delete(check);
-        signal.removeEventListener('abort', check);
+        signal?.removeEventListener('abort', check);
       };
       this.#checks.add(check);
       check();
-      if (this.#checks.has(check)) signal.addEventListener('abort', check);
+      if (this.#checks.has(check)) signal?.addEventListener('abort', check);
     });
   }
 

@@ -5,6 +5,7 @@
 
 const { createHash } = require('node:crypto');
 const fs = require('node:fs');
+const { mkdir, open, rename, rm, writeFile } = require('node:fs/promises');
 const path = require('node:path');
 const { failure, toError } = require('../shared/callbacks.js');
 
@@ -14,9 +15,10 @@ const { failure, toError } = require('../shared/callbacks.js');
  * @property {import('./bootstrap.js').Plan & { name: string, isOpened?: boolean }} [member]
  * @property {string} [inode] of the directory: a copy has another one, and is another member
  * @property {number} [created] when the database was created
+ * @property {number} [manifest] the number of its manifest, which each open increases
  */
 
-/** The marker of each database in memory. @type {WeakMap<object, string | undefined>} */
+/** `imported` of each database object. @type {WeakMap<object, string | undefined>} */
 const markers = new WeakMap();
 
 class Directory {
@@ -49,33 +51,35 @@ class Directory {
       const remedy = 'restore it, or delete the database and let the node catch up';
       throw failure('RING_IO', `${file}: ${toError(error).message}; ${remedy}`, error);
     }
-    const { inode, created } = this.#identity(this.root);
+    const { inode, created, manifest } = this.#identity(this.root);
     this.isCopy = inode !== this.state.inode;
-    // LevelDB's `destroy` leaves unknown files behind, which would bring the data back.
     const isInside = path.dirname(this.root) === this.#store.location;
+    if ((isInside && this.isCopy) || (created && created === this.state.created)) return;
+    // The state may be that of another database, so this one has yet to add its keys.
+    this.state.imported = markers.get(this.#store.db);
+    // LevelDB's `destroy` leaves unknown files behind, which would bring the data back.
     if (
       isInside &&
-      !this.isCopy &&
-      created !== this.state.created &&
-      (await this.#store.isEmpty())
+      (Number(manifest) <= Number(this.state.manifest) || (await this.#store.isEmpty()))
     ) {
-      fs.rmSync(this.root, { recursive: true });
+      await rm(this.root, { recursive: true });
       this.state = {};
     }
   }
 
-  /** Changes the state durably and atomically. @param {State} fields @returns {void} */
-  save(fields) {
+  /** Changes the state durably and atomically. @param {State} fields @returns {Promise<void>} */
+  async save(fields) {
     const state = { ...this.state, ...fields };
     if (this.root) {
-      fs.mkdirSync(this.root, { recursive: true });
+      await mkdir(this.root, { recursive: true });
       const file = path.join(this.root, 'state.json');
-      fs.writeFileSync(`${file}.new`, JSON.stringify({ ...state, ...this.#identity(this.root) }));
-      sync(`${file}.new`);
-      fs.renameSync(`${file}.new`, file);
-      sync(this.root);
-      if (!this.state.member) sync(path.dirname(this.root));
-    } else markers.set(this.#store.db, state.imported);
+      await writeFile(`${file}.new`, JSON.stringify({ ...state, ...this.#identity(this.root) }));
+      await sync(`${file}.new`);
+      await rename(`${file}.new`, file);
+      await sync(this.root);
+      if (!this.state.member) await sync(path.dirname(this.root));
+    }
+    markers.set(this.#store.db, state.imported);
     this.state = state;
   }
 
@@ -86,38 +90,40 @@ class Directory {
     return { data: path.join(this.root, `${name.replace(/\W/g, '-').slice(0, 64)}-${hash}`) };
   }
 
-  /** Removes the member, so that the node can enter another cluster. @returns {void} */
-  forgetMember() {
+  /**
+   * Removes the member, so that the node can enter another cluster.
+   * @param {string} [imported] the cluster that has this database's keys
+   * @returns {Promise<void>}
+   */
+  async forgetMember(imported = this.state.imported) {
     const { member } = this.state;
     if (!member) return;
     const options = this.optionsOf(member.name);
     if ('data' in options && fs.existsSync(options.data)) {
       // A crash must not leave half a directory under the member's name.
-      fs.rmSync(`${options.data}.old`, { recursive: true, force: true });
-      fs.renameSync(options.data, `${options.data}.old`);
-      fs.rmSync(`${options.data}.old`, { recursive: true });
+      await rm(`${options.data}.old`, { recursive: true, force: true });
+      await rename(options.data, `${options.data}.old`);
+      await rm(`${options.data}.old`, { recursive: true });
     }
-    this.save({ member: undefined });
+    await this.save({ member: undefined, imported });
   }
 
   /** @param {string} root */
   #identity(root) {
-    const { location } = this.#store;
-    // LevelDB creates this file with the database, and never writes to it.
-    const lock = location && fs.statSync(path.join(location, 'LOCK'), { throwIfNoEntry: false });
     const inode = String(fs.statSync(root, { bigint: true }).ino);
-    return { inode, created: lock ? lock.mtimeMs : undefined };
+    const { location } = this.#store;
+    if (!location) return { inode, created: undefined, manifest: undefined };
+    // LevelDB creates this file with the database, and never writes to it.
+    const created = fs.statSync(path.join(location, 'LOCK'), { throwIfNoEntry: false })?.mtimeMs;
+    const current = fs.readFileSync(path.join(location, 'CURRENT'), 'utf8');
+    return { inode, created, manifest: Number(/\d+/.exec(current)) };
   }
 }
 
 /** @param {string} file */
-function sync(file) {
-  const descriptor = fs.openSync(file, 'r');
-  try {
-    fs.fsyncSync(descriptor);
-  } finally {
-    fs.closeSync(descriptor);
-  }
+async function sync(file) {
+  const handle = await open(file, 'r');
+  await handle.sync().finally(() => handle.close());
 }
 
 exports.Directory = Directory;

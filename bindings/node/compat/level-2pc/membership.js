@@ -2,7 +2,7 @@
 'use strict';
 // Opens the native node of a database, and opens it again when its role or its cluster changes.
 
-const { Transport, open } = require('../../index.js');
+const { open } = require('../../index.js');
 const { toError } = require('../shared/callbacks.js');
 const { earlierClosed } = require('../shared/directory.js');
 const { choosePlan, joining } = require('./bootstrap.js');
@@ -41,29 +41,36 @@ class Membership {
     const { directory, report } = this.#context;
     if (directory.root) await earlierClosed(directory.root);
     for (let delay = RETRY; !this.#signal.aborted;) {
+      const life = scope(this.#signal);
       try {
         await directory.load();
-        await this.#runNode();
+        await this.#runNode(life);
       } catch (error) {
         if (!this.#signal.aborted) report(toError(error));
         await pause(delay, this.#signal);
         delay = Math.min(2 * delay, RETRY_MAX);
       }
+      life.abort();
     }
   }
 
-  async #runNode() {
+  /** @param {AbortController} life ends the node */
+  async #runNode(life) {
     const { changed, directory, mesh } = this.#context;
-    const plan = await changed.until(() => (this.#chooseName(), this.#choosePlan()), this.#signal);
+    mesh.announce(this.#identity());
+    const plan = await changed.until(() => {
+      if (!mesh.own.name && mesh.own.address) mesh.announce(this.#identity());
+      return this.#choosePlan();
+    }, this.#signal);
     const { name } = mesh.own;
-    const member = name === undefined ? undefined : this.#record({ ...plan, name });
-    const node = await this.#open(member ?? plan, name);
+    const member = name === undefined ? undefined : await this.#record({ ...plan, name });
+    const node = await this.#open(member ?? plan, name, life);
     if (!node) return;
-    const session = (this.session = new Session(node, this.#context, this.#signal));
+    const session = (this.session = new Session(node, this.#context, life));
     try {
       const cluster = node.clusterId();
       if (member && !member.isOpened)
-        directory.save({ member: { ...member, cluster, isOpened: true } });
+        await directory.save({ member: { ...member, cluster, isOpened: true } });
       mesh.announce({ cluster });
       await session.start(member);
       await (member ? this.#serveAsMember(session) : this.#serveAsClient(session));
@@ -72,14 +79,16 @@ class Membership {
       await session.close();
       this.session = undefined;
     }
-    if (this.#target) directory.forgetMember();
-    mesh.announce({ name: undefined, cluster: undefined });
+    // Adding its keys once more could bring back those that the other cluster has deleted since.
+    if (this.#target) await directory.forgetMember(this.#target);
   }
 
-  /** A member keeps its name when its address changes, but a copy of it does not. */
-  #chooseName() {
+  /**
+   * A member keeps its name when its address changes, but a copy of it does not. Name and cluster
+   * are announced together, or a peer would take this member for a new one.
+   */
+  #identity() {
     const { directory, mesh, settings } = this.#context;
-    if (mesh.own.name) return;
     const saved = directory.state.member;
     const isAlone = mesh.own.listed.length === 0 && !this.#target;
     const name =
@@ -87,8 +96,7 @@ class Membership {
       (directory.isCopy ? undefined : saved?.name) ??
       mesh.own.address ??
       (isAlone ? (saved?.name ?? settings.id) : undefined);
-    // In one status, or a peer would take this member for a new one.
-    if (name) mesh.announce({ name, cluster: this.#saved(name)?.cluster });
+    return { name, cluster: this.#saved(name)?.cluster };
   }
 
   /** @param {string | undefined} name */
@@ -109,30 +117,33 @@ class Membership {
    * Records the plan before the node acts on it.
    * @param {Plan & { name: string, isOpened?: boolean }} member
    */
-  #record(member) {
+  async #record(member) {
     const { directory } = this.#context;
     const before =
       directory.state.member?.name === member.name ? directory.state.member : undefined;
     // A join that never completed leaves nothing that another cluster could use.
-    if (before?.cluster && before.cluster !== member.cluster) directory.forgetMember();
+    if (before?.cluster && before.cluster !== member.cluster) await directory.forgetMember();
     // An interrupted bootstrap may have completed on the other members.
     else if (before && member.initial.length === 0) member.initial = before.initial;
-    directory.save({ member });
+    await directory.save({ member });
     return member;
   }
 
   /**
    * @param {Plan & { isOpened?: boolean }} plan
    * @param {string | undefined} name undefined: no peer can reach this node, so it is a client
+   * @param {AbortController} life
    * @returns {Promise<import('../../index.js').RingNode | undefined>} undefined: the plan is stale
    */
-  async #open({ join, initial, cluster, isOpened }, name) {
+  async #open({ join, initial, cluster, isOpened }, name, life) {
     const { changed, directory, mesh, settings } = this.#context;
-    const transport = new Transport((to, { signal }) => mesh.connect(to, signal));
+    const transport = mesh.transport(life.signal);
     mesh.onNode = (wire) => transport.accept(wire);
-    const attempt = scope(this.#signal);
-    const isStale = () => cluster && !isOpened && !joining(mesh.others(), cluster);
-    const unwatch = changed.watch(() => isStale() && attempt.abort());
+    const isStale = () =>
+      cluster
+        ? !joining(mesh.others(), cluster)
+        : choosePlan(mesh)?.join.some((other) => !join.includes(other));
+    const unwatch = changed.watch(() => !isOpened && isStale() && life.abort());
     const ring = { ...settings.ring, data: undefined, memory: undefined };
     const own = name && {
       ...directory.optionsOf(name),
@@ -152,10 +163,10 @@ class Membership {
         gossip: false,
         join,
         transport,
-        signal: attempt.signal,
+        signal: life.signal,
       });
     } catch (error) {
-      if (attempt.signal.aborted) return undefined;
+      if (life.signal.aborted) return undefined;
       throw error;
     } finally {
       unwatch();

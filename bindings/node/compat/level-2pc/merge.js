@@ -6,8 +6,9 @@
 // Larger clusters stay apart. A link only suggests the move: a client of the other cluster, which
 // keys or a secret authenticate, checks it and copies the data first.
 
-const { Transport, open } = require('../../index.js');
+const { open } = require('../../index.js');
 const { failure } = require('../shared/callbacks.js');
+const { scope } = require('./condition.js');
 const { addMissing } = require('./partition.js');
 
 /** @typedef {import('./link.js').Status} Status */
@@ -37,17 +38,15 @@ function mustMove(own, other) {
 async function moveData(session, context, other) {
   const { mesh, settings, store, changed } = context;
   const { signal } = session;
+  const life = scope(signal);
   const { cluster = 'level-2pc', keys, secret, insecure, timeout } = settings.ring;
-  const transport = new Transport((name, attempt) => mesh.connect(name, attempt.signal));
+  const transport = mesh.transport(life.signal);
   const options = { cluster, keys, secret, insecure, timeout, gossip: false, transport, signal };
-  const client = await open({
-    ...options,
-    client: true,
-    join: String(other.name),
-    openTimeout: OPEN_TIMEOUT,
-  });
+  const join = String(other.name);
   const isAlone = () => session.node.members({ clients: true }).length === 1;
+  let client;
   try {
+    client = await open({ ...options, client: true, join, openTimeout: OPEN_TIMEOUT });
     if (client.clusterId() !== other.cluster || !isAlone()) return undefined;
     session.isServing = false;
     await changed.until(() => session.busy === 0, signal);
@@ -59,7 +58,9 @@ async function moveData(session, context, other) {
     }
     await addMissing(client, store, { signal });
   } finally {
-    await client.close();
+    life.abort();
+    changed.notify();
+    await client?.close();
   }
   return isAlone() ? other.cluster : undefined;
 }

@@ -3,6 +3,7 @@
 // All connections of a replicator. It links to its peers and to theirs, so that it can reach every
 // member by name, and carries the connections of the native node.
 
+const { Transport } = require('../../index.js');
 const { formatAddress, parseAddress } = require('../shared/network.js');
 const { failure } = require('../shared/callbacks.js');
 const { Dialer } = require('./dialer.js');
@@ -31,7 +32,7 @@ class Mesh {
   #wires = new Set();
   /** Member names that the native node has dialled. @type {Set<string>} */
   #sought = new Set();
-  /** When each reason to hold calls was first seen. @type {WeakMap<object, Map<string, number>>} */
+  /** When each reason to hold calls was first seen. @type {WeakMap<object, number>} */
   #seen = new WeakMap();
   /** The peers of `addPeer`. @type {WeakSet<Dialer>} */
   #added = new WeakSet();
@@ -100,7 +101,7 @@ class Mesh {
    */
   others(peersOnly = false) {
     const byId = new Map();
-    for (const { status, isPeer } of this.#dialers.values())
+    for (const { status, isPeer } of this.#routes())
       if (status && status.id !== this.own.id && (isPeer || !peersOnly))
         byId.set(status.id, status);
     return [...byId.values()];
@@ -108,38 +109,49 @@ class Mesh {
 
   /** Whether a new peer may be about to merge its cluster with this one. @returns {boolean} */
   isMeeting() {
+    let isMeeting = false;
     for (const dialer of this.#dialers.values()) {
       const cluster = dialer.status?.cluster;
-      const isNew = cluster ? cluster !== this.own.cluster : !dialer.wasTried;
-      if (isNew && (cluster || this.#added.has(dialer)) && this.#isRecent(dialer, 'meeting'))
-        return true;
+      const isNew = cluster
+        ? cluster !== this.own.cluster
+        : !dialer.wasTried && this.#added.has(dialer);
+      if (isNew && this.#isRecent(dialer)) isMeeting = true;
     }
-    return false;
+    return isMeeting;
   }
 
   /** Whether a node is about to send writes that it queued earlier. @returns {boolean} */
   hasBacklog() {
-    if (this.own.backlog && this.#isRecent(this, 'backlog')) return true;
+    let hasBacklog = this.own.backlog === true && this.#isRecent(this);
     for (const link of this.#links())
-      if (link.status?.backlog && this.#isRecent(link, 'backlog')) return true;
-    return false;
+      if (link.status?.backlog && this.#isRecent(link)) hasBacklog = true;
+    return hasBacklog;
   }
 
   /**
-   * Opens a connection of the native node. It waits for a link to the member, whose backoff the
-   * program has configured.
+   * The transport of one native node.
+   * @param {AbortSignal} life ends its attempts, which a closing node would wait for
+   * @returns {Transport}
+   */
+  transport(life) {
+    return new Transport((name, { signal }) => this.#connect(name, signal, life));
+  }
+
+  /**
+   * Waits for a link to a member, so that the program's backoff applies, and dials the same way.
    * @param {string} name
    * @param {AbortSignal} signal
+   * @param {AbortSignal} life
    * @returns {Promise<Duplex>}
    */
-  async connect(name, signal) {
+  async #connect(name, signal, life) {
     if (!this.#sought.has(name) && this.#sought.size < ADDRESSES_MAX) {
       this.#sought.add(name);
       this.#update();
     }
     const find = () => {
-      const all = [...this.#dialers.values()].filter(({ status }) => status?.name === name);
-      return all.find(({ isPeer }) => isPeer) ?? all[0];
+      life.throwIfAborted();
+      return this.#routes().find(({ status }) => status?.name === name);
     };
     const wire = this.#dial((await this.#changed.until(find, signal)).peer);
     wire.write(`${NODE}\n`);
@@ -210,6 +222,7 @@ class Mesh {
   /** Dials the addresses that others name, and forgets those that no one names any longer. */
   #discover() {
     const named = new Set(this.#sought);
+    for (const { name } of this.others()) named.delete(name ?? '');
     for (const { status } of this.#links()) for (const one of status?.peers ?? []) named.add(one);
     for (const { status } of this.#incoming) if (status?.address) named.add(status.address);
     named.delete(this.own.address ?? '');
@@ -266,6 +279,13 @@ class Mesh {
     return this.#isClosed ? wire.destroy() : wire;
   }
 
+  /** A peer is reached only as the program has listed it, which may be through a proxy. */
+  #routes() {
+    const all = [...this.#dialers.values()];
+    const peers = all.filter(({ isPeer }) => isPeer);
+    return [...peers, ...all.filter(({ id }) => peers.every((peer) => peer.id !== id))];
+  }
+
   *#links() {
     for (const { link } of this.#dialers.values()) if (link) yield link;
     yield* this.#incoming;
@@ -275,12 +295,13 @@ class Mesh {
     for (const link of this.#links()) link.onHeartbeat();
   }
 
-  /** Each reason holds calls once, for `GRACE`. @param {object} source @param {string} reason */
-  #isRecent(source, reason) {
-    const times = this.#seen.get(source) ?? new Map();
-    this.#seen.set(source, times);
-    if (!times.has(reason)) times.set(reason, performance.now());
-    return performance.now() - times.get(reason) < GRACE;
+  /**
+   * Each source holds calls once, for `GRACE`. Ask for all sources, so that their times overlap.
+   * @param {object} source
+   */
+  #isRecent(source) {
+    if (!this.#seen.has(source)) this.#seen.set(source, performance.now());
+    return performance.now() - Number(this.#seen.get(source)) < GRACE;
   }
 }
 

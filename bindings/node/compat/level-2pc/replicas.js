@@ -14,7 +14,8 @@ const { pause, scope } = require('./condition.js');
  * @property {number} applied the revision that its database has confirmed
  * @property {number} excused up to this revision it was still starting, and is not waited for
  * @property {{ revision: number, message: string }} [failed] its database's last refusal
- * @property {AbortController} [asking]
+ * @property {boolean} [isAsked] a request is under way
+ * @property {AbortController} [connection] aborted when the member disconnects
  */
 
 const ROUTE = 'level-2pc/applied';
@@ -56,16 +57,14 @@ class Replicas {
       const revision = Number(request.body.toString());
       const deadline = performance.now() + request.timeLeft;
       const progress = () => {
-        if (follower.applied >= revision) return String(follower.applied);
-        if (follower.error) throw follower.error;
         const now = performance.now();
-        if (now > deadline) return String(follower.applied);
+        // A member that closes has not failed: the writer waits until it is disconnected.
+        const isOver = now > deadline || this.#signal.aborted;
+        if (follower.applied >= revision || isOver) return String(follower.applied);
+        if (follower.error) throw follower.error;
         return follower.applied < 0 && now - opened > STARTING_MAX && STARTING;
       };
-      // A member that closes has not failed: the writer waits until it is disconnected.
-      const { changed } = this.#context;
-      const ended = () => this.#signal.aborted && String(follower.applied);
-      return changed.until(() => ended() || progress(), request.signal);
+      return this.#context.changed.until(progress);
     });
   }
 
@@ -113,11 +112,14 @@ class Replicas {
       if (id === own) continue;
       const replica = before.get(id) ?? { name, isConnected: false, applied: 0, excused: 0 };
       this.#all.set(id, Object.assign(replica, { name, isConnected: connected }));
-      if (connected) void this.#ask(id, replica);
+      if (connected) replica.connection ??= scope(this.#signal);
+      void this.#ask(id, replica);
     }
     for (const [id, replica] of before) {
       if (!this.#all.has(id)) replica.isConnected = false;
-      if (!replica.isConnected) replica.asking?.abort();
+      if (replica.isConnected) continue;
+      replica.connection?.abort();
+      replica.connection = undefined;
     }
     this.#context.changed.notify();
   }
@@ -129,9 +131,9 @@ class Replicas {
    */
   async #ask(member, replica) {
     const isBehind = () => Math.max(replica.applied, replica.excused) < this.#wanted;
-    if (replica.asking || !replica.isConnected || !isBehind()) return;
-    const asking = (replica.asking = scope(this.#signal));
-    const { signal } = asking;
+    if (replica.isAsked || !replica.connection) return;
+    replica.isAsked = true;
+    const { signal } = replica.connection;
     const isOptional = this.#context.settings.minConsensus === undefined;
     while (!signal.aborted && isBehind()) {
       const revision = this.#wanted;
@@ -148,8 +150,7 @@ class Replicas {
       }
       this.#context.changed.notify();
     }
-    asking.abort(null);
-    replica.asking = undefined;
+    replica.isAsked = false;
   }
 }
 

@@ -40,7 +40,10 @@ class Replication {
     this.mesh = new Mesh(settings, this.#changed, (event, ...args) => this.#emit(event, ...args));
     const gate = {
       forWrites: () => (this.#isReady ? this.#serving() : undefined),
-      forReads: () => (this.#serving() && !this.mesh.hasBacklog() ? this.#serving() : undefined),
+      forReads: () => {
+        const session = this.#serving();
+        return session && !this.mesh.hasBacklog() ? session : undefined;
+      },
       onBacklog: (/** @type {boolean} */ backlog) => this.mesh.announce({ backlog }),
       obstacle: () => this.#obstacle(),
     };
@@ -81,6 +84,7 @@ class Replication {
     const ended = this.#stopped.then(() => new Promise(setImmediate)).then(() => membership.run());
     const stop = () => {
       life.abort(closed());
+      this.#changed.notify();
       if (directory.root) markClosing(directory.root, ended);
       return ended;
     };
@@ -90,7 +94,7 @@ class Replication {
   /** Closes the node with the database, whose directory may be deleted next. */
   async onClose() {
     const canEnd = () => this.#calls.isIdle || this.isClosed || !this.#isReady || !this.#serving();
-    await this.#changed.until(canEnd, scope().signal);
+    await this.#changed.until(canEnd);
     this.#calls.endAll(failure('RING_CLOSED', 'the database has closed'), true);
     await this.#stop();
   }
@@ -147,7 +151,8 @@ class Replication {
     const { missing } = closureOf(mesh, mesh.own);
     const reasons = [];
     if (!this.#run) reasons.push('the database is not open');
-    else if (!mesh.own.cluster) reasons.push('a new cluster needs all of its peers');
+    else if (!mesh.own.cluster)
+      reasons.push('the first start needs all peers, with the same secret or keys');
     else if (!this.#isReady) reasons.push('too few peers are connected');
     else reasons.push('a majority, or a database that must confirm a write, does not respond');
     if (missing.length > 0) reasons.push(`no connection to ${missing.join(', ')}`);

@@ -3,7 +3,7 @@
 // The reads and writes of a database while one native node is open.
 
 const { failure, toError } = require('../shared/callbacks.js');
-const { pause, scope } = require('./condition.js');
+const { pause } = require('./condition.js');
 const { Follower } = require('./follower.js');
 const { HEAD, PARTITION, addMissing, haveAllStarted, markStarted } = require('./partition.js');
 const { toPartition } = require('./partition.js');
@@ -37,12 +37,12 @@ class Session {
   /**
    * @param {import('../../index.js').RingNode} node
    * @param {Context} context
-   * @param {AbortSignal} signal
+   * @param {AbortController} life
    */
-  constructor(node, context, signal) {
+  constructor(node, context, life) {
     this.node = node;
     this.#context = context;
-    this.#life = scope(signal);
+    this.#life = life;
     this.signal = this.#life.signal;
     this.#partition = node.partition(PARTITION);
     this.#follower = new Follower(this.#partition, context);
@@ -120,7 +120,7 @@ class Session {
     const { count, first } = await addMissing(this.node, store, { signal: this.signal });
     this.signal.throwIfAborted();
     // Durable before the member counts as started, or a restart could bring back deleted keys.
-    directory.save({ imported: cluster });
+    await directory.save({ imported: cluster });
     if (count === 0) return;
     const keys = `${count} keys of this database, such as ${JSON.stringify(String(first))}`;
     report(failure('RING_CONFLICT', `the cluster's values replace those of ${keys}`));

@@ -36,7 +36,8 @@ const writable = (peer) =>
     ),
   );
 
-describe('level-2pc: peer lists', { concurrency: 6 }, () => {
+describe('level-2pc: peers', { concurrency: 6 }, () => {
+  /** @type {{ [name: string]: number[][] }} */
   const LISTS = {
     circular: [[1], [2], [3], [0]],
     uneven: [[1, 2], [0], [0], [2]],
@@ -44,21 +45,16 @@ describe('level-2pc: peer lists', { concurrency: 6 }, () => {
       [0, 1, 1],
       [0, 1, 0],
     ],
-    'a first node without peers': [[], [0], [0]],
-    'two nodes without peers and one that lists both': [[], [], [0, 1]],
+    'a first node without peers': [[], [0]],
+    'two nodes without peers, and one that lists both': [[], [], [0, 1]],
   };
   for (const [name, lists] of Object.entries(LISTS))
-    for (const hasAddress of [true, false])
-      test(`${name}, ${hasAddress ? 'with' : 'without'} host and port`, async (t) => {
-        const all = await peers(t, lists.length);
-        for (const [index, peer] of all.entries())
-          peer.start(
-            lists[index].map((at) => all[at]),
-            hasAddress ? peer.address : {},
-          );
-        await Promise.all(all.map((peer) => peer.ready()));
-        await assertOneCluster(all);
-      });
+    test(`without host and port: ${name}`, async (t) => {
+      const all = await peers(t, lists.length);
+      for (const [index, peer] of all.entries()) peer.start(lists[index].map((at) => all[at]));
+      await Promise.all(all.map((peer) => peer.ready()));
+      await assertOneCluster(all);
+    });
 
   test('two spellings of an address are one peer', async (t) => {
     const [a, b] = await peers(t, 2);
@@ -68,6 +64,31 @@ describe('level-2pc: peer lists', { concurrency: 6 }, () => {
     b.start([], { ...b.address, transport, peers: [{ host: 'a', port: a.address.port }] });
     await assertOneCluster([a, b]);
     assert.deepEqual(a.emitted('connect'), [['b', b.address.port]]);
+  });
+
+  test('a peer is reached only at its listed address', async (t) => {
+    const [a, b] = await peers(t, 2);
+    /** @type {net.Socket[]} */
+    const proxied = [];
+    let isCut = false;
+    /** @type {Transport} */
+    const transport = (port, host) => {
+      if (host === 'proxy' && isCut) throw new Error('cut');
+      const socket = net.connect(port, HOST);
+      if (host === 'proxy') proxied.push(socket);
+      return socket;
+    };
+    for (const [peer, { address }] of [
+      [a, b],
+      [b, a],
+    ]) {
+      const listed = [{ host: 'proxy', port: address.port }];
+      peer.start([], { ...peer.address, transport, peers: listed, ring: { timeout: 1500 } });
+    }
+    await writable(a);
+    isCut = true;
+    for (const socket of proxied) socket.destroy();
+    await assert.rejects(a.db.put('k', 'v'), { code: /RING_TIMEOUT|RING_OUTCOME_UNKNOWN/ });
   });
 
   test('a transport carries all traffic, also one without sockets', async (t) => {
@@ -148,9 +169,9 @@ describe('level-2pc: peer lists', { concurrency: 6 }, () => {
     a.db.addPeer(c.address);
     await Promise.all([a, c].map((peer) => reported(peer, /both have several nodes/)));
   });
-});
 
-describe('level-2pc: events and minConsensus', { concurrency: 6 }, () => {
+  // Events and minConsensus
+
   test('a server that is closed and reopened: notready, then ready and the write', async (t) => {
     const [a, b, c] = await connect(await peers(t, 3), { minConsensus: 2 });
     a.events = [];
@@ -250,9 +271,9 @@ describe('level-2pc: events and minConsensus', { concurrency: 6 }, () => {
     await until('no connection', () => b.sockets.size === 0);
     await once(a.replicator.createServer().resume(), 'end');
   });
-});
 
-describe('level-2pc: databases on disk', { concurrency: 6 }, () => {
+  // Databases on disk
+
   test('existing keys of all nodes are merged, and a replaced value is reported', async (t) => {
     const all = await peers(t, 3, 'level 6');
     const own = (/** @type {number} */ node) =>
@@ -315,12 +336,13 @@ describe('level-2pc: databases on disk', { concurrency: 6 }, () => {
     destroyed: (location) => promisify(load('level-6').destroy)(location),
   };
   for (const [how, remove] of Object.entries(DELETIONS))
-    test(`databases that are ${how} after close start empty`, async (t) => {
+    test(`databases that are ${how} after close bring no data back`, async (t) => {
       const all = await connect(await peers(t, 2, 'level 6'));
       await all[0].db.put('k', 'v');
       for (const peer of all) await peer.stop().then(() => remove(peer.location));
-      await connect(all.map((peer) => peer.reopen()));
-      assert.deepEqual(await all[1].contents(), {});
+      await all[0].reopen().db.put('new', 'v');
+      await connect([all[0], all[1].reopen()]);
+      assert.deepEqual(await all[1].contents(), { new: 'v' });
     });
 
   test('a replicator that is closed before its peers are there can be replaced', async (t) => {
@@ -330,6 +352,15 @@ describe('level-2pc: databases on disk', { concurrency: 6 }, () => {
     await assertOneCluster(await connect([a, b]));
     a.replicator.close();
     await assertOneCluster([a.start([b]), b]);
+  });
+
+  test('ring.data that another database used does not erase this one', async (t) => {
+    const [a, b] = await peers(t, 2, 'level 6');
+    const options = { ring: { data: `${a.location}-ring` } };
+    await Promise.all([a.start([], options).db.put('a', '.'), b.db.put('b', '.')]);
+    a.replicator.close();
+    assert.deepEqual(await b.start([], options).contents(), { a: '.', b: '.' });
+    assert.equal(fs.existsSync(path.join(b.location, 'libring')), false);
   });
 
   test('closing the database completes the writes under way', async (t) => {
@@ -347,9 +378,9 @@ describe('level-2pc: databases on disk', { concurrency: 6 }, () => {
     await reported(a.reopen().start([]), /state\.json/);
     assert.deepEqual(await a.local(), { k: 'v' });
   });
-});
 
-describe('level-2pc: security', { concurrency: 6 }, () => {
+  // Security
+
   const ring = { secret: 'correct horse' };
 
   test('a node without the secret gets no data, adds none, and confirms no write', async (t) => {

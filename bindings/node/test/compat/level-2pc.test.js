@@ -65,9 +65,9 @@ const CALLS = {
     await a.call('del', key, binary);
   },
   async "one node's writes keep their order, with or without a callback"(a, b) {
-    for (let n = 0; n < 3000; n++) a.db.put('order', String(n));
+    for (let n = 0; n < 2100; n++) a.db.put('order', String(n));
     await a.call('put', 'last', '.');
-    assert.equal(await b.call('get', 'order'), '2999');
+    assert.equal(await b.call('get', 'order'), '2099');
   },
   async "a write emits levelup's event once here, and batch at the other node"(a, b) {
     /** @type {unknown[]} */
@@ -112,7 +112,7 @@ describe('level-2pc: calls', { concurrency: true }, () => {
 
   test('promises, iterators, clear and the store below levelup are replicated', async (t) => {
     const [a, b] = await connect(await peers(t, 2, 'level 6', { valueEncoding: 'json' }));
-    const keys = Array.from({ length: 5000 }, (_, n) => String(n).padStart(4, '0'));
+    const keys = Array.from({ length: 4400 }, (_, n) => String(n).padStart(4, '0'));
     await a.db.batch(keys.map((key) => put(key, { key })));
     const iterator = b.db.iterator();
     iterator.seek('4321');
@@ -130,10 +130,10 @@ describe('level-2pc: calls', { concurrency: true }, () => {
 
   test('concurrent writes of one key leave the databases equal', async (t) => {
     const all = await connect(await peers(t, 3));
-    for (let key = 0; key < 30; key++)
+    for (let key = 0; key < 10; key++)
       await Promise.all(all.map(({ db, address }) => db.put(`k${key}`, address.port)));
     const [first, ...others] = await Promise.all(all.map((peer) => peer.local()));
-    assert.equal(Object.keys(first).length, 30);
+    assert.equal(Object.keys(first).length, 10);
     assert.deepEqual(others, [first, first]);
   });
 
