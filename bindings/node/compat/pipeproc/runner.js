@@ -7,6 +7,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { failure } = require('../shared/callbacks.js');
 const { INTEGER_MAX, codeOf, ignoreEnded, isTransient } = require('./errors.js');
 const { decodeLog, encodeBody, oneOrMany } = require('./logs.js');
+const { writeReport } = require('./reports.js');
 const { acknowledge, heldOf, readDefinitions, watchDefinitions } = require('./store.js');
 const { loadProcessor } = require('./system.js');
 
@@ -28,7 +29,6 @@ const nothing = () => undefined;
 class Runner {
   #node;
   #settings;
-  #report;
   /** By the name of the proc. @type {Map<string, Job>} */
   #jobs = new Map();
   /** In the order of their turns. @type {Group[]} */
@@ -38,25 +38,23 @@ class Runner {
   #current = new AbortController();
   /** Processors that are running. */
   #busy = 0;
-  /** The claims that have not ended. @type {Set<Promise<void>>} */
-  #open = new Set();
+  /** By token, the claims that have not ended. @type {Map<string, Promise<unknown>>} */
+  #open = new Map();
   #wake = () => {};
 
   /**
    * @param {import('../../index.js').RingNode} node
    * @param {import('./workers.js').Settings} settings
-   * @param {(claim: Claim) => Promise<unknown>} report tells the parent of a claim
    */
-  constructor(node, settings, report) {
+  constructor(node, settings) {
     this.#node = node;
     this.#settings = settings;
-    this.#report = report;
   }
 
   /** Resolves after `stop` or the last permitted run, when all claims have ended. */
   async run() {
     await Promise.all([this.#follow(), this.#serve()]);
-    await Promise.all(this.#open);
+    await Promise.all(this.#open.values());
   }
 
   stop() {
@@ -122,8 +120,10 @@ class Runner {
         await end(() => claim.giveBack());
         continue;
       }
-      const open = this.#process(job, claim).finally(() => this.#open.delete(open));
-      this.#open.add(open);
+      const { token } = claim;
+      writeReport([token, ...this.#open.keys()]);
+      const ended = this.#process(job, claim).then(() => this.#open.delete(token));
+      this.#open.set(token, ended);
       if (++runs === restartAfter) this.stop();
     }
   }
@@ -184,7 +184,6 @@ class Runner {
     const held = heldOf(claim.token, claim.logs);
     this.#busy++;
     try {
-      await this.#report(claim);
       job.run ??= await loadProcessor(job.processor);
       const result = await execute(job.run, claim);
       const bodies = result && job.to.length > 0 ? [result].flat().map(encodeBody) : [];

@@ -16,11 +16,8 @@ const send = /** @type {NonNullable<typeof process.send>} */ (process.send).bind
 // A processor that finds `process.send` would take this channel for that of its own supervisor.
 process.send = undefined;
 
-/**
- * Resolves when the report is written, so that it arrives even if this process then dies.
- * @param {import('./workers.js').Report} message
- */
-function report(message) {
+/** @param {import('./workers.js').Message} message */
+function notify(message) {
   return new Promise((resolve) => send(message, resolve));
 }
 
@@ -30,9 +27,9 @@ async function main() {
   /** @type {import('./workers.js').Settings} */
   const settings = deserialize(Buffer.from(first, 'base64'));
   const node = await open({ ...settings.client, openTimeout: OPEN_TIME });
-  const runner = new Runner(node.ref(), settings, (claim) => report([claim.proc, claim.token]));
+  const runner = new Runner(node.ref(), settings);
   process.on('message', () => runner.stop());
-  await report('ready');
+  await notify('ready');
   await runner.run();
   await node.close({ timeout: 500 });
 }
@@ -42,7 +39,7 @@ main().then(
   () => process.exit(0),
   async (error) => {
     console.error('libring/pipeproc: a worker failed:', error);
-    await report({ failed: toError(error).message });
+    await notify({ failed: toError(error).message });
     process.exit(1);
   },
 );

@@ -8,10 +8,12 @@
 // the ack of a released claim is fenced.
 
 const { fork } = require('node:child_process');
+const { closeSync } = require('node:fs');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { serialize } = require('node:v8');
 const { failure } = require('../shared/callbacks.js');
 const { codeOf, ignoreEnded, warn } = require('./errors.js');
+const { createReport, readReport } = require('./reports.js');
 const { flush, readDefinitions } = require('./store.js');
 
 /**
@@ -20,18 +22,18 @@ const { flush, readDefinitions } = require('./store.js');
  * @property {number} concurrency
  * @property {number} restartAfter
  */
-/** @typedef {'ready' | { failed: string } | [proc: string, token: string]} Report */
+/** @typedef {'ready' | { failed: string }} Message from a worker */
 /**
  * @typedef {object} Worker
  * @property {import('node:child_process').ChildProcess} child
- * @property {Map<string, string>} claims its last token of each proc
+ * @property {number} report the descriptor of the file with its claims
  * @property {boolean} isReady
  * @property {Promise<string>} ended resolves with the reason
  */
 
 /** Milliseconds for runs under way to finish at a shutdown. */
 const STOP_TIME = 1000;
-/** Milliseconds for a claim to reach the member, and for its report to reach this process. */
+/** Milliseconds for a claim to reach the member, and for its worker to report it. */
 const REPORT_TIME = 100;
 /** Milliseconds before a failed start of a worker, or a failed release, is tried again. */
 const RETRY_TIME = 1000;
@@ -109,23 +111,28 @@ class Workers {
    * @returns {Worker}
    */
   #fork(onReady) {
-    // Descriptor 4 is the pipe whose end tells the worker's watchdog that this process is gone.
-    const child = fork(require.resolve('./worker.js'), {
-      execArgv: [],
-      stdio: ['ignore', 'inherit', 'inherit', 'ipc', 'pipe'],
-    });
+    const report = createReport();
+    let child;
+    try {
+      // Descriptor 4 is the pipe whose end tells the worker's watchdog that this process is gone.
+      child = fork(require.resolve('./worker.js'), {
+        execArgv: [],
+        stdio: ['ignore', 'inherit', 'inherit', 'ipc', 'pipe', report],
+      });
+    } catch (error) {
+      closeSync(report);
+      throw error;
+    }
     let failed = '';
     const ended = new Promise((resolve) => {
       child.once('exit', (code, signal) => resolve(failed || signal || `exit code ${code}`));
       child.on('error', (error) => child.pid === undefined && resolve(error.message));
     });
-    const worker = { child, claims: new Map(), isReady: false, ended };
-    child.on('message', (/** @type {Report} */ report) => {
-      if (Array.isArray(report)) worker.claims.set(report[0], report[1]);
-      else if (report === 'ready') {
-        worker.isReady = true;
-        onReady();
-      } else failed = report?.failed;
+    const worker = { child, report, isReady: false, ended };
+    child.on('message', (/** @type {Message} */ message) => {
+      if (message !== 'ready') return void (failed = message.failed);
+      worker.isReady = true;
+      onReady();
     });
     child.stdio?.[4]?.on('error', nothing);
     if (child.connected) child.send(encodeSettings(this.#settings), nothing);
@@ -136,8 +143,9 @@ class Workers {
   /** @param {Worker} worker */
   #onEnded(worker) {
     this.#live.delete(worker);
+    for (const token of readReport(worker.report)) this.#failed.add(token);
+    closeSync(worker.report);
     if (this.#stop.signal.aborted) return;
-    for (const token of worker.claims.values()) this.#failed.add(token);
     this.#isSweepDue = true;
     this.#sweeping ??= this.#sweepWhileDue();
   }
@@ -164,7 +172,7 @@ class Workers {
     const open = await this.#openClaims();
     if (open.length > 0) await this.#pause(REPORT_TIME);
     await this.#reclaimFailed();
-    const held = new Set([...this.#live].flatMap(({ claims }) => [...claims.values()]));
+    const held = new Set([...this.#live].flatMap(({ report }) => readReport(report)));
     for (const token of open) {
       if (!held.has(token) && !this.#stop.signal.aborted)
         await this.#node.giveBack(token).catch(ignoreEnded);
@@ -173,7 +181,10 @@ class Workers {
 
   async #reclaimFailed() {
     for (const token of this.#failed) {
-      await this.#node.reclaim(token).catch(ignoreEnded);
+      await this.#node.reclaim(token).catch((error) => {
+        // The worker may have died while it wrote the token.
+        if (codeOf(error) !== 'RING_INVALID') ignoreEnded(error);
+      });
       this.#failed.delete(token);
     }
   }

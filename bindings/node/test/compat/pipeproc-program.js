@@ -18,5 +18,4 @@ serve({
   systemProc,
   waitForProcs,
   inspectProc: client.inspectProc,
-  address: () => client.pipeProcNode?.address,
 });

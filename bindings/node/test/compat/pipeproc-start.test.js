@@ -136,6 +136,13 @@ describe('starting and stopping', { concurrency: 4 }, () => {
     assert.deepEqual(numbers(await client.proc('t', { name: 'p' })), [1]);
   });
 
+  test('the data is in pipeproc_data by default', async (t) => {
+    const cwd = freshPath();
+    fs.mkdirSync(cwd);
+    await new Program(t, PROGRAM, { cwd }).call('spawn', { namespace: 'location', workers: 0 });
+    assert.deepEqual(fs.readdirSync(cwd), ['pipeproc_data']);
+  });
+
   test('a directory of the old package is refused and left as it is', async (t) => {
     const location = freshPath();
     fs.mkdirSync(location);
@@ -172,7 +179,7 @@ describe('starting and stopping', { concurrency: 4 }, () => {
 
   test('a secret reaches the workers, but not on their command line', async (t) => {
     const ring = { secret: Buffer.from('a secret of this test') };
-    const spawner = await spawned(t, { socket: ANY_PORT, workers: 1, ring });
+    const spawner = await spawned(t, { socket: 'tcp://0.0.0.0:0', workers: 1, ring });
     const client = await connected(t, spawner, { ring });
     const processor = async () => ({ seen: [process.argv, process.execArgv, process.env] });
     await client.systemProc({ ...COPY, processor });
