@@ -162,7 +162,7 @@ class Holds {
   }
 
   /**
-   * Repeats `work`, in its place in the order, until the cluster answers or the deadline has passed.
+   * Runs `work` in its turn, and repeats it until the cluster answers or the deadline passes.
    * @template T
    * @param {Place} place
    * @param {Progress} progress

@@ -60,7 +60,7 @@ serve({
       .map((each) => each.id()),
   postWithin: (name, holder, timeout) =>
     outcome((done) => dsm.post(name, holder, TIME, done, timeout)),
-  /** Whether this member is up to date in the registry, and a voter of the one shard. */
+  /** Whether this member is up to date in the registry, and is to hold the one shard. */
   async isReplica() {
     const { node: native } = hostOf(/** @type {any} */ (node.kernel()));
     if (!native) return false;
