@@ -36,6 +36,10 @@ from libring import InvalidArgument
         ({"log": 7}, TypeError, "log: .*int"),
         ({"log_level": "info"}, TypeError, "log_level: .*str"),
         ({"keys": 7}, TypeError, "keys: .*int"),
+        ({"secret": 7}, TypeError, "secret: .*int$"),
+        ({"secret": None}, TypeError, "secret: .*NoneType"),
+        ({"secret": ""}, InvalidArgument, "secret: empty"),
+        ({"secret": "\ud800"}, ValueError, "secret: .*UTF-8"),
     ],
 )
 def test_a_wrong_option_is_named(options: Any, error: type[Exception], text: str) -> None:

@@ -16,7 +16,7 @@ from libring._errors import InvalidArgument
 from libring._limits import Limits, to_limits
 from libring._ring import ffi, lib
 from libring._transport import Connections, Transport
-from libring._values import Data, Duration, to_count, to_nanos, to_text, to_view
+from libring._values import Data, Duration, to_bytes, to_count, to_nanos, to_text, to_view
 
 Log: TypeAlias = logging.Logger | Callable[[int, str], object]
 """A logger, or a function of the level (as `logging` numbers it) and the line."""
@@ -57,8 +57,10 @@ class Options(TypedDict, total=False):
     """Keep the data in memory; it ends with the node."""
     keys: str | os.PathLike[str]
     """The directory with this node's keys, as `ring keys` makes it: everything is encrypted."""
+    secret: Data
+    """A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes."""
     insecure: bool
-    """Allow to listen beyond this machine without keys."""
+    """Allow to listen beyond this machine without keys or a secret."""
     hold_requests: bool
     """Turn requests without a handler away until `serve()`: their callers ask the next member."""
     shards: int
@@ -108,6 +110,8 @@ class NodeOptions:
             self._text(name, getattr(self.c, name))
         self._set_flags()
         self._set_data()
+        if "secret" in given:
+            self._view(self.c.secret, to_secret(given["secret"]))
         for name, most in COUNTS.items():
             if name in given:
                 least = 0 if name == "shards" else 1
@@ -264,6 +268,18 @@ class LogReader:
             self.read()
             self._loop.remove_reader(self._reader)
         self._reader.close()
+
+
+def to_secret(value: Data) -> bytes:
+    """The bytes of a secret. No error holds the value, not even as its cause."""
+    try:
+        secret = to_bytes(value, "secret")
+    except ValueError:
+        raise ValueError("secret: this text cannot be written as UTF-8") from None
+    if not secret:
+        text = "secret: empty; generate one with `openssl rand -hex 32`"
+        raise InvalidArgument(text, code=lib.RING_INVALID)
+    return secret
 
 
 def to_ring_level(level: int) -> int:

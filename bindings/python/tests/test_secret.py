@@ -1,0 +1,56 @@
+"""A cluster that is secured by a shared secret."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+from helpers import find_ports, one
+
+import libring
+
+SECRET = "correct horse ✓"
+
+FORKS = """
+import faulthandler, os, threading
+from libring import sync
+
+def open_with(secret):
+    sync.open(memory=True, shards=1, secret=secret).close()
+
+def derive():
+    for number in range(3):
+        open_with(f"parent {number}")
+
+thread = threading.Thread(target=derive)
+thread.start()
+children = []
+while thread.is_alive() and len(children) < 3:
+    thread.join(0.07)
+    children.append(os.fork())
+    if children[-1] == 0:
+        faulthandler.dump_traceback_later(90, exit=True)
+        open_with("child")
+        os._exit(0)
+thread.join()
+assert children and not any(os.waitpid(child, 0)[1] for child in children)
+"""
+
+
+async def test_a_secret_is_a_text_or_its_bytes() -> None:
+    address = f"127.0.0.1:{find_ports(1)}"
+    secret = bytearray(f"{SECRET}\n".encode())
+    client = libring.open(client=True, join=address, secret=secret)
+    secret.clear()
+    async with one(listen=address, secret=SECRET) as member, client as node:
+        await node.partition("p").put("k", "v")
+        assert "horse" not in repr([member, node, client])
+        with pytest.raises(libring.RingError, match="it has another secret"):
+            await libring.open(client=True, join=address, secret="wrong", timeout=3600)
+
+
+def test_a_child_that_is_forked_during_a_derivation_derives_its_own() -> None:
+    command = [sys.executable, "-c", FORKS]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert ended.returncode == 0, ended.stderr
