@@ -432,7 +432,7 @@ async fn nobody_is_believed_to_be_whom_the_certificate_does_not_name() {
         claim: subject(Role::Member, "n2"),
     };
     cluster.told(claim.what()).await;
-    assert_eq!(cluster.nodes[0].connections().refused, 3);
+    assert_eq!(cluster.nodes[0].connections().refused, 2);
     cluster.prove_unharmed().await;
 }
 

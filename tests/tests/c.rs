@@ -42,6 +42,7 @@ const CASES: [Case; 25] = [
     Case { name: "panic", arguments: &[], valgrind: true },
     Case { name: "requests", arguments: &[], valgrind: true },
     Case { name: "sans", arguments: &["1", "2", "3", "4", "5"], valgrind: false },
+    Case { name: "secret", arguments: &["ADDRESS"], valgrind: false },
     Case { name: "sigpipe", arguments: &["ADDRESS"], valgrind: false },
     Case { name: "streams", arguments: &["ADDRESS"], valgrind: true },
     Case { name: "topic", arguments: &[], valgrind: false },

@@ -79,7 +79,13 @@ impl Secret {
 
     /// Holds the lock during a derivation, so nodes that start together share one.
     fn derive_cached(&self, cluster: &str) -> Result<Derived, Failure> {
-        let Some(mut cache) = lock_cache() else { return self.derive(cluster) };
+        match lock_cache() {
+            Some(mut cache) => self.derive_with(&mut cache, cluster),
+            None => self.derive(cluster),
+        }
+    }
+
+    fn derive_with(&self, cache: &mut Cache, cluster: &str) -> Result<Derived, Failure> {
         let found =
             cache.iter().position(|(secret, name, _)| secret.0 == self.0 && name == cluster);
         let derived = match found.and_then(|at| cache.remove(at)) {
@@ -177,3 +183,6 @@ const CACHED_MAX: usize = 16;
 const LOCK_ATTEMPTS: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 const GENERATE: &str = "generate one with `openssl rand -hex 32`";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,82 @@
+use rcgen::PublicKeyData;
+use rustls::RootCertStore;
+use rustls_pki_types::UnixTime;
+
+use super::*;
+use crate::security::tls::{client_verifier, provider};
+
+fn secret() -> Secret {
+    Secret::new("correct horse").unwrap()
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| format!("{digit:x}")).collect()
+}
+
+fn roots(authority: &CertifiedIssuer<'static, KeyPair>) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add(authority.der().clone()).unwrap();
+    roots
+}
+
+/// The keys were computed with the reference implementation of Argon2 and with OpenSSL. A release
+/// that fails this test cannot connect to earlier ones.
+#[test]
+fn the_derivation_never_changes() {
+    let derived = secret().derive_cached("shop").unwrap();
+    let authority = derived.authority().unwrap();
+    assert_eq!(
+        hex(authority.key().der_bytes()),
+        "872e7dae013dbfe9f88362836308ad39402908793c70cb20aaed9b58aa8d72dd"
+    );
+    // Certificates refer to their issuer by these bytes: a common name, as a UTF8String.
+    let name = b"\x31\x1e\x30\x1c\x06\x03\x55\x04\x03\x0c\x15libring shared secret";
+    assert_eq!(*roots(&authority).roots[0].subject, *name);
+
+    let subject = Subject { cluster: "shop".into(), role: Role::Member, name: "a".into() };
+    let keys = secret().issue(&subject).unwrap();
+    let line = b"\nseal 1 331abfa667533d230405a12e54d2284790f2678b1f0b757b89060df079c432ce\n";
+    assert!(keys.datagram_file().unwrap().ends_with(line));
+}
+
+#[test]
+fn certificates_are_valid_whatever_the_clock_says() {
+    let derived = Derived { authority_seed: [1; 32], datagram_key: [2; 32] };
+    let year_9000 = 221_845_392_000;
+    let subject = Subject { cluster: "shop".into(), role: Role::Client, name: "a".into() };
+    assert!(derived.issue(&subject).unwrap().expires_at() > year_9000);
+
+    let authority = derived.authority().unwrap();
+    let certificate = timeless("a").signed_by(&KeyPair::generate().unwrap(), &authority).unwrap();
+    let verifier = client_verifier(&Arc::new(roots(&authority)), &provider()).unwrap();
+    for seconds in [0, year_9000] {
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        verifier.verify_client_cert(certificate.der(), &[], now).unwrap();
+    }
+}
+
+#[test]
+fn the_cache_keeps_the_most_recently_used_derivations() {
+    let made_up = |n| Derived { authority_seed: [n; 32], datagram_key: [n; 32] };
+    let entries = (0..).take(CACHED_MAX).map(|n| (secret(), format!("c{n}"), made_up(n)));
+    let mut cache: Cache = entries.collect();
+    let mut seed = |secret: Secret, cluster| secret.derive_with(&mut cache, cluster).unwrap();
+    assert_eq!(seed(secret(), "c0").authority_seed, [0; 32]);
+    assert_ne!(seed(Secret::new("another").unwrap(), "c0").authority_seed, [0; 32]);
+    let has = |cluster| cache.iter().any(|(it, name, _)| it.0 == secret().0 && name == cluster);
+    assert_eq!((cache.len(), has("c0"), has("c1")), (CACHED_MAX, true, false));
+}
+
+#[test]
+fn a_byte_order_mark_and_line_ends_are_not_part_of_a_secret() {
+    let bytes = |text: &str| Secret::new(text).map(|secret| secret.0.to_vec());
+    for text in ["a b", "a b\n", "a b\r\n", "a b\r", "\u{feff}a b\r\n\r\n"] {
+        assert_eq!(bytes(text).unwrap(), b"a b", "{text:?}");
+    }
+    for text in [" a", "a ", "\na", "a\nb", "a\0", &"a".repeat(Secret::BYTES_MAX)] {
+        assert_eq!(bytes(text).unwrap(), text.as_bytes(), "{text:?}");
+    }
+    for text in ["", "\n", "\u{feff}\r\n", &"a".repeat(Secret::BYTES_MAX + 1)] {
+        assert_eq!(bytes(text).unwrap_err().field, "secret", "{text:?}");
+    }
+}

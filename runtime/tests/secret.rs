@@ -1,0 +1,162 @@
+//! Clusters that are secured by a shared secret.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+mod common;
+
+use std::time::Duration;
+
+use common::heard::Heard;
+use common::keys::Authority;
+use common::{client, free_addresses, members, open_all, quick};
+use libring::security::Role;
+use libring::{Data, Node, OpenError, Options, Secret};
+use tokio::time::timeout;
+
+const SECRET: &str = "correct horse";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn with(secret: &str, options: Options) -> Options {
+    Options { secret: Some(Secret::new(secret).unwrap()), ..options }
+}
+
+/// A cluster of one with the secret, its log, and the options of a client without the secret.
+async fn alone() -> (Node, Heard, Options) {
+    let (options, heard) = (members(1, None), Heard::default());
+    let member = with(SECRET, Options { logger: Some(heard.dispatch()), ..options[0].clone() });
+    (Node::open(member).await.unwrap(), heard, client(&options))
+}
+
+async fn why_not(options: Options) -> String {
+    match timeout(PATIENCE, Node::open(options)).await.expect("it gives up") {
+        Err(error @ OpenError::Unreachable { .. }) => error.to_string(),
+        other => panic!("connected, or another error: {other:?}"),
+    }
+}
+
+async fn wait_for(heard: &Heard, line: &'static str) {
+    let heard = heard.clone();
+    tokio::task::spawn_blocking(move || heard.wait(line)).await.unwrap();
+}
+
+#[tokio::test]
+async fn members_and_clients_with_the_secret_talk_and_gossip() {
+    let options: Vec<Options> = members(2, None).into_iter().map(|o| with(SECRET, o)).collect();
+    let nodes = open_all(&options).await;
+    let caller = Node::open(with(SECRET, client(&options))).await.unwrap();
+    caller.partition("p").put("k", "v").await.unwrap();
+    assert_eq!(nodes[1].partition("p").get("k").await.unwrap().unwrap().value, "v");
+    let opened_a_datagram = async {
+        while nodes[0].datagrams().is_none_or(|counts| counts.received <= counts.refused + 1) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, opened_a_datagram).await.expect("both have the key of datagrams");
+}
+
+#[tokio::test]
+async fn a_client_with_a_wrong_secret_or_cluster_name_fails_before_its_deadline() {
+    let (_member, heard, client) = alone().await;
+    let patient = Options { deadline: 100 * PATIENCE, ..client };
+    let why = why_not(with("wrong", patient.clone())).await;
+    assert!(why.contains("it has another secret"), "{why}");
+    wait_for(&heard, "not connected: it has another secret").await;
+    let why = why_not(with(SECRET, Options { cluster: "shop".into(), ..patient })).await;
+    assert!(why.contains("its name is \"ring\", and a secret works only with the same"), "{why}");
+    wait_for(&heard, "not connected: it refused this node's certificate: give all nodes").await;
+}
+
+#[tokio::test]
+async fn a_client_waits_for_its_other_addresses() {
+    let (_other, _, mut caller) = alone().await;
+    let (late, heard) = (members(1, None), Heard::default());
+    caller.join.extend(client(&late).join);
+    let caller = Options { logger: Some(heard.dispatch()), deadline: PATIENCE, ..caller };
+    let opening = tokio::spawn(Node::open(with("wrong", caller)));
+    wait_for(&heard, "not connected: it has another secret").await;
+    let _late = Node::open(with("wrong", late[0].clone())).await.unwrap();
+    opening.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_member_with_a_wrong_secret_logs_that_and_stays_out() {
+    let (member, _, client) = alone().await;
+    let heard = Heard::default();
+    let joiner = Options {
+        name: "n2".into(),
+        join: client.join,
+        listen: free_addresses(1).pop(),
+        data: Data::Memory,
+        ..quick()
+    };
+    let wrong = with("wrong", Options { logger: Some(heard.dispatch()), ..joiner.clone() });
+    tokio::select! {
+        opened = Node::open(wrong) => panic!("{opened:?}"),
+        () = wait_for(&heard, "not connected: it has another secret") => {}
+    }
+    assert_eq!(member.members().len(), 1);
+    let right = with(SECRET, Options { listen: free_addresses(1).pop(), ..joiner });
+    timeout(PATIENCE, Node::open(right)).await.expect("it joins").unwrap();
+}
+
+#[tokio::test]
+async fn a_client_without_the_secret_stays_out() {
+    let (member, heard, client) = alone().await;
+    let keys = Some(Authority::new().keys(Role::Client, "ops"));
+    for (keys, line) in [
+        (None, "not connected: it does not speak TLS: does it have the secret"),
+        (keys, "not connected: it has another secret, or keys"),
+    ] {
+        tokio::select! {
+            opened = Node::open(Options { keys, deadline: PATIENCE, ..client.clone() }) => {
+                panic!("{opened:?}")
+            }
+            () = wait_for(&heard, line) => {}
+        }
+    }
+    member.partition("p").put("k", "v").await.unwrap();
+}
+
+#[tokio::test]
+async fn the_data_of_a_member_outlasts_a_change_of_the_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = members(2, Some(dir.path()));
+    for (secret, before) in [(SECRET, None), ("wrong", Some(SECRET.into()))] {
+        let options: Vec<Options> = options.iter().map(|o| with(secret, o.clone())).collect();
+        let nodes = open_all(&options).await;
+        let partition = nodes[0].partition("p");
+        assert_eq!(partition.get("k").await.unwrap().map(|found| found.value), before);
+        partition.put("k", secret).await.unwrap();
+        for node in nodes {
+            node.close().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_secret_allows_listening_beyond_loopback() {
+    let options = Options { listen: Some("0.0.0.0:0".into()), ..quick() };
+    let refusal = options.listening().await.unwrap_err().to_string();
+    assert!(refusal.contains("`secret`") && refusal.contains("`insecure`"), "{refusal}");
+    let listening = with(SECRET, options).listening().await.unwrap().unwrap();
+    assert!(listening.addresses[0].ip().is_unspecified());
+}
+
+#[tokio::test]
+async fn options_that_do_not_go_with_a_secret_are_named() {
+    let options = with(SECRET, Options { data: Data::Memory, ..quick() });
+    let keys = Some(Authority::new().keys(Role::Member, "one"));
+    for (options, field) in [
+        (Options { keys, ..options.clone() }, "secret"),
+        (Options { name: String::new(), ..options.clone() }, "name"),
+        (Options { cluster: String::new(), ..options }, "cluster"),
+    ] {
+        let error = Node::open(options).await.unwrap_err();
+        assert!(matches!(&error, OpenError::Config(wrong) if wrong.field == field), "{error:?}");
+    }
+}
+
+#[test]
+fn debug_output_does_not_depend_on_the_secret() {
+    let shown = |secret| format!("{:?}", with(secret, quick()));
+    assert_eq!(shown(SECRET), shown("x"));
+}
