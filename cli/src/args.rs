@@ -41,10 +41,14 @@ pub(crate) struct Common {
     /// Name of the cluster [default: ring, or that of the running `ring dev`]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
-    /// Directory with the keys of this client or member, made by `ring keys`; without it nothing is
-    /// encrypted [default: those of the running `ring dev --tls`]
+    /// Directory with the keys of this client or member, made by `ring keys`; without it or a
+    /// secret nothing is encrypted [default: those of the running `ring dev --tls`]
     #[arg(long, global = true, value_name = "DIR", env = "RING_KEYS")]
     pub(crate) keys: Option<PathBuf>,
+    /// File with the secret that all members and clients share, in place of keys [default: the
+    /// secret in the variable RING_SECRET, unless there are keys]
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "keys")]
+    pub(crate) secret_file: Option<PathBuf>,
     /// How long to wait for an answer, like 500ms, 10s, 2m, 1h or 7d [default: 10s; for status 3s]
     #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
@@ -204,8 +208,8 @@ pub(crate) struct Serve {
     /// Keep everything in memory; it is gone when the command ends
     #[arg(long)]
     pub(crate) memory: bool,
-    /// Allow to listen beyond this machine without keys: nothing is encrypted then, and nobody
-    /// proves who they are
+    /// Allow to listen beyond this machine without keys or a secret: nothing is encrypted then,
+    /// and nobody proves who they are
     #[arg(long)]
     pub(crate) insecure: bool,
     /// Number of shards of a new cluster; `ring restore --shards` changes it later [default: the

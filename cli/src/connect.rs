@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use libring::{Diagnostics, Error, Node, OpenError, Options, parse_address};
+use libring::{Diagnostics, Error, Node, OpenError, Options, Secret, parse_address};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::args::Common;
 use crate::dev_state::{self, Found};
+use crate::secret;
 use crate::serve::read_keys;
 use crate::stop::{Code, Stop};
 
@@ -19,6 +20,7 @@ struct Target {
     cluster: String,
     /// The directory of this client's keys.
     keys: Option<PathBuf>,
+    secret: Option<Secret>,
     /// The state file of `ring dev`, when the addresses are from there.
     dev: Option<PathBuf>,
 }
@@ -33,6 +35,7 @@ pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node,
         client: true,
         join: target.addresses.clone(),
         keys: target.keys.as_deref().map(read_keys).transpose()?,
+        secret: target.secret.clone(),
         deadline,
         ..crate::limits::options()
     };
@@ -74,6 +77,7 @@ impl Target {
                 addresses: addresses.collect::<Result<_, _>>().map_err(wrong)?,
                 cluster: named.unwrap_or_else(|| Options::default().cluster),
                 keys: common.keys.clone(),
+                secret: secret::read(common)?,
                 dev: None,
             });
         }
@@ -84,7 +88,12 @@ impl Target {
             Found::Running(state) => Ok(Self {
                 addresses: state.addresses,
                 cluster: named.unwrap_or(state.cluster),
-                keys: common.keys.clone().or(state.keys),
+                keys: common.keys.clone().or(state.keys.filter(|_| common.secret_file.is_none())),
+                // The variable may be meant for another cluster.
+                secret: match state.has_secret || common.secret_file.is_some() {
+                    true => secret::read(common)?,
+                    false => None,
+                },
                 dev: Some(path),
             }),
             Found::Nothing => Err(none(String::from("no cluster is named and no `ring dev` runs"))),

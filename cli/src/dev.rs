@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use libring::security::Role;
-use libring::{Data, Event, Events, Halt, Node, Options};
+use libring::{Data, Event, Events, Halt, Node, Options, Secret};
 use ring_core::config::SHARDS_DEFAULT;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -20,6 +20,7 @@ use crate::follow::{self, Leaders, Names};
 use crate::keys;
 use crate::out;
 use crate::report::{Line, Report};
+use crate::secret;
 use crate::serve::{Signals, raise_descriptor_limit, read_keys};
 use crate::stop::{Code, Stop, say};
 
@@ -39,7 +40,7 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
         }
     };
     let published = Published::new(&plan);
-    let ready = plan.how_to_talk(published.is_found());
+    let ready = plan.how_to_talk(published.is_found(), common.secret_file.as_deref());
 
     let all_halted = tokio::select! {
         () = follow_all(&nodes, plan.shape.shards, ready, &mut report) => true,
@@ -75,8 +76,9 @@ struct Plan {
     shape: Shape,
     /// Absolute; none: in memory.
     data: Option<PathBuf>,
-    /// The keys of all members; none: no TLS.
+    /// The keys of all members, with `--tls`.
     keys: Option<PathBuf>,
+    secret: Option<Secret>,
 }
 
 /// What a dev cluster is made with and keeps for as long as its data.
@@ -92,6 +94,11 @@ impl Plan {
     /// From the command line and what the data directory was made with. Writes the directory only
     /// once the ports are known to be free.
     fn new(common: &Common, args: &Dev) -> Result<Self, Stop> {
+        if args.tls && common.secret_file.is_some() {
+            let problem = "--tls makes keys, which exclude --secret-file: give one of the two";
+            return Err(Stop::new(Code::Usage, problem));
+        }
+        let secret = if args.tls { None } else { secret::read(common)? };
         let shards = args.shards.filter(|&shards| shards != 0);
         let wanted = |kept: Option<&Shape>| {
             let default = Options::default();
@@ -109,7 +116,7 @@ impl Plan {
         if args.memory {
             let shape = wanted(None);
             shape.check_ports()?;
-            return Ok(Self { shape, data: None, keys: None });
+            return Ok(Self { shape, data: None, keys: None, secret });
         }
         let data = std::path::absolute(&args.data)
             .map_err(|e| Stop::io(format!("--data {}", args.data.display()), &e))?;
@@ -125,7 +132,7 @@ impl Plan {
             })?;
         }
         let keys = if args.tls { Some(shape.keys(&data)?) } else { None };
-        Ok(Self { shape, data: Some(data), keys })
+        Ok(Self { shape, data: Some(data), keys, secret })
     }
 
     fn options(&self) -> Result<Vec<Options>, Stop> {
@@ -145,6 +152,7 @@ impl Plan {
                 },
                 shards: self.shape.shards,
                 keys: keys(name)?,
+                secret: self.secret.clone(),
                 ..crate::limits::options()
             })
         };
@@ -171,12 +179,16 @@ impl Plan {
             out::count(usize::from(self.shape.members), "member"),
             self.addresses().join(" "),
             follow::count_shards(self.shape.shards),
-            if self.keys.is_some() { ", TLS" } else { "" },
+            match (&self.keys, &self.secret) {
+                (Some(_), _) => ", TLS",
+                (None, Some(_)) => ", TLS with a shared secret",
+                (None, None) => "",
+            },
         )
     }
 
     /// Lines to paste into another shell. `found`: other commands find this cluster by themselves.
-    fn how_to_talk(&self, found: bool) -> String {
+    fn how_to_talk(&self, found: bool, secret_file: Option<&Path>) -> String {
         let ring = command_name();
         let mut flags = String::new();
         if !found {
@@ -188,8 +200,15 @@ impl Plan {
                 flags.push_str(&format!(" --keys {}", keys.display()));
             }
         }
+        let mut shell = String::from("another shell");
+        if let Some(file) = secret_file {
+            let file = std::path::absolute(file).unwrap_or_else(|_| file.to_path_buf());
+            flags.push_str(&format!(" --secret-file {}", file.display()));
+        } else if self.secret.is_some() {
+            shell.push_str(&format!(" with the same {}", secret::VARIABLE));
+        }
         format!(
-            "ready. Talk to it from another shell:\n\n  \
+            "ready. Talk to it from {shell}:\n\n  \
              {ring}{flags} kv put greeting hello\n  \
              {ring}{flags} kv get greeting\n  \
              {ring}{flags} kv scan\n  \
@@ -345,6 +364,7 @@ impl Published {
             plan.data.clone(),
             plan.client_keys(),
         );
+        let state = DevState { has_secret: plan.secret.is_some(), ..state };
         match state.write(&path) {
             Ok(()) => Self(Some((state, path))),
             Err(e) => {

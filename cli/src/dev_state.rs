@@ -26,6 +26,9 @@ pub(crate) struct DevState {
     /// The directory of a client's keys; none: no TLS.
     #[serde(default)]
     pub(crate) keys: Option<PathBuf>,
+    /// Whether clients need a secret. The secret itself is not stored.
+    #[serde(default)]
+    pub(crate) has_secret: bool,
 }
 
 /// What the state file says.
@@ -49,7 +52,7 @@ impl DevState {
         data: Option<PathBuf>,
         keys: Option<PathBuf>,
     ) -> Self {
-        Self { pid: process::id(), cluster, addresses, data, keys }
+        Self { pid: process::id(), cluster, addresses, data, keys, has_secret: false }
     }
 
     /// Writes the file, whole or not at all.

@@ -339,6 +339,8 @@ impl<'a> Source<'a> {
         };
         let (key, value) = (key.trim(), value.trim());
         let is_bare = !value.is_empty() && !value.starts_with(['"', '\'', '[', '{']);
+        // A secret that was written here by mistake must not reach a log.
+        let is_bare = is_bare && !key.to_lowercase().contains("secret");
         let hint = if is_bare { format!("; write {key} = {value:?}") } else { String::new() };
         self.wrong(line, key, &format!("{problem}{hint}"))
     }
@@ -436,19 +438,20 @@ const TAGS: &str = "tags";
 const NO_WORDS: [&str; 5] = ["config", "help", "version", "connect", "timeout"];
 
 /// What other programs call it, with the word that it has here.
-const OTHER_WORDS: [(&str, &str); 8] = [
+const OTHER_WORDS: [(&str, &str); 9] = [
     ("address", "listen"),
     ("bind", "listen"),
     ("dir", "data"),
     ("nodes", "member"),
     ("peers", "member"),
     ("replicas", "replication"),
+    ("secret", "secret-file"),
     ("seeds", "join"),
     ("tls", "keys"),
 ];
 
 /// Each key as it may stand in a file.
-const EXAMPLES: [(&str, &str); 26] = [
+const EXAMPLES: [(&str, &str); 27] = [
     ("advertise", "advertise = \"10.0.0.1:4701\""),
     ("cluster", "cluster = \"shop\""),
     ("data", "data = \"data/a\""),
@@ -469,6 +472,7 @@ const EXAMPLES: [(&str, &str); 26] = [
     ("probe_timeout", "probe-timeout = \"750ms\""),
     ("replace_after", "replace-after = \"5m\""),
     ("replication", "replication = 3"),
+    ("secret_file", "secret-file = \"shop.secret\""),
     ("shards", "shards = 16"),
     ("suspicion_max", "suspicion-max = 6"),
     ("suspicion_min", "suspicion-min = 5"),

@@ -47,6 +47,7 @@ mod replicas;
 mod report;
 mod request;
 mod script;
+mod secret;
 mod sem;
 mod serve;
 mod status;

@@ -11,6 +11,7 @@ use crate::args::{Common, DetectorArgs, Serve};
 use crate::follow::{self, Leaders, Names, Repeats};
 use crate::out;
 use crate::report::Report;
+use crate::secret;
 use crate::stop::{Code, Stop, say};
 
 /// Runs a member until it is told to stop or halts.
@@ -243,6 +244,7 @@ fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
         listen: args.listen.clone(),
         data,
         keys: keys.map_err(|stop| args.origins.place("keys", stop))?,
+        secret: secret::read(common).map_err(|stop| args.origins.place("secret_file", stop))?,
         insecure: args.insecure,
         shards: args.shards.unwrap_or(default.shards),
         replication: args.replication.unwrap_or(default.replication),
@@ -275,6 +277,8 @@ fn announcement(options: &Options, listening: Option<&Listening>) -> String {
     }
     if options.keys.is_some() {
         line.push_str(", TLS");
+    } else if options.secret.is_some() {
+        line.push_str(", TLS with a shared secret");
     }
     if let Some(listening) = listening {
         line.push_str(&format!("; it {listening}"));

@@ -22,6 +22,7 @@ pub fn ring() -> Command {
     command
         .env_remove("RING_CONNECT")
         .env_remove("RING_KEYS")
+        .env_remove("RING_SECRET")
         .env("RING_LOG", "off")
         .env("XDG_STATE_HOME", "/nonexistent/ring-tests");
     command

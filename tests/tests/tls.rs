@@ -2,6 +2,8 @@
 
 #[path = "tls/changes.rs"]
 mod changes;
+#[path = "tls/secret.rs"]
+mod secret;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -163,6 +165,8 @@ fn a_dev_cluster_with_tls_is_found_with_its_keys() {
     user.run("status").ok();
 
     let connect = format!("--connect {}", user.ports.address(0));
+    let as_member = format!("kv get greeting {connect} --keys .ring-dev/keys/members/dev-1");
+    assert_eq!(user.run(&as_member).ok(), "hello\n");
     let keys = ".ring-dev/keys/clients/dev";
     let got = user.run(&format!("kv get greeting {connect} --keys {keys}"));
     assert_eq!(got.ok(), "hello\n");
@@ -257,8 +261,14 @@ fn no_log_holds_a_secret() {
 /// What the page tells to type on three machines, on one.
 #[test]
 fn the_three_machines_of_the_security_page_form_a_cluster() {
-    let user = User::new();
-    let (_, section) = SECURITY.split_once("## Three machines").expect("the heading");
+    let (members, typed) = type_section(&User::new(), "## Three machines");
+    assert_eq!(members, 3);
+    assert!(typed >= 4, "keys, and calls");
+}
+
+/// Types the first block of a section. Returns the numbers of members and of other commands.
+fn type_section(user: &User, heading: &str) -> (usize, usize) {
+    let (_, section) = SECURITY.split_once(heading).expect("the heading");
     let (_, block) = section.split_once("```sh\n").expect("a block follows the heading");
     let (block, _) = block.split_once("```").expect("the block has an end");
     let (mut members, mut typed) = (Vec::new(), 0);
@@ -276,9 +286,7 @@ fn the_three_machines_of_the_security_page_form_a_cluster() {
             members.push(user.start(words));
             continue;
         }
-        if members.len() == 3 {
-            members.iter().for_each(|member| drop(member.wait_line(" is up: ")));
-        }
+        members.iter().for_each(|member| drop(member.wait_line(" is up: ")));
         let exit = user.run(words);
         if let Some(expected) = expected {
             assert_eq!(exit.ok().trim_end(), expected, "{line}");
@@ -287,8 +295,7 @@ fn the_three_machines_of_the_security_page_form_a_cluster() {
         }
         typed += 1;
     }
-    assert_eq!(members.len(), 3);
-    assert!(typed >= 4, "keys, and calls");
+    (members.len(), typed)
 }
 
 const SECURITY: &str = include_str!("../../docs/security.md");

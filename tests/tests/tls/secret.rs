@@ -1,0 +1,120 @@
+//! The command with a shared secret.
+
+use std::fs;
+
+use tests::program::{Exit, Program};
+
+use super::{User, type_section};
+
+const SECRET: &str = "correct-horse";
+
+impl User {
+    /// A user who has the secret in `shop.secret`, as an editor on Windows saves it.
+    fn with_secret() -> Self {
+        let user = Self::new();
+        user.write("shop.secret", &format!("\u{feff}{SECRET}\r\n"));
+        user
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.path(file), text).expect("the directory is ours");
+    }
+
+    fn start_with_variable(&self, secret: &str, line: &str) -> Program {
+        let mut command = self.command(line);
+        command.env("RING_SECRET", secret);
+        Program::spawn(command)
+    }
+
+    fn run_with_variable(&self, secret: &str, line: &str) -> Exit {
+        self.start_with_variable(secret, line).wait_exit()
+    }
+}
+
+#[test]
+fn the_cluster_of_the_security_page_forms() {
+    assert_eq!(type_section(&User::with_secret(), "## A shared secret"), (2, 1));
+}
+
+#[test]
+fn a_file_and_the_variable_agree_and_no_output_holds_the_secret() {
+    let user = User::with_secret();
+    let address = user.ports.address(0);
+    user.write("a.toml", "secret-file = 'shop.secret'\nmemory = true\nlog = 'trace'");
+    let mut command = user.command(&format!("serve --config a.toml --listen {address}"));
+    command.env("RING_SECRET", "overruled").env_remove("RING_LOG");
+    let member = Program::spawn(command);
+    drop(member.wait_line("TLS with a shared secret"));
+    drop(member.wait_line(" is up: "));
+
+    let put = format!("--connect {address} --timeout 1h kv put k v");
+    user.run_with_variable(SECRET, &put).ok();
+    user.run_with_variable("overruled", &format!("{put} --secret-file shop.secret")).ok();
+    user.run_with_variable("wrong", &put).refused(3, &["it has another secret"]);
+    user.run_with_variable(SECRET, &format!("{put} --cluster shop"))
+        .refused(3, &["its name is \"ring\"", "secret"]);
+
+    member.terminate();
+    let served = member.wait_exit();
+    assert!(served.stderr.len() > 1000, "it has logged: {served:?}");
+    user.write("bare.toml", &format!("secret = {SECRET}"));
+    user.write("quoted.toml", &format!("secret = '{SECRET}'"));
+    let quoted = user.run("serve --config quoted.toml");
+    quoted.refused(2, &["did you mean secret-file?"]);
+    let help = user.run_with_variable(SECRET, "serve --help");
+    for exit in [served, quoted, help, user.run("serve --config bare.toml")] {
+        assert!(!format!("{}{}", exit.stdout, exit.stderr).contains(SECRET), "{exit:?}");
+    }
+}
+
+#[test]
+fn keys_win_over_the_variable() {
+    let user = User::new();
+    user.run("keys new k --member one --client ops").ok();
+    let address = user.ports.address(0);
+    let serve = format!("serve --memory --listen {address} --keys k/members/one");
+    let member = user.start_with_variable(SECRET, &serve);
+    drop(member.wait_line(" is up: "));
+    let put = format!("--connect {address} --keys k/clients/ops kv put k v");
+    user.run_with_variable("another", &put).ok();
+}
+
+#[test]
+fn a_secret_that_cannot_be_used_is_a_usage_error() {
+    let user = User::with_secret();
+    user.run("keys new k --member one").ok();
+    user.write("empty", "\n");
+    user.write("long", &"x".repeat(100_000));
+    user.write("a.toml", "memory = true\nsecret-file = 'empty'");
+    user.write("both.toml", "keys = 'k/members/one'\nsecret-file = 'shop.secret'");
+    for (line, needle) in [
+        ("serve --memory --secret-file empty", "--secret-file empty: empty"),
+        ("serve --memory --secret-file long", "longer than 4096 bytes"),
+        ("serve --memory --secret-file nowhere", "--secret-file nowhere: No such file"),
+        ("serve --config a.toml", "a.toml:2: "),
+        ("serve --config both.toml", "excludes keys"),
+        ("serve --memory --secret-file shop.secret --keys k/members/one", "--keys"),
+        ("--keys k/members/one serve --memory --secret-file shop.secret", "keys"),
+        ("dev --tls --secret-file shop.secret", "give one of the two"),
+    ] {
+        user.run(line).refused(2, &[needle]);
+    }
+    user.run_with_variable("", "serve --memory").refused(2, &["RING_SECRET: empty"]);
+}
+
+#[test]
+fn a_dev_cluster_uses_the_secret_that_it_was_started_with() {
+    let user = User::with_secret();
+    let line = format!("dev --memory -n 1 --shards 1 --port {}", user.ports.first());
+    let dev = user.start_with_variable(SECRET, &line);
+    drop(dev.wait_line("from another shell with the same RING_SECRET"));
+    user.run_with_variable(SECRET, "kv put k v").ok();
+    user.run("kv put k v --secret-file shop.secret").ok();
+    user.run_with_variable("wrong", "kv put k v").refused(3, &["it has another secret"]);
+    dev.terminate();
+    dev.wait_exit().ok();
+
+    let dev = user.start(&line);
+    drop(dev.wait_line("ready."));
+    user.run_with_variable(SECRET, "kv put k v").ok();
+}
