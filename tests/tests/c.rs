@@ -22,7 +22,7 @@ struct Case {
     valgrind: bool,
 }
 
-const CASES: [Case; 25] = [
+const CASES: [Case; 27] = [
     Case { name: "arguments", arguments: &[], valgrind: true },
     Case { name: "backup", arguments: &["DIR"], valgrind: true },
     Case { name: "callback", arguments: &[], valgrind: true },
