@@ -120,7 +120,10 @@ async function restoreHolder(store, hold, warn) {
   const time = hold.ends - Date.now();
   if (time <= 0) return;
   const fits = await store.acquire(hold, time).catch((error) => {
-    if (codeOf(error) !== 'RING_NOT_FOUND') throw error;
+    // A holder whose time has run out meanwhile must not keep the others from being restored.
+    const isOver = codeOf(error) === 'RING_TIMEOUT' && hold.ends - Date.now() < time / 10;
+    if (!isOver && codeOf(error) !== 'RING_NOT_FOUND') throw error;
+    return isOver;
   });
   if (!fits) warn(`holder ${hold.holder} of ${hold.name} does not fit in this ring: dropped`);
 }

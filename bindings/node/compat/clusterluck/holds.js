@@ -3,6 +3,7 @@
 // Calls on semaphores and locks: their order, their time limits, and waiting for a turn.
 
 const { setTimeout: delay } = require('node:timers/promises');
+const { failure } = require('../shared/callbacks.js');
 const { codeOf, timedOut } = require('./limits.js');
 const { Order } = require('./order.js');
 const { isLock, leaseOf, queueOf, storeOf } = require('./store.js');
@@ -35,6 +36,8 @@ const PROBE_INTERVAL_MIN = 1000;
 class Holds {
   #host;
   #order = new Order();
+  /** The number of calls that have timed out. */
+  #timeouts = 0;
 
   /** @param {Host} host */
   constructor(host) {
@@ -108,8 +111,12 @@ class Holds {
     const end = performance.now() + limits.wait;
     for (let wait = limits.wait; wait > 0; wait = Math.ceil(end - performance.now())) {
       const { node } = this.#host;
-      if (node) await this.#wait(node, hold, { ...limits, wait });
-      if (await this.#try(hold, limits)) return true;
+      const isGranted = node !== undefined && (await this.#wait(node, hold, { ...limits, wait }));
+      const isHeld = await this.#try(hold, limits).catch((error) => {
+        const isOpen = isGranted && UNANSWERED.has(codeOf(error) ?? '');
+        throw isOpen ? failure(error.code, error.message, { outcomeUnknown: true }) : error;
+      });
+      if (isHeld) return true;
     }
     return false;
   }
@@ -119,6 +126,7 @@ class Holds {
    * @param {import('../../index.js').RingNode} node
    * @param {Hold} hold
    * @param {Limits} limits
+   * @returns {Promise<boolean>} whether the turn has come
    */
   async #wait(node, hold, { time, wait, timeout }) {
     const queue = queueOf(node, hold);
@@ -129,11 +137,13 @@ class Holds {
     const probes = setInterval(probe, Math.min(Math.max(limit, PROBE_INTERVAL_MIN), 60_000));
     try {
       await queue.acquireAs(hold.holder, { lease: leaseOf(time), wait, signal: outage.signal });
+      return true;
     } catch (error) {
       const { reason } = outage.signal;
       if (codeOf(reason) === 'RING_TIMEOUT') throw timedOut(Object(error).outcomeUnknown, reason);
       const code = codeOf(error) ?? '';
       if (code !== 'RING_TAKEN' && !UNANSWERED.has(code)) throw error;
+      return false;
     } finally {
       clearInterval(probes);
     }
@@ -178,11 +188,14 @@ class Holds {
       progress.maybeDone = !isRead;
       return work(storeOf(node), progress.signal);
     };
+    const timeouts = this.#timeouts;
     const turn = this.#order.enter(place);
     if (turn) await turn;
+    // A long wait for earlier calls is no failure, unless the cluster has not answered those.
+    const mayStart = timeouts === this.#timeouts;
     try {
       let cause;
-      for (let isFirst = !turn; isFirst || performance.now() < progress.deadline; isFirst = false) {
+      for (let isDue = mayStart; isDue || performance.now() < progress.deadline; isDue = false) {
         try {
           return await (isRead ? host.use(begin) : host.write(begin));
         } catch (error) {
@@ -191,6 +204,7 @@ class Holds {
         }
         await delay(RETRY_DELAY);
       }
+      this.#timeouts++;
       throw timedOut(progress.maybeDone, cause);
     } finally {
       this.#order.leave(place);

@@ -57,6 +57,8 @@ class Host extends EventEmitter {
   #started;
   #stopped = Promise.resolve();
   #stopLongHolds = () => {};
+  /** The end of the last leave or change of ring id. @type {Promise<unknown>} */
+  #left = Promise.resolve();
   #meetings = 0;
   #settledAt = 0;
 
@@ -150,6 +152,8 @@ class Host extends EventEmitter {
     this.#meetings++;
     this.peers.remember(node.id());
     try {
+      // A leave ends the meetings that are under way, so a later meeting must wait for it.
+      await this.#left;
       await this.#withMember((member) => member.meet([address()]));
     } finally {
       this.#meetings--;
@@ -157,7 +161,7 @@ class Host extends EventEmitter {
   }
 
   leave() {
-    return this.#withMember((member) => member.leave());
+    return this.#leaving(this.#withMember((member) => member.leave()));
   }
 
   /** @param {string} ringID */
@@ -165,7 +169,13 @@ class Host extends EventEmitter {
     const cluster = shorten(String(ringID)) || DEFAULT_CLUSTER;
     if (cluster === this.#cluster || this.#ring?.cluster !== undefined) return;
     this.#cluster = cluster;
-    await this.#member?.reopen({ cluster });
+    if (this.#member) await this.#leaving(this.#member.reopen({ cluster }));
+  }
+
+  /** @param {Promise<void>} left */
+  #leaving(left) {
+    this.#left = left.catch(() => {});
+    return left;
   }
 
   /**

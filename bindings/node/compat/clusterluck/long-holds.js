@@ -24,12 +24,16 @@ function keepLongHolds(host) {
   };
   /** @param {Entry} entry */
   const endInTime = (entry) => {
-    const cluster = host.node?.clusterId();
+    const [cluster, revision] = [host.node?.clusterId(), entry.revision];
     const end = () => {
       timers.delete(timer);
       // A token has no meaning in another cluster.
       const ended = host.write(async (node) => {
-        if (node.clusterId() === cluster) await storeOf(node).end(entry, entry.token);
+        if (node.clusterId() !== cluster) return;
+        const store = storeOf(node);
+        // A repeated call of the holder has written a later end.
+        const { swapped } = await store.catalog.compareAndSet(entry.key, { revision });
+        if (swapped) await store.end(entry, entry.token);
       });
       ended.catch(report);
     };

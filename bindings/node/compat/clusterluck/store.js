@@ -12,7 +12,7 @@
 // An entry is written before the call is acknowledged. It may outlive its holder, so the lease
 // decides whether the holder exists.
 
-const { codeOf, shorten } = require('./limits.js');
+const { codeOf, shorten, timedOut } = require('./limits.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {{ name: string, holder: string }} Hold */
@@ -35,6 +35,8 @@ const PLAIN = /^[\w .:@/-]{1,200}$/;
 
 const LISTED_MAX = 256;
 const CACHED_MAX = 16_384;
+/** The share of a lease that `left` omits, for clocks that drift. */
+const DRIFT = 0.02;
 /** All in milliseconds. */
 const LISTING_TTL = 1000;
 const LEASE_MIN = 100;
@@ -152,18 +154,35 @@ class Store {
     const held = await queueOf(this.node, hold).tryAcquireAs(hold.holder, options);
     if (!held) return false;
     const { token, left } = held;
-    if (time > LEASE_MAX) {
-      const ends = Date.now() + Math.min(time, TIME_MAX);
-      await this.catalog.put(keyOf(LONG, hold), JSON.stringify({ token, ends }));
-      return true;
-    }
+    // The lease is longer than `time` if an earlier call of the holder asked for more.
+    const lease = Math.max(options.lease, left / (1 - DRIFT));
+    if (lease > LEASE_MAX / 2 && (await this.#recordLong(hold, token, time))) return true;
     const listing = isLock(hold) ? undefined : this.#listing(hold.name, token);
-    if (!isListed(listing instanceof Promise ? await listing : listing, token)) {
-      // The lease is longer than `time` if an earlier call of the holder asked for more.
-      const ttl = Math.max(options.lease, left / 0.98);
-      const value = JSON.stringify({ token, ends: Date.now() + ttl });
-      await this.catalog.put(keyOf(HOLDERS, hold), value, { ttl: Math.ceil(ttl) });
+    if (!(listing instanceof Promise) && isListed(listing, token)) return true;
+    const grantedAt = performance.now();
+    if (!isListed(await listing, token)) {
+      const value = JSON.stringify({ token, ends: Date.now() + lease });
+      await this.catalog.put(keyOf(HOLDERS, hold), value, { ttl: Math.ceil(lease) });
     }
+    // The catalog's shard may have been slow, and another holder may have had its turn since.
+    if (performance.now() - grantedAt >= left) throw timedOut(true);
+    return true;
+  }
+
+  /**
+   * Records the end of a holder that outlasts its lease. A repeated call never brings it forward.
+   * @param {Hold} hold
+   * @param {number} token
+   * @param {number} time
+   * @returns {Promise<boolean>} false: the lease is all the time that the holder has
+   */
+  async #recordLong(hold, token, time) {
+    const key = keyOf(LONG, hold);
+    const before = JSON.parse((await this.catalog.get(key))?.value.toString() ?? '{}');
+    if (time <= LEASE_MAX && before.token !== token) return false;
+    const earlier = before.token === token ? before.ends : 0;
+    const ends = Math.max(earlier, Date.now() + Math.min(time, TIME_MAX));
+    await this.catalog.put(key, JSON.stringify({ token, ends }));
     return true;
   }
 

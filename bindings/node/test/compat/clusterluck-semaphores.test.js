@@ -136,6 +136,15 @@ describe('semaphores and locks', { concurrency: 4 }, () => {
     ]);
   });
 
+  test('calls wait for a kernel that starts later than their default timeout', async (t) => {
+    const node = cl.createCluster('a', '127.0.0.1', 0, { ring: { shards: 1, timeout: 1 } });
+    t.after(() => once(node.stop(), 'stop'));
+    const dsm = cl.createDSM(node).start('dsm').create('jobs', 1);
+    const posted = outcome((done) => dsm.post('jobs', 'ada', HOUR, done));
+    node.start(undefined, 'ring', undefined, { ring: { timeout: 30_000 } });
+    await posted;
+  });
+
   test('a holder expires without renewal, however short or long its time', async (t) => {
     const a = await start(t, 'a');
     await a.create('jobs', 3);
@@ -322,6 +331,20 @@ test('a holder of more than 24 hours is renewed, and released at its end', async
   assert.equal(await pass(sweep), 1);
   assert.equal(renew.mock.callCount(), 2);
   assert.equal((await store.entries(LONG)).length, 1);
+  // The timer for the first end is set, and a repeated call moves that end.
+  await store.acquire(hold, sweep + 1000);
+  assert.equal(await pass(1000), 1);
+  assert.equal(await pass(sweep - 1000), 1);
   assert.equal(await pass(999), 1);
   assert.equal(await pass(1), 0);
+});
+
+test('a lock whose lease ends while the catalog is written is not reported as held', async (t) => {
+  const store = storeOf(await openOne(t, { shards: 1 }));
+  const [slow, next] = ['slow', 'next'].map((holder) => ({ name: 'dlm door', holder }));
+  t.mock.method(store.catalog, 'put', async () => {
+    await store.node.lock(next.name).acquireAs(next.holder, { wait: 30_000 });
+    return 1;
+  });
+  await assert.rejects(store.acquire(slow, 1000), { code: 'RING_TIMEOUT' });
 });
