@@ -126,7 +126,7 @@ pub unsafe extern "C" fn ring_options_init(o: *mut ring_options_t, size: u32) {
 /// Opens a node and waits until it is up. Its own events go to `events`, unless that is NULL.
 /// The caller owns *out and ends it with ring_node_free(). `o` is copied; the queue is only used.
 /// Any thread but a callback's; blocks until `open_timeout_ns` or ring_node_cancel_open(), and then
-/// until the node has stopped.
+/// until the node has stopped: after a timeout for up to 5 s.
 /// RING_OK, RING_INVALID, RING_IO, RING_TIMEOUT, RING_CANCELLED, RING_HALTED, RING_FORKED,
 /// RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().

@@ -209,6 +209,11 @@ impl Options {
                 let problem = format!("nobody is reached at port 0, as in {address:?}");
                 return Err(ConfigError { field, problem });
             }
+            let is_unix = self.listen.as_deref().and_then(unix_path).is_some();
+            if field == "advertise" && is_open && is_unix && self.transport.is_none() {
+                let problem = format!("{address:?} needs a port: a Unix socket has none to take");
+                return Err(ConfigError { field, problem });
+            }
         }
         if let Some(address) = &self.metrics {
             let wrong = |problem| ConfigError { field: "metrics", problem };

@@ -164,6 +164,7 @@ async fn half_a_directory_is_no_member() {
 async fn options_that_cannot_be_meant() {
     let memory = || Options { data: Data::Memory, ..quick() };
     let listening = || Options { listen: Some("127.0.0.1:0".into()), ..memory() };
+    let on_a_socket = || Options { listen: Some("unix:/nowhere/socket".into()), ..memory() };
     let tag = |n: u32| (n.to_string(), "v".to_owned());
     // Too long beside such a name, and not beside a shorter one.
     let long = vec![("k".to_owned(), "v".repeat(300))];
@@ -181,6 +182,7 @@ async fn options_that_cannot_be_meant() {
         ("join", Options { join: vec!["http://127.0.0.1:1".into()], ..listening() }),
         ("join", Options { join: vec!["127.0.0.1:1,127.0.0.1:2".into()], ..listening() }),
         ("join", Options { join: vec!["127.0.0.1:0".into()], ..listening() }),
+        ("advertise", Options { advertise: Some("127.0.0.1:0".into()), ..on_a_socket() }),
         ("listen", Options { listen: Some("*:0".into()), ..memory() }),
         ("metrics", Options { metrics: Some("http://127.0.0.1:0/metrics".into()), ..memory() }),
         ("metrics", Options { metrics: Some("unix:/metrics".into()), ..memory() }),

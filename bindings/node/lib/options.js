@@ -39,7 +39,9 @@ function addresses(field, value) {
 function secret(field, value) {
   if (typeof value !== 'string' && typeof value !== 'object')
     throw check.invalid(`${field}: a string or bytes is wanted, not a ${typeof value}`);
-  const bytes = Buffer.from(check.bytes(field, value));
+  const given = check.bytes(field, value);
+  // Not a `Buffer`: small ones share their memory, which `postMessage` copies whole.
+  const bytes = typeof given === 'string' ? new TextEncoder().encode(given) : new Uint8Array(given);
   if (bytes.length > 0) return bytes;
   throw check.invalid(`${field}: empty; generate one with \`openssl rand -hex 32\``);
 }
