@@ -183,10 +183,10 @@ class Membership {
       signal.throwIfAborted();
       mesh.announce({ size: node.members({ clients: true }).length });
       // Of two members only one dials, unless the other has it as a seed. Its server may be down.
-      const names = joining(mesh.others(), node.clusterId())?.join ?? [];
-      for (const name of names.filter((name) => !seeds.has(name))) {
-        seeds.add(name);
-        await node.join(name, { signal });
+      for (const { address } of node.members()) {
+        if (seeds.has(address)) continue;
+        seeds.add(address);
+        await node.join(address, { signal });
       }
       const other = this.#foreign();
       if (!other || performance.now() < next) continue;

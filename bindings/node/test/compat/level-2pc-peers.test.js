@@ -7,6 +7,7 @@ const { once } = require('node:events');
 const fs = require('node:fs');
 const net = require('node:net');
 const path = require('node:path');
+const readline = require('node:readline');
 const { describe, test } = require('node:test');
 const { setTimeout: delay } = require('node:timers/promises');
 const { promisify } = require('node:util');
@@ -405,6 +406,33 @@ describe('level-2pc: peers', { concurrency: 6 }, () => {
     await until('the refusal', () => a.errors.length > 0);
     await a.db.put('later', 'v');
     assert.deepEqual([await a.contents(), await x.contents()], [{ k: 'v', later: 'v' }, {}]);
+  });
+
+  test('a forged status cannot confirm a write in the name of a member', async (t) => {
+    const [a, b, c] = await peers(t, 3);
+    await connect([a, b, c], { ring, minConsensus: 2 });
+    await c.stop();
+    await until('notready', () => a.emitted('notready').length > 0);
+    // At c's address, an impostor repeats a's status under c's name.
+    c.server.removeAllListeners('connection').on('connection', (socket) => {
+      const name = `${HOST}:${c.address.port}`;
+      readline
+        .createInterface(socket.on('error', () => {}))
+        .on('error', () => {})
+        .on('line', (line) => {
+          if (!line.startsWith('{"id"')) return;
+          socket.write(
+            `${JSON.stringify({ ...JSON.parse(line), id: 'x', name, address: name })}\n`,
+          );
+        });
+      socket.on('data', (data) => data.includes(' node\n') && c.server.emit('believed'));
+    });
+    await once(c.server, 'believed');
+    const written = a.db.put('k', 'v');
+    await assert.rejects(a.db.get('k'), { notFound: true });
+    a.replicator.close();
+    await assert.rejects(written, { code: 'RING_CLOSED', outcomeUnknown: false });
+    assert.equal(a.emitted('ready').length, 1);
   });
 
   test('lines that are no status end the connection and reach no method', async (t) => {
