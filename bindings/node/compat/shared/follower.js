@@ -3,7 +3,8 @@
 // Keeps a client with its members when they move to another cluster.
 
 const { setTimeout: delay } = require('node:timers/promises');
-const { JOIN_TIMEOUT, PROBE_TIMEOUT, joinFailed } = require('./probe.js');
+const { toError } = require('./callbacks.js');
+const { JOIN_TIMEOUT, PROBE_TIMEOUT, joinFailed, probe } = require('./probe.js');
 
 /** Milliseconds between two checks that the client still has a connection. */
 const CHECK_INTERVAL = 250;
@@ -34,8 +35,12 @@ class Follower {
   async meet(addresses, timeout = JOIN_TIMEOUT) {
     if (addresses.length === 0) return;
     for (const address of addresses) this.#base.add(address);
-    await this.#follow(addresses, Math.max(timeout, PROBE_TIMEOUT)).catch((error) => {
-      throw error.code === 'RING_TIMEOUT' ? joinFailed(addresses, error) : error;
+    await this.#follow(addresses, Math.max(timeout, PROBE_TIMEOUT)).catch(async (error) => {
+      if (error.code !== 'RING_TIMEOUT') throw error;
+      // An open that ends at its `openTimeout` does not say why. A probe does.
+      const { opener, signal } = this.#host;
+      const cause = await probe(opener, addresses[0], async () => ({}), signal).catch(toError);
+      throw joinFailed(addresses, cause instanceof Error ? cause : error);
     });
   }
 

@@ -33,6 +33,8 @@ const [SEAL, MOVE] = ['meeting/seal', 'meeting/move'];
 const [ANSWER_TIMEOUT, SEAL_TTL] = [2000, 12_000];
 /** Milliseconds after which a join is abandoned although the destination answers. */
 const JOIN_LIMIT = 20_000;
+/** Unanswered probes in a row that end a join. A single one may only mean a busy machine. */
+const SILENCES_MAX = 2;
 
 class Mover {
   #host;
@@ -165,17 +167,17 @@ class Mover {
     const abort = () => stop.abort();
     /** @type {import('./rank.js').Rank | undefined} */
     let successor;
-    const admits = async (/** @type {string} */ address) => {
-      const rank = await probe(opener, address, async () => ({}), signal);
-      if (!rank || (rank.hasMajority && rank.id === into)) return;
-      // A join that has reached a cluster does not follow it into another.
-      if (rank.hasMajority) successor = rank;
-      throw new Error('it cannot admit this member');
-    };
+    const ask = (/** @type {string} */ address) => probe(opener, address, async () => ({}), signal);
     const watch = async () => {
-      for (const end = performance.now() + JOIN_LIMIT; performance.now() < end;) {
+      const end = performance.now() + JOIN_LIMIT;
+      for (let silences = 0; silences < SILENCES_MAX && performance.now() < end;) {
         await delay(500 + Math.random() * 1000, undefined, { signal });
-        await Promise.any(to.slice(0, 3).map(admits));
+        const rank = await Promise.any(to.slice(0, 3).map(ask)).catch(() => null);
+        silences = rank === null ? silences + 1 : 0;
+        if (!rank || (rank.hasMajority && rank.id === into)) continue;
+        // A join that has reached a cluster does not follow it into another.
+        if (rank.hasMajority) successor = rank;
+        return;
       }
     };
     closing.throwIfAborted();

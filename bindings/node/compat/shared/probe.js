@@ -28,7 +28,7 @@ const PROBE_TIMEOUT = 1500;
  */
 async function probe(opener, address, greeting, signal) {
   const quiet = { metrics: undefined, log: () => {}, logLevel: /** @type {const} */ ('error') };
-  const options = { ...quiet, openTimeout: PROBE_TIMEOUT, signal };
+  const options = { ...quiet, timeout: PROBE_TIMEOUT, openTimeout: undefined, signal };
   const client = await opener.openClient([address], options);
   // The member disconnects when it moves. The request would wait for it until its timeout.
   const stop = new AbortController();

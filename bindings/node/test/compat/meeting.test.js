@@ -66,7 +66,10 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
   test('a base that never answers fails the start and the calls that wait', async (t) => {
     const base = [await silent(t)];
     const member = members(t, 'fixed').make({ base, joinTimeout: 1 });
-    const failed = { name: 'JoinFailedError', message: new RegExp(`cannot join ${base}`) };
+    const failed = {
+      name: 'JoinFailedError',
+      message: new RegExp(`cannot join ${base}: no member answers`),
+    };
     await Promise.all([member.add('a'), member.start()].map((p) => assert.rejects(p, failed)));
   });
 
