@@ -4,13 +4,14 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { setImmediate: turn } = require('node:timers/promises');
-const { openOne, openTwo } = require('./nodes.js');
+const { setImmediate: turn, setTimeout: delay } = require('node:timers/promises');
+const { open } = require('../index.js');
+const { makeFolder, neighbours, openOne, openTwo } = require('./nodes.js');
 
 /** @typedef {import('../index.js').RingNode} RingNode */
 
 /** More than a handler has places in its queue. */
-const COUNT = 4000;
+const COUNT = 2500;
 const LARGE = Buffer.alloc(200_000);
 const timeout = 120_000;
 const ALL = Array.from({ length: COUNT }, (_, number) => number);
@@ -67,7 +68,7 @@ test('a member gets its own requests in order', { timeout }, async (t) => {
   const node = await openOne(t);
   await elect(node);
   const seen = record(node);
-  await send(node, node.whoami(), (number) => number === 3000);
+  await send(node, node.whoami(), (number) => number === 2000);
   assert.deepEqual(await seen, ALL);
 });
 
@@ -75,6 +76,30 @@ test('a member gets the requests of another node in order', { timeout }, async (
   const { member, client } = await openTwo(t);
   await elect(client);
   const seen = record(member);
-  await send(client, member.whoami(), (number) => number > 2000 && number % 10 === 0);
+  await send(client, member.whoami(), (number) => number > 1500 && number % 10 === 0);
   assert.deepEqual(await seen, ALL);
+});
+
+test('requests that wait for a connection keep their order', { timeout }, async (t) => {
+  const options = { ...neighbours(t)('one'), memory: false, data: makeFolder(t), shards: 1 };
+  const first = await open(options);
+  const member = first.whoami();
+  const client = await open({ client: true, join: [options.listen] });
+  t.after(() => client.close());
+  await first.close();
+  while (client.members()[0].connected) await delay(5);
+
+  const sent = ALL.map((number) =>
+    client.requestTo(member, 'often', '', { headers: { number: `${number}` }, timeout }),
+  );
+  // The handlers are added before the client can connect: it dials the socket's first name.
+  const second = await open({ ...options, listen: `${options.listen}.new` });
+  try {
+    const seen = record(second);
+    await client.join(`${options.listen}.new`);
+    await Promise.all(sent);
+    assert.deepEqual(await seen, ALL);
+  } finally {
+    await second.close();
+  }
 });

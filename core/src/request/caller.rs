@@ -116,10 +116,10 @@ impl Callers {
         due.any(|(_, request)| matches!(self.requests[request].request.target, Target::Key(_)))
     }
 
-    /// What waits for a later try is tried now.
+    /// What waits for a try is tried now, in the order of submission. That includes what is
+    /// overdue: pauses are random, so it would pass earlier requests.
     pub(super) fn wake(&mut self, now: Instant) {
-        let later = self.due.split_off(&(now, RequestId(u64::MAX)));
-        for (_, request) in later {
+        for (_, request) in core::mem::take(&mut self.due) {
             let asked = self.requests.get_mut(&request).expect("what is due exists");
             asked.at = At::Due(now);
             self.due.insert((now, request));

@@ -100,7 +100,8 @@ async function ring(node: RingNode): Promise<void> {
   const all = node.members({ clients: true });
   const slot: number = node.slot('ada');
   const owner: bigint | undefined = node.owner('ada');
-  const owners: bigint[] = node.owners('ada', 3);
+  const owners: bigint[] = node.owners('ada', 3).concat(node.slotOwners(0, 3));
+  node.clusterId().toUpperCase();
   const next = node.next('ada', [me]);
   const isMine: boolean = node.isMine('ada');
   const moved: bigint | undefined = await node.track('ada', {

@@ -165,6 +165,25 @@ fn who_cannot_be_reached_is_passed_over() {
     assert_eq!((to, sent.skipped, sent.attempt), (B, vec![A], 1));
 }
 
+#[test]
+fn requests_that_waited_for_a_connection_leave_in_order() {
+    let mut one = One::new(&[A]);
+    let conn = one.around.conns.remove(&A).unwrap();
+    for number in 1..=50 {
+        one.ask(number, request(Kind::Once));
+    }
+    // Some of their random pauses are over when the connection comes.
+    one.now = START + Duration::from_millis(15);
+    one.around.conns.insert(A, conn);
+    one.machine.on_change();
+    one.drive();
+    let numbers = one.sent().into_iter().map(|(_, part)| {
+        let Part::Ask(ask) = part else { panic!("{part:?}") };
+        ask.number
+    });
+    assert_eq!(numbers.collect::<Vec<u64>>(), (1..=50).collect::<Vec<u64>>());
+}
+
 /// A node that has just begun is not connected to all: it waits for the owner before it passes it over.
 #[test]
 fn who_was_never_reached_is_waited_for() {
