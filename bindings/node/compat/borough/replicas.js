@@ -3,6 +3,7 @@
 // The replicas of partitions: their addresses, and the wait for them after a meeting.
 
 const { setTimeout: delay } = require('node:timers/promises');
+const { failure } = require('../shared/callbacks.js');
 const { parseAddress } = require('../shared/network.js');
 
 /** @typedef {import('../../index.js').RingNode} RingNode */
@@ -20,7 +21,12 @@ const REPLICAS_WAIT = 5000;
 async function replicasOf(node, name) {
   const partition = node.partition(name);
   // `info` names the leader only on a node that has a replica or has written to the shard.
-  const leader = await (await partition.request('monitoring/info')).json();
+  const response = await partition.request('monitoring/info').catch((error) => {
+    if (error.code !== 'RING_TIMEOUT' && error.code !== 'RING_OUTCOME_UNKNOWN') throw error;
+    const text = `the partition "${name}" has no leader: no majority of its replicas answers`;
+    throw failure('RING_TIMEOUT', `${text}. Check that the other nodes run`, error);
+  });
+  const leader = await response.json();
   const { replicas } = await partition.info();
   const members = node.members().filter(({ id }) => replicas.includes(id));
   const all = members.map(({ name: member, address, connected }) => {

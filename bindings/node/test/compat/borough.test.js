@@ -336,6 +336,25 @@ describe('borough', { concurrency: 4 }, () => {
     assert.deepEqual(await Promise.all(again), ['kept', 'kept']);
   });
 
+  test('without a majority, calls fail at their timeout', async (t) => {
+    const location = fs.mkdtempSync(path.join(os.tmpdir(), 'libring-'));
+    process.on('exit', () => fs.rmSync(location, { recursive: true }));
+    const [node, other] = await boot(t, 2, {
+      subnode: { skiff: { location } },
+      ring: { timeout: 2000 },
+    });
+    const partition = node.on('request', () => {}).partition('p');
+    const succeeds = (/** @type {Promise<any>} */ result) => result.catch(() => undefined);
+    await until('two replicas', async () => (await succeeds(call(partition, 'info')))?.peers[1]);
+    await call(other, 'stop'); // a node on disk keeps its replicas
+    const [error] = await Promise.all([
+      until('the leader steps down', () => call(partition, 'info').then(() => undefined, Object)),
+      assert.rejects(call(partition, 'put', 'k', 'v')),
+      assert.rejects(call(node, 'request', 'p', {}), { code: 'RING_TIMEOUT' }),
+    ]);
+    assert.match(error.message, /no majority/);
+  });
+
   test("the node's warnings are the event warning", async (t) => {
     const [node] = await boot(t, 1);
     const warned = once(node, 'warning');
