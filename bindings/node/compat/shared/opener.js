@@ -3,6 +3,9 @@
 // Opens the successive nodes of one member: at the same address, in memory or on disk.
 
 const { randomUUID } = require('node:crypto');
+const { once } = require('node:events');
+const net = require('node:net');
+const { setTimeout: delay } = require('node:timers/promises');
 const { open } = require('../../index.js');
 const { earlierClosed } = require('./directory.js');
 const network = require('./network.js');
@@ -21,6 +24,8 @@ const { Seat } = require('./seat.js');
 
 /** The old packages noticed a dead node in about one second. */
 const TIMERS = { probeInterval: 200, replaceAfter: 3000 };
+/** Milliseconds for which a member waits for its own port. */
+const PORT_PATIENCE = 2000;
 
 class Opener {
   /** Where others reach the member. Its port is 0 until the first node is open. */
@@ -34,6 +39,7 @@ class Opener {
   #options;
   #host;
   #port;
+  #isPortAny;
   #name = '';
 
   /** @param {MemberOptions} given */
@@ -50,6 +56,7 @@ class Opener {
     const at = listen === undefined ? undefined : network.parseAddress(listen);
     this.#host = at?.host ?? (host || network.defaultHost(rest, oldDefaultHost));
     this.#port = at?.port ?? Number(port ?? 0);
+    this.#isPortAny = this.#port === 0;
     this.address = this.#advertised(this.#port);
   }
 
@@ -81,9 +88,10 @@ class Opener {
     const options = { data: seat.current, signal };
     if (this.#port !== 0 || port === 0) return this.#open(options, name);
     // The other members look for this one at its last port.
-    return this.#open(options, name, port).catch((error) => {
-      if (error.code !== 'RING_IO') throw error;
-      return this.#open(options, name);
+    return this.#open(options, name, port).catch(async (error) => {
+      if (!isPortTaken(error)) throw error;
+      // With port 0, a restarted member would learn its port only from a majority.
+      return this.#open(options, name, await findPort(this.#host));
     });
   }
 
@@ -98,7 +106,16 @@ class Opener {
     await this.#seat?.commit({ name, port: this.#port, notes: this.notes }, true);
     const store = this.#seat ? { data: this.#seat.current } : { memory: true };
     const cluster = join.length > 0 ? { join, shards: undefined } : {};
-    return this.#open({ ...store, ...cluster, signal }, name);
+    // Between two nodes, the system may hand the port to another socket.
+    for (const end = performance.now() + PORT_PATIENCE; ; await delay(50)) {
+      const isLast = performance.now() > end;
+      const port = isLast && this.#isPortAny ? 0 : this.#port;
+      try {
+        return await this.#open({ ...store, ...cluster, signal }, name, port);
+      } catch (error) {
+        if (isLast || !isPortTaken(error)) throw error;
+      }
+    }
   }
 
   /** Stores the port and the notes, if the member is on disk. */
@@ -151,6 +168,21 @@ class Opener {
     const host = isWildcard ? network.defaultHost(this.#options) : this.#host;
     return this.#options.advertise ?? network.formatAddress(host, port);
   }
+}
+
+/** @param {unknown} error */
+function isPortTaken(error) {
+  const { code, message } = Object(error);
+  return code === 'RING_IO' && message.includes('cannot listen');
+}
+
+/** @param {string} host @returns {Promise<number>} a port that was free a moment ago */
+async function findPort(host) {
+  const server = net.createServer().listen({ host, port: 0, exclusive: true });
+  await once(server, 'listening');
+  const { port } = /** @type {net.AddressInfo} */ (server.address());
+  await once(server.close(), 'close');
+  return port;
 }
 
 /** @type {OpenOptions} */

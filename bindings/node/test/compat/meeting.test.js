@@ -55,9 +55,9 @@ function united(all, live = all.length) {
 }
 
 /** An address that accepts connections and never answers. @param {TestContext} t */
-async function silent(t) {
+async function silent(t, port = 0) {
   const server = net.createServer((socket) => socket.on('error', () => {}).resume());
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+  await once(server.listen(port, '127.0.0.1'), 'listening');
   t.after(() => server.close());
   return `127.0.0.1:${/** @type {net.AddressInfo} */ (server.address()).port}`;
 }
@@ -218,6 +218,17 @@ describe('meeting', { concurrency: 6, timeout: 120_000 }, () => {
     const files = (/** @type {string} */ seat) => fs.readdirSync(path.join(root, 'restart', seat));
     assert.deepEqual(files('.'), ['0', '1']);
     assert.deepEqual(files('1'), ['data-1', 'member.json']);
+  });
+
+  test('a member on disk whose last port is taken restarts on another', async (t) => {
+    const { start } = members(t, 'fixed', { directory: path.join(root, 'taken') });
+    const first = await start();
+    await first.add('kept');
+    await first.close();
+    await silent(t, Number(first.address.split(':')[1]));
+    const again = await start();
+    assert.notEqual(again.address, first.address);
+    assert.deepEqual(await again.keys(), ['kept']);
   });
 
   test('a damaged record on disk is an error, and the data stays', async (t) => {
