@@ -6,6 +6,7 @@
 const { failure } = require('../shared/callbacks.js');
 const { codeOf } = require('./errors.js');
 const { oneOrMany } = require('./logs.js');
+const { bothEnded } = require('./order.js');
 
 /** @typedef {import('./logs.js').EncodedLog} EncodedLog */
 /**
@@ -21,11 +22,9 @@ const [WAITING_MAX, WAITING_SIZE_MAX] = [65_536, 64 << 20];
 /** Most logs, and most characters of bodies, in a group. A commit has at most 256 topics. */
 const [GROUP_LOGS_MAX, GROUP_SIZE_MAX] = [256, 1 << 20];
 
-const nothing = () => undefined;
-
 class Commits {
   #node;
-  /** The last commit that did not wait. @type {Promise<unknown>} */
+  /** The end of the commits that did not wait. @type {Promise<unknown>} */
   #direct = Promise.resolve();
   /** A commit stays here until it has ended. @type {Waiting[]} */
   #waiting = [];
@@ -44,7 +43,9 @@ class Commits {
     const [{ topic, body }] = logs;
     if (this.#waiting.length === 0 && logs.every((log) => log.topic === topic)) {
       const node = this.#node;
-      return (this.#direct = logs.length > 1 ? node.commit(logs) : node.topic(topic).commit(body));
+      const result = logs.length > 1 ? node.commit(logs) : node.topic(topic).commit(body);
+      this.#direct = bothEnded(this.#direct, result);
+      return result;
     }
     if (this.#waiting.length >= WAITING_MAX || this.#size >= WAITING_SIZE_MAX)
       throw failure('RING_AGAIN', 'too many commits are waiting: await some before making more');
@@ -56,7 +57,7 @@ class Commits {
   }
 
   async #drain() {
-    await this.#direct.catch(nothing);
+    await this.#direct;
     while (this.#waiting.length > 0) {
       const group = this.#nextGroup();
       await this.#send(group);

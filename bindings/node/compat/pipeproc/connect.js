@@ -10,7 +10,7 @@ const { failure } = require('../shared/callbacks.js');
 const { explainOpen, withSecurity } = require('../shared/network.js');
 const { checkTls, endpointOf, nativeAddress, probe } = require('./endpoint.js');
 const { readTls, socketAddress, toDial } = require('./endpoint.js');
-const { positive } = require('./errors.js');
+const { positive, withWarnings } = require('./errors.js');
 
 /**
  * @param {import('./index.js').ConnectOptions} options
@@ -21,7 +21,8 @@ function planConnect(options) {
   const files = options.tls ? checkTls('client', given || undefined) : undefined;
   const endpoint = toDial(endpointOf(options, files !== undefined));
   const timeout = positive('timeout', options.timeout, 1000);
-  const ring = { ...withSecurity(options.ring), client: true, join: nativeAddress(endpoint) };
+  const join = nativeAddress(endpoint);
+  const ring = { ...withWarnings(withSecurity(options.ring)), client: true, join };
 
   async function open() {
     /** @type {unknown} */

@@ -72,6 +72,21 @@ function warn(what, thrown) {
 }
 
 /**
+ * Unless the program takes the log, shows libring's warnings about procs with this module's advice.
+ * @param {import('../../index.js').OpenOptions} options
+ * @returns {import('../../index.js').OpenOptions}
+ */
+function withWarnings(options) {
+  if (options.log !== undefined) return options;
+  /** @type {(level: string, line: string) => void} */
+  const log = (_level, line) => {
+    const [, text] = /^(.*) \[libring::procs\]$/.exec(line) ?? [];
+    if (text) warn(text.replace(/run `ring topic resume .*`/, 'call resumeProc'));
+  };
+  return { ...options, log, logLevel: 'warn' };
+}
+
+/**
  * An option that is a count or a time. As in PipeProc, 0 selects the default.
  * @param {string} name
  * @param {unknown} value
@@ -98,4 +113,5 @@ module.exports = {
   positive,
   translate,
   warn,
+  withWarnings,
 };

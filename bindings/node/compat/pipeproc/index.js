@@ -130,11 +130,11 @@ function procCalls(current) {
     proc: (topic, options) => call(current, (session) => claim(session, topic, { ...options })),
     availableProc: (list) => call(current, (session) => claimAny(session, list)),
     ack: (name) => onProc(name, (procs) => procs.ack(name)),
-    async ackCommit(name, logs) {
-      current();
-      const encoded = encodeLogs(logs);
-      return onProc(name, (procs) => procs.ackCommit(name, encoded));
-    },
+    ackCommit: (name, logs) =>
+      call(current, (session) => {
+        const encoded = encodeLogs(logs);
+        return session.order.exclusive(() => session.opened.procs.ackCommit(name, encoded));
+      }),
     reclaimProc: reclaim,
     reclaim,
     inspectProc: (name) => onProc(name, (procs) => procs.inspect(name)),
@@ -170,9 +170,7 @@ function claim(session, topic, options) {
 function claimAny(session, given) {
   if (!Array.isArray(given)) throw invalid('availableProc needs an array of procs');
   const list = given.map((options) => ({ ...options }));
-  const work = () => session.opened.procs.available(list);
-  const isExclusive = list.some((options) => session.mayCreateAtEnd(options));
-  return isExclusive ? session.order.exclusive(work) : session.order.read(work);
+  return session.order.exclusive(() => session.opened.procs.available(list));
 }
 
 /**

@@ -56,18 +56,18 @@ class Live {
   /**
    * @template T
    * @param {(procs: Procs, name: string) => Promise<T>} work
+   * @param {boolean} [addsLogs] later commits then wait for it
    */
-  async call(work) {
+  async call(work, addsLogs = false) {
     try {
       const subscribed = this.#subscribe();
       subscribed.catch(nothing);
       const session = this.#session;
       if (!session) await subscribed;
       if (!session || session.signal.aborted) throw noActiveNode();
-      return await session.order.onProc(this.#name, async () => {
-        await subscribed;
-        return work(session.opened.procs, this.#name);
-      });
+      const run = () => subscribed.then(() => work(session.opened.procs, this.#name));
+      const { order } = session;
+      return await (addsLogs ? order.exclusive(run) : order.onProc(this.#name, run));
     } catch (error) {
       throw translate(error);
     }
@@ -192,7 +192,7 @@ function liveProc(options, current) {
     ack: () => live.call((procs, name) => procs.ack(name)),
     async ackCommit(logs) {
       const encoded = encodeLogs(logs);
-      return live.call((procs, name) => procs.ackCommit(name, encoded));
+      return live.call((procs, name) => procs.ackCommit(name, encoded), true);
     },
     reclaim: () => live.call((procs, name) => procs.reclaim(name)),
     inspect: () => live.inspect(),

@@ -14,7 +14,7 @@ class Order {
   /** While it is set, every call waits for it. @type {Promise<unknown> | undefined} */
   #gate = undefined;
   #waiting = 0;
-  /** The last commit. The earlier ones take effect before it. @type {Promise<unknown>} */
+  /** The end of all commits so far. @type {Promise<unknown>} */
   #commit = Promise.resolve();
   /** The last call under way on each proc. @type {Map<unknown, Promise<unknown>>} */
   #lanes = new Map();
@@ -27,7 +27,11 @@ class Order {
    * @param {() => Promise<T>} work
    */
   commit(work) {
-    return this.#enter(() => (this.#commit = work()), false);
+    return this.#enter(() => {
+      const result = work();
+      this.#commit = bothEnded(this.#commit, result);
+      return result;
+    }, false);
   }
 
   /**
@@ -58,8 +62,8 @@ class Order {
   }
 
   /**
-   * As `read`, and all later calls wait for its end. A proc that starts at the next commit needs
-   * this, or it would miss that commit.
+   * As `read`, and all later calls wait for its end. It is for calls that span procs, that add
+   * logs as well, or that create a proc which must not miss the next commit.
    * @template T
    * @param {() => Promise<T>} work
    */
@@ -116,8 +120,19 @@ class Order {
   }
 }
 
+/**
+ * Resolves when both have ended. A call that is refused ends before the calls made earlier.
+ * @param {Promise<unknown>} earlier never rejects
+ * @param {Promise<unknown>} later
+ */
+function bothEnded(earlier, later) {
+  const wait = () => earlier;
+  return later.then(wait, wait);
+}
+
 function tooMany() {
   return failure('RING_AGAIN', `${CALLS_MAX} calls are waiting: await some before making more`);
 }
 
 exports.Order = Order;
+exports.bothEnded = bothEnded;

@@ -16,7 +16,9 @@ const { acknowledge, forget, heldOf, readAcked } = require('./store.js');
 /**
  * `own` is this client's last claim, until the client ends it. It stays after a timeout, so that a
  * late ack fails and does not end the claim of another client.
- * @typedef {import('./store.js').Reader & { own?: Held, turn?: number }} Entry
+ * `done` is that claim after the client's ack, until its next claim, so that a repeated ack does
+ * not end another's claim either.
+ * @typedef {import('./store.js').Reader & { own?: Held, done?: Held, turn?: number }} Entry
  */
 
 const RECLAIM_TIMEOUT_MIN = 100;
@@ -105,6 +107,7 @@ class Procs {
    */
   take(entry, claim) {
     entry.own = heldOf(claim.token, claim.logs);
+    entry.done = undefined;
     entry.turn = ++this.#turns;
     return oneOrMany(claim.logs.map(decodeLog));
   }
@@ -130,6 +133,7 @@ class Procs {
   /** @param {string} name */
   async ack(name) {
     const entry = this.#owned(name) ?? (await this.#find(name));
+    if (entry.done) return entry.done.range;
     const held = entry.own ?? (await this.#openClaim(await entry.proc.inspect()));
     if (!held) {
       const { lastAckedRange } = await this.#describe(name, entry);
@@ -141,7 +145,7 @@ class Procs {
     } catch (error) {
       if (codeOf(error) !== 'RING_ACKED') throw explainEnded(error, 'invalid_ack');
     }
-    release(entry, held);
+    if (release(entry, held)) entry.done = held;
     return held.range;
   }
 
@@ -151,12 +155,13 @@ class Procs {
    */
   async ackCommit(name, logs) {
     const entry = this.#owned(name) ?? (await this.#find(name));
+    if (entry.done) throw failure('RING_ACKED', 'invalid_ack_or_commit');
     const held = entry.own ?? (await this.#openClaim(await entry.proc.inspect()));
     if (!held) throw failure('RING_NO_CLAIM', 'invalid_ack_or_commit');
     const ids = await acknowledge(this.#node, entry, held, logs).catch((error) => {
       throw explainEnded(error, 'invalid_ack_or_commit');
     });
-    release(entry, held);
+    if (release(entry, held)) entry.done = held;
     return { ackedLogId: held.range, id: oneOrMany(ids) };
   }
 
@@ -307,9 +312,12 @@ function nativeOptions({ offset, maxReclaims, reclaimTimeout, onMaxReclaimsReach
  * A live proc may have its next claim before the call that ended the last one has returned.
  * @param {Entry} entry
  * @param {Held | undefined} ended
+ * @returns {boolean} whether it was this client's last claim
  */
 function release(entry, ended) {
-  if (entry.own === ended) entry.own = undefined;
+  if (entry.own !== ended) return false;
+  entry.own = undefined;
+  return true;
 }
 
 /**

@@ -29,6 +29,7 @@ const nothing = () => undefined;
 class Runner {
   #node;
   #settings;
+  #watchdog;
   /** By the name of the proc. @type {Map<string, Job>} */
   #jobs = new Map();
   /** In the order of their turns. @type {Group[]} */
@@ -45,10 +46,12 @@ class Runner {
   /**
    * @param {import('../../index.js').RingNode} node
    * @param {import('./workers.js').Settings} settings
+   * @param {import('./watchdog.js').Watchdog} watchdog
    */
-  constructor(node, settings) {
+  constructor(node, settings, watchdog) {
     this.#node = node;
     this.#settings = settings;
+    this.#watchdog = watchdog;
   }
 
   /** Resolves after `stop` or the last permitted run, when all claims have ended. */
@@ -185,7 +188,8 @@ class Runner {
     this.#busy++;
     try {
       job.run ??= await loadProcessor(job.processor);
-      const result = await execute(job.run, claim);
+      const unwatch = this.#watchdog.watch(claim.left);
+      const result = await execute(job.run, claim).finally(unwatch);
       const bodies = result && job.to.length > 0 ? [result].flat().map(encodeBody) : [];
       const logs = job.to.flatMap((topic) => bodies.map((body) => ({ topic, body })));
       await insist(() => acknowledge(this.#node, job, held, logs)).catch((error) => {

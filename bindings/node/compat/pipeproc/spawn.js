@@ -7,7 +7,7 @@ const path = require('node:path');
 const { failure } = require('../shared/callbacks.js');
 const { withSecurity } = require('../shared/network.js');
 const { checkTls, endpointOf, nativeAddress, socketAddress } = require('./endpoint.js');
-const { positive, warn } = require('./errors.js');
+const { positive, warn, withWarnings } = require('./errors.js');
 const { listen } = require('./listen.js');
 const { Workers } = require('./workers.js');
 
@@ -27,7 +27,7 @@ function planSpawn(options) {
   const files = options.tls ? checkTls('server', options.tls.server) : undefined;
   if (options.tls) checkTls('client', options.tls.client);
   const endpoint = endpointOf(options, files !== undefined);
-  const ring = withSecurity(options.ring);
+  const ring = withWarnings(withSecurity(options.ring));
   const isInMemory = ring.memory ?? (ring.data === undefined && Boolean(options.memory));
   const location = ring.data ?? (options.location || './pipeproc_data');
   const data = isInMemory ? undefined : path.resolve(location);

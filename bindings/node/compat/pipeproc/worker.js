@@ -4,10 +4,11 @@
 
 const { once } = require('node:events');
 const { deserialize } = require('node:v8');
-const { Worker } = require('node:worker_threads');
 const { open } = require('../../index.js');
 const { toError } = require('../shared/callbacks.js');
+const { withWarnings } = require('./errors.js');
 const { Runner } = require('./runner.js');
+const { Watchdog } = require('./watchdog.js');
 
 /** Milliseconds. The default, the timeout of a call, may be too short to derive keys. */
 const OPEN_TIME = 30_000;
@@ -22,12 +23,12 @@ function notify(message) {
 }
 
 async function main() {
-  new Worker(require.resolve('./watchdog.js')).unref();
+  const watchdog = new Watchdog();
   const [first] = await once(process, 'message');
   /** @type {import('./workers.js').Settings} */
   const settings = deserialize(Buffer.from(first, 'base64'));
-  const node = await open({ ...settings.client, openTimeout: OPEN_TIME });
-  const runner = new Runner(node.ref(), settings);
+  const node = await open({ ...withWarnings(settings.client), openTimeout: OPEN_TIME });
+  const runner = new Runner(node.ref(), settings, watchdog);
   process.on('message', () => runner.stop());
   await notify('ready');
   await runner.run();

@@ -3,6 +3,9 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
+const { setImmediate: nextTurn } = require('node:timers/promises');
+const { Commits } = require('../../compat/pipeproc/commits.js');
+const { Order } = require('../../compat/pipeproc/order.js');
 const { connected, fill, numbers, spawned } = require('./pipeproc-nodes.js');
 const { until } = require('./processes.js');
 
@@ -57,6 +60,28 @@ test('a commit above a limit fails none of those around it', async (t) => {
     commit({ n: 1 }),
   ]);
   assert.deepEqual(numbers(await client.range('b')), [0, 1]);
+});
+
+test('a refused commit lets no later call overtake the commits before it', async () => {
+  /** @type {string[]} */
+  const begun = [];
+  let finish = () => {};
+  const slow = new Promise((resolve) => (finish = () => resolve('1-0')));
+  /** @param {string} body */
+  const commit = (body) => (body === 'slow' ? slow : Promise.reject(new Error('too large')));
+  const several = async () => (begun.push('commit'), ['1-1', '1-0']);
+  const order = new Order();
+  const commits = new Commits(bad({ topic: () => ({ commit }), commit: several }));
+  const send = (/** @type {string} */ body, topics = ['a']) =>
+    commits.commit(topics.map((topic) => ({ topic, body })));
+  const first = order.commit(() => send('slow'));
+  await assert.rejects(order.commit(() => send('large')), { message: 'too large' });
+  const later = [order.read(async () => begun.push('read')), send('', ['a', 'b'])];
+  await nextTurn();
+  assert.deepEqual(begun, []);
+  finish();
+  await Promise.all([first, ...later]);
+  assert.deepEqual(begun.toSorted(), ['commit', 'read']);
 });
 
 test('a commit with a bad log adds nothing', async (t) => {

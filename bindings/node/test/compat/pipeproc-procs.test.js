@@ -135,6 +135,61 @@ test("a late ack does not end another client's claim", async (t) => {
   assert.equal(await late.length('out'), 1);
 });
 
+test("a repeated ack gives the same range, and does not end another's claim", async (t) => {
+  const first = await spawned(t);
+  const other = await connected(t, first);
+  const ids = await fill(first, 't', [0, 1, 2, 3]);
+  for (const [at, end] of [() => first.ack('p'), () => first.ackCommit('p', OUT)].entries()) {
+    const [own, others] = [span(ids[2 * at]), span(ids[2 * at + 1])];
+    await first.proc('t', P);
+    await end();
+    await other.proc('t', P);
+    assert.equal(await first.proc('t', P), undefined);
+    assert.equal(await first.ack('p'), own);
+    await fails(first.ackCommit('p', OUT), 'invalid_ack_or_commit');
+    assert.deepEqual(await rangesOf(first), [others, own, own]);
+    assert.equal(await other.ack('p'), others);
+    assert.equal(await first.ack('p'), own);
+  }
+  assert.equal(await first.length('out'), 1);
+});
+
+test('a commit does not overtake an ackCommit that is not awaited', async (t) => {
+  const client = await spawned(t);
+  const out = (/** @type {number} */ n) => ({ topic: 'out', body: { n } });
+  await fill(client, 't', [0]);
+  await client.proc('t', P);
+  await Promise.all([client.ackCommit('p', out(1)), client.commit(out(2))]);
+  const live = client.liveProc({ topic: 't', mode: 'all' });
+  await new Promise((resolve) => live.changes(resolve));
+  await Promise.all([live.ackCommit(out(3)), client.commit(out(4))]);
+  assert.deepEqual(numbers(await client.range('out')), [1, 2, 3, 4]);
+});
+
+test('an ack does not overtake an availableProc that is not awaited', async (t) => {
+  const client = await spawned(t);
+  const [id] = await fill(client, 't', [0]);
+  const found = client.availableProc([{ ...P, topic: 't' }]);
+  assert.equal(await client.ack('p'), span(id));
+  assert.equal((await found)?.procName, 'p');
+});
+
+test('the warning about a disabled proc advises resumeProc', async (t) => {
+  const client = await spawned(t);
+  /** @type {string[]} */
+  const texts = [];
+  const onWarning = (/** @type {Error} */ { message }) =>
+    message.includes('"broken"') && texts.push(message);
+  process.on('warning', onWarning);
+  t.after(() => process.off('warning', onWarning));
+  await fill(client, 't', [0]);
+  await client.proc('t', { ...P, name: 'broken', maxReclaims: 1 });
+  await client.reclaimProc('broken');
+  await client.waitForProcs();
+  await until('a warning', () => texts.length > 0);
+  for (const text of texts) assert.match(text, /is disabled.* then call resumeProc$/);
+});
+
 test('a claim that times out counts as a reclaim, and its logs come again', async (t) => {
   const client = await spawned(t);
   await fill(client, 't', [0]);

@@ -184,6 +184,20 @@ describe('systemProcs', { concurrency: 3 }, () => {
     assert.equal((await client.inspectProc('held')).lastAckedRange, '');
   });
 
+  test('a worker that is blocked past its reclaimTimeout is replaced', async (t) => {
+    const client = await spawned(t, { workers: 1 });
+    const file = freshPath();
+    const options = { ...COPY, name: 'blocks', from: 'u', to: [], maxReclaims: -1 };
+    await client.systemProc({ ...options, reclaimTimeout: 500, processor: stuckOnce });
+    await client.systemProc({ ...COPY, processor: (log) => log.body });
+    await client.commit({ topic: 'u', body: { file, blocks: true } });
+    const pid = await pidIn(file);
+    await fill(client, 't', [0]);
+    await until('the end of the worker', () => !isRunning(pid));
+    await client.waitForProcs('copy');
+    assert.deepEqual(numbers(await client.range('out')), [0]);
+  });
+
   test('a blocked worker ends with its killed parent, and a restart frees its claim', async (t) => {
     const options = { socket: `ipc://${freshPath()}`, location: freshPath(), workers: 1 };
     const [parent, file] = [new Program(t, require.resolve('./pipeproc-program.js')), freshPath()];
