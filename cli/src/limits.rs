@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_limit_with_its_default_range_and_scope() {
-        let manual = include_str!("../../docs/configuration.md");
+        let manual = include_str!("../../docs/reference/configuration.md");
         let (_, table) = manual.split_once("| limit | default |").expect("it has the table");
         let rows: Vec<&str> = table.lines().skip(2).take_while(|row| !row.is_empty()).collect();
         assert_eq!(rows.len(), LIMITS.len());

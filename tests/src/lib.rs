@@ -65,25 +65,25 @@ pub struct Readme;
 
 /// The examples of the page about Rust.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/rust.md")]
+#[doc = include_str!("../../docs/reference/rust.md")]
 pub struct Rust;
 
 /// The examples of the page about semaphores, locks and elections.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/semaphores.md")]
+#[doc = include_str!("../../docs/guide/semaphores.md")]
 pub struct Semaphores;
 
 /// The examples of the page about requests.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/requests.md")]
+#[doc = include_str!("../../docs/guide/requests.md")]
 pub struct Requests;
 
 /// The example of the page about transactions.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/transactions.md")]
+#[doc = include_str!("../../docs/guide/transactions.md")]
 pub struct Transactions;
 
 /// The pipeline of the page about topics.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/topics.md")]
+#[doc = include_str!("../../docs/guide/topics.md")]
 pub struct Topics;

@@ -179,18 +179,18 @@ fn what_the_documents_show_works() {
         .wait_exit();
     assert_eq!(exit.ok(), "apple is red\npear is green\nplum is blue\n");
 
-    place.type_program(include_str!("../../docs/c.md"), "## Quick start");
-    place.type_program(include_str!("../../docs/c.md"), "## Backups");
-    place.type_program(include_str!("../../docs/requests.md"), "## In C");
-    let (lock, _) = block(include_str!("../../docs/semaphores.md"), "c");
+    place.type_program(include_str!("../../docs/reference/c.md"), "## Quick start");
+    place.type_program(include_str!("../../docs/reference/c.md"), "## Backups");
+    place.type_program(include_str!("../../docs/guide/requests.md"), "## In C");
+    let (lock, _) = block(include_str!("../../docs/guide/semaphores.md"), "c");
     let lock = place.compile(&place.write("lock.c", lock), "c99", "lock");
     let exit = Program::spawn(place.command(&[&*lock.to_string_lossy()])).wait_exit();
     assert!(exit.ok().ends_with("part 3 of the backup\n"), "{exit:?}");
-    let (bank, _) = block(include_str!("../../docs/transactions.md"), "c");
+    let (bank, _) = block(include_str!("../../docs/guide/transactions.md"), "c");
     let bank = place.compile(&place.write("bank.c", bank), "c99", "bank");
     let exit = Program::spawn(place.command(&[&*bank.to_string_lossy()])).wait_exit();
     assert_eq!(exit.ok(), "70 left\n");
-    let (shout, _) = block(include_str!("../../docs/topics.md"), "c");
+    let (shout, _) = block(include_str!("../../docs/guide/topics.md"), "c");
     let shout = place.compile(&place.write("shout.c", shout), "c99", "shout");
     let exit = Program::spawn(place.command(&[&*shout.to_string_lossy()])).wait_exit();
     assert_eq!(exit.ok(), "HELLO\nWORLD\n");

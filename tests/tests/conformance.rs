@@ -79,13 +79,13 @@ fn the_table_of_calls_has_no_hole() {
     for (language, spelled) in &told {
         assert_eq!(spelled.len(), calls.len(), "{language} knows other calls than Rust");
     }
-    let place = root().join("docs/calls.md");
+    let place = root().join("docs/reference/calls.md");
     if env::var_os("RING_WRITE_CALLS").is_some() {
         fs::write(&place, &table).expect("the table can be written");
     }
     let found = fs::read_to_string(&place).unwrap_or_default();
     let how = "run RING_WRITE_CALLS=1 cargo test -p tests --test conformance";
-    assert!(found == table, "docs/calls.md is not what the drivers say: {how}");
+    assert!(found == table, "docs/reference/calls.md is not what the drivers say: {how}");
 }
 
 /// Makes every call of `calls.txt`, on a cluster of its own.

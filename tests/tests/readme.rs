@@ -23,29 +23,29 @@ fn what_the_readme_says_to_type_works() {
 
 #[test]
 fn every_command_of_the_command_line_page_works() {
-    type_page("docs/cli.md");
+    type_page("docs/reference/cli.md");
 }
 
 /// From a list, one after the other, and all at once; one member leaves.
 #[test]
 fn the_clusters_of_the_pages_form() {
-    type_page("docs/clusters.md");
+    type_page("docs/guide/clusters.md");
 }
 
 #[test]
 fn a_backup_is_taken_and_each_disaster_has_its_way_out() {
-    type_page("docs/backups.md");
-    type_page("docs/disasters.md");
+    type_page("docs/guide/backups.md");
+    type_page("docs/guide/disaster-recovery.md");
 }
 
 #[test]
 fn a_command_runs_under_a_lock() {
-    type_page("docs/semaphores.md");
+    type_page("docs/guide/semaphores.md");
 }
 
 #[test]
 fn the_configuration_file_of_the_pages_is_taken() {
-    type_page("docs/configuration.md");
+    type_page("docs/reference/configuration.md");
 }
 
 /// A program in a language that nobody compiles or types would grow wrong unnoticed.
@@ -54,7 +54,7 @@ fn every_block_is_under_test() {
     let (c, tls) = (include_str!("c.rs"), include_str!("tls.rs"));
     for page in pages() {
         // Typed by the tests of their packages.
-        if ["docs/node.md", "docs/python.md"].contains(&&*page) {
+        if ["docs/reference/node.md", "docs/reference/python.md"].contains(&&*page) {
             continue;
         }
         let included = format!("include_str!(\"../../{page}\")");
@@ -97,7 +97,7 @@ async fn every_metric_is_in_the_table() {
     let told = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let told = told.chain(["ring_certificate_expiry_timestamp_seconds"]);
 
-    let page = read("docs/monitoring.md");
+    let page = read("docs/guide/monitoring.md");
     let listed = page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let listed = listed.filter(|name| name.starts_with("ring_"));
     assert_eq!(listed.collect::<BTreeSet<_>>(), told.collect::<BTreeSet<_>>());
@@ -105,7 +105,7 @@ async fn every_metric_is_in_the_table() {
 
 #[test]
 fn every_option_is_in_the_table() {
-    let page = read("docs/configuration.md");
+    let page = read("docs/reference/configuration.md");
     let mut serve = ring();
     serve.args(["serve", "--help"]);
     let help = Program::spawn(serve).wait_exit();

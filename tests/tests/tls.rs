@@ -298,4 +298,4 @@ fn type_section(user: &User, heading: &str) -> (usize, usize) {
     (members.len(), typed)
 }
 
-const SECURITY: &str = include_str!("../../docs/security.md");
+const SECURITY: &str = include_str!("../../docs/guide/security.md");

@@ -15,7 +15,7 @@ const { test } = require('node:test');
 const { findBuilt, makeFolder } = require('./nodes.js');
 
 const ROOT = path.resolve(__dirname, '../../..');
-const PROGRAMS = programsOf('docs/node.md');
+const PROGRAMS = programsOf('docs/reference/node.md');
 
 /** @param {string} page @returns {string[]} */
 function programsOf(page) {
@@ -57,25 +57,25 @@ test('the quick start prints what the manual says', async (t) => {
 test('so do the programs with leases', async (t) => {
   assert.equal(await run(t, PROGRAMS[2]), 'one of five\nalone, with token 1\n');
   assert.equal(await run(t, PROGRAMS[3]), '10.0.0.1:80 leads\nnobody leads\n');
-  const [program, ...others] = programsOf('docs/semaphores.md');
+  const [program, ...others] = programsOf('docs/guide/semaphores.md');
   assert.equal(others.length, 0);
   assert.equal(await run(t, program), 'saved with token 1\n');
 });
 
 test('the program of the page about semaphores prints what it says', async (t) => {
-  const page = fs.readFileSync(path.join(ROOT, 'docs/semaphores.md'), 'utf8');
+  const page = fs.readFileSync(path.join(ROOT, 'docs/guide/semaphores.md'), 'utf8');
   const [program] = [...page.matchAll(/^```js\n(.*?)^```/gms)].map(([, text]) => text);
   assert.equal(await run(t, program), 'saved with token 1\n');
 });
 
 test('the transfer of the page about transactions prints what it says', async (t) => {
-  const [program, ...others] = programsOf('docs/transactions.md');
+  const [program, ...others] = programsOf('docs/guide/transactions.md');
   assert.equal(others.length, 0);
   assert.equal(await run(t, program), '70 left\n');
 });
 
 test('the pipeline of the page about topics prints what it says', async (t) => {
-  assert.equal(await run(t, programsOf('docs/topics.md')[0]), 'HELLO\nWORLD\n');
+  assert.equal(await run(t, programsOf('docs/guide/topics.md')[0]), 'HELLO\nWORLD\n');
 });
 
 test('the backup of the manual is restored', async (t) => {

@@ -1,4 +1,4 @@
-"""The programs of docs/python.md run as printed."""
+"""The programs of docs/reference/python.md run as printed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from helpers import CHECKOUT, find_built, find_ports, one, run_python
 import libring
 from libring import Request
 
-MANUAL = (CHECKOUT / "docs/python.md").read_text()
+MANUAL = (CHECKOUT / "docs/reference/python.md").read_text()
 
 
 def blocks(heading: str) -> list[str]:
@@ -42,21 +42,21 @@ def test_the_program_with_a_transport() -> None:
 
 
 def test_the_program_of_the_page_about_semaphores() -> None:
-    page = (CHECKOUT / "docs/semaphores.md").read_text()
+    page = (CHECKOUT / "docs/guide/semaphores.md").read_text()
     [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     ended = run_python(program)
     assert (ended.stdout, ended.stderr) == ("saved with token 1\n", "")
 
 
 def test_the_transfer_of_the_page_about_transactions() -> None:
-    page = (CHECKOUT / "docs/transactions.md").read_text()
+    page = (CHECKOUT / "docs/guide/transactions.md").read_text()
     [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     ended = run_python(program)
     assert (ended.stdout, ended.stderr) == ("70 left\n", "")
 
 
 def test_the_pipeline_of_the_page_about_topics() -> None:
-    page = (CHECKOUT / "docs/topics.md").read_text()
+    page = (CHECKOUT / "docs/guide/topics.md").read_text()
     [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     ended = run_python(program)
     assert (ended.stdout, ended.stderr) == ("HELLO\nWORLD\n", "")

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict';
-// The API of the package clusterluck on libring. See docs/migrating.md.
+// The API of the package clusterluck on libring. See docs/guide/migrating.md.
 
 const { ClusterNode } = require('./cluster.js');
 const { GenServer } = require('./gen-server.js');
