@@ -8,11 +8,11 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::directory::{ChangeRefused, Table};
-use crate::genesis::Genesis;
 use crate::ids::{Boot, ClusterId, GroupId, MemberId, Term, Token};
 use crate::membership::State;
 use crate::raft::Loss;
+use crate::registry::genesis::Genesis;
+use crate::registry::{ChangeRefused, Table};
 use crate::ring::{Placement, RingEvent};
 use crate::shard::topic::id::Offset;
 use crate::time::Instant;

@@ -13,17 +13,23 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-pub use crate::call::{
-    Action, BackupAction, Call, ClaimWish, Claimed, Conflict, Consistency, Failure, GivenOptions,
-    KeyLife, Refused, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
-};
-pub use crate::event::{Event, Halt, MemberChange, Peer};
 use crate::ids::{ConnId, GroupId, LogSeq, RequestId, SegmentId};
 use crate::request::Effect;
-use crate::storage::record::Batch;
-use crate::store::{StoreDone, StoreTask};
+use crate::shard::task::{StoreDone, StoreTask};
 use crate::time::Instant;
+use crate::wal::record::Batch;
 use crate::wire::message::Message;
+
+// Paths of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use crate::call::{
+    Action, BackupAction, Call, ClaimWish, Claimed, Conflict, Consistency, Failure, GivenOptions,
+    KeyLife, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
+};
+#[doc(hidden)]
+pub use crate::error::Refused;
+#[doc(hidden)]
+pub use crate::event::{Event, Halt, MemberChange, Peer};
 
 /// Everything that the world can tell a node.
 #[derive(Clone, Debug, PartialEq)]

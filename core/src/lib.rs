@@ -1,31 +1,34 @@
 //! Every protocol of libring, as one deterministic state machine without I/O.
 //!
-//! | module | what it is |
-//! |---|---|
-//! | [`io`] | the contract with the world: inputs, outputs, [`World`], [`carry_out`] |
-//! | [`call`] | what an application asks, and the answers |
-//! | [`rights`] | what a client may do |
-//! | [`event`] | what it is told, and why a member halts |
-//! | [`node`] | one member: where the machines meet |
-//! | `link` | connections and the handshake |
-//! | `founding`, `gathering`, [`genesis`] | how a cluster is created once |
-//! | [`directory`] | the registry: which members exist, and what each is to hold |
-//! | [`membership`] | who is alive: SWIM with Lifeguard |
-//! | `router` | calls of the application on their way |
-//! | `leases` | what this node holds of semaphores, locks and elections |
-//! | `coordinator` | transactions that this node commits |
-//! | `consumer` | claims that this node asks for, and its subscriptions |
-//! | `resolver` | steps of transactions that no caller takes |
-//! | `group` | one replica, with the calls that wait for it |
-//! | [`raft`] | one replicated log |
-//! | [`storage`] | the member's own log: records, segments, recovery |
-//! | [`request`] | requests to the owner of a key, and their streams |
-//! | [`ring`] | the hash ring: which slot a name has, which members slots and shards fall to |
-//! | [`shard`] | what a group replicates: sessions and partitions, applied on the store thread |
-//! | [`store`] | what core asks of the ordered store that the world brings |
-//! | [`backup`] | backups, and new clusters from what an old one has left |
-//! | [`wire`] | messages and frames |
-//! | [`ids`], [`time`], [`rng`], [`config`], `budget` | what they share |
+//! | module | layer | what it is |
+//! |---|---|---|
+//! | [`ids`], [`time`], [`rng`] | 0 | identifiers, instants, and the seeded RNG |
+//! | [`config`] | 0 | a node's configuration and limits |
+//! | [`bounded`] | 0 | bounds on the length of decoded lists |
+//! | [`error`] | 0 | the error for a rejected call |
+//! | [`membership`] | 1 | **failure detection**: SWIM with Lifeguard |
+//! | [`ring`] | 1 | **the hash ring**: maps keys to slots, and slots and shards to members |
+//! | [`store`] | 1 | the interface of the ordered key-value store that the world provides |
+//! | [`registry`] | 1 | the registered members, and the placement of replicas on them |
+//! | [`raft`] | 2 | **Raft**: one replica of one group |
+//! | [`wal`] | 2 | the write-ahead log (WAL): records, segments, recovery |
+//! | [`shard`] | 2 | the state machine that a Raft group replicates, applied on the store thread |
+//! | [`wire`] | 3 | messages and frames |
+//! | [`call`] | 4 | the application's calls and their replies |
+//! | [`event`] | 4 | events for the application, and the reasons for a halt |
+//! | [`rights`] | 4 | the permissions of clients |
+//! | [`io`] | 4 | the sans-IO contract: inputs, outputs, [`World`], [`carry_out`] |
+//! | [`request`] | 4 | requests to the owner of a key, and their streams |
+//! | `bootstrap` | 4 | the two protocols that create a cluster |
+//! | `semaphore` | 5 | **semaphores**, locks and elections: this node's leases |
+//! | `transaction` | 5 | **transactions**: the coordinator and resolver of two-phase commit |
+//! | `topic` | 5 | **topics**: this node's consumers and subscriptions |
+//! | `router` | 5 | routes calls to shard leaders, and retries them |
+//! | [`backup`] | 5 | backup, salvage and restore |
+//! | [`node`] | 6 | one member or client: connects all of the above |
+//!
+//! A module imports only from its own layer or a lower one; [`raft::message`] counts as layer 0.
+//! The six main state machines are in bold.
 #![no_std]
 #![cfg_attr(
     test,
@@ -39,38 +42,42 @@
 extern crate alloc;
 
 pub mod backup;
-mod budget;
+mod bootstrap;
+pub mod bounded;
 pub mod call;
 pub mod config;
-mod consumer;
-mod coordinator;
-pub mod directory;
+pub mod error;
 pub mod event;
-mod founding;
-mod gathering;
-pub mod genesis;
-mod group;
 pub mod ids;
 pub mod io;
-mod leases;
-mod link;
 pub mod membership;
+#[cfg(test)]
+mod model_check;
 pub mod node;
 pub mod raft;
+pub mod registry;
 pub mod request;
-mod resolver;
 pub mod rights;
 pub mod ring;
 pub mod rng;
 mod router;
-#[cfg(test)]
-mod search;
+mod semaphore;
 pub mod shard;
-pub mod storage;
 pub mod store;
 pub mod time;
+mod topic;
+mod transaction;
+pub mod wal;
 pub mod wire;
 
 pub use config::{Config, ConfigError};
 pub use io::{Input, Outbox, Output, World, carry_out};
 pub use node::{Node, Restored, StartError};
+
+// Paths of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use registry as directory;
+#[doc(hidden)]
+pub use registry::genesis;
+#[doc(hidden)]
+pub use wal as storage;

@@ -15,9 +15,9 @@ use core::fmt;
 
 use crate::call::{Action, SemaphoreAction, TopicAction, TransactionAction};
 use crate::ids::GroupId;
-use crate::request::message::Part;
 use crate::shard::command::Query;
 use crate::wire::message::{Leave, Message};
+use crate::wire::request::Part;
 
 /// What a client may do. Each right includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

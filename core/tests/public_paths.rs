@@ -90,7 +90,7 @@ mod raft_message {
 }
 
 mod raft_quorum {
-    use ring_core::raft::quorum::{self};
+    use ring_core::raft::quorum;
 }
 
 mod request {
@@ -149,7 +149,7 @@ mod shard_ending {
 }
 
 mod shard_semaphore {
-    use ring_core::shard::semaphore::{self};
+    use ring_core::shard::semaphore;
 }
 
 mod shard_semaphore_command {

@@ -17,10 +17,10 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 use twox_hash::XxHash64;
 
+use crate::bounded::GROUPS_MAX;
 use crate::ids::{ClusterId, GroupId, len_u64, len_usize};
 use crate::shard::backup::{Contents, Intake, Piece};
 use crate::shard::{PAYLOAD_VERSION, VALUE_BYTES_MAX};
-use crate::wire::bounded::GROUPS_MAX;
 
 /// What a backup says of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

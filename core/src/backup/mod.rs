@@ -3,18 +3,18 @@
 //!
 //! | file | what it is |
 //! |---|---|
-//! | `file` | the format: [`Reader`] checks a backup and hands out its [`Piece`]s |
-//! | `take` | [`Taker`]: the calls that make a backup |
+//! | `file` | the file format: [`Reader`] checks a backup and yields its [`Piece`]s |
+//! | `take` | [`Taker`]: the calls that take a backup |
 //! | `salvage` | [`Salvage`]: the newest state of a shard in the directories of lost members |
-//! | `found` | [`found()`]: makes pieces in a store the only member of a new cluster |
+//! | `restore` | [`found()`]: turns restored pieces into the only member of a new cluster |
 
 mod file;
-mod found;
+mod restore;
 mod salvage;
 mod take;
 
 pub use file::{FileError, Header, Reader, Summary};
-pub use found::{Founded, NewCluster, found};
+pub use restore::{Founded, NewCluster, found};
 pub use salvage::{Remains, Salvage};
 pub use take::{Asked, TakeError, Taker};
 

@@ -11,8 +11,8 @@ use crate::ids::{Epoch, GroupId, LogIndex, ReplicaId, Term};
 use crate::raft::message::{Entry, EntryBody, Membership, Replica};
 use crate::shard::backup::{Contents, Intake, Piece, read_pairs, stored_state};
 use crate::shard::command::Payload;
-use crate::storage::{Recovered, RecoveredGroup};
 use crate::store::{StoreError, View};
+use crate::wal::{Recovered, RecoveredGroup};
 
 /// What one member has left.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use alloc::string::{String, ToString};
 use core::time::Duration;
 
 use super::{ConfigError, Limits, Timers};
+use crate::bounded::MEMBERS_MAX;
 use crate::ids::{len_u64, len_usize};
-use crate::wire::bounded::MEMBERS_MAX;
 
 /// A limit that is set by its name.
 #[derive(Debug)]
@@ -232,7 +232,7 @@ const TIME_UNITS: [(&str, u64); 6] = [
 mod tests {
     use super::*;
     use crate::config::{Config, validate};
-    use crate::io::Refused;
+    use crate::error::Refused;
 
     #[test]
     fn each_range_holds_its_default_and_only_valid_configurations() {

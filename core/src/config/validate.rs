@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{Config, ConfigError, Limits, Timers};
+use crate::bounded::MEMBERS_MAX;
 use crate::ids::len_usize;
-use crate::wire::bounded::MEMBERS_MAX;
 
 /// Most bytes of a name and of an address.
 pub(crate) const TEXT_MAX: usize = 255;

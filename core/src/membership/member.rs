@@ -9,8 +9,8 @@ use core::net::{IpAddr, SocketAddr};
 use serde::de::{Deserializer, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
+use crate::bounded;
 use crate::ids::{MemberId, len_u64};
-use crate::wire::bounded;
 
 /// How late a member's statement about itself is: of two, the greater holds (SWIM section 4.2).
 ///

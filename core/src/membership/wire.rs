@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::config::ACCUSERS_MAX;
 use super::member::{Incarnation, Profile, ProfileRef};
+use crate::bounded;
 use crate::ids::{ClusterId, MemberId};
-use crate::wire::bounded;
 
 /// The version of the protocol that this code speaks.
 pub(crate) const VERSION: u8 = 1;

@@ -4,15 +4,17 @@ use alloc::boxed::Box;
 
 use bytes::Bytes;
 
-use super::{Node, leases, topics, transactions};
-use crate::config::{Limits, REPLICAS};
-use crate::ids::RequestId;
-use crate::io::{
-    Action, BackupAction, Call, Consistency, Failure, Output, Refused, SemaphoreAction,
-    TopicAction, TransactionAction,
+use super::{Node, semaphore, topic, transaction};
+use crate::call::{
+    Action, BackupAction, Call, Consistency, Failure, SemaphoreAction, TopicAction,
+    TransactionAction,
 };
-use crate::leases::LivingKey;
+use crate::config::{Limits, REPLICAS};
+use crate::error::Refused;
+use crate::ids::RequestId;
+use crate::io::Output;
 use crate::ring::{home_shard, shard_of};
+use crate::semaphore::LivingKey;
 use crate::shard::command::{Command, Query, Scan, Watch};
 use crate::time::{Instant, Now};
 use crate::wire::message::Leave;
@@ -202,16 +204,16 @@ fn check_call(call: &Call, limits: &Limits) -> Result<usize, Refused> {
     let bytes = match &call.action {
         Action::Put { key: k, value: v } => key(k)? + value(v)?,
         Action::PutLiving { key: k, value: v, life } => {
-            leases::check_life(*life)?;
+            semaphore::check_life(*life)?;
             key(k)? + value(v)?
         }
         Action::Semaphore(action) => {
-            leases::check(action)?;
+            semaphore::check(action)?;
             call.action.weight()
         }
-        Action::Transaction(TransactionAction::Commit { ops }) => transactions::check(ops, limits)?,
+        Action::Transaction(TransactionAction::Commit { ops }) => transaction::check(ops, limits)?,
         Action::Topic(action) => {
-            topics::check(call.partition.as_bytes(), action, limits)?;
+            topic::check(call.partition.as_bytes(), action, limits)?;
             call.action.weight()
         }
         Action::SetReplication { replicas } if !REPLICAS.contains(replicas) => {

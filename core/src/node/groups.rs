@@ -8,17 +8,19 @@ use core::mem;
 
 use super::Node;
 use super::reads::ReadStage;
-use crate::genesis::{Genesis, Layout};
-use crate::group::Group;
+use super::replica::Group;
+use crate::event::{Event, Halt};
 use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReadId, ReplicaId, SnapshotId};
-use crate::io::{Event, Halt, Output};
+use crate::io::Output;
 use crate::raft::message::{Body, Membership, Message as RaftMessage};
 use crate::raft::{Durable, Effects, ProposeRefused, Raft, Settings};
+use crate::registry::genesis::{Genesis, Layout};
 use crate::shard::command::{ItemOutcome, show_name};
-use crate::storage::Recovered;
-use crate::storage::record::Record;
-use crate::store::{News, StoreState, StoreTask};
+use crate::shard::task::{News, StoreTask};
+use crate::store::StoreState;
 use crate::time::{Instant, Now};
+use crate::wal::Recovered;
+use crate::wal::record::Record;
 use crate::wire::message::{BeatOf, Message};
 
 /// Most apply tasks of one group that the store has not answered.

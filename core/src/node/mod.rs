@@ -2,56 +2,66 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `mod.rs` | the node's state, birth and inputs |
-//! | `alive.rs` | who is alive: the failure detector, and what is told of the others |
-//! | `calls.rs` | the application's calls: limits, shards |
-//! | `peers.rs` | connections, handshakes, founding, messages |
-//! | `directory.rs` | the registry: its leader's part, and what follows from its table |
-//! | `gather.rs` | members that found a cluster with whom they find |
 //! | `group_set.rs` | a set of groups |
-//! | `groups.rs` | the replicas: their effects, snapshots, cuts |
-//! | `leases.rs` | semaphores, locks, elections and living keys |
-//! | `local.rs` | reads of what a replica has, and how stale they are |
-//! | `losses.rs` | other starts of a member, and promises that were lost |
-//! | `names.rs` | host names in `join`, and the members behind them |
-//! | `reads.rs` | questions that were asked of this member |
-//! | `replication.rs` | the number of replicas: calls that read and set it |
-//! | `responses.rs` | responses on their way out, and repeated queries |
-//! | `ring.rs` | who owns a key |
-//! | `requests.rs` | requests to owners and leaders |
-//! | `rounds.rs` | when the leaders on this member make their entries |
-//! | `shards.rs` | the number of shards, and how founders agree on it |
-//! | `transactions.rs` | the steps of transactions |
-//! | `topics.rs` | calls on topics and procs |
-//! | `transfer.rs` | how fast snapshots are sent |
-//! | `turn.rs` | the end of a turn: timers, the log's batch, what is sent |
-//! | `version.rs` | which version of entries all members understand |
-//! | `view.rs` | questions about the node |
-//! | `wal.rs` | compaction of the WAL on request |
+//! | `rate_limit.rs` | limits a rate of bytes |
+//! | `link` | the state of connections, and the handshake |
+//! | `replica` | one Raft replica, with the calls that wait for it |
+//! | `mod.rs` | the node's state, inputs and next deadline |
+//! | `start.rs` | builds a node from its configuration and durable state |
+//! | `peers.rs` | admits and rejects peers; runs the bootstrap from a fixed list |
+//! | `dispatch.rs` | routes each received message to its handler |
+//! | `bootstrap.rs` | runs the bootstrap by peer discovery |
+//! | `names.rs` | maps host names in `join` to members |
+//! | `shards.rs` | the number of shards, and how the initial members agree on it |
+//! | `membership.rs` | runs the failure detector, and emits member events |
+//! | `ring.rs` | finds the owner of a key |
+//! | `registry.rs` | runs the registry controller, and applies the registry's table |
+//! | `replication.rs` | calls that read and set the number of replicas |
+//! | `version.rs` | the newest entry version that all members support |
+//! | `groups.rs` | drives the replicas: effects, snapshots, Raft log compaction |
+//! | `data_loss.rs` | reports duplicate members and lost acknowledged writes |
+//! | `transfer.rs` | throttles outgoing snapshots |
+//! | `wal.rs` | compacts the WAL on request |
 //! | `writes.rs` | the leader's side of writes |
+//! | `rounds.rs` | batches the proposals of all leaders on this member |
+//! | `reads.rs` | queries that this member has received and not yet answered |
+//! | `stale_reads.rs` | reads from a local replica, and the bound on their staleness |
+//! | `responses.rs` | outgoing responses, and repeated queries |
+//! | `calls.rs` | checks the application's calls against limits, and finds their shards |
+//! | `requests.rs` | requests to owners and leaders |
+//! | `semaphore.rs` | calls on semaphores, locks, elections and ephemeral keys |
+//! | `transaction.rs` | runs the steps of transactions |
+//! | `topic.rs` | calls on topics and procs |
+//! | `turn.rs` | ends a turn: timers, the WAL batch, outgoing messages |
+//! | `view.rs` | read-only accessors |
 
-mod alive;
+mod bootstrap;
 mod calls;
-mod directory;
-mod gather;
+mod data_loss;
+mod dispatch;
 mod group_set;
 mod groups;
-mod leases;
-mod local;
-mod losses;
+mod link;
+mod membership;
 mod names;
 mod peers;
+mod rate_limit;
 mod reads;
+mod registry;
+pub(crate) mod replica;
 mod replication;
 mod requests;
 mod responses;
 mod ring;
 mod rounds;
+mod semaphore;
 mod shards;
+mod stale_reads;
+mod start;
 #[cfg(test)]
 mod tests;
-mod topics;
-mod transactions;
+mod topic;
+mod transaction;
 mod transfer;
 mod turn;
 mod version;
@@ -61,83 +71,50 @@ mod writes;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use self::reads::{OpenScan, Reads};
-use self::responses::Responses;
-use crate::config::{Config, ConfigError, validate};
-use crate::consumer::{self, Consumer, Subscriptions};
-use crate::coordinator::{self, Coordinator};
-use crate::directory::{ChangeRefused, Director, DirectorSettings, Table, is_called};
-use crate::founding::Founding;
-use crate::gathering::Gathering;
-use crate::genesis::Genesis;
-use crate::group::Group;
+use crate::bootstrap::discovery::Gathering;
+use crate::bootstrap::fixed::Founding;
+use crate::config::Config;
+use crate::event::{Event, Halt};
 use crate::ids::{Boot, CursorId, GroupId, LogSeq, MemberId, ReadId, RequestId};
-use crate::io::{Event, Halt, Input, Output, Wakeup};
-use crate::leases::{Asked, Leases};
-use crate::link::{Links, flap};
-use crate::raft::Loss;
+use crate::io::{Input, Output, Wakeup};
 use crate::raft::message::{Beat, BeatAnswer};
+use crate::registry::genesis::Genesis;
+use crate::registry::{ChangeRefused, Director, Table};
 use crate::request::Requests;
-use crate::resolver::{self, Resolver};
 use crate::ring::RingView;
 use crate::rng::Rng;
 use crate::router::Router;
-use crate::storage::record::{Checkpoint, GroupCheckpoint, Record};
-use crate::storage::{Log, Recovered};
-use crate::store::{StoreDone, StoreState};
+use crate::semaphore::{Asked, Leases};
+use crate::shard::task::StoreDone;
+use crate::store::StoreState;
 use crate::time::{Instant, Now};
+use crate::topic::consumer::{self, Consumer};
+use crate::topic::subscriptions::Subscriptions;
+use crate::transaction::coordinator::{self, Coordinator};
+use crate::transaction::resolver::{self, Resolver};
+use crate::wal::Log;
+use crate::wal::record::{Checkpoint, GroupCheckpoint, Record};
 use crate::wire::message::{BeatOf, Message};
-use alive::Alive;
-use gather::Gathered;
+use bootstrap::Gathered;
+use data_loss::Losses;
 use group_set::GroupSet;
-use losses::Losses;
+use link::Links;
+use membership::Alive;
+use reads::{OpenScan, Reads};
+use replica::Group;
 use replication::Replicating;
+use responses::Responses;
 use rounds::Rounds;
 use transfer::Transfers;
 use version::Versions;
 
-pub(crate) use local::Freshness;
 pub use ring::Awaited;
+pub(crate) use stale_reads::Freshness;
+pub use start::{Restored, StartError};
 pub use view::View;
-
-/// What was durable when a member was started.
-#[derive(Clone, Debug, Default)]
-pub struct Restored {
-    /// What the log says; the default for an empty directory.
-    pub log: Recovered,
-    /// Where the store stands, as [`crate::shard::Worker::states`] tells.
-    pub store: Vec<StoreState>,
-    /// The member was closed, with everything that it had promised stored, and nothing has been written since.
-    /// After any other end it lets the others elect first, in case that its disk has lost something.
-    pub closed: bool,
-    /// Every [`Loss::Forgotten`] that earlier starts of this member told, with its shard: the only copy of what was
-    /// forgotten may be here, and must outlast a restart.
-    pub forgotten: Vec<(GroupId, Loss)>,
-}
-
-/// A member that cannot be started. Nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StartError {
-    /// The configuration cannot be used.
-    Config(ConfigError),
-    /// What is durable contradicts itself.
-    Halt(Halt),
-}
-
-impl core::fmt::Display for StartError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Config(error) => error.fmt(f),
-            Self::Halt(halt) => halt.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for StartError {}
 
 /// One member of a cluster (or a client), as a state machine.
 ///
@@ -334,173 +311,6 @@ struct Persist {
 }
 
 impl Node {
-    /// A member rebuilt from what was durable, or a new one.
-    ///
-    /// # Errors
-    /// [`StartError::Config`] names the field that cannot be used; [`StartError::Halt`] says how what is durable
-    /// contradicts itself.
-    #[expect(clippy::too_many_lines, reason = "one line for each field")]
-    pub fn new(
-        config: Config,
-        Restored { log: recovered, store, closed, forgotten }: Restored,
-        seed: u64,
-        now: Now,
-    ) -> Result<Self, StartError> {
-        check(&config).map_err(StartError::Config)?;
-        let mut rng = Rng::new(seed);
-        let birth = if recovered.birth == 0 { rng.next().max(1) } else { recovered.birth };
-        let (me, mut members) = whoami(&config, &recovered, birth, &mut rng);
-        let gathering = gather::begin(&config, &recovered, me, birth, &rng);
-        // What is only held while members gather is no cluster yet.
-        let genesis = recovered.genesis.clone().filter(|_| gathering.is_none());
-        members.extend(listed(&recovered, me));
-        check_identity(&config, &recovered, me).map_err(StartError::Config)?;
-        let router = Router::new(config.timers.clone(), &config.limits, rng.fork(1));
-        let boot = recovered.boot.following(rng.next());
-        let mut node = Self {
-            me,
-            boot,
-            earlier: recovered.starts(),
-            birth,
-            started: now.instant,
-            members,
-            boots: recovered.peers.clone(),
-            boots_at: LogSeq(0),
-            former: directory::former(&recovered),
-            founding: Founding::new(me, birth, genesis.clone(), recovered.founded),
-            genesis_at: None,
-            gathering,
-            gathered: Gathered::default(),
-            founding_shards: shards::at_start(&config, &recovered),
-            genesis,
-            log: Log::new(&recovered.tail, config.limits.segment_bytes),
-            awake_at: None,
-            links: links(&config),
-            router,
-            groups: BTreeMap::new(),
-            store: store.iter().map(|state| (state.group, state.clone())).collect(),
-            deadlines: BTreeSet::new(),
-            dirty: GroupSet::default(),
-            touched: GroupSet::default(),
-            spare: groups::Spare::default(),
-            rounds: Rounds::default(),
-            records: Vec::new(),
-            held: BTreeMap::new(),
-            unstored: BTreeMap::new(),
-            local: VecDeque::new(),
-            beats: BTreeMap::new(),
-            beat_answers: BTreeMap::new(),
-            outputs: Pending::default(),
-            next_beat: now.instant,
-            next_hand_over: now.instant + config.timers.election_max,
-            reads: Reads::default(),
-            responses: Responses::default(),
-            // Drawn: a late answer of the leader to this member's last life must find no read of this one.
-            next_read: ReadId(rng.next() >> 2),
-            next_confirm: now.instant,
-            transfers: Transfers::new(config.limits.transfer_bytes),
-            cursors: BTreeMap::new(),
-            unstored_batches: VecDeque::new(),
-            unstored_bytes: 0,
-            persist: Persist::default(),
-            proposals_bytes: 0,
-            peer_faults: 0,
-            halted: false,
-            table: recovered.table.clone().map(|table| *table),
-            director: director(&config),
-            replicating: Replicating::default(),
-            directory_due: false,
-            leases: Leases::default(),
-            consumer: Consumer::new(rng.fork(8)),
-            subscriptions: Subscriptions::default(),
-            wall_ms: now.wall_ms,
-            coordinator: Coordinator::new(rng.fork(7)),
-            resolver: Resolver::default(),
-            versions: Versions::of(&store),
-            own: OwnCalls { next: rng.next() >> 8, asked: BTreeMap::new() },
-            guests: BTreeMap::new(),
-            dropping: BTreeSet::new(),
-            drops: VecDeque::new(),
-            departure: Departure::Stays,
-            stays: None,
-            is_up: recovered.founded,
-            is_ready: false,
-            ready_due: true,
-            requests: Requests::new(me, boot, &config.limits, rng.fork(3)),
-            ring: RingView::new(me, config.limits.tracks),
-            ring_due: false,
-            alive: Alive::default(),
-            losses: Losses::default(),
-            rng,
-            config,
-        };
-        node.start(now.instant, recovered, closed, forgotten).map_err(StartError::Halt)?;
-        Ok(node)
-    }
-
-    fn start(
-        &mut self,
-        now: Instant,
-        recovered: Recovered,
-        closed: bool,
-        forgotten: Vec<(GroupId, Loss)>,
-    ) -> Result<(), Halt> {
-        for address in self.config.join.clone() {
-            self.links.add_target(now, None, address);
-        }
-        // Founders that were all given other addresses while they were down: nobody is where the directory says.
-        let is_known = |address: &String| self.members.values().any(|(_, known)| known == address);
-        let others = self.config.members.iter().filter(|(name, _)| *name != self.config.name);
-        let moved: Vec<String> =
-            others.map(|(_, at)| at.clone()).filter(|at| !is_known(at)).collect();
-        for address in moved.into_iter().filter(|_| !self.config.client) {
-            self.links.add_target(now, None, address);
-        }
-        if self.config.client {
-            for (_, address) in self.config.members.clone() {
-                self.links.add_target(now, None, address);
-            }
-            return Ok(());
-        }
-        if let Some(held) = self.gathering.as_ref().and_then(Gathering::written) {
-            for founder in held.members.clone() {
-                self.introduce(now, founder.address);
-            }
-        }
-        // The first batch opens a segment and holds this start's counter; nothing is said before it is durable.
-        // It tells what the log held so far; what the store knows beyond that follows in records of its own.
-        let mut checkpoint = self.checkpoint();
-        checkpoint.groups = self.recovered_groups(&recovered);
-        self.log.open_segment(checkpoint);
-        self.awake_at = Some(self.log.next_seq());
-        if recovered.founded {
-            self.restore_groups(now, recovered)?;
-        }
-        if !closed {
-            self.doubt_own_logs(now);
-        }
-        for (id, loss) in forgotten {
-            self.rest(now, id, loss);
-        }
-        Ok(())
-    }
-
-    /// The groups as the log has them; none of them is in `self.groups` yet.
-    fn recovered_groups(&self, recovered: &Recovered) -> Vec<GroupCheckpoint> {
-        let groups = recovered.groups.iter().map(|(&group, log)| GroupCheckpoint {
-            group,
-            replica: log.replica,
-            term: log.term,
-            vote: log.vote,
-            commit: log.commit,
-            cut_index: log.cut_index,
-            cut_term: log.cut_term,
-            membership: log.membership.clone(),
-            last_index: log.entries.last().map_or(log.cut_index, |entry| entry.index),
-        });
-        groups.collect()
-    }
-
     /// The only way for the world to act on the node. Never fails, never blocks.
     pub fn handle(&mut self, now: Now, input: Input) {
         let now = now.instant;
@@ -671,129 +481,6 @@ impl Node {
             groups: groups.collect(),
         }
     }
-}
-
-fn links(config: &Config) -> Links {
-    let clients = if config.client { 0 } else { config.limits.clients };
-    Links::new(config.timers.clone(), config.limits.strangers, clients)
-}
-
-/// A configuration that can be used, or the field that cannot.
-fn check(config: &Config) -> Result<(), ConfigError> {
-    validate(config)?;
-    if config.client { Ok(()) } else { alive::validate(config) }
-}
-
-fn director(config: &Config) -> Director {
-    Director::new(DirectorSettings {
-        replace_after: config.timers.replace_after,
-        name_after: flap(&config.timers),
-        moving_max: config.limits.moves,
-        members_max: config.limits.members,
-    })
-}
-
-/// Where the members were last, whoever they are by now; a founder is where it was told to be now.
-fn listed(
-    recovered: &Recovered,
-    me: MemberId,
-) -> impl Iterator<Item = (MemberId, (String, String))> + '_ {
-    let members = recovered.table.iter().flat_map(|table| &table.members);
-    let listed = members
-        .filter(move |member| !member.address.is_empty() && (member.id != me || me.is_joiner()));
-    listed.map(|member| (member.id, (member.name.clone(), member.address.clone())))
-}
-
-/// This node's id, and the members that it knows of from the start. A founder is known by the birth that stands in the
-/// genesis; whoever has another directory joined later. Founders that found each other have ids as if they joined.
-fn whoami(
-    config: &Config,
-    recovered: &Recovered,
-    birth: u64,
-    rng: &mut Rng,
-) -> (MemberId, BTreeMap<MemberId, (String, String)>) {
-    if config.client {
-        return (MemberId::client(rng.next()), BTreeMap::new());
-    }
-    let founders = recovered.genesis.as_ref().map(|genesis| &genesis.members);
-    let founder = founders.and_then(|all| all.iter().find(|founder| founder.birth == birth));
-    let joins = match &recovered.genesis {
-        Some(_) => founder.is_none_or(|f| f.id.is_joiner()) && config.members.is_empty(),
-        None => !config.join.is_empty() || config.expect.is_some(),
-    };
-    if joins {
-        let all = founders.into_iter().flatten().filter(|_| recovered.founded);
-        let members = all.map(|f| (f.id, (f.name.clone(), f.address.clone()))).collect();
-        return (MemberId::joiner(birth), members);
-    }
-    let mut sorted: Vec<(String, String)> = config.members.clone();
-    if sorted.is_empty() {
-        sorted.push((config.name.clone(), config.address.clone()));
-    }
-    sorted.sort();
-    let members: BTreeMap<MemberId, (String, String)> = (1..).map(MemberId).zip(sorted).collect();
-    let mine = members.iter().find(|(_, (name, _))| *name == config.name);
-    (*mine.expect("validated: the name is one of the members").0, members)
-}
-
-/// The directory must belong to this member of this cluster.
-fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Result<(), ConfigError> {
-    let Some(genesis) = &recovered.genesis else { return Ok(()) };
-    let wrong = |field, problem| Err(ConfigError { field, problem });
-    if genesis.name != config.cluster {
-        let problem = format!(
-            "the data directory belongs to cluster {:?}, not {:?}",
-            genesis.name, config.cluster
-        );
-        return wrong("cluster", problem);
-    }
-    let mine = genesis.members.iter().find(|founder| founder.birth == recovered.birth);
-    let mut members = recovered.table.iter().flat_map(|table| &table.members);
-    let listed = members.find(|member| member.birth == recovered.birth);
-    let owner = match (listed, mine) {
-        (Some(listed), _) if is_called(&listed.name, &config.name) => None,
-        (Some(listed), _) => Some(&listed.name),
-        (None, mine) => mine.map(|founder| &founder.name).filter(|name| **name != config.name),
-    };
-    if let Some(owner) = owner {
-        let problem =
-            format!("the data directory belongs to member {owner:?}, not {:?}", config.name);
-        return wrong("name", problem);
-    }
-    if me.is_joiner() {
-        return Ok(());
-    }
-    let Some(mine) = mine else {
-        let problem = "this member joined the cluster later: give it the address of another member \
-                       to join, and no list";
-        return wrong("members", String::from(problem));
-    };
-    if mine.id.is_joiner() {
-        let problem = "this cluster was founded with expect, or by a restore: give no list of \
-                       members, only the address to listen at";
-        return wrong("members", String::from(problem));
-    }
-    let names: Vec<&str> = genesis.members.iter().map(|founder| founder.name.as_str()).collect();
-    if !config.members.is_empty() {
-        let mut configured: Vec<&str> = config.members.iter().map(|m| m.0.as_str()).collect();
-        configured.sort_unstable();
-        if configured != names {
-            let problem = format!("the cluster was created with the members {names:?}");
-            return wrong("members", problem);
-        }
-    } else if names.len() > 1 {
-        return wrong("members", format!("the cluster was created with the members {names:?}"));
-    }
-    if genesis.shards != shards::at_start(config, recovered) {
-        let problem = format!("the cluster was created with {} shards", genesis.shards);
-        return wrong("shards", problem);
-    }
-    // Once the cluster exists its number may have been set, also while this member was down.
-    if genesis.replication != config.replication && !recovered.founded {
-        let problem = format!("the cluster was created with replication {}", genesis.replication);
-        return wrong("replication", problem);
-    }
-    Ok(())
 }
 
 impl PartialEq for Pending {

@@ -18,10 +18,11 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::Node;
+use crate::bounded::MEMBERS_MAX;
+use crate::event::Event;
 use crate::ids::MemberId;
-use crate::io::{Dial, Event, Output};
+use crate::io::{Dial, Output};
 use crate::time::{Instant, Now};
-use crate::wire::bounded::MEMBERS_MAX;
 
 /// What is known of the names in `join`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -9,7 +9,7 @@ use super::Node;
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId};
 use crate::io::Output;
 use crate::shard::command::{Answer, Query, WATCH_WAIT};
-use crate::store::StoreTask;
+use crate::shard::task::StoreTask;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Message};
 

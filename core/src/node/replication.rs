@@ -16,9 +16,11 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::{Node, Purpose};
-use crate::directory::Replication;
+use crate::call::{Failure, Reply};
+use crate::event::Event;
 use crate::ids::{MemberId, RequestId};
-use crate::io::{Event, Failure, Output, Reply};
+use crate::io::Output;
+use crate::registry::Replication;
 use crate::time::Instant;
 use crate::wire::message::Message;
 

@@ -5,16 +5,17 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::Node;
+use super::replica::Group;
 use super::turn::Reachable;
-use crate::group::Group;
+use crate::error::Refused;
 use crate::ids::{Boot, ConnId, GroupId, MemberId, RequestId};
-use crate::io::{Output, Refused};
-use crate::request::message::{Fault, Part};
+use crate::io::Output;
 use crate::request::{Half, HandleId, Reach, Request, Requests, Response, StreamId, Target, Via};
 use crate::ring::{RingView, shard_of};
 use crate::router::{self, Router};
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
+use crate::wire::request::{Fault, Part};
 
 /// Whom this node can reach, and who is responsible for what.
 struct Responsible<'a> {

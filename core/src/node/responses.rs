@@ -18,7 +18,7 @@ use crate::ids::{ConnId, MemberId, ReadId};
 use crate::io::Output;
 use crate::shard::command::{Answer, WATCH_WAIT};
 use crate::shard::is_large;
-use crate::store::StoreTask;
+use crate::shard::task::StoreTask;
 use crate::time::{Instant, nanos};
 use crate::wire::message::{AskError, Message};
 

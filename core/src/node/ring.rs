@@ -10,9 +10,9 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::Node;
-use crate::directory::Registered;
+use crate::event::Event;
 use crate::ids::MemberId;
-use crate::io::Event;
+use crate::registry::Registered;
 use crate::ring::{Place, RingView, TrackError, TrackId};
 
 /// Which change of a key's owner or of the one behind it is waited for.

@@ -11,12 +11,12 @@
 //!    the number, so founders may confirm a genesis only over links that agreed on it.
 
 use super::Node;
+use crate::bootstrap::discovery::Gathering;
 use crate::config::{Config, SHARDS_DEFAULT};
-use crate::gathering::Gathering;
 use crate::ids::ConnId;
 use crate::io::{Dial, Output};
-use crate::storage::Recovered;
 use crate::time::Instant;
+use crate::wal::Recovered;
 use crate::wire::message::Message;
 
 /// The default of release 0.1.0.

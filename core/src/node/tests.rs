@@ -8,33 +8,36 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-mod alive;
 mod backups;
 mod basics;
+mod bootstrap;
 mod copies;
-mod directory;
-mod gather;
-mod leases;
-mod local;
+mod failover;
+mod membership;
 mod names;
+mod registry;
 mod requests;
 mod responses;
 mod ring;
 mod rounds;
+mod semaphore;
 mod shards;
-mod succession;
-mod topics;
-mod transactions;
+mod stale_reads;
+mod topic;
+mod transaction;
 mod version;
 mod watch;
 
 use super::*;
+use crate::call::{Action, Call, Consistency, Failure, Reply};
 use crate::ids::{ConnId, RequestId, Revision, SegmentId};
-use crate::io::{Action, Call, Consistency, Dial, Failure, Outbox, Reply, World, carry_out};
+use crate::io::{Dial, Outbox, World, carry_out};
+use crate::raft::message::Role;
 use crate::shard::Worker;
-use crate::storage::record::Batch;
-use crate::store::{MemoryStore, StoreTask};
-use crate::wire::message::Role;
+use crate::shard::task::StoreTask;
+use crate::store::MemoryStore;
+use crate::wal::Recovered;
+use crate::wal::record::Batch;
 
 /// One member and what its world holds.
 struct Member {

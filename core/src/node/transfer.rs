@@ -26,10 +26,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
-use crate::budget::Budget;
+use super::rate_limit::Budget;
 use crate::ids::{GroupId, MemberId, SnapshotId};
 use crate::io::Output;
-use crate::store::StoreTask;
+use crate::shard::task::StoreTask;
 use crate::time::Instant;
 
 /// The snapshots that this member sends. Lost chunks that are sent again are not counted.

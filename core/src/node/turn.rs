@@ -6,12 +6,12 @@ use alloc::vec::Vec;
 use core::mem;
 
 use super::Node;
-use crate::directory::Table;
-use crate::genesis::Genesis;
-use crate::group::Group;
+use super::link::Links;
+use super::replica::Group;
 use crate::ids::{GroupId, LogSeq, MemberId};
 use crate::io::{Outbox, Output};
-use crate::link::Links;
+use crate::registry::Table;
+use crate::registry::genesis::Genesis;
 use crate::router::Reach;
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
@@ -273,7 +273,7 @@ impl Node {
             self.come_up();
         }
         if let Some(table) = &self.table {
-            self.event(crate::io::Event::DirectoryChanged { table: Box::new(table.clone()) });
+            self.event(crate::event::Event::DirectoryChanged { table: Box::new(table.clone()) });
         }
         self.keep_links(now);
         self.do_duties(now);

@@ -18,9 +18,10 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::Node;
-use crate::genesis::Genesis;
+use crate::call::{Call, Failure};
 use crate::ids::{GroupId, MemberId, RequestId};
-use crate::io::{Call, Failure, Output};
+use crate::io::Output;
+use crate::registry::genesis::Genesis;
 use crate::shard::PAYLOAD_VERSION;
 use crate::store::StoreState;
 use crate::time::Instant;

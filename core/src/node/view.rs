@@ -4,13 +4,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Node;
-use crate::directory::{Registered, Table};
-use crate::genesis::Genesis;
-use crate::group::Group;
+use super::replica::Group;
+use crate::event::Peer;
 use crate::ids::{Boot, ConnId, GroupId, LogIndex, LogSeq, MemberId};
-use crate::io::Peer;
 use crate::membership::Membership;
 use crate::raft::Raft;
+use crate::registry::genesis::Genesis;
+use crate::registry::{Registered, Table};
 use crate::shard::topic::ProcCounts;
 use crate::shard::transaction::TransactionCounts;
 use crate::time::Instant;

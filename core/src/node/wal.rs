@@ -7,7 +7,7 @@
 use super::Node;
 use crate::ids::LogSeq;
 use crate::io::Output;
-use crate::store::StoreTask;
+use crate::shard::task::StoreTask;
 
 /// The state of a requested compaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
+use crate::bounded::{self, ENTRIES_MAX, MEMBERS_MAX};
 use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, SnapshotId, Term};
-use crate::wire::bounded::{self, ENTRIES_MAX, MEMBERS_MAX};
 
 /// One replica of a group and the member it lives on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -19,6 +19,21 @@ pub struct Replica {
     pub id: ReplicaId,
     /// Where it lives.
     pub member: MemberId,
+}
+
+/// What a replica is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Role {
+    /// It follows a leader, or waits for one.
+    Follower,
+    /// It asks whether it would be elected.
+    PreCandidate,
+    /// It stands for election.
+    Candidate,
+    /// It leads.
+    Leader,
+    /// It receives the log and does not vote.
+    Learner,
 }
 
 /// Who takes part in a group. While `outgoing` is not empty the group is in a joint configuration (Raft
@@ -34,7 +49,7 @@ pub struct Membership {
     /// They receive the log and never vote. Sorted by id, none of them in `voters`.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub learners: Vec<Replica>,
-    /// The directory's order that this membership follows; 0 for the genesis. See [`crate::directory`].
+    /// The directory's order that this membership follows; 0 for the genesis. See [`crate::registry`].
     pub order: u64,
 }
 

@@ -5,18 +5,18 @@
 //! (4.3), pipelined appends (10.2.2) that leave while the leader's own disk still writes (10.2.1), snapshots in
 //! chunks (5), ReadIndex reads in batches, from any replica (6.4).
 //!
-//! | file | owns |
+//! | file | what it is |
 //! |---|---|
-//! | `mod.rs` | the replica's state, terms, the dispatch of messages |
-//! | `election.rs` | pre-vote, vote, transfer |
-//! | `succession.rs` | the early election when the connection to the leader ends |
-//! | `replication.rs` | appends, commit, beats, check-quorum, membership changes |
-//! | `read.rs` | ReadIndex |
-//! | `snapshot.rs` | sending and receiving a snapshot |
-//! | `doubts.rs` | members whose disk holds less than they confirmed |
-//! | `log.rs` | the entries behind the cut and the memberships they set |
-//! | `message.rs` | what replicas keep and say: entries, membership, messages |
+//! | `message.rs` | entries, membership, roles and messages |
 //! | `quorum.rs` | majorities of one or two voter sets |
+//! | `log.rs` | the Raft log after the compaction point, and the memberships in it |
+//! | `mod.rs` | the replica's state, terms, and message dispatch |
+//! | `election.rs` | pre-vote, vote, leadership transfer |
+//! | `failover.rs` | fast failover: an early election when the connection to the leader closes |
+//! | `replication.rs` | appends, commit, heartbeats, check-quorum, membership changes |
+//! | `read_index.rs` | ReadIndex |
+//! | `snapshot.rs` | sending and receiving a snapshot |
+//! | `data_loss.rs` | the rules for members that have lost acknowledged writes |
 //!
 //! What becomes durable when: everything a replica promises (a vote, a term, an accepted entry) is first a
 //! [`Record`] in [`Effects::records`]; the messages that rest on it are in [`Effects::promises`], which the node
@@ -25,15 +25,15 @@
 //!
 //! Limits: no lease reads; a read costs a round of beats.
 
-mod doubts;
+mod data_loss;
 mod election;
+mod failover;
 pub mod log;
 pub mod message;
 pub mod quorum;
-mod read;
+mod read_index;
 mod replication;
 mod snapshot;
-mod succession;
 #[cfg(test)]
 mod tests;
 
@@ -42,17 +42,17 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::ids::{GroupId, LogIndex, LogSeq, MemberId, ReplicaId, SnapshotId, Term};
+use crate::raft::message::Role;
 use crate::rng::Rng;
-use crate::storage::record::Record;
 use crate::store::StoreState;
 use crate::time::Instant;
-use crate::wire::message::Role;
-use doubts::Doubts;
-pub use doubts::Loss;
+use crate::wal::record::Record;
+use data_loss::Doubts;
+pub use data_loss::Loss;
+use failover::Succession;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
 use snapshot::{Installing, Receiving, Sending};
-use succession::Succession;
 
 /// What a replica may wait for and hold, taken from the node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,9 +1,9 @@
 //! One test per rule: a replica's state, one input, the exact effects.
 
-mod doubts;
+mod data_loss;
+mod failover;
 mod lost;
 mod snapshots;
-mod succession;
 
 use alloc::boxed::Box;
 use alloc::vec;
@@ -692,7 +692,7 @@ fn a_learner_that_is_a_round_trip_behind_has_caught_up() {
     let span = Duration::from_millis(100);
     let raft = leader(membership(&[1, 2], &[3]), &[]);
     let mut group =
-        crate::group::Group::new(raft, LogSeq(0), &empty_store(membership(&[1, 2], &[3])));
+        crate::node::replica::Group::new(raft, LogSeq(0), &empty_store(membership(&[1, 2], &[3])));
     let mut caught = Vec::new();
     for round in 1..=6 {
         let now = at(round * 50);

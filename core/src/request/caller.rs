@@ -8,15 +8,15 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::message::{Ask, Part, SKIPPED_MAX, StreamOf, headers_bytes, streams_bytes};
 use super::{
     Broken, Effect, Failure, Fault, Kind, NAME_BYTES_MAX, Reach, Request, Requests, Response,
     STREAM_WINDOW, Side, StreamId, Target, Via, Waited, Way, check_parts, lanes,
 };
+use crate::error::Refused;
 use crate::ids::{ConnId, MemberId, RequestId, len_u64};
-use crate::io::Refused;
 use crate::rng::Rng;
 use crate::time::Instant;
+use crate::wire::request::{Ask, Part, SKIPPED_MAX, StreamOf, headers_bytes, streams_bytes};
 
 /// All requests of this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

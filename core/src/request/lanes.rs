@@ -9,10 +9,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::WINDOW;
-use super::message::Part;
 use crate::ids::{ConnId, RequestId, len_u64};
 use crate::time::Instant;
 use crate::wire::Message;
+use crate::wire::request::Part;
 
 /// All connections that requests have gone over.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]

@@ -27,14 +27,13 @@
 //!    connection that its other end has not taken ([`WINDOW`]), and [`STREAM_WINDOW`] for each stream that is not read. So
 //!    requests never fill a connection's queue, on which the cluster's own messages travel too.
 //!
-//! | file | owns |
+//! | file | what it is |
 //! |---|---|
-//! | `mod.rs` | the machine: what comes in, what goes out |
-//! | `caller.rs` | requests of this node: whom to ask, again and elsewhere, deadlines |
-//! | `server.rs` | requests that this node handles: who may, how many, until when |
-//! | `streams.rs` | the open streams of both: credit, ends |
-//! | `lanes.rs` | what goes over each connection, and its window |
-//! | `message.rs` | the format |
+//! | `lanes.rs` | the send queue and window of each connection |
+//! | `streams.rs` | open streams: credit and closing |
+//! | `caller.rs` | outgoing requests: target selection, retries, deadlines |
+//! | `server.rs` | incoming requests: admission, concurrency limits, deadlines |
+//! | `mod.rs` | the state machine's inputs and effects; [`crate::wire::request`] has the format |
 //!
 //! # Limits
 //!
@@ -46,7 +45,6 @@
 
 mod caller;
 mod lanes;
-pub mod message;
 mod server;
 mod streams;
 #[cfg(test)]
@@ -60,22 +58,28 @@ use core::fmt;
 use bytes::Bytes;
 
 use crate::config::Limits;
+use crate::error::Refused;
 use crate::ids::{Boot, ConnId, MemberId, RequestId, len_u64};
-use crate::io::Refused;
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::Message;
+pub use crate::wire::request::{
+    Fault, HEADERS_MAX, Kind, Large, Response, STREAMS_MAX, Target, Way,
+};
+use crate::wire::request::{Part, StreamOf, WEIGHT_MIN, headers_bytes};
 use caller::Callers;
 use lanes::Lanes;
-pub use message::{Fault, HEADERS_MAX, Kind, Large, Response, STREAMS_MAX, Target, Way};
-use message::{Part, StreamOf};
 use server::Server;
 use streams::Streams;
+
+// Paths of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use crate::wire::request as message;
 
 /// What may be on a connection without being taken by its other end, in weight; one part more may pass it.
 pub const WINDOW: u64 = 4 << 20;
 /// So many parts at most.
-const WINDOW_PARTS: u64 = WINDOW / message::WEIGHT_MIN;
+const WINDOW_PARTS: u64 = WINDOW / WEIGHT_MIN;
 /// So many answers to what the other end said, and one for each handler, wait for a connection's window. Who keeps the
 /// protocol never has more: what lets it send on comes to it after the answers before, and those it takes.
 const REPLIES_MAX: u64 = 4 * WINDOW_PARTS;
@@ -729,7 +733,7 @@ fn check_parts(
     };
     within(Large::Body, body.len(), limits.body)?;
     within(Large::Headers, headers.len(), HEADERS_MAX)?;
-    within(Large::Headers, message::headers_bytes(headers), limits.headers)?;
+    within(Large::Headers, headers_bytes(headers), limits.headers)?;
     within(Large::Streams, streams.len(), STREAMS_MAX)?;
     let names = headers.iter().map(|(name, _)| name).chain(streams.iter().map(|(name, _)| name));
     for name in names {

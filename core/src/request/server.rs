@@ -6,7 +6,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::message::{Ask, Part, headers_bytes, streams_bytes};
 use super::{
     Broken, Effect, Fault, Gone, Handle, HandleId, Kind, Large, NAME_BYTES_MAX, Reach,
     RequestLimits, RequestName, Requests, Response, STREAM_WINDOW, Side, TEXT_BYTES_MAX, Target,
@@ -14,6 +13,7 @@ use super::{
 };
 use crate::ids::{MemberId, len_u64};
 use crate::time::Instant;
+use crate::wire::request::{Ask, Part, headers_bytes, streams_bytes};
 
 /// All requests that this node handles.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]

@@ -8,13 +8,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::message::{Part, StreamOf};
 use super::{
     Broken, Effect, Half, Requests, STREAM_CHUNK_MAX, STREAM_WINDOW, Side, StreamId, Via, Way,
 };
+use crate::error::Refused;
 use crate::ids::{ConnId, len_u64};
-use crate::io::Refused;
 use crate::wire::Message;
+use crate::wire::request::{Part, StreamOf};
 
 /// All ends of streams on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]

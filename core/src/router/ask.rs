@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{At, Lane, PAUSE, Reach, Route, Router, choose_replica, leader_of};
+use crate::call::{Failure, Reply};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Revision};
-use crate::io::{Failure, Output, Reply};
+use crate::io::Output;
 use crate::shard::command::{Answer, Page, Query, WATCH_WAIT};
 use crate::shard::semaphore::command::SemaphoreQuery;
 use crate::shard::topic::command::TopicOutcome;

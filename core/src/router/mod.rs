@@ -11,12 +11,12 @@
 //!    unknown outcome, and only what was never sent goes on in a new one.
 //! 3. `first` never passes an unanswered number, so that the group keeps every reply that may still be asked for.
 //!
-//! | file | owns |
+//! | file | what it is |
 //! |---|---|
-//! | `mod.rs` | the calls, their deadlines and limits |
-//! | `route.rs` | the way to each group's leader: its session and what is numbered in it |
-//! | `burst.rs` | how many bytes of writes are sent at once |
-//! | `ask.rs` | questions: reads, pages of scans, a member's status |
+//! | `burst.rs` | limits the bytes of writes that are sent at once |
+//! | `route.rs` | the route to each group's leader: its session and sequence numbers |
+//! | `ask.rs` | queries: reads, pages of scans, a member's status |
+//! | `mod.rs` | the pending calls, their deadlines and limits |
 
 mod ask;
 mod burst;
@@ -28,9 +28,10 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use crate::call::{Failure, Reply};
 use crate::config::{Limits, Timers};
 use crate::ids::{CursorId, GroupId, MemberId, RequestId, Seq, len_u64};
-use crate::io::{Failure, Output, Reply};
+use crate::io::Output;
 use crate::rng::Rng;
 use crate::shard::command::Command;
 use crate::time::Instant;

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use postcard::ser_flavors::Size;
 
 use super::{AT_ONCE, At, PAUSE, Reach, Router, choose_replica};
+use crate::call::{Failure, Reply};
 use crate::config::Timers;
 use crate::ids::{GroupId, MemberId, RequestId, Seq, SessionId};
-use crate::io::{Failure, Output, Reply};
+use crate::io::Output;
 use crate::rng::Rng;
 use crate::shard::command::{Command, ItemOutcome, Outcome};
 use crate::time::Instant;

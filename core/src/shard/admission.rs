@@ -16,9 +16,9 @@ use core::mem;
 use core::ops::Bound;
 
 use super::command::Query;
+use super::task::StoreDone;
 use crate::config::Limits;
 use crate::ids::{GroupId, MemberId, ReadId};
-use crate::store::StoreDone;
 
 /// A read that the worker has not answered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

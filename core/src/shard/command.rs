@@ -11,7 +11,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::backup::command::BackupStep;
-use super::ending::Life;
 use super::semaphore::command::{
     SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, SemaphoreQuery,
 };
@@ -19,8 +18,9 @@ use super::topic::command::{APPENDS_MAX, TopicCommand, TopicOutcome};
 use super::topic::id::LogId;
 use super::topic::query::{TopicAnswer, TopicQuery};
 use super::transaction::command::{Op, OpenTransactions, TransactionCommand, TransactionOutcome};
+use super::ttl::Life;
+use crate::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
-use crate::wire::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
 
 /// A shard's log entry: everything its leader has gathered since the last.
 ///

@@ -23,7 +23,7 @@
 
 use alloc::vec::Vec;
 
-use super::ending::End;
+use super::ttl::End;
 use crate::ids::{Epoch, GroupId, Revision, SessionId, Token};
 
 /// Bytes before a key's suffix.

@@ -5,27 +5,27 @@
 //! the answers back. Everything here is a function of the entries alone, so that all replicas
 //! agree; a digest over the history shows whether they do.
 //!
-//! | part | what it is |
+//! | module | what it is |
 //! |---|---|
-//! | [`command`] | what is asked and answered, as it stands in the log and on the wire |
-//! | `worker` | carries tasks out in order; gathers what was applied into one batch of writes |
-//! | `apply` | what an entry does to a group: order, sessions, digest |
-//! | `partition` | the commands of partitions |
-//! | [`ending`] | keys that end |
-//! | [`semaphore`] | semaphores, locks and elections |
-//! | [`transaction`] | prepared parts, their locks, and decisions |
-//! | [`topic`] | topics and their procs |
-//! | [`backup`] | snapshots for backups, and shards for a new cluster |
-//! | `session` | exactly once: what a group remembers of each client |
-//! | `state` | what a group has in memory, and how it stands in the store |
-//! | `read` | questions, the snapshots of scans, and long reads in steps |
-//! | `admission`, `size` | response budgets, and the reads that wait for them |
-//! | `waits` | questions that wait for what is yet to happen |
-//! | `locked` | reads that wait for a transaction, or for the removal of expired keys |
-//! | `history`, `watches` | the last changes; the watched ranges and their backlogs |
-//! | `transfer` | a group's state on its way to another replica, and its installation |
+//! | [`command`] | commands, queries and results, as encoded in the Raft log and on the wire |
+//! | [`task`] | tasks for the store thread, and their results |
 //! | `key` | the layout of keys in the store |
-//! | `pending`, `records`, `kept` | the batch in the making; tables in memory; caches |
+//! | `pending`, `records`, `lru` | the pending write batch; in-memory tables; an LRU cache |
+//! | `session` | client sessions, which make each command apply exactly once |
+//! | `state` | a group's state in memory, and its stored form |
+//! | `partition` | the commands of partitions |
+//! | [`ttl`] | keys with a TTL, and ephemeral keys |
+//! | [`semaphore`] | semaphores, locks and elections |
+//! | [`transaction`] | prepared participants, their locks, decisions, and blocked reads |
+//! | [`topic`] | topics and their procs |
+//! | [`backup`] | snapshots for backups, and shards for a restored cluster |
+//! | `apply` | applies one entry to a group: order, sessions, digest |
+//! | `read` | queries, the snapshots of scans, and long reads in steps |
+//! | `admission`, `size` | response budgets, and the reads that wait for them |
+//! | `waits` | queries that wait for a change |
+//! | `history`, `watches` | recent changes; the watched ranges and their backlogs |
+//! | `transfer` | sends a group's state to another replica, and installs it |
+//! | `worker` | runs tasks in order, and collects their writes into one batch |
 //!
 //! # Exactly once
 //!
@@ -53,17 +53,17 @@
 
 pub mod backup;
 pub mod command;
-pub mod ending;
+mod lru;
 pub mod semaphore;
+pub mod task;
 pub mod topic;
 pub mod transaction;
+pub mod ttl;
 
 mod admission;
 mod apply;
 mod history;
-mod kept;
 mod key;
-mod locked;
 mod partition;
 mod pending;
 mod read;
@@ -83,3 +83,7 @@ pub(crate) use admission::is_large;
 pub use apply::PAYLOAD_VERSION;
 pub use partition::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 pub use worker::Worker;
+
+// Paths of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use ttl as ending;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::apply::{Applier, Stop};
 use super::command::{Change, Command, Expect, Outcome};
-use super::{ending, key, semaphore, topic, transaction};
+use super::{key, semaphore, topic, transaction, ttl};
 use crate::ids::Revision;
 use crate::store::{StoreError, View};
 
@@ -145,7 +145,7 @@ pub(super) fn is_within_limits(command: &Command<&[u8]>) -> bool {
                 && changes.iter().all(|change| fits(partition, change.key, change.value))
         }
         Command::PutLiving { partition, key, value, life } => {
-            fits(partition, key, Some(value)) && ending::is_life(*life)
+            fits(partition, key, Some(value)) && ttl::is_life(*life)
         }
         Command::Semaphore(command) => semaphore::is_within_limits(command),
         Command::Topic { topic, command } => topic::is_within_limits(topic, command),

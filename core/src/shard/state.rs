@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::PAYLOAD_VERSION;
 use super::backup::{Backup, Backups};
-use super::ending::Endings;
 use super::history::History;
 use super::pending::Pending;
 use super::semaphore::command::Kind;
@@ -17,6 +16,7 @@ use super::semaphore::{Row, Semaphores};
 use super::session::{RULES, Rules, Session, Sessions};
 use super::topic::{TopicRecord, Topics};
 use super::transaction::{Record, Transactions};
+use super::ttl::Endings;
 use super::{key, semaphore};
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, Term, Token};
 use crate::raft::message::Membership;

@@ -16,18 +16,19 @@ use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
 
 use super::backup::Backup;
-use super::ending::Endings;
-use super::kept::Kept;
 use super::key;
+use super::lru::Kept;
 use super::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use super::pending::Pending;
 use super::semaphore::{self, Row};
 use super::session::Session;
 use super::state::{COUNTER_MAX, Meta, State};
+use super::task::StoreDone;
 use super::topic::{self, TopicRecord};
 use super::transaction::Record;
+use super::ttl::Endings;
 use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, SnapshotId, Token};
-use crate::store::{Store, StoreDone, StoreError, StoreState, View};
+use crate::store::{Store, StoreError, StoreState, View};
 
 /// Version of the chunks' format.
 const VERSION: u8 = 1;

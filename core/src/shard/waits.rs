@@ -14,9 +14,9 @@ use super::admission::Read;
 use super::command::{Answer, Query};
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
 use super::state::State;
+use super::task::StoreDone;
 use super::topic::query::TopicAnswer;
 use crate::ids::{ReadId, Token};
-use crate::store::StoreDone;
 
 /// The questions to one group that wait.
 #[derive(Clone, Debug, Default)]

@@ -16,9 +16,9 @@
 //!    serves the first groups while others still arrive. One sync covers all that are complete when it begins.
 
 mod backups;
-mod reads;
 #[cfg(test)]
-mod search;
+mod model_check;
+mod reads;
 mod topics;
 
 use alloc::boxed::Box;
@@ -31,22 +31,21 @@ use bytes::Bytes;
 use self::reads::Turn;
 use super::admission::{Admission, Read};
 use super::apply::{self, Stop};
-use super::ending::Endings;
 use super::history::Memory;
 use super::key::{self, Pointer};
-use super::locked::LockedReads;
 use super::pending::Pending;
 use super::read::Reader;
 use super::state::State;
+use super::task::{News, StoreDone, StoreTask};
+use super::transaction::blocked_reads::LockedReads;
 use super::transfer::{self, Receiving, Sender};
+use super::ttl::Endings;
 use super::waits::Waits;
 use super::watches::Watches;
 use crate::config::Limits;
 use crate::ids::{Epoch, GroupId, SnapshotId};
 use crate::raft::message::{Entry, Membership};
-use crate::store::{
-    News, Store, StoreDone, StoreError, StoreState, StoreTask, SyncNumber, WriteBatch,
-};
+use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
 
 /// Carries out store tasks on a store. Lives on the world's store thread.
 pub struct Worker<S: Store> {

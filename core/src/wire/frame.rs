@@ -13,7 +13,7 @@ pub const STRANGER_BYTES_MAX: usize = 4 << 10;
 /// Longest message, encoded.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Longest message from a member that was dialled, until it is trusted: room for a genesis of
-/// [`crate::wire::bounded::MEMBERS_MAX`] members with the longest names and addresses.
+/// [`crate::bounded::MEMBERS_MAX`] members with the longest names and addresses.
 pub const WELCOME_BYTES_MAX: usize = 1 << 20;
 /// Most messages in one frame. Without it 64 KiB could become 64 Ki messages of hundreds of bytes
 /// each.

@@ -7,14 +7,18 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::directory::{ChangeRefused, Replication, Table};
-use crate::genesis::Genesis;
+use crate::bounded::{self, COMMANDS_MAX, GROUPS_MAX, MEMBERS_MAX};
 use crate::ids::{Boot, ClusterId, GroupId, LogIndex, MemberId, ReplicaId, Seq, SessionId, Term};
 use crate::membership::{State, SyncMessage, TAGS_MAX};
 use crate::raft;
-use crate::request::message::{Part, StreamOf};
+use crate::registry::genesis::Genesis;
+use crate::registry::{ChangeRefused, Replication, Table};
 use crate::shard::command::{Answer, ItemOutcome, Query};
-use crate::wire::bounded::{self, COMMANDS_MAX, GROUPS_MAX, MEMBERS_MAX};
+use crate::wire::request::{Part, StreamOf};
+
+// Paths of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use crate::raft::message::Role;
 
 /// One message between two connected nodes. Variants are only added, at the end. What is large and rare is boxed: a
 /// message is moved some times on its way, and many wait in queues.
@@ -422,21 +426,6 @@ pub struct GroupStatus {
     pub commit: LogIndex,
     /// The last index that its store has applied.
     pub applied: LogIndex,
-}
-
-/// What a replica is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Role {
-    /// It follows a leader, or waits for one.
-    Follower,
-    /// It asks whether it would be elected.
-    PreCandidate,
-    /// It stands for election.
-    Candidate,
-    /// It leads.
-    Leader,
-    /// It receives the log and does not vote.
-    Learner,
 }
 
 /// The protocol's lowest version spoken by this library.

@@ -2,12 +2,12 @@
 //!
 //! | module | what it is |
 //! |---|---|
-//! | [`message`] | what members say to each other |
-//! | [`frame`] | the format of a frame, its limits, and everything that can be wrong with one |
+//! | [`request`] | the messages of requests and their streams |
+//! | [`message`] | all messages between nodes |
+//! | [`frame`] | the frame format, its limits, and decoding errors |
+//! | [`Assembler`] | reassembles messages that arrive in chunks |
 //! | [`Encoder`] | one connection's sending side: two lanes, coalescing, chunks |
 //! | [`Decoder`] | one connection's receiving side, over a stream of bytes |
-//! | [`Assembler`] | messages that travel in chunks, while they are incomplete |
-//! | [`bounded`] | how many elements each list in a message may have |
 //!
 //! # A frame
 //!
@@ -52,9 +52,9 @@
 //! The CRC finds accidents, not forgeries: that is the work of TLS below. A bulk message of 16 MiB
 //! delays what must stay behind it by its own length.
 
-pub mod bounded;
 pub mod frame;
 pub mod message;
+pub mod request;
 
 mod assembler;
 mod decoder;
@@ -67,3 +67,7 @@ pub use decoder::{Decoder, decode_frame};
 pub use encoder::Encoder;
 pub use frame::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WireError};
 pub use message::Message;
+
+// Paths of releases 0.1.0 and 0.2.0.
+#[doc(hidden)]
+pub use crate::bounded;

@@ -2,10 +2,10 @@
 
 use alloc::{format, vec};
 
-use super::transactions::{CALLER, MOMENT, SECOND, of, replicates, set};
+use super::transaction::{CALLER, MOMENT, SECOND, of, replicates, set};
 use super::*;
 use crate::backup::{Asked, FileError, Found, Header, Reader, TakeError, Taker};
-use crate::io::BackupAction;
+use crate::call::BackupAction;
 use crate::shard::backup::command::{BACKUPS_MAX, BackupStep, HOLD_TIME, PIN_TIME};
 use crate::shard::command::Command;
 use crate::shard::transaction::command::TransactionOutcome::{self, Aborted, Done};

@@ -190,7 +190,7 @@ fn strangers_are_refused_with_the_reason() {
     let agreement = {
         let members = (1..).map(MemberId).zip(&genesis.members);
         let members = members.map(|(id, founder)| (id, (founder.name.clone(), None))).collect();
-        crate::genesis::agreement("ring", &members, 4, 3)
+        crate::registry::genesis::agreement("ring", &members, 4, 3)
     };
     let good = Identity {
         cluster_name: "ring".to_string(),
@@ -310,7 +310,7 @@ fn a_comparison_of_large_values_is_refused() {
     let deadline = cluster.now.instant + Duration::from_secs(1);
     let call = Call { deadline, partition: "p".to_string(), action };
     let refused = cluster.members[0].node.submit(cluster.now, RequestId(1000), call);
-    assert!(matches!(refused, Err(crate::io::Refused::TooLarge { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(crate::error::Refused::TooLarge { .. })), "{refused:?}");
 }
 
 /// A late answer to a question of this member's last life is not taken for one of this life.

@@ -1,7 +1,7 @@
 //! Large responses, repeated queries and mass expiry through a whole cluster.
 
 use super::*;
-use crate::io::KeyLife;
+use crate::call::KeyLife;
 
 const MIB: usize = 1 << 20;
 

@@ -1,7 +1,7 @@
 //! The ring of a whole cluster: who owns a key when members come and go.
 
 use super::*;
-use crate::io::Event;
+use crate::event::Event;
 use crate::node::Awaited;
 use crate::ring::{RingEvent, TrackError};
 

@@ -141,7 +141,7 @@ fn a_majority_serves_every_call_if_a_member_stops_right_after_the_bootstrap() {
         }
         cluster.net.isolated.insert(stopped);
         cluster.break_links(|from, _| from == stopped);
-        let create = Action::Semaphore(crate::io::SemaphoreAction::Create { permits: 1 });
+        let create = Action::Semaphore(crate::call::SemaphoreAction::Create { permits: 1 });
         assert!(matches!(cluster.call(1, create), Ok(Reply::Semaphore(_))), "{by:?} {stopped}");
     }
 }

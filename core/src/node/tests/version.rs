@@ -1,8 +1,8 @@
 //! A cluster is upgraded member by member.
 
 use super::*;
+use crate::call::SemaphoreAction;
 use crate::ids::Boot;
-use crate::io::SemaphoreAction;
 use crate::wire::message::Refusal;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -296,7 +296,7 @@ fn what_nobody_waits_for_is_ignored() {
     let mut one = One::new(&[A, B]);
     one.ask(1, request(Kind::Retried));
     one.sent();
-    let of = message::StreamOf { by_caller: true, number: 9, index: 0 };
+    let of = StreamOf { by_caller: true, number: 9, index: 0 };
     let data = Bytes::from("x");
     for part in [
         answer(9, "what?"),

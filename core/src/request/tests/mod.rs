@@ -13,13 +13,13 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::message::{Ask, Fault, Part};
 use super::*;
 use crate::config::Limits;
+use crate::error::Refused;
 use crate::ids::{Boot, ConnId, MemberId, RequestId};
-use crate::io::Refused;
 use crate::time::Instant;
 use crate::wire::Message;
+use crate::wire::request::{Ask, Fault, Part};
 
 const START: Instant = Instant(1_000_000_000);
 const SECOND: Duration = Duration::from_secs(1);

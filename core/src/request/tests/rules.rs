@@ -1,6 +1,7 @@
 //! Who is asked, who handles, how a request ends.
 
 use super::*;
+use crate::wire::request::SKIPPED_MAX;
 
 #[test]
 fn a_request_goes_to_the_owner_and_its_answer_ends_it() {
@@ -476,9 +477,9 @@ fn all_ends_when_the_node_halts() {
 fn no_request_passes_over_more_than_a_peer_reads() {
     let mut one = One::new(&[A]);
     one.ask(1, Request { target: Target::Member(A), ..request(Kind::Retried) });
-    for hint in (100..).map(MemberId).take(message::SKIPPED_MAX + 4) {
+    for hint in (100..).map(MemberId).take(SKIPPED_MAX + 4) {
         let (_, ask) = one.asked();
-        assert!(ask.skipped.len() <= message::SKIPPED_MAX, "{} members", ask.skipped.len());
+        assert!(ask.skipped.len() <= SKIPPED_MAX, "{} members", ask.skipped.len());
         one.comes(A, fault(1, Fault::NotOwner { hint: Some(hint) })).unwrap();
         one.run(SECOND / 4);
     }

@@ -1,7 +1,7 @@
 //! Streams: credit, order, ends.
 
 use super::*;
-use crate::request::message::StreamOf;
+use crate::wire::request::StreamOf;
 
 fn caller(index: u16) -> StreamId {
     StreamId { side: Side::Caller(RequestId(1)), index }

@@ -6,27 +6,27 @@
 //!
 //! | file | what it is |
 //! |---|---|
-//! | [`command`] | what is asked |
-//! | `pinned` | the snapshots that a replica keeps |
-//! | `piece` | a shard's keys outside of a cluster: how they are checked, and what they mean |
-//! | `refound` | what makes them the state of a new cluster |
-//! | `reshard` | what moves them to another number of shards |
+//! | [`command`] | the commands and queries of backups |
+//! | `pinned` | the snapshots that a replica keeps for backups |
+//! | `piece` | validates and interprets a shard's keys outside a cluster |
+//! | `restore` | turns those keys into the state of a new cluster |
+//! | `reshard` | redistributes them over another number of shards |
 
 pub mod command;
+mod restore;
 
 mod piece;
 mod pinned;
-mod refound;
 mod reshard;
 
 pub use piece::{Contents, Found, Piece};
-pub use refound::Settled;
 pub use reshard::Resharder;
+pub use restore::Settled;
 
 pub(crate) use piece::{Intake, read_pairs, stored_state};
 pub(super) use pinned::Pinned;
-pub(super) use refound::first_number;
-pub(crate) use refound::refound;
+pub(super) use restore::first_number;
+pub(crate) use restore::refound;
 
 use alloc::vec::Vec;
 use core::time::Duration;

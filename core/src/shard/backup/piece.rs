@@ -13,12 +13,12 @@ use core::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use crate::ids::{Epoch, GroupId, Revision};
-use crate::shard::ending::End;
 use crate::shard::key::{self, Pointer};
 use crate::shard::semaphore;
 use crate::shard::state::State;
 use crate::shard::topic::TopicRecord;
 use crate::shard::transfer::{self, Checker};
+use crate::shard::ttl::End;
 use crate::store::{StoreError, StoreState, View};
 
 /// The epoch of all shards of a new cluster.

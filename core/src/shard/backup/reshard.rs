@@ -17,23 +17,23 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::piece::{EPOCH, Piece};
+use crate::bounded::GROUPS_MAX;
 use crate::config::ConfigError;
 use crate::ids::{GroupId, Revision, Token, len_usize};
 use crate::ring::{home_shard, shard_of};
-use crate::shard::ending::End;
 use crate::shard::pending::Pending;
 use crate::shard::state::{Meta, State};
 use crate::shard::topic::{self, RECORDS_MAX, TopicRecord};
 use crate::shard::transaction::Record;
+use crate::shard::ttl::End;
 use crate::shard::{key, transfer};
 use crate::store::WriteBatch;
-use crate::wire::bounded::GROUPS_MAX;
 
 /// Turns the pieces of a backup into the store of a cluster with another number of shards. It
 /// keeps a few numbers for each shard, and no data.
 ///
 /// Pass every piece to [`batch`](Self::batch) or [`split`](Self::split), write the results and then
-/// [`finish`](Self::finish), and call [`found`](crate::backup::found()).
+/// [`finish`](Self::finish), and call [`found`](crate::backup::restore()).
 #[derive(Debug)]
 pub struct Resharder {
     placer: Placer,

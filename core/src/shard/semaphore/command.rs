@@ -12,8 +12,8 @@ use core::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::bounded::{self, TOKENS_MAX};
 use crate::ids::Token;
-use crate::wire::bounded::{self, TOKENS_MAX};
 
 /// A change to one semaphore, lock or election. Variants are only added, at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 use alloc::format;
 
 use super::*;
-use crate::shard::ending::Life;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
+use crate::shard::ttl::Life;
 
 /// An entry removes 2,000: 1,000 before its commands, and 1,000 after them.
 const KEYS: u64 = 5000;

@@ -116,10 +116,10 @@ fn digests_are_frozen() {
 fn version_2_is_frozen() {
     use crate::ids::Token;
     use crate::shard::command::version_of;
-    use crate::shard::ending::Life;
     use crate::shard::semaphore::command::{
         Acquire, Kind, SemaphoreCommand as Asked, SemaphoreOutcome as Told, Want,
     };
+    use crate::shard::ttl::Life;
     let (name, holder, token) = (bytes("s"), bytes("h"), Token(300));
     let command = |command| encoded(&Command::Semaphore(command));
     let acquire = |want| {

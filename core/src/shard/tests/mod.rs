@@ -32,7 +32,8 @@ use crate::ids::{
     Term,
 };
 use crate::raft::message::{Entry, EntryBody, Membership, Replica};
-use crate::store::{MemoryStore, News, Store, StoreDone, StoreState, StoreTask};
+use crate::shard::task::{News, StoreDone, StoreTask};
+use crate::store::{MemoryStore, Store, StoreState};
 
 const GROUP: GroupId = GroupId(1);
 const SECOND: u64 = 1_000_000_000;

@@ -8,10 +8,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ids::Token;
-use crate::shard::ending::Life;
 use crate::shard::semaphore::command::{
     Acquire, Kind, SemaphoreAnswer, SemaphoreCommand, SemaphoreOutcome, SemaphoreQuery, Want,
 };
+use crate::shard::ttl::Life;
 
 /// A group with one session.
 struct Shard {

@@ -4,11 +4,11 @@
 use super::install::install_all;
 use super::*;
 use crate::ids::Token;
-use crate::shard::ending::Life;
 use crate::shard::transaction::Chore;
 use crate::shard::transaction::command::TransactionCommand::{self as Step, *};
 use crate::shard::transaction::command::TransactionOutcome::{self, *};
 use crate::shard::transaction::command::{Op, STUCK, TxnId};
+use crate::shard::ttl::Life;
 
 /// A shard with two sessions: 1 for steps, 2 for plain writes.
 struct Bench {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::command::LOGS_MAX;
 use super::id::{LogId, Position};
 use super::query::Log;
+use crate::bounded;
 use crate::ids::len_u64;
 use crate::shard::command::show_name;
 use crate::shard::key;
@@ -22,7 +23,6 @@ use crate::shard::pending::Pending;
 use crate::shard::records::encode;
 use crate::shard::state::COUNTER_MAX;
 use crate::store::{StoreError, View};
-use crate::wire::bounded;
 
 /// Where a log stands, by every measure.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::id::{ClaimId, LogId, Offset};
-use crate::wire::bounded;
+use crate::bounded;
 
 /// A plain write to one topic. It waits while a prepared part has locked the topic's end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

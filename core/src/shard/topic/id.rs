@@ -7,7 +7,7 @@ use core::str::FromStr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::call::Refused;
+use crate::error::Refused;
 use crate::shard::transaction::is_name;
 
 /// Names a log within its topic. Its text is `{ms}-{seq}`.

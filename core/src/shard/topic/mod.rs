@@ -8,14 +8,14 @@
 //!
 //! | file | what it is |
 //! |---|---|
-//! | [`id`], [`command`], [`query`] | what is asked and answered |
-//! | `blocks` | logs in the store |
-//! | `proc` | the state of one proc, and how it changes |
-//! | `apply` | commits and the removal of logs |
-//! | `ops` | operations of transactions, and time-outs |
-//! | `read` | questions |
-//! | `counts` | numbers about procs, for metrics |
-//! | `backup` | what a backup lists, and what a restore ends |
+//! | [`id`], [`command`], [`query`] | identifiers, commands, queries and their results |
+//! | `blocks` | the storage of records, in blocks |
+//! | `proc` | the state of one proc (durable consumer), and its transitions |
+//! | `apply` | appends and removes records |
+//! | `ops` | operations in transactions, and timeouts |
+//! | `read` | answers queries |
+//! | `counts` | statistics of procs, for metrics |
+//! | `backup` | the summary of topics in a backup, and the state that a restore clears |
 
 pub mod command;
 pub mod id;

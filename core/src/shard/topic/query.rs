@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::{LOGS_MAX, ProcRules, Retention, TopicError};
 use super::id::{ClaimId, LogId, Offset, Position};
-use crate::wire::bounded;
+use crate::bounded;
 
 /// A question about the topic that [`Query::Topic`](crate::shard::command::Query::Topic) names.
 ///

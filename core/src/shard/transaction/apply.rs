@@ -14,9 +14,9 @@ use super::records::{Decision, Part, RESERVED_BYTES};
 use crate::ids::{Revision, SessionId, len_u64};
 use crate::shard::apply::{Applier, Stop};
 use crate::shard::command::{Command, Outcome};
-use crate::shard::ending::End;
 use crate::shard::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX, damaged, is_expected};
 use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX};
+use crate::shard::ttl::End;
 use crate::shard::{key, records, topic};
 use crate::store::View;
 

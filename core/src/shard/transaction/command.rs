@@ -7,10 +7,10 @@ use core::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::bounded;
 use crate::ids::{GroupId, Revision, SessionId, Token};
 use crate::shard::command::Expect;
 use crate::shard::topic::command::{TopicError, TopicOp};
-use crate::wire::bounded;
 
 /// One operation of a transaction. All conditions are checked before any change is made, and
 /// changes are made in order. Variants are only added, at the end.

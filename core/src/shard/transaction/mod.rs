@@ -9,6 +9,7 @@
 //!    session, is barred.
 //! 5. Outcomes depend on stored records alone. Reminders and counts are each replica's own.
 
+pub(super) mod blocked_reads;
 pub mod command;
 
 mod apply;

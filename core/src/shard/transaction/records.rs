@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::apply::is_within_limits;
 use super::command::{OPS_MAX, Op, TransactionCommand, TxnId};
 use super::locks::Name;
+use crate::bounded;
 use crate::ids::{GroupId, SessionId};
 use crate::shard::command::Command;
 use crate::shard::key;
 use crate::shard::records::{self, decode};
-use crate::wire::bounded;
 
 /// All records of one kind.
 pub(super) type Records<const KIND: u8, K, V> = records::Records<{ key::TRANSACTION }, KIND, K, V>;

@@ -7,7 +7,8 @@ use super::{Stop, Worker, apply, key, state_of};
 use crate::ids::GroupId;
 use crate::raft::message::Entry;
 use crate::shard::command::ItemOutcome;
-use crate::store::{Store, StoreDone};
+use crate::shard::task::StoreDone;
+use crate::store::Store;
 
 impl<S: Store> Worker<S> {
     /// Applies entries, and takes a snapshot behind each one that pins a backup.

@@ -16,8 +16,9 @@ use crate::ids::{GroupId, ReadId};
 use crate::shard::admission::{Peer, Read};
 use crate::shard::command::{Answer, Query};
 use crate::shard::read::{Progress, value_len};
+use crate::shard::task::StoreDone;
 use crate::shard::watches::Watches;
-use crate::store::{Store, StoreDone};
+use crate::store::Store;
 
 /// Whether a read has had its turn in the queue of deferred reads.
 #[derive(Clone, Copy, PartialEq, Eq)]

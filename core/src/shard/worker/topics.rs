@@ -5,7 +5,8 @@ use core::mem;
 
 use super::{Stop, Turn, Worker, key, state_of};
 use crate::ids::GroupId;
-use crate::store::{Store, StoreDone};
+use crate::shard::task::StoreDone;
+use crate::store::Store;
 
 impl<S: Store> Worker<S> {
     /// Answers those who waited for logs or procs; `as_whole`: the group's state came as a whole.

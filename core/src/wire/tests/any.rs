@@ -13,24 +13,24 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
-use crate::directory::ChangeRefused;
-use crate::genesis::{Founder, Genesis};
 use crate::ids::{
     Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId,
     SnapshotId, Term,
 };
 use crate::membership::{Incarnation, Profile, State, SyncMessage, Update};
 use crate::raft::message::{
-    Beat, BeatAnswer, Body, Entry, EntryBody, Membership, Message as RaftMessage, Replica,
+    Beat, BeatAnswer, Body, Entry, EntryBody, Membership, Message as RaftMessage, Replica, Role,
 };
-use crate::request::message::{Ask, Fault, Kind, Large, Part, Response, StreamOf, Target, Way};
+use crate::registry::ChangeRefused;
+use crate::registry::genesis::{Founder, Genesis};
 use crate::shard::command::{
     Answer, Changed, ItemOutcome, Outcome, Page, PartitionInfo, Query, Scan, Watch,
 };
 use crate::wire::message::{
     AskError, BeatOf, Founding, Gather, GroupStatus, Hello, Identity, Leave, MemberStatus, Message,
-    Refusal, Role, Welcome,
+    Refusal, Welcome,
 };
+use crate::wire::request::{Ask, Fault, Kind, Large, Part, Response, StreamOf, Target, Way};
 
 /// Numbers of every length on the wire.
 fn number() -> impl Strategy<Value = u64> {

@@ -15,22 +15,22 @@ use core::fmt::Write;
 use bytes::Bytes;
 
 use super::{frames_of, trusting};
-use crate::directory::{Assignment, ChangeRefused, Registered, Replication, Standing, Table};
-use crate::genesis::{Founder, Genesis};
 use crate::ids::{
     Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId,
     SnapshotId, Term,
 };
 use crate::membership::{Incarnation, Profile, State, SyncMessage, Update};
 use crate::raft::message::{
-    Beat, BeatAnswer, Body, Entry, EntryBody, Membership, Message as RaftMessage, Replica,
+    Beat, BeatAnswer, Body, Entry, EntryBody, Membership, Message as RaftMessage, Replica, Role,
 };
+use crate::registry::genesis::{Founder, Genesis};
+use crate::registry::{Assignment, ChangeRefused, Registered, Replication, Standing, Table};
 use crate::shard::command::{
     Answer, Changed, ItemOutcome, Outcome, Page, PartitionInfo, Query, Scan, Watch,
 };
 use crate::wire::message::{
     AskError, BeatOf, Founding, Gather, GroupStatus, Hello, Identity, Leave, MemberStatus, Message,
-    Refusal, Role, Welcome,
+    Refusal, Welcome,
 };
 
 type Golden = (&'static str, Message, &'static str);

@@ -11,15 +11,15 @@ use proptest::prelude::*;
 
 use super::any::message_of_any_size;
 use super::{bulk, decode, drain, forge, frames_of, trusting};
-use crate::genesis::Founder;
+use crate::bounded::{ENTRIES_MAX, GROUPS_MAX};
 use crate::ids::{Boot, MemberId, Revision, Seq};
 use crate::membership::{State, Update};
 use crate::raft::message::{Beat, BeatAnswer, Entry, Replica};
+use crate::registry::genesis::Founder;
 use crate::shard::command::{Change, Changed, ItemOutcome};
 use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX};
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::query::{LISTED_MAX, Log, ProcInfo, TopicInfo};
-use crate::wire::bounded::{ENTRIES_MAX, GROUPS_MAX};
 use crate::wire::frame::{
     FRAME_BYTES_MAX, FRAME_MESSAGES_MAX, HEADER_BYTES, STRANGER_BYTES_MAX, VERSION,
     WELCOME_BYTES_MAX,
@@ -423,7 +423,7 @@ fn the_largest_welcome_fits_before_the_handshake_is_done() {
             agreement: 1,
             ring: 1,
         },
-        genesis: Some(crate::genesis::Genesis {
+        genesis: Some(crate::registry::genesis::Genesis {
             cluster: crate::ids::ClusterId(1),
             name: name.clone(),
             members: founders.collect(),

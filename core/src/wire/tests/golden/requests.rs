@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use super::{Golden, b, text};
 use crate::ids::MemberId;
-use crate::request::message::{Ask, Fault, Kind, Large, Part, Response, StreamOf, Target, Way};
 use crate::wire::message::Message;
+use crate::wire::request::{Ask, Fault, Kind, Large, Part, Response, StreamOf, Target, Way};
 
 fn part(part: Part) -> Message {
     Message::Request { at: 300, part }

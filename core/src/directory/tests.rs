@@ -1,5 +1,0 @@
-//! The directory against its promises.
-
-mod director;
-mod follow;
-mod model;

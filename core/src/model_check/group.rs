@@ -1,0 +1,217 @@
+//! A group as one correct log, over the real shard. Raft has a search of its own.
+//!
+//! A proposal is one entry, which commits and applies when it arrives. Stamps and ticks follow
+//! `crate::node::replica`, but a tick comes at its very time and not with the next beat. The wall clock
+//! of each group stands still at the group's number.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::client::Client;
+use super::cluster::{Actor, Input, leader_of};
+use super::resolver::Chores;
+use crate::config::Limits;
+use crate::ids::{GroupId, MemberId, ReadId, Seq, Term};
+use crate::raft::message::{Entry, EntryBody, Membership};
+use crate::shard::command::{Command, Item, ItemOutcome, Payload, Query, WATCH_WAIT};
+use crate::shard::task::{News, StoreDone, StoreTask};
+use crate::shard::{PAYLOAD_VERSION, Worker};
+use crate::store::MemoryStore;
+use crate::time::Instant;
+use crate::wire::message::Message;
+
+#[derive(Clone, Hash)]
+pub(super) struct Group {
+    id: GroupId,
+    pub(super) worker: Worker<MemoryStore>,
+    /// Questions that the worker has not answered.
+    pub(super) questions: BTreeMap<ReadId, Question>,
+    /// Answers to writes that have met a lock. They leave when a lock is freed.
+    blocked: Sends,
+    /// The leader as a caller of groups.
+    member: Client<Chores>,
+    news: News,
+    /// Shard time of the last entry.
+    stamp: u64,
+    /// Nanoseconds by which shard time is behind the leader's clock.
+    behind: u64,
+}
+
+#[derive(Clone, Hash)]
+pub(super) struct Question {
+    pub(super) query: Query,
+    asker: MemberId,
+    call: u64,
+    until: Instant,
+}
+
+type Sends = Vec<(MemberId, Message)>;
+
+impl Group {
+    pub(super) fn new(id: GroupId) -> Self {
+        let mut worker = load(MemoryStore::new());
+        let create = StoreTask::Create { group: id, membership: Membership::default() };
+        worker.run([create], &mut Vec::new());
+        let member = Client::new(leader_of(id), Chores::default());
+        Self {
+            id,
+            worker,
+            member,
+            questions: BTreeMap::new(),
+            blocked: Vec::new(),
+            news: News::default(),
+            stamp: 0,
+            behind: 0,
+        }
+    }
+
+    /// Applies a command in a session of its own.
+    pub(super) fn preset(&mut self, command: &Command<Bytes>) {
+        let mut apply = |item| self.propose(Instant(0), Vec::from([item]), &mut Vec::new());
+        let outcomes = apply(Item::Open { member: MemberId(0), nonce: 0 });
+        let [ItemOutcome::Opened(session)] = outcomes[..] else { panic!("{outcomes:?}") };
+        let command = postcard::to_allocvec(command).unwrap().into();
+        apply(Item::Command { session, seq: Seq(1), first: Seq(1), command });
+    }
+
+    fn on_message(&mut self, now: Instant, from: MemberId, message: Message, send: &mut Sends) {
+        match message {
+            Message::Open { group, nonce } => {
+                let outcomes =
+                    self.propose(now, Vec::from([Item::Open { member: from, nonce }]), send);
+                let [ItemOutcome::Opened(session)] = outcomes[..] else { panic!("{outcomes:?}") };
+                send.push((from, Message::Opened { group, nonce, session }));
+            }
+            Message::Propose { group, session, first, commands } => {
+                let item = |(seq, command)| Item::Command { session, seq, first, command };
+                let outcomes =
+                    self.propose(now, commands.iter().cloned().map(item).collect(), send);
+                let is_blocked = outcomes[0] == ItemOutcome::Gap { next: commands[0].0 };
+                let outcomes = commands.iter().map(|&(seq, _)| seq).zip(outcomes).collect();
+                let answer = (from, Message::Proposed { group, session, outcomes });
+                if !is_blocked {
+                    send.push(answer);
+                } else if !self.blocked.contains(&answer) {
+                    self.blocked.push(answer);
+                }
+            }
+            Message::Ask { call, group, query, linearizable: _ } => {
+                // A counter would tell states apart by questions that are long answered.
+                let last = self.questions.keys().next_back();
+                let read = last.map_or(ReadId(0), |last| last.next());
+                let until = now + WATCH_WAIT;
+                let question = Question { query: query.clone(), asker: from, call, until };
+                self.questions.insert(read, question);
+                self.run(StoreTask::Read { read, group, peer: None, query }, send);
+            }
+            other => panic!("no client says {other:?}"),
+        }
+    }
+
+    fn on_timer(&mut self, now: Instant, send: &mut Sends) {
+        if self.tick_at().is_some_and(|at| at <= now) {
+            self.propose(now, Vec::new(), send);
+        }
+        let old = self.questions.iter().filter(|(_, question)| question.until <= now);
+        for read in old.map(|(&read, _)| read).collect::<Vec<_>>() {
+            self.run(StoreTask::CloseWatch { read, group: self.id }, send);
+            if self.questions.remove(&read).is_some() {
+                self.run(StoreTask::CloseLocked { read, group: self.id, answers: false }, send);
+            }
+        }
+    }
+
+    /// A new leader has only what the store has. Its shard time goes on from the last entry.
+    fn become_leader(&mut self, now: Instant, send: &mut Sends) {
+        self.worker = load(self.worker.store().clone());
+        self.questions.clear();
+        self.blocked.clear();
+        self.member = Client::new(leader_of(self.id), Chores::default());
+        self.append(EntryBody::Noop, send);
+        self.behind = now.0 - self.stamp;
+    }
+
+    /// The first moment at which `Group::wants_tick` of `crate::node::replica` is true.
+    fn tick_at(&self) -> Option<Instant> {
+        let left = Duration::from_nanos(self.news.due?.saturating_sub(self.stamp));
+        let step = (left / 10).max(Duration::from_secs(1));
+        Some(Instant(self.stamp + self.behind) + left.min(step))
+    }
+
+    fn propose(
+        &mut self,
+        now: Instant,
+        items: Vec<Item<Bytes>>,
+        send: &mut Sends,
+    ) -> Vec<ItemOutcome> {
+        let payload = Payload { version: PAYLOAD_VERSION, stamp: now.0 - self.behind, items };
+        self.append(EntryBody::Data(payload.encode(self.id.0.into())), send)
+    }
+
+    fn append(&mut self, body: EntryBody, send: &mut Sends) -> Vec<ItemOutcome> {
+        let index = self.worker.states()[0].index.next();
+        let entries = Vec::from([Entry { index, term: Term(1), body }]);
+        self.run(StoreTask::Apply { group: self.id, entries, answers: true }, send)
+    }
+
+    /// Sends the answers to questions, and returns the outcomes of an entry.
+    fn run(&mut self, task: StoreTask, send: &mut Sends) -> Vec<ItemOutcome> {
+        let (mut done, mut all) = (Vec::new(), Vec::new());
+        self.worker.run([task], &mut done);
+        for done in done {
+            match done {
+                StoreDone::Applied { outcomes, stamp, news, .. } => {
+                    if news.transactions.freed {
+                        send.append(&mut self.blocked);
+                    }
+                    (self.stamp, self.news) = (stamp, news);
+                    all.extend(outcomes.into_iter().flatten());
+                }
+                StoreDone::Read { read, answer } => {
+                    let question = self.questions.remove(&read).expect("ONCE: a second answer");
+                    let answer = Message::Answer { call: question.call, result: Ok(answer) };
+                    send.push((question.asker, answer));
+                }
+                StoreDone::Locked { .. } => {}
+                other => panic!("the store says {other:?}"),
+            }
+        }
+        all
+    }
+}
+
+impl Actor for Group {
+    fn turn(&mut self, now: Instant, input: &Input, send: &mut Sends) {
+        match input {
+            Input::Message(it)
+                if matches!(it.message, Message::Opened { .. } | Message::Proposed { .. }) =>
+            {
+                return self.member.turn(now, input, send);
+            }
+            Input::Message(it) => self.on_message(now, it.from, it.message.clone(), send),
+            Input::Timer => self.on_timer(now, send),
+            Input::LeaderLost(_) => self.become_leader(now, send),
+        }
+        for chore in core::mem::take(&mut self.news.transactions).chores {
+            self.member.program.resolver.on_chore(now, self.id, true, chore);
+        }
+        self.member.turn(now, &Input::Timer, send);
+        self.worker.check(self.id);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.questions
+            .values()
+            .map(|question| question.until)
+            .chain(self.tick_at())
+            .chain(self.member.deadline())
+            .min()
+    }
+}
+
+fn load(store: MemoryStore) -> Worker<MemoryStore> {
+    Worker::new(store, &Limits::default()).expect("the store is sound").0
+}

@@ -1,0 +1,119 @@
+//! Every order of events between clients and groups, within bounds, on the real machines.
+//!
+//! | module | what it is |
+//! |---|---|
+//! | `hashed` | values that states share, and their hashes |
+//! | `group` | a group as one correct Raft log, over the real shard |
+//! | `client` | a calling node: the real router, under a `Program` |
+//! | `resolver` | the resolver tasks that a group's leader runs for transactions |
+//! | `cluster` | one state and its events: the network, clocks, the budget of faults |
+//! | `semaphore` | the program, oracle and configurations for semaphores and locks |
+//! | `transaction` | the same for two transactions over two groups |
+//! | `topic` | the same for commits, claims and the names of procs |
+//!
+//! A search of another machine brings a [`Program`] and a [`Judge`], and calls [`search`].
+//!
+//! The search goes depth first, and has no limit of depth or states: if it returns, it is complete.
+//! Every path must come to rest, so a cycle is a failure, and so is an event after the horizon.
+//! A failure is a panic, of a judge or of core. The events that led to it are printed.
+//! `sim/EXPLORED.md` has the counts and the limits.
+
+extern crate std;
+
+mod client;
+mod cluster;
+mod group;
+mod hashed;
+mod resolver;
+mod semaphore;
+mod topic;
+mod transaction;
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::hash::Hash;
+use std::{eprintln, thread};
+
+use client::Program;
+use cluster::{Cluster, Event, Time, Turns};
+use hashed::hash_of;
+
+/// Says what is right. Its memory of the path is part of the state.
+trait Judge<P>: Clone + Hash {
+    /// Panics if the state after an event is wrong. Notes the situations that it shows.
+    fn on_state(&mut self, cluster: &Cluster<P>, situations: &mut Situations);
+
+    /// Panics if something is left undone in a state without messages and timers.
+    fn on_rest(&self, cluster: &Cluster<P>);
+}
+
+/// Names of situations that came about. They show that the bounds reach what they are meant to.
+type Situations = BTreeSet<&'static str>;
+
+/// What a complete search saw.
+#[derive(Debug, Default)]
+struct Counts {
+    states: usize,
+    transitions: usize,
+    depth: usize,
+    situations: Situations,
+}
+
+/// Visits and judges every state that can follow one of `starts`.
+fn search<P: Program>(starts: &[Cluster<P>], judge: &impl Judge<P>) -> Counts {
+    let (mut counts, mut turns) = (Counts::default(), Turns::new());
+    for start in starts {
+        let (counts, turns) = (&mut counts, &mut turns);
+        Search { start, seen: BTreeSet::new(), path: Vec::new(), turns, counts }
+            .visit(start, judge);
+    }
+    counts
+}
+
+/// The search from one start.
+struct Search<'a, P: Program> {
+    start: &'a Cluster<P>,
+    seen: BTreeSet<u128>,
+    /// The states on the way to the present one, each with the event that followed.
+    path: Vec<(u128, Time, Event)>,
+    turns: &'a mut Turns<P>,
+    counts: &'a mut Counts,
+}
+
+impl<P: Program> Search<'_, P> {
+    fn visit(&mut self, cluster: &Cluster<P>, judge: &impl Judge<P>) {
+        let hash = hash_of(&(cluster, judge));
+        if !self.seen.insert(hash) {
+            assert!(self.path.iter().all(|(before, ..)| *before != hash), "REST: a cycle");
+            return;
+        }
+        self.counts.states += 1;
+        self.counts.depth = self.counts.depth.max(self.path.len());
+        let events = cluster.events();
+        if events.is_empty() {
+            judge.on_rest(cluster);
+        }
+        for event in events {
+            self.counts.transitions += 1;
+            self.path.push((hash, cluster.now, event.clone()));
+            let (mut cluster, mut judge) = (cluster.clone(), judge.clone());
+            cluster.on_event(event, self.turns);
+            judge.on_state(&cluster, &mut self.counts.situations);
+            self.visit(&cluster, &judge);
+            self.path.pop();
+        }
+    }
+}
+
+impl<P: Program> Drop for Search<'_, P> {
+    fn drop(&mut self) {
+        if !thread::panicking() {
+            return;
+        }
+        let (depth, states, rates) = (self.path.len(), self.counts.states, self.start.rates());
+        eprintln!("failed at depth {depth}, after {states} states, with clocks at {rates:?} %:");
+        for (_, now, event) in &self.path {
+            eprintln!("  {now:?} {event:?}");
+        }
+    }
+}

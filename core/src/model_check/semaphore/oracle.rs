@@ -1,0 +1,114 @@
+//! What must hold between the callers and the shard. `sim/EXPLORED.md` lists the rules by name.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::callers::{Callers, Stage};
+use super::{GROUP, NAME};
+use crate::ids::Token;
+use crate::model_check::cluster::Cluster;
+use crate::model_check::{Judge, Situations};
+use crate::shard::command::Query;
+use crate::shard::semaphore::command::{Holder, SemaphoreQuery, Want};
+
+/// The shard's rows before the last event.
+#[derive(Clone, Default, Hash)]
+pub(super) struct Rows {
+    held: Vec<Token>,
+    /// In the order in which they came.
+    waiting: Vec<Token>,
+    /// The greatest token that was ever held.
+    greatest: Token,
+}
+
+impl Judge<Callers> for Rows {
+    fn on_state(&mut self, cluster: &Cluster<Callers>, situations: &mut Situations) {
+        let group = &cluster.groups[0].actor;
+        let holders = group.worker.holders(GROUP, &Bytes::from(NAME));
+        let waiters = group.worker.waiters(GROUP);
+        judge_holders(cluster, &holders, situations);
+        judge_leavers(cluster, &holders, situations);
+        self.judge_order(&holders, &waiters, situations);
+        for question in group.questions.values() {
+            if let Query::Semaphore(SemaphoreQuery::Await { token }) = &question.query {
+                assert!(waiters.contains(token), "TIMELY: {token} is decided, its question waits");
+            }
+        }
+    }
+
+    fn on_rest(&self, cluster: &Cluster<Callers>) {
+        assert!(self.held.is_empty() && self.waiting.is_empty(), "REST: a row stays for ever");
+        let is_idle = cluster.clients.iter().all(|host| host.actor.program.is_idle());
+        assert!(is_idle, "REST: a call or a lease stays for ever");
+    }
+}
+
+impl Rows {
+    fn judge_order(&mut self, holders: &[Holder], waiters: &[Token], situations: &mut Situations) {
+        let held = holders.iter().map(|holder| holder.token);
+        for token in held.clone().filter(|token| !self.held.contains(token)) {
+            let mut earlier = self.waiting.iter().take_while(|&&other| other != token);
+            assert!(!earlier.any(|other| waiters.contains(other)), "FIFO: {token} passes a waiter");
+            assert!(token > self.greatest, "TOKENS: {token} holds after {}", self.greatest);
+            self.greatest = token;
+            situations.extend(self.waiting.contains(&token).then_some(HAND_OVER));
+        }
+        self.held.clear();
+        self.held.extend(held);
+        self.waiting.retain(|token| waiters.contains(token));
+        for token in waiters {
+            if !self.waiting.contains(token) {
+                self.waiting.push(*token);
+            }
+        }
+        situations.extend((waiters.len() > 1).then_some(TWO_WAITERS));
+    }
+}
+
+/// The callers that count on a lease, each by its own clock, fit beside each other and have rows.
+fn judge_holders(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
+    let mut counting = Vec::new();
+    for host in &cluster.clients {
+        for caller in &host.actor.program.all {
+            let Stage::Holding { token, until, is_lost } = caller.stage else { continue };
+            if host.clock(cluster.now) < until {
+                counting.push((caller.plan.holder, caller.plan.want, token));
+            }
+            situations.extend(is_lost.then_some(if caller.plan.keep { LOSS } else { EXPIRY }));
+        }
+    }
+    for &(name, want, token) in &counting {
+        let room = match want {
+            Want::Permit { create } => create.expect("each caller names the permits") as usize,
+            Want::Exclusive | Want::Lead => 1,
+            Want::Shared | Want::Life => usize::MAX,
+        };
+        assert!(counting.len() <= room, "HOLDERS: {counting:?} hold at once");
+        let has_row = holders.iter().any(|row| row.token == token && row.holder == name);
+        assert!(has_row, "HOLDERS: {name} counts on {token}, which the shard does not have");
+    }
+    situations.extend((counting.len() > 1).then_some(TWO_HOLDERS));
+}
+
+/// A caller that has left is a holder only while its release is unanswered.
+fn judge_leavers(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
+    for callers in cluster.clients.iter().map(|host| &host.actor.program) {
+        for caller in &callers.all {
+            let name = caller.plan.holder;
+            if matches!(caller.stage, Stage::Released | Stage::GivenUp)
+                && holders.iter().any(|row| row.holder == name)
+            {
+                assert!(!callers.has_released(), "LEFT: {name} has left, and is a holder");
+                situations.extend((caller.stage == Stage::GivenUp).then_some(VAIN_GRANT));
+            }
+        }
+    }
+}
+
+pub(super) const HAND_OVER: &str = "a waiter has its turn";
+pub(super) const TWO_WAITERS: &str = "two wait";
+pub(super) const TWO_HOLDERS: &str = "two hold";
+pub(super) const EXPIRY: &str = "an unkept lease ends";
+pub(super) const LOSS: &str = "a kept lease is lost";
+pub(super) const VAIN_GRANT: &str = "a grant crosses a caller that gives up";

@@ -1,0 +1,203 @@
+//! A script of calls over the real `Consumer` and `Coordinator`, joined as in `node/topics.rs`.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::{IN, OUT, PROC, START, append, change, create, home};
+use crate::call::{ClaimWish, Claimed, Failure, Reply, Source};
+use crate::ids::{GroupId, RequestId};
+use crate::model_check::client::Program;
+use crate::model_check::resolver::note_call;
+use crate::rng::Rng;
+use crate::router::Router;
+use crate::shard::command::{Command, Query};
+use crate::shard::topic::command::{ProcOp, TopicCommand};
+use crate::shard::transaction::command::Op;
+use crate::time::Instant;
+use crate::topic::consumer::{self, Consumer};
+use crate::transaction::coordinator::{self, Coordinator};
+
+/// One line of a script. Each begins when the one before has ended.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) enum Act {
+    /// Claims one log of `in`, with this wait. Without a claim the script ends.
+    Claim(Duration),
+    /// Acks the claim, and commits the caller's name to `out`.
+    Ack,
+    Sleep(Duration),
+    /// Commits this body to both topics, or to `in` alone.
+    Both(&'static str),
+    Plain(&'static str),
+    /// Makes or destroys the proc of this topic.
+    Create(&'static str),
+    Destroy(&'static str),
+}
+
+#[derive(Clone, Hash)]
+pub(super) struct Caller {
+    pub(super) name: &'static str,
+    pub(super) script: &'static [Act],
+    /// Of the lines that have ended.
+    pub(super) replies: Vec<Reply>,
+    /// When the next line begins.
+    wakes: Option<Instant>,
+    consumer: Consumer,
+    coordinator: Coordinator,
+    asked: BTreeMap<RequestId, Purpose>,
+}
+
+#[derive(Clone, Hash)]
+enum Purpose {
+    WarmUp,
+    Script,
+    Claim(consumer::Asked),
+    Transaction(coordinator::Asked),
+}
+
+impl Caller {
+    pub(super) fn new(who: usize, script: &'static [Act]) -> Self {
+        let mut caller = Self {
+            name: ["first", "second"][who],
+            script,
+            replies: Vec::new(),
+            wakes: Some(Instant(0) + START),
+            consumer: Consumer::new(Rng::new(who as u64)),
+            coordinator: Coordinator::new(Rng::new(who as u64)),
+            asked: BTreeMap::new(),
+        };
+        // A transaction over both groups opens the sessions.
+        let op = Op::Delete { partition: "other".into(), key: caller.name.into() };
+        let ops = [1, 2].map(|group| (GroupId(group), op.clone()));
+        let request = note_call(&mut caller.asked, Purpose::WarmUp);
+        caller.coordinator.commit(Instant(0), request, DEADLINE, ops.into_iter());
+        caller
+    }
+
+    pub(super) fn claimed(&self) -> Option<&Claimed> {
+        self.replies.iter().find_map(|reply| match reply {
+            Reply::Claimed(claimed) => claimed.as_deref(),
+            _ => None,
+        })
+    }
+
+    /// Whether it has sent its ack.
+    pub(super) fn is_acking(&self) -> bool {
+        self.wakes.is_none() && matches!(self.script.get(self.replies.len()), Some(Act::Ack) | None)
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.wakes.is_none() && self.asked.is_empty()
+    }
+
+    fn begin(&mut self, now: Instant, act: Act, router: &mut Router) {
+        let ops = match act {
+            Act::Sleep(time) => {
+                self.wakes = Some(now + time);
+                return self.replies.push(Reply::Committed);
+            }
+            Act::Claim(wait) => {
+                let procs =
+                    Vec::from([Source { topic: IN.into(), name: PROC.into(), create: None }]);
+                let wish = ClaimWish { procs, count: 1, wait, skips_disabled: false };
+                let request = note_call(&mut self.asked, Purpose::Script);
+                return self.consumer.claim(now, request, DEADLINE, wish, Vec::new());
+            }
+            Act::Plain(body) => {
+                let command = TopicCommand::Commit { bodies: Vec::from([body.into()]) };
+                let command = Command::Topic { topic: IN.into(), command };
+                let request = note_call(&mut self.asked, Purpose::Script);
+                return router.write(now, request, DEADLINE, home(IN.as_bytes()), &command);
+            }
+            Act::Ack => {
+                let ack = change(IN, ProcOp::Ack(self.claimed().unwrap().token.id));
+                ack.into_iter().chain([append(OUT, self.name.into())]).collect()
+            }
+            Act::Both(body) => [IN, OUT].map(|topic| append(topic, body.into())).into(),
+            Act::Create(topic) => create(topic),
+            Act::Destroy(topic) => change(topic, ProcOp::Destroy),
+        };
+        self.commit(now, Purpose::Script, DEADLINE, ops);
+    }
+
+    fn commit(&mut self, now: Instant, purpose: Purpose, deadline: Instant, ops: Vec<Op<Bytes>>) {
+        let placed = ops.into_iter().map(|op| (home(op.subject().0), op));
+        self.coordinator.commit(now, note_call(&mut self.asked, purpose), deadline, placed);
+    }
+}
+
+impl Program for Caller {
+    fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
+        match self.asked.remove(&request).expect("ONCE: a second answer") {
+            Purpose::Claim(what) => self.consumer.on_answer(now, what, result),
+            Purpose::Transaction(what) => self.coordinator.on_reply(now, what, result),
+            Purpose::WarmUp => assert_eq!(result, Ok(Reply::Committed)),
+            Purpose::Script => {
+                let reply = result.expect("LIVE: the deadline outlasts every fault");
+                self.wakes = (reply != Reply::Claimed(None)).then_some(now);
+                self.replies.push(reply);
+            }
+        }
+    }
+
+    fn drive(&mut self, now: Instant, router: &mut Router) -> bool {
+        let is_awake = self.wakes.take_if(|wakes| *wakes <= now).is_some();
+        if is_awake && let Some(&act) = self.script.get(self.replies.len()) {
+            self.begin(now, act, router);
+        }
+        self.consumer.drive(now);
+        self.coordinator.drive(now);
+        let (claims, steps) = (self.consumer.take_steps(), self.coordinator.take_steps());
+        let is_busy = is_awake || !claims.is_empty() || !steps.is_empty();
+        for step in claims {
+            match step {
+                consumer::Step::Ask { topic, query, deadline, what } => {
+                    let request = note_call(&mut self.asked, Purpose::Claim(what));
+                    let (group, query) = (home(&topic), query.into());
+                    router.query(
+                        now,
+                        request,
+                        deadline,
+                        group,
+                        Query::Topic { topic, query },
+                        true,
+                    );
+                }
+                consumer::Step::Commit { ops, deadline, what } => {
+                    self.commit(now, Purpose::Claim(what), deadline, ops);
+                }
+                consumer::Step::Reply { request, result } => self.on_answer(now, request, result),
+                consumer::Step::Disabled(_) | consumer::Step::OffsetIgnored { .. } => {
+                    panic!("no script causes {step:?}")
+                }
+            }
+        }
+        for step in steps {
+            match step {
+                coordinator::Step::Write { group, command, deadline, what } => {
+                    let request = note_call(&mut self.asked, Purpose::Transaction(what));
+                    router.write(now, request, deadline, group, &Command::Transaction(command));
+                }
+                coordinator::Step::Reply { request, result } => {
+                    self.on_answer(now, request, result)
+                }
+            }
+        }
+        is_busy
+    }
+
+    /// A try is repeated at whole seconds only, as in the search of transactions.
+    fn deadline(&self) -> Option<Instant> {
+        let again = self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(SECOND)));
+        [again, self.consumer.deadline(), self.wakes].into_iter().flatten().min()
+    }
+
+    fn check(&self, now: Instant) {
+        assert!(now < DEADLINE || self.is_done(), "LIVE: no answer at the deadline");
+    }
+}
+
+const SECOND: u64 = 1_000_000_000;
+const DEADLINE: Instant = Instant(30 * SECOND);

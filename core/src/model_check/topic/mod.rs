@@ -1,0 +1,125 @@
+//! Two clients use topics and a proc in two groups. Each test is one configuration.
+//!
+//! Topic `in` lives in the first group. Topic `out` and the name of proc `p` live in the second.
+//! `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`.
+
+mod caller;
+mod oracle;
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use self::caller::{Act, Caller};
+use self::oracle::*;
+use super::cluster::{Budget, Cluster, Crash};
+use super::std::{env, eprintln};
+use super::{Situations, search};
+use crate::ids::GroupId;
+use crate::shard::command::Command;
+use crate::shard::topic::command::{ProcOp, ProcRules, TopicOp};
+use crate::shard::topic::id::Offset;
+use crate::shard::transaction::command::{Op, TransactionCommand};
+use crate::topic::consumer::ops_of;
+
+/// Both want the one log, and ack it with an output in the other group. One does not wait.
+#[test]
+fn two_consumers() {
+    let scripts: Scripts = [&[Act::Claim(PATIENT), Act::Ack], &[Act::Claim(ZERO), Act::Ack]];
+    explore(&with_log(), scripts, &[PINNED, SECOND_CLAIM, FENCED, NOTHING]);
+}
+
+/// The first holder acks in the moment of its time-out, while the second one takes over.
+#[test]
+fn late_ack() {
+    let late = &[Act::Claim(ZERO), Act::Sleep(TIMEOUT), Act::Ack];
+    let second = &[Act::Sleep(MOMENT), Act::Claim(PATIENT), Act::Ack];
+    explore(&with_log(), [late, second], &[PINNED, SECOND_CLAIM, FENCED]);
+}
+
+/// One commits to both topics and then to `in` alone, perhaps before its first commit is resolved.
+#[test]
+fn two_committers() {
+    explore(&[], [&[Act::Both("a"), Act::Plain("b")], &[Act::Both("c")]], &[UNRESOLVED, BETWEEN]);
+}
+
+/// The proc exists. One makes it again while the other destroys it.
+#[test]
+fn create_against_destroy() {
+    explore(&create(IN), [&[Act::Create(IN)], &[Act::Destroy(IN)]], &[NAME_IN_DOUBT, MADE_AGAIN]);
+}
+
+/// One makes and destroys the proc while the other wants its name for another topic.
+#[test]
+fn one_name_for_two_topics() {
+    let scripts: Scripts = [&[Act::Create(IN), Act::Destroy(IN)], &[Act::Create(OUT)]];
+    explore(&[], scripts, &[NAME_IN_DOUBT, NAME_TAKEN, MADE_AGAIN]);
+}
+
+type Scripts = [&'static [Act]; 2];
+
+/// Searches a configuration that begins after these operations.
+fn explore(before: &[Op<Bytes>], scripts: Scripts, expected: &[&str]) {
+    let callers = [0, 1].map(|who| Caller::new(who, scripts[who]));
+    let budget = |crashes, messages| Budget { crashes, messages, delays: 0 };
+    let budgets = match env::var_os("RING_SEARCH") {
+        Some(_) => Vec::from([budget(1, 1)]),
+        None => Vec::from([budget(1, 0), budget(0, 1)]),
+    };
+    let mut situations = Situations::new();
+    for budget in budgets {
+        let mut cluster = Cluster::new(&callers, &[100; 4], CRASHES, budget);
+        for op in before {
+            let step = TransactionCommand::Transact { ops: Vec::from([op.clone()]) };
+            cluster.preset(home(op.subject().0), &Command::Transaction(step));
+        }
+        cluster.warm_up(START);
+        let counts = search(&[cluster], &Rules::default());
+        eprintln!("{budget:?}: {counts:?}");
+        situations.extend(counts.situations);
+    }
+    for situation in expected {
+        assert!(situations.contains(situation), "not within the bounds: {situation}");
+    }
+}
+
+fn with_log() -> Vec<Op<Bytes>> {
+    create(IN).into_iter().chain([append(IN, "x".into())]).collect()
+}
+
+fn create(topic: &'static str) -> Vec<Op<Bytes>> {
+    let reclaim_timeout = Some(TIMEOUT.as_nanos() as u64);
+    let rules = ProcRules { reclaim_timeout, ..ProcRules::default() };
+    change(topic, ProcOp::Create { offset: Offset::All, rules, updates: false })
+}
+
+fn change(topic: &'static str, op: ProcOp<Bytes>) -> Vec<Op<Bytes>> {
+    ops_of((topic.into(), PROC.into()), op)
+}
+
+fn append(topic: &'static str, body: Bytes) -> Op<Bytes> {
+    Op::Topic { topic: topic.into(), op: TopicOp::Append { ms: None, bodies: Vec::from([body]) } }
+}
+
+/// The group of a topic or a name.
+fn home(name: &[u8]) -> GroupId {
+    GroupId(if name == IN.as_bytes() { 1 } else { 2 })
+}
+
+const IN: &str = "in";
+const OUT: &str = "out";
+const PROC: &str = "p";
+const ZERO: Duration = Duration::ZERO;
+/// When the scripts begin. All sessions are open by then, and no probe is due yet.
+const START: Duration = Duration::from_millis(200);
+const MOMENT: Duration = Duration::from_millis(100);
+/// Shorter than the router's retry, so one lost message outlasts a claim.
+const TIMEOUT: Duration = Duration::from_millis(400);
+/// A wait that outlasts every fault.
+const PATIENT: Duration = Duration::from_secs(14);
+const CRASHES: &[Crash] = &[
+    Crash::Death,
+    Crash::Pause(Duration::from_millis(2500)),
+    Crash::Leader { election: Duration::ZERO, is_noticed: true },
+];

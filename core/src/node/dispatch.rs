@@ -1,0 +1,226 @@
+//! Message dispatch: checks that the sender may send a message, and routes it to its handler.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::Node;
+use crate::ids::{ConnId, GroupId, MemberId, ReplicaId};
+use crate::io::Output;
+use crate::raft::message::{Body, Replica};
+use crate::time::Instant;
+use crate::wire::message::{AskError, BeatOf, Leave, Message};
+
+impl Node {
+    pub(super) fn on_message(&mut self, now: Instant, conn: ConnId, message: Message) {
+        self.links.on_heard(now, conn, &message);
+        match self.links.member_of(conn) {
+            // The side that was dialled is done with the handshake when it has said welcome; the dialler judges it
+            // only then.
+            Some(from) if let Message::Refuse(reason) = message => {
+                if from.is_client() {
+                    self.peer_fault(Some(from), "a client refused its member");
+                } else {
+                    self.on_refused(now, conn, Some(from), reason, false);
+                }
+            }
+            Some(from) => {
+                if let Some(message) = self.on_request_message(now, from, conn, message) {
+                    self.on_peer_message(now, from, message);
+                }
+            }
+            None if self.links.is_pending(conn)
+                && let Message::Request { at, part } = message =>
+            {
+                if !self.links.keep_early(conn, at, part) {
+                    self.peer_fault(None, "more requests at once than its window lets it send");
+                    self.on_disconnected(now, conn);
+                    self.outputs.0.push(Output::Disconnect { conn });
+                }
+            }
+            // It follows the welcome at once and is not said again. A member without replicas has
+            // no other way to learn it.
+            None if let Message::Version(version) = message
+                && self.links.pending_peer(conn).is_some_and(|peer| !peer.is_client()) =>
+            {
+                self.learn_version(now, version);
+            }
+            None => {
+                self.adopt_shards(now, conn, &message);
+                self.on_handshake(now, conn, &message);
+            }
+        }
+    }
+
+    /// What a message breaks that its sender may not send.
+    fn breach(&self, from: MemberId, message: &Message) -> Option<&'static str> {
+        let of_member = matches!(
+            message,
+            Message::Raft(_)
+                | Message::Beats(_)
+                | Message::BeatAnswers(_)
+                | Message::Founding(_)
+                | Message::Register { .. }
+                | Message::Leave { .. }
+                | Message::Settled { .. }
+                | Message::Sync(_)
+                | Message::Gather(_)
+        );
+        if of_member && (from.is_client() || self.config.client) {
+            return Some("a client spoke as a member");
+        }
+        if !from.is_client() {
+            return None;
+        }
+        if matches!(
+            message,
+            Message::Table(_)
+                | Message::ChangeRefused(_)
+                | Message::Version(_)
+                | Message::Replication(_)
+        ) {
+            return Some("a client told what the directory says");
+        }
+        // The directory's own commands come from its leader, by the way of its own calls.
+        let writes = matches!(
+            message,
+            Message::Open { group: GroupId::DIRECTORY, .. }
+                | Message::Propose { group: GroupId::DIRECTORY, .. }
+        );
+        writes.then_some("a client wrote to the directory")
+    }
+
+    pub(super) fn on_peer_message(&mut self, now: Instant, from: MemberId, message: Message) {
+        if let Some(what) = self.breach(from, &message) {
+            self.peer_fault(Some(from), what);
+            return;
+        }
+        match message {
+            // Repeated or late: the handshake is over.
+            Message::Hello(_) | Message::Welcome(_) | Message::Refuse(_) | Message::Pong => {}
+            // Taken with their connection.
+            Message::Request { .. }
+            | Message::RequestsTaken { .. }
+            | Message::RequestsSent { .. }
+            | Message::StreamCredit { .. } => {}
+            Message::Ping => self.send(from, Message::Pong),
+            Message::Founding(said) => self.on_founding(now, from, &said),
+            Message::Gather(said) => self.on_gather(now, from, *said),
+            Message::Raft(message) if self.is_void(from, message.group, message.from) => {}
+            Message::Raft(message) => {
+                self.with_group(now, message.group, |group, fx| {
+                    group.raft.on_message(now, from, message, fx);
+                });
+            }
+            Message::Beats(beats) => {
+                for beat in beats {
+                    self.on_beat(now, from, beat, Body::Beat);
+                }
+            }
+            Message::BeatAnswers(answers) => {
+                for answer in answers {
+                    self.on_beat(now, from, answer, Body::BeatAnswer);
+                }
+            }
+            Message::Open { group, nonce } => self.on_open(from, group, nonce),
+            Message::Propose { group, session, first, commands } => {
+                if group != GroupId::DIRECTORY {
+                    self.transfers.on_call(now);
+                }
+                self.on_propose(from, group, session, first, commands);
+            }
+            Message::Opened { group, nonce, session } => {
+                self.router.on_opened(now, from, group, nonce, session);
+            }
+            Message::Proposed { group, session, outcomes } => {
+                self.router.on_proposed(now, group, session, outcomes, &mut self.outputs.0);
+            }
+            Message::NotLeader { group, hint } => {
+                // Without a link to the leader the same question would go round in circles.
+                let hint = hint.filter(|&hint| self.links.conn_of(hint).is_some());
+                self.router.on_not_leader(now, from, group, hint);
+            }
+            Message::Busy { group } => self.router.on_busy(now, from, group),
+            Message::Ask { call, group, query, linearizable } => {
+                self.transfers.on_call(now);
+                self.on_ask(now, from, call, group, query, linearizable);
+            }
+            Message::Answer { call, result } => self.on_answer(now, from, call, result),
+            Message::LocalAnswer { call, answer, age } => {
+                self.router.on_local_answer(now, from, call, answer, age, &mut self.outputs.0);
+            }
+            Message::AskStatus { call, leave } => {
+                if leave != Leave::No {
+                    self.leave(leave == Leave::Forced);
+                }
+                let status = self.status(now);
+                self.send(from, Message::Status { call, status: Box::new(status) });
+            }
+            Message::Status { call, status } => {
+                self.router.on_status(call, status, &mut self.outputs.0);
+            }
+            Message::Sync(message) => self.on_sync(now, from, message),
+            Message::Version(version) => self.learn_version(now, version),
+            Message::SetReplication(wish) => self.on_wish(from, wish),
+            Message::Replication(setting) => self.on_replication(now, from, setting),
+            Message::Table(_)
+            | Message::TableVersion(_)
+            | Message::Register { .. }
+            | Message::Leave { .. }
+            | Message::Settled { .. }
+            | Message::ChangeRefused(_) => self.on_directory_message(now, from, message),
+        }
+    }
+
+    fn on_beat<T>(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        beat: BeatOf<T>,
+        body: impl FnOnce(T) -> Body,
+    ) {
+        let (group, to, term) = (beat.group, beat.to, beat.term);
+        if self.is_void(from, group, beat.from) {
+            return;
+        }
+        let body = body(beat.beat);
+        let message = crate::raft::message::Message { group, from: beat.from, to, term, body };
+        self.with_group(now, group, |group, fx| group.raft.on_message(now, from, message, fx));
+    }
+
+    /// Whether a replica is one that the directory names no more.
+    fn is_void(&self, member: MemberId, group: GroupId, id: ReplicaId) -> bool {
+        let replica = Replica { id, member };
+        self.table.as_ref().is_some_and(|table| table.is_void(group, replica))
+    }
+
+    fn on_answer(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        call: u64,
+        result: Result<crate::shard::command::Answer, AskError>,
+    ) {
+        let (genesis, router) = (&self.genesis, &self.router);
+        let described = match &result {
+            Ok(crate::shard::command::Answer::Info(info)) => Some(info.group),
+            Ok(crate::shard::command::Answer::Compacted { .. }) => router.group_of_ask(call),
+            Ok(_) | Err(_) => None,
+        };
+        let known: BTreeMap<GroupId, (Vec<MemberId>, Option<MemberId>)> = match described {
+            Some(id) => {
+                let local = self.groups.get(&id).and_then(|group| group.raft.leader());
+                let leader = local.map(|leader| leader.member).or_else(|| router.leader(id));
+                let assigned = self.table.as_ref().and_then(|table| table.group(id));
+                let first = || genesis.as_ref().map_or(Vec::new(), |g| g.membership(id).voters);
+                let voters = assigned.map_or_else(first, |assignment| assignment.voters.clone());
+                let mut replicas: Vec<MemberId> = voters.iter().map(|r| r.member).collect();
+                replicas.sort_unstable();
+                BTreeMap::from([(id, (replicas, leader))])
+            }
+            None => BTreeMap::new(),
+        };
+        let describe = |group| known.get(&group).cloned().unwrap_or_default();
+        self.router.on_answer(now, from, call, result, &mut self.outputs.0, describe);
+    }
+}

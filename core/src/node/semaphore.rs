@@ -1,0 +1,213 @@
+//! Semaphores, locks, elections and living keys: from the application's calls to commands of
+//! shards, and back.
+
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::calls::within;
+use super::{Node, Purpose};
+use crate::call::{Failure, KeyLife, Reply, SemaphoreAction};
+use crate::error::Refused;
+use crate::event::Event;
+use crate::ids::{GroupId, RequestId};
+use crate::io::Output;
+use crate::semaphore::{Asked, LivingKey, Step, Undo, Wish};
+use crate::shard::command::{Command, Query};
+use crate::shard::semaphore::command::{
+    HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, SemaphoreCommand, SemaphoreOutcome,
+    SemaphoreQuery, Want,
+};
+use crate::shard::ttl::{LIFE_MAX, Life};
+use crate::time::{Instant, nanos};
+
+impl Node {
+    /// Something about a semaphore, a lock or an election.
+    pub(super) fn route_semaphore(
+        &mut self,
+        now: Instant,
+        (request, deadline, group): (RequestId, Instant, GroupId),
+        name: Bytes,
+        action: SemaphoreAction,
+    ) {
+        let ask = |node: &mut Self, group, query, linearizable| {
+            let query = Query::Semaphore(query);
+            node.router.query(now, request, deadline, group, query, linearizable);
+        };
+        let write = |node: &mut Self, command| {
+            node.router.write(now, request, deadline, group, &Command::Semaphore(command));
+        };
+        match action {
+            SemaphoreAction::Create { permits } => {
+                write(self, SemaphoreCommand::Create { name, permits });
+            }
+            SemaphoreAction::Destroy => write(self, SemaphoreCommand::Destroy { name }),
+            SemaphoreAction::Read => ask(self, group, SemaphoreQuery::Read { name }, true),
+            SemaphoreAction::Leader { known } => {
+                ask(self, group, SemaphoreQuery::Leader { name, known }, true);
+            }
+            SemaphoreAction::Busiest { shard } => ask(self, shard, SemaphoreQuery::Busiest, true),
+            SemaphoreAction::Acquire { holder, want, lease, wait, keep, value } => {
+                let undo = match self.versions.cluster {
+                    ..6 => Undo::without_call_ids(&self.config.name, &holder, keep),
+                    6.. => Undo::Withdraw(self.rng.next()),
+                };
+                let lease = nanos(lease);
+                let wish = Wish { name, holder, want, lease, value, wait, keep, undo };
+                self.leases.acquire(now, Some(request), deadline, group, wish);
+            }
+            SemaphoreAction::Renew { holder, token, lease } => {
+                let what = (name, holder, token, nanos(lease));
+                self.leases.renew(now, request, deadline, group, what);
+            }
+            SemaphoreAction::Cancel(acquire) => {
+                if self.versions.early.remove(&acquire).is_some() {
+                    let result = Err(Failure::Interrupted);
+                    self.outputs.0.push(Output::Reply { request: acquire, result });
+                }
+                self.leases.cancel(now, acquire);
+                let result = Ok(Reply::Semaphore(SemaphoreOutcome::Released));
+                self.outputs.0.push(Output::Reply { request, result });
+            }
+            SemaphoreAction::ReleaseAll => self.leases.release_all(now, request, deadline),
+            SemaphoreAction::Release { holder, token } => {
+                self.leases.release(now, request, deadline, group, (name, holder, token));
+            }
+        }
+    }
+
+    /// A key that ends.
+    pub(super) fn route_living(
+        &mut self,
+        now: Instant,
+        (request, deadline, group): (RequestId, Instant, GroupId),
+        key: LivingKey,
+        life: KeyLife,
+    ) {
+        match life {
+            KeyLife::For(time) => {
+                let LivingKey { partition, key, value } = key;
+                let life = Life::For(nanos(time));
+                let command = Command::PutLiving { partition, key, value, life };
+                self.router.write(now, request, deadline, group, &command);
+            }
+            KeyLife::WithNode => {
+                let rng = &mut self.rng;
+                let holder = || Bytes::from(format!("{:016x}", rng.next()));
+                self.leases.put_living(now, request, deadline, group, key, holder);
+            }
+        }
+    }
+
+    /// What the leases want done. True when there was something.
+    pub(super) fn drive_leases(&mut self, now: Instant) -> bool {
+        self.leases.drive(now);
+        let steps = self.leases.take_steps();
+        let is_busy = !steps.is_empty();
+        for step in steps {
+            match step {
+                Step::Write { group, command, deadline, what } => {
+                    let request = self.own_call(Purpose::Lease(what));
+                    self.router.write(now, request, deadline, group, &command);
+                }
+                Step::Await { group, token, deadline, what } => {
+                    let request = self.own_call(Purpose::Lease(what));
+                    let query = Query::Semaphore(SemaphoreQuery::Await { token });
+                    self.router.query(now, request, deadline, group, query, false);
+                }
+                Step::Put { request, group, command, deadline } => {
+                    self.router.write(now, request, deadline, group, &command);
+                }
+                Step::Reply { request, result } => {
+                    self.outputs.0.push(Output::Reply { request, result });
+                }
+                Step::Renewed { holder, token, until } => {
+                    self.event(Event::LeaseRenewed { holder, token, until });
+                }
+                Step::Lost { name, holder, token } => {
+                    let name = String::from_utf8_lossy(&name).into_owned();
+                    self.event(Event::LeaseLost { name, holder, token });
+                }
+            }
+        }
+        is_busy
+    }
+
+    /// The node has halted: whoever waits for a lease is told, and what it holds ends by itself.
+    pub(super) fn close_leases(&mut self) {
+        for (request, result) in self.router.take_own() {
+            if let Some(Purpose::Lease(Asked::Renew { request, .. } | Asked::Release(request))) =
+                self.own.asked.remove(&request)
+            {
+                self.outputs.0.push(Output::Reply { request, result });
+            }
+        }
+        self.leases.close();
+        for step in self.leases.take_steps() {
+            if let Step::Reply { request, result } = step {
+                self.outputs.0.push(Output::Reply { request, result });
+            }
+        }
+        for (request, _) in core::mem::take(&mut self.versions.early) {
+            let result = Err(Failure::Closed { maybe: false });
+            self.outputs.0.push(Output::Reply { request, result });
+        }
+    }
+}
+
+/// Checks what is asked of a semaphore.
+pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
+    let is_holder = |holder: &Bytes| match holder.len() {
+        0 => Err(Refused::Invalid { what: "an empty name of a holder" }),
+        len => within("holder's name", len, HOLDER_BYTES_MAX).map(|_| ()),
+    };
+    match action {
+        SemaphoreAction::Create { permits: 0 }
+        | SemaphoreAction::Acquire { want: Want::Permit { create: Some(0) }, .. } => {
+            Err(Refused::Invalid { what: "a semaphore without permits: it needs one at least" })
+        }
+        SemaphoreAction::Acquire { want: Want::Life, .. } => {
+            Err(Refused::Invalid { what: "the lease of living keys: put them with a life instead" })
+        }
+        SemaphoreAction::Acquire { holder, lease, value, .. } => {
+            is_holder(holder)?;
+            within("holder's value", value.len(), HOLDER_VALUE_MAX)?;
+            check_lease(*lease)
+        }
+        SemaphoreAction::Renew { holder, token: _, lease } => {
+            is_holder(holder)?;
+            check_lease(*lease)
+        }
+        SemaphoreAction::Release { holder, token: _ } => is_holder(holder),
+        SemaphoreAction::Create { .. }
+        | SemaphoreAction::Read
+        | SemaphoreAction::ReleaseAll
+        | SemaphoreAction::Cancel(_)
+        | SemaphoreAction::Destroy
+        | SemaphoreAction::Leader { .. }
+        | SemaphoreAction::Busiest { .. } => Ok(()),
+    }
+}
+
+/// Checks for how long a key is to live.
+pub(super) fn check_life(life: KeyLife) -> Result<(), Refused> {
+    match life {
+        KeyLife::For(time) if time.is_zero() || time > Duration::from_nanos(LIFE_MAX) => {
+            Err(Refused::Invalid {
+                what: "a key may live for up to ten years, and not for no time",
+            })
+        }
+        KeyLife::For(_) | KeyLife::WithNode => Ok(()),
+    }
+}
+
+fn check_lease(lease: Duration) -> Result<(), Refused> {
+    match (LEASE_MIN..=LEASE_MAX).contains(&lease) {
+        true => Ok(()),
+        false => Err(Refused::Invalid {
+            what: "a lease may last from 100 ms to 24 hours; it can be renewed for ever",
+        }),
+    }
+}

@@ -1,0 +1,366 @@
+//! Startup: validates the configuration and builds a node from its durable state.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::bootstrap::{self, Gathered};
+use super::data_loss::Losses;
+use super::group_set::GroupSet;
+use super::link::{Links, flap};
+use super::membership::{self, Alive};
+use super::reads::Reads;
+use super::replication::Replicating;
+use super::responses::Responses;
+use super::rounds::Rounds;
+use super::transfer::Transfers;
+use super::version::Versions;
+use super::{Departure, Node, OwnCalls, Pending, Persist, groups, registry, shards};
+use crate::bootstrap::discovery::Gathering;
+use crate::bootstrap::fixed::Founding;
+use crate::config::{Config, ConfigError, validate};
+use crate::event::Halt;
+use crate::ids::{GroupId, LogSeq, MemberId, ReadId};
+use crate::raft::Loss;
+use crate::registry::{Director, DirectorSettings, is_called};
+use crate::request::Requests;
+use crate::ring::RingView;
+use crate::rng::Rng;
+use crate::router::Router;
+use crate::semaphore::Leases;
+use crate::store::StoreState;
+use crate::time::{Instant, Now};
+use crate::topic::consumer::Consumer;
+use crate::topic::subscriptions::Subscriptions;
+use crate::transaction::coordinator::Coordinator;
+use crate::transaction::resolver::Resolver;
+use crate::wal::record::GroupCheckpoint;
+use crate::wal::{Log, Recovered};
+
+/// What was durable when a member was started.
+#[derive(Clone, Debug, Default)]
+pub struct Restored {
+    /// What the log says; the default for an empty directory.
+    pub log: Recovered,
+    /// Where the store stands, as [`crate::shard::Worker::states`] tells.
+    pub store: Vec<StoreState>,
+    /// The member was closed, with everything that it had promised stored, and nothing has been written since.
+    /// After any other end it lets the others elect first, in case that its disk has lost something.
+    pub closed: bool,
+    /// Every [`Loss::Forgotten`] that earlier starts of this member told, with its shard: the only copy of what was
+    /// forgotten may be here, and must outlast a restart.
+    pub forgotten: Vec<(GroupId, Loss)>,
+}
+
+/// A member that cannot be started. Nothing was changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StartError {
+    /// The configuration cannot be used.
+    Config(ConfigError),
+    /// What is durable contradicts itself.
+    Halt(Halt),
+}
+
+impl core::fmt::Display for StartError {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Config(error) => error.fmt(f),
+            Self::Halt(halt) => halt.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for StartError {}
+
+impl Node {
+    /// A member rebuilt from what was durable, or a new one.
+    ///
+    /// # Errors
+    /// [`StartError::Config`] names the field that cannot be used; [`StartError::Halt`] says how what is durable
+    /// contradicts itself.
+    #[expect(clippy::too_many_lines, reason = "one line for each field")]
+    pub fn new(
+        config: Config,
+        Restored { log: recovered, store, closed, forgotten }: Restored,
+        seed: u64,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        check(&config).map_err(StartError::Config)?;
+        let mut rng = Rng::new(seed);
+        let birth = if recovered.birth == 0 { rng.next().max(1) } else { recovered.birth };
+        let (me, mut members) = whoami(&config, &recovered, birth, &mut rng);
+        let gathering = bootstrap::begin(&config, &recovered, me, birth, &rng);
+        // What is only held while members gather is no cluster yet.
+        let genesis = recovered.genesis.clone().filter(|_| gathering.is_none());
+        members.extend(listed(&recovered, me));
+        check_identity(&config, &recovered, me).map_err(StartError::Config)?;
+        let router = Router::new(config.timers.clone(), &config.limits, rng.fork(1));
+        let boot = recovered.boot.following(rng.next());
+        let mut node = Self {
+            me,
+            boot,
+            earlier: recovered.starts(),
+            birth,
+            started: now.instant,
+            members,
+            boots: recovered.peers.clone(),
+            boots_at: LogSeq(0),
+            former: registry::former(&recovered),
+            founding: Founding::new(me, birth, genesis.clone(), recovered.founded),
+            genesis_at: None,
+            gathering,
+            gathered: Gathered::default(),
+            founding_shards: shards::at_start(&config, &recovered),
+            genesis,
+            log: Log::new(&recovered.tail, config.limits.segment_bytes),
+            awake_at: None,
+            links: links(&config),
+            router,
+            groups: BTreeMap::new(),
+            store: store.iter().map(|state| (state.group, state.clone())).collect(),
+            deadlines: BTreeSet::new(),
+            dirty: GroupSet::default(),
+            touched: GroupSet::default(),
+            spare: groups::Spare::default(),
+            rounds: Rounds::default(),
+            records: Vec::new(),
+            held: BTreeMap::new(),
+            unstored: BTreeMap::new(),
+            local: VecDeque::new(),
+            beats: BTreeMap::new(),
+            beat_answers: BTreeMap::new(),
+            outputs: Pending::default(),
+            next_beat: now.instant,
+            next_hand_over: now.instant + config.timers.election_max,
+            reads: Reads::default(),
+            responses: Responses::default(),
+            // Drawn: a late answer of the leader to this member's last life must find no read of this one.
+            next_read: ReadId(rng.next() >> 2),
+            next_confirm: now.instant,
+            transfers: Transfers::new(config.limits.transfer_bytes),
+            cursors: BTreeMap::new(),
+            unstored_batches: VecDeque::new(),
+            unstored_bytes: 0,
+            persist: Persist::default(),
+            proposals_bytes: 0,
+            peer_faults: 0,
+            halted: false,
+            table: recovered.table.clone().map(|table| *table),
+            director: director(&config),
+            replicating: Replicating::default(),
+            directory_due: false,
+            leases: Leases::default(),
+            consumer: Consumer::new(rng.fork(8)),
+            subscriptions: Subscriptions::default(),
+            wall_ms: now.wall_ms,
+            coordinator: Coordinator::new(rng.fork(7)),
+            resolver: Resolver::default(),
+            versions: Versions::of(&store),
+            own: OwnCalls { next: rng.next() >> 8, asked: BTreeMap::new() },
+            guests: BTreeMap::new(),
+            dropping: BTreeSet::new(),
+            drops: VecDeque::new(),
+            departure: Departure::Stays,
+            stays: None,
+            is_up: recovered.founded,
+            is_ready: false,
+            ready_due: true,
+            requests: Requests::new(me, boot, &config.limits, rng.fork(3)),
+            ring: RingView::new(me, config.limits.tracks),
+            ring_due: false,
+            alive: Alive::default(),
+            losses: Losses::default(),
+            rng,
+            config,
+        };
+        node.start(now.instant, recovered, closed, forgotten).map_err(StartError::Halt)?;
+        Ok(node)
+    }
+
+    fn start(
+        &mut self,
+        now: Instant,
+        recovered: Recovered,
+        closed: bool,
+        forgotten: Vec<(GroupId, Loss)>,
+    ) -> Result<(), Halt> {
+        for address in self.config.join.clone() {
+            self.links.add_target(now, None, address);
+        }
+        // Founders that were all given other addresses while they were down: nobody is where the directory says.
+        let is_known = |address: &String| self.members.values().any(|(_, known)| known == address);
+        let others = self.config.members.iter().filter(|(name, _)| *name != self.config.name);
+        let moved: Vec<String> =
+            others.map(|(_, at)| at.clone()).filter(|at| !is_known(at)).collect();
+        for address in moved.into_iter().filter(|_| !self.config.client) {
+            self.links.add_target(now, None, address);
+        }
+        if self.config.client {
+            for (_, address) in self.config.members.clone() {
+                self.links.add_target(now, None, address);
+            }
+            return Ok(());
+        }
+        if let Some(held) = self.gathering.as_ref().and_then(Gathering::written) {
+            for founder in held.members.clone() {
+                self.introduce(now, founder.address);
+            }
+        }
+        // The first batch opens a segment and holds this start's counter; nothing is said before it is durable.
+        // It tells what the log held so far; what the store knows beyond that follows in records of its own.
+        let mut checkpoint = self.checkpoint();
+        checkpoint.groups = self.recovered_groups(&recovered);
+        self.log.open_segment(checkpoint);
+        self.awake_at = Some(self.log.next_seq());
+        if recovered.founded {
+            self.restore_groups(now, recovered)?;
+        }
+        if !closed {
+            self.doubt_own_logs(now);
+        }
+        for (id, loss) in forgotten {
+            self.rest(now, id, loss);
+        }
+        Ok(())
+    }
+
+    /// The groups as the log has them; none of them is in `self.groups` yet.
+    fn recovered_groups(&self, recovered: &Recovered) -> Vec<GroupCheckpoint> {
+        let groups = recovered.groups.iter().map(|(&group, log)| GroupCheckpoint {
+            group,
+            replica: log.replica,
+            term: log.term,
+            vote: log.vote,
+            commit: log.commit,
+            cut_index: log.cut_index,
+            cut_term: log.cut_term,
+            membership: log.membership.clone(),
+            last_index: log.entries.last().map_or(log.cut_index, |entry| entry.index),
+        });
+        groups.collect()
+    }
+}
+
+fn links(config: &Config) -> Links {
+    let clients = if config.client { 0 } else { config.limits.clients };
+    Links::new(config.timers.clone(), config.limits.strangers, clients)
+}
+
+/// A configuration that can be used, or the field that cannot.
+fn check(config: &Config) -> Result<(), ConfigError> {
+    validate(config)?;
+    if config.client { Ok(()) } else { membership::validate(config) }
+}
+
+fn director(config: &Config) -> Director {
+    Director::new(DirectorSettings {
+        replace_after: config.timers.replace_after,
+        name_after: flap(&config.timers),
+        moving_max: config.limits.moves,
+        members_max: config.limits.members,
+    })
+}
+
+/// Where the members were last, whoever they are by now; a founder is where it was told to be now.
+fn listed(
+    recovered: &Recovered,
+    me: MemberId,
+) -> impl Iterator<Item = (MemberId, (String, String))> + '_ {
+    let members = recovered.table.iter().flat_map(|table| &table.members);
+    let listed = members
+        .filter(move |member| !member.address.is_empty() && (member.id != me || me.is_joiner()));
+    listed.map(|member| (member.id, (member.name.clone(), member.address.clone())))
+}
+
+/// This node's id, and the members that it knows of from the start. A founder is known by the birth that stands in the
+/// genesis; whoever has another directory joined later. Founders that found each other have ids as if they joined.
+fn whoami(
+    config: &Config,
+    recovered: &Recovered,
+    birth: u64,
+    rng: &mut Rng,
+) -> (MemberId, BTreeMap<MemberId, (String, String)>) {
+    if config.client {
+        return (MemberId::client(rng.next()), BTreeMap::new());
+    }
+    let founders = recovered.genesis.as_ref().map(|genesis| &genesis.members);
+    let founder = founders.and_then(|all| all.iter().find(|founder| founder.birth == birth));
+    let joins = match &recovered.genesis {
+        Some(_) => founder.is_none_or(|f| f.id.is_joiner()) && config.members.is_empty(),
+        None => !config.join.is_empty() || config.expect.is_some(),
+    };
+    if joins {
+        let all = founders.into_iter().flatten().filter(|_| recovered.founded);
+        let members = all.map(|f| (f.id, (f.name.clone(), f.address.clone()))).collect();
+        return (MemberId::joiner(birth), members);
+    }
+    let mut sorted: Vec<(String, String)> = config.members.clone();
+    if sorted.is_empty() {
+        sorted.push((config.name.clone(), config.address.clone()));
+    }
+    sorted.sort();
+    let members: BTreeMap<MemberId, (String, String)> = (1..).map(MemberId).zip(sorted).collect();
+    let mine = members.iter().find(|(_, (name, _))| *name == config.name);
+    (*mine.expect("validated: the name is one of the members").0, members)
+}
+
+/// The directory must belong to this member of this cluster.
+fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Result<(), ConfigError> {
+    let Some(genesis) = &recovered.genesis else { return Ok(()) };
+    let wrong = |field, problem| Err(ConfigError { field, problem });
+    if genesis.name != config.cluster {
+        let problem = format!(
+            "the data directory belongs to cluster {:?}, not {:?}",
+            genesis.name, config.cluster
+        );
+        return wrong("cluster", problem);
+    }
+    let mine = genesis.members.iter().find(|founder| founder.birth == recovered.birth);
+    let mut members = recovered.table.iter().flat_map(|table| &table.members);
+    let listed = members.find(|member| member.birth == recovered.birth);
+    let owner = match (listed, mine) {
+        (Some(listed), _) if is_called(&listed.name, &config.name) => None,
+        (Some(listed), _) => Some(&listed.name),
+        (None, mine) => mine.map(|founder| &founder.name).filter(|name| **name != config.name),
+    };
+    if let Some(owner) = owner {
+        let problem =
+            format!("the data directory belongs to member {owner:?}, not {:?}", config.name);
+        return wrong("name", problem);
+    }
+    if me.is_joiner() {
+        return Ok(());
+    }
+    let Some(mine) = mine else {
+        let problem = "this member joined the cluster later: give it the address of another member \
+                       to join, and no list";
+        return wrong("members", String::from(problem));
+    };
+    if mine.id.is_joiner() {
+        let problem = "this cluster was founded with expect, or by a restore: give no list of \
+                       members, only the address to listen at";
+        return wrong("members", String::from(problem));
+    }
+    let names: Vec<&str> = genesis.members.iter().map(|founder| founder.name.as_str()).collect();
+    if !config.members.is_empty() {
+        let mut configured: Vec<&str> = config.members.iter().map(|m| m.0.as_str()).collect();
+        configured.sort_unstable();
+        if configured != names {
+            let problem = format!("the cluster was created with the members {names:?}");
+            return wrong("members", problem);
+        }
+    } else if names.len() > 1 {
+        return wrong("members", format!("the cluster was created with the members {names:?}"));
+    }
+    if genesis.shards != shards::at_start(config, recovered) {
+        let problem = format!("the cluster was created with {} shards", genesis.shards);
+        return wrong("shards", problem);
+    }
+    // Once the cluster exists its number may have been set, also while this member was down.
+    if genesis.replication != config.replication && !recovered.founded {
+        let problem = format!("the cluster was created with replication {}", genesis.replication);
+        return wrong("replication", problem);
+    }
+    Ok(())
+}

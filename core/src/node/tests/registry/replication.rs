@@ -1,0 +1,217 @@
+//! The number of replicas changes in a running cluster.
+
+use super::*;
+use crate::error::Refused;
+use crate::registry::Replication;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Five members with three replicas of each shard, and a key.
+    fn of_five() -> Self {
+        let mut cluster = Self::alone();
+        for name in ["m1", "m2", "m3", "m4"] {
+            cluster.join(name);
+        }
+        cluster.call(0, put("k", "v")).unwrap();
+        cluster
+    }
+
+    #[track_caller]
+    fn set_replicas(&mut self, node: usize, replicas: u32) {
+        assert_eq!(self.call(node, set(replicas)), Ok(Reply::Replication(replicas)));
+    }
+
+    #[track_caller]
+    fn assert_replicas(&self, replicas: usize) {
+        assert!(self.is_at_rest());
+        for group in &GROUPS[1..] {
+            assert_eq!(self.voters(*group).len(), replicas, "{group}");
+        }
+    }
+
+    /// The numbers that a node's application has heard of.
+    fn heard(&self, node: usize) -> Vec<u32> {
+        let number = |event: &Event| match event {
+            Event::ReplicationChanged { replicas } => Some(*replicas),
+            _ => None,
+        };
+        self.members[node].events.iter().filter_map(number).collect()
+    }
+
+    fn director(&self) -> usize {
+        self.leaders(GroupId::DIRECTORY)[0]
+    }
+
+    /// A wish that was on its way for long reaches the director.
+    fn wish_late(&mut self, serial: u64, replicas: u32) {
+        let (director, from) = (self.director(), self.id(1));
+        let wish = Message::SetReplication(Replication { serial, replicas });
+        self.members[director].node.on_peer_message(self.now.instant, from, wish);
+        self.run(SECOND);
+    }
+}
+
+fn set(replicas: u32) -> Action {
+    Action::SetReplication { replicas }
+}
+
+fn is_wish(message: &Message) -> bool {
+    matches!(message, Message::SetReplication(_))
+}
+
+#[test]
+fn three_become_five_and_three_again() {
+    let mut cluster = Cluster::of_five();
+    let client = cluster.client("m0", settings());
+    cluster.run(SECOND);
+    assert_eq!(cluster.call(client, Action::Replication), Ok(Reply::Replication(3)));
+
+    cluster.set_replicas(client, 5);
+    cluster.assert_replicas(5);
+    assert_eq!(cluster.call(2, Action::Replication), Ok(Reply::Replication(5)));
+
+    cluster.set_replicas(cluster.director(), 3);
+    cluster.assert_replicas(3);
+    cluster.assert_reads(client, "v");
+    assert!((0..=client).all(|node| cluster.heard(node) == [5, 3]));
+}
+
+#[test]
+fn the_next_director_and_later_members_go_by_the_number() {
+    let mut cluster = Cluster::of_five();
+    cluster.set_replicas(0, 6);
+    cluster.assert_replicas(5);
+
+    // It can only have the number from the store.
+    cluster.members.iter_mut().for_each(|member| member.node.replicating = Replicating::default());
+    cluster.cut_off(cluster.director());
+    cluster.run(SECOND * 5);
+    cluster.net.isolated.clear();
+    let late = cluster.join("m5");
+    cluster.run(SECOND * 15);
+    cluster.assert_replicas(6);
+    assert_eq!(cluster.heard(late), [6]);
+}
+
+#[test]
+fn a_late_or_repeated_wish_undoes_nothing() {
+    let mut cluster = Cluster::of_five();
+    let caller = (cluster.director() + 1) % 5;
+    cluster.net.loses = Some(is_wish);
+    assert_eq!(cluster.call(caller, set(1)), Err(Failure::OutcomeUnknown));
+    cluster.net.loses = None;
+
+    // The number that is in force already shuts the lost wish out, too.
+    cluster.set_replicas(caller, 3);
+    cluster.wish_late(1, 1);
+    cluster.set_replicas(caller, 5);
+    cluster.wish_late(1, 3);
+    assert_eq!(cluster.heard(caller), [5]);
+}
+
+#[test]
+fn a_call_that_a_late_wish_overtakes_has_the_last_word() {
+    let mut cluster = Cluster::of_five();
+    let caller = (cluster.director() + 1) % 5;
+    cluster.net.loses = Some(is_wish);
+    let request = cluster.submit(caller, "", set(5));
+    cluster.run(SECOND);
+    cluster.wish_late(1, 4);
+
+    cluster.net.loses = None;
+    cluster.run(SECOND * 5);
+    assert_eq!(cluster.members[caller].replies[&request], Ok(Reply::Replication(5)));
+    assert_eq!(cluster.heard(caller), [4, 5]);
+}
+
+#[test]
+fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
+    let mut cluster = Cluster::of_five();
+    let caller = (cluster.director() + 1) % 5;
+    cluster.net.loses = Some(|message| matches!(message, Message::Replication(_)));
+    let request = cluster.submit(caller, "", set(5));
+    cluster.run(SECOND);
+    cluster.wish_late(2, 4);
+
+    cluster.net.loses = None;
+    cluster.run(SECOND * 5);
+    assert_eq!(cluster.members[caller].replies[&request], Ok(Reply::Replication(5)));
+    assert_eq!(cluster.heard(cluster.director()), [5, 4]);
+}
+
+/// Two of the three members that are to keep a shard die in the moment before the call.
+#[test]
+fn lowering_waits_for_members_that_are_away_until_they_are_back_or_lost() {
+    for comes_back in [true, false] {
+        let mut cluster = Cluster::of_five();
+        let (director, keepers) = (cluster.director(), cluster.voters(GroupId(1)));
+        cluster.set_replicas(director, 5);
+        let away = (0..5).filter(|&m| m != director && keepers.contains(&cluster.id(m)));
+        for member in away.take(2).collect::<Vec<_>>() {
+            cluster.cut_off(member);
+        }
+
+        cluster.set_replicas(director, 3);
+        assert!(cluster.is_at_rest());
+        assert_eq!(cluster.voters(GroupId(1)).len(), 5);
+        assert!(GROUPS.iter().all(|&group| cluster.leaders(group).len() == 1));
+
+        cluster.net.isolated.retain(|_| !comes_back);
+        cluster.run(SECOND * 20);
+        cluster.assert_replicas(3);
+        cluster.assert_reads(director, "v");
+    }
+}
+
+#[test]
+fn bad_numbers_are_refused() {
+    let mut cluster = Cluster::of_five();
+    for replicas in [0, 10, u32::MAX] {
+        let deadline = cluster.now.instant + SECOND;
+        let call = Call { deadline, partition: String::new(), action: set(replicas) };
+        let refused = cluster.members[0].node.submit(cluster.now, RequestId(99), call);
+        assert!(matches!(refused, Err(Refused::Invalid { .. })), "{refused:?}");
+        cluster.wish_late(1, replicas);
+    }
+    assert_eq!(cluster.members[cluster.director()].node.view().peer_faults(), 3);
+    cluster.assert_replicas(3);
+}
+
+#[test]
+fn calls_end_without_a_majority_and_with_their_node() {
+    let mut cluster = Cluster::of_five();
+    let caller = (cluster.director() + 1) % 5;
+    cluster.net.loses = Some(is_wish);
+    let sent = cluster.submit(caller, "", set(5));
+    cluster.run(SECOND);
+    let unsent = cluster.submit(caller, "", set(5));
+    cluster.members[caller].inputs.push_back(Input::LogFailed { problem: String::new() });
+    cluster.settle();
+    for (request, maybe) in [(sent, true), (unsent, false)] {
+        assert_eq!(cluster.members[caller].replies[&request], Err(Failure::Closed { maybe }));
+    }
+
+    let alone = (caller + 1) % 5;
+    cluster.cut_off(alone);
+    assert_eq!(cluster.call(alone, set(5)), Err(Failure::Deadline));
+}
+
+#[test]
+fn an_older_member_keeps_the_number_and_an_older_client_does_not_hear_of_it() {
+    let mut cluster = Cluster::start(3);
+    (cluster.net.old, cluster.net.old_version) = ([2].into(), Some(4));
+    cluster.run(SECOND * 5);
+    assert_eq!(cluster.call(0, set(2)), Err(Failure::Older));
+    cluster.wish_late(1, 2);
+    assert_eq!(cluster.call(0, Action::Replication), Ok(Reply::Replication(3)));
+
+    let client = cluster.client("m0", settings());
+    cluster.net.old = [client].into();
+    cluster.break_links(|from, _| from == 2);
+    cluster.run(SECOND * 5);
+    cluster.set_replicas(0, 2);
+    cluster.assert_replicas(2);
+    cluster.call(client, put("k", "v")).unwrap();
+    assert!(cluster.heard(client).is_empty());
+}

@@ -1,0 +1,214 @@
+//! An acquire that fails leaves nothing behind, and takes nothing from other calls of its holder.
+
+use super::*;
+use crate::call::Reply::Semaphore;
+
+const TAKEN: Result<Reply, Failure> = Ok(Semaphore(SemaphoreOutcome::Taken));
+/// As the runtime generates it, for the client.
+const GENERATED: &str = "client/0123abcd/7";
+const CLIENT: usize = 3;
+
+impl Cluster {
+    /// Three members and a client whose session is open, with this format in force.
+    fn with_format(format: u8) -> Self {
+        let mut cluster = Self::start(3);
+        cluster.net.old.insert(2);
+        cluster.net.old_version = Some(format.into());
+        cluster.run(SECOND * 3);
+        cluster.client("m0", Config::default());
+        cluster.run(SECOND * 2);
+        assert_eq!(cluster.members[CLIENT].node.versions.cluster, format);
+        cluster.release(CLIENT, "l", "warm-up");
+        cluster.run(SECOND);
+        cluster
+    }
+
+    /// An acquire with a lease of an hour and a deadline of 2 s.
+    fn enter(&mut self, member: usize, holder: &'static str, keep: bool) -> RequestId {
+        let (holder, value, want) = (Bytes::from(holder), Bytes::new(), Want::Exclusive);
+        let (lease, wait) = (SECOND * 3600, SECOND * 2);
+        let action = SemaphoreAction::Acquire { holder, want, lease, wait, keep, value };
+        self.submit_within(member, "l", Action::Semaphore(action), wait)
+    }
+
+    fn outcome(&mut self, member: usize, request: RequestId) -> Result<Reply, Failure> {
+        self.run(SECOND * 2);
+        self.members[member].replies.remove(&request).expect("answered by its deadline")
+    }
+
+    fn token(&mut self, member: usize, holder: &'static str, keep: bool) -> Token {
+        let request = self.enter(member, holder, keep);
+        let outcome = self.outcome(member, request);
+        let Ok(Reply::Held { token, .. }) = outcome else { panic!("{outcome:?}") };
+        token
+    }
+
+    /// An acquire of the client that is applied, and whose answer is lost. The client then is
+    /// cut off.
+    fn unanswered(&mut self, holder: &'static str, keep: bool) -> Result<Reply, Failure> {
+        self.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
+        let request = self.enter(CLIENT, holder, keep);
+        self.settle();
+        self.net.loses = None;
+        self.net.isolated.insert(CLIENT);
+        self.outcome(CLIENT, request)
+    }
+
+    fn heal(&mut self) {
+        self.net.isolated.clear();
+        self.run(SECOND * 10);
+    }
+
+    fn cancel(&mut self, member: usize, acquire: RequestId) {
+        self.submit(member, "", Action::Semaphore(SemaphoreAction::Cancel(acquire)));
+        self.settle();
+    }
+
+    /// The holders' tokens, and the number of waiters.
+    fn rows(&mut self) -> (Vec<Token>, u32) {
+        self.settle();
+        let read = self.submit(0, "l", Action::Semaphore(SemaphoreAction::Read));
+        self.settle();
+        let Ok(Reply::SemaphoreAnswer(answer)) = &self.members[0].replies[&read] else { panic!() };
+        let SemaphoreAnswer::Info(Some(info)) = &**answer else { return (Vec::new(), 0) };
+        (info.holders.iter().map(|holder| holder.token).collect(), info.waiting)
+    }
+}
+
+/// What a holder that names itself is told when its answer is lost.
+fn failure_in(format: u8) -> Result<Reply, Failure> {
+    Err(if format < 6 { Failure::OutcomeUnknown } else { Failure::Deadline })
+}
+
+#[test]
+fn a_repeat_that_times_out_keeps_the_first_lease() {
+    for format in [5, 6] {
+        for (first, keep) in [(CLIENT, false), (CLIENT, true), (1, false), (1, true)] {
+            let mut cluster = Cluster::with_format(format);
+            let token = cluster.token(first, "me", keep);
+            assert_eq!(cluster.unanswered("me", keep), failure_in(format));
+            cluster.heal();
+            assert_eq!(cluster.rows(), (Vec::from([token]), 0), "{format} {first} {keep}");
+        }
+    }
+}
+
+#[test]
+fn a_generated_name_that_is_repeated_keeps_its_lease() {
+    let mut cluster = Cluster::with_format(5);
+    let token = cluster.token(CLIENT, GENERATED, true);
+    assert_eq!(cluster.token(CLIENT, GENERATED, true), token);
+    assert_eq!(cluster.unanswered(GENERATED, true), Err(Failure::OutcomeUnknown));
+    cluster.heal();
+    assert_eq!(cluster.rows(), (Vec::from([token]), 0));
+}
+
+#[test]
+fn a_late_undo_keeps_the_lease_of_a_retry_from_another_node() {
+    for format in [5, 6] {
+        let mut cluster = Cluster::with_format(format);
+        assert_eq!(cluster.unanswered("me", true), failure_in(format));
+        let token = cluster.token(1, "me", false);
+        cluster.heal();
+        assert_eq!(cluster.rows(), (Vec::from([token]), 0), "format {format}");
+    }
+}
+
+#[test]
+fn a_late_undo_keeps_a_lease_that_was_renewed_by_its_token() {
+    let mut cluster = Cluster::with_format(6);
+    assert_eq!(cluster.unanswered("me", false), Err(Failure::Deadline));
+    let (tokens, _) = cluster.rows();
+    let renewal = cluster.submit(1, "l", renew("me", tokens[0], SECOND * 3600));
+    assert!(matches!(cluster.outcome(1, renewal), Ok(Reply::Held { .. })));
+    cluster.heal();
+    assert_eq!(cluster.rows(), (tokens, 0));
+}
+
+/// The longer outage also ends the client's session.
+#[test]
+fn an_acquire_that_timed_out_is_undone_after_an_outage_of_any_length() {
+    for (format, holder, keep) in [(6, "me", false), (6, GENERATED, true), (5, GENERATED, true)] {
+        for seconds in [30, 400] {
+            let mut cluster = Cluster::with_format(format);
+            assert_eq!(cluster.unanswered(holder, keep), Err(Failure::Deadline));
+            cluster.run(SECOND * seconds);
+            assert_eq!(cluster.rows().0.len(), 1, "the acquire was applied");
+            cluster.heal();
+            assert_eq!(cluster.rows(), (Vec::new(), 0), "{format} {holder} {seconds}");
+            assert_eq!(cluster.members[CLIENT].node.leases.len(), 0);
+        }
+    }
+}
+
+#[test]
+fn a_waiter_that_misses_its_grant_does_not_keep_it() {
+    for format in [5, 6] {
+        let mut cluster = Cluster::with_format(format);
+        cluster.token(1, "first", false);
+        let request = cluster.enter(CLIENT, "me", false);
+        cluster.settle();
+        cluster.net.isolated.insert(CLIENT);
+        cluster.release(1, "l", "first");
+        let outcome = cluster.outcome(CLIENT, request);
+        cluster.heal();
+        // Without call ids the grant stays, and the caller is told that it may.
+        let expected = if format < 6 { (Err(Failure::OutcomeUnknown), 1) } else { (TAKEN, 0) };
+        assert_eq!((outcome, cluster.rows().0.len()), expected);
+    }
+}
+
+#[test]
+fn a_waiter_leaves_the_queue_at_its_deadline_or_when_cancelled() {
+    for format in [5, 6] {
+        let mut cluster = Cluster::with_format(format);
+        let only_first = (Vec::from([cluster.token(1, "first", false)]), 0);
+        let request = cluster.enter(CLIENT, "me", false);
+        assert_eq!(cluster.outcome(CLIENT, request), TAKEN);
+        assert_eq!(cluster.rows(), only_first);
+
+        let request = cluster.enter(CLIENT, "me", false);
+        assert_eq!(cluster.rows().1, 1);
+        cluster.cancel(CLIENT, request);
+        assert_eq!(cluster.members[CLIENT].replies[&request], Err(Failure::Interrupted));
+        assert_eq!(cluster.rows(), only_first);
+    }
+}
+
+#[test]
+fn a_cancel_after_the_grant_undoes_only_its_own_call() {
+    let mut cluster = Cluster::with_format(6);
+    let request = cluster.enter(CLIENT, "me", true);
+    assert_eq!(cluster.rows().0.len(), 1);
+    cluster.cancel(CLIENT, request);
+    assert_eq!(cluster.rows(), (Vec::new(), 0));
+
+    let first = cluster.acquire(CLIENT, "l", "me", 2);
+    cluster.until_held(CLIENT, first, SECOND);
+    let held = cluster.rows();
+    for member in [CLIENT, 1] {
+        let repeat = cluster.acquire(member, "l", "me", 2);
+        cluster.until_held(member, repeat, SECOND);
+        cluster.cancel(member, repeat);
+    }
+    cluster.run(SECOND * 10);
+    assert_eq!(cluster.rows(), held, "the first lease is still renewed");
+}
+
+#[test]
+fn a_close_waits_for_undos_and_keeps_the_lease_of_a_repeat() {
+    let mut cluster = Cluster::with_format(6);
+    let token = cluster.token(1, "me", false);
+    cluster.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
+    cluster.enter(CLIENT, "me", false);
+    let waiter = cluster.enter(CLIENT, "other", true);
+    cluster.settle();
+    cluster.cancel(CLIENT, waiter);
+    let close = cluster.submit(CLIENT, "", Action::Semaphore(SemaphoreAction::ReleaseAll));
+    cluster.settle();
+    assert_eq!(cluster.members[CLIENT].replies.get(&close), None);
+
+    cluster.net.loses = None;
+    assert_eq!(cluster.outcome(CLIENT, close), Ok(Semaphore(SemaphoreOutcome::Released)));
+    assert_eq!(cluster.rows(), (Vec::from([token]), 0));
+}

@@ -1,0 +1,155 @@
+//! Transactions: from the application's calls and the replicas' chores to commands of shards.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::calls::within;
+use super::{Node, Purpose, topic};
+use crate::call::TransactionAction;
+use crate::config::Limits;
+use crate::error::Refused;
+use crate::ids::{RequestId, len_usize};
+use crate::io::Output;
+use crate::ring::{home_shard, shard_of};
+use crate::shard::command::{Command, Expect, Query};
+use crate::shard::semaphore::command::HOLDER_BYTES_MAX;
+use crate::shard::topic::command::{APPENDS_MAX, LOGS_MAX};
+use crate::shard::transaction::command::{OPS_MAX, Op, RANGE_KEYS_MAX, TransactionOutcome};
+use crate::time::Instant;
+use crate::transaction::coordinator::{STEP_TIME, Step};
+use crate::transaction::resolver;
+
+impl Node {
+    pub(super) fn route_transaction(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        deadline: Instant,
+        action: TransactionAction,
+    ) {
+        match action {
+            TransactionAction::Commit { ops } => self.commit(now, request, deadline, ops),
+            TransactionAction::Open { shard } => {
+                self.router.query(now, request, deadline, shard, Query::Transactions, true);
+            }
+        }
+    }
+
+    /// Begins a transaction of the application, or of the node's own.
+    pub(super) fn commit(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        deadline: Instant,
+        ops: Vec<Op<Bytes>>,
+    ) {
+        let shards = self.shards();
+        let placed = ops.into_iter().map(|op| {
+            let Op::Release { name, holder, token } = &op else {
+                let place = if matches!(op, Op::Topic { .. }) { home_shard } else { shard_of };
+                return (place(op.subject().0, shards), op);
+            };
+            let group = home_shard(name, shards);
+            self.leases.on_transaction_begun(request, group, (name, holder, *token));
+            (group, op)
+        });
+        self.coordinator.commit(now, request, deadline, placed);
+    }
+
+    /// Takes the steps that transactions want. True when there were any.
+    pub(super) fn drive_transactions(&mut self, now: Instant) -> bool {
+        self.coordinator.drive(now);
+        self.resolver.drive(now);
+        let (steps, chores) = (self.coordinator.take_steps(), self.resolver.take_steps());
+        let is_busy = !steps.is_empty() || !chores.is_empty();
+        // Chores come first: they free the locks that this node's next transaction would meet.
+        for resolver::Step { group, command, what } in chores {
+            if !(1..=self.shards()).contains(&group.0) {
+                self.peer_fault(None, "a transaction that names a shard which does not exist");
+                let is_inquiry = matches!(what, resolver::Asked::Inquire(..));
+                let outcome =
+                    if is_inquiry { TransactionOutcome::Aborted } else { TransactionOutcome::Done };
+                self.resolver.on_answer(now, what, &Ok(outcome));
+                continue;
+            }
+            let request = self.own_call(Purpose::Chore(what));
+            self.router.write(now, request, now + STEP_TIME, group, &Command::Transaction(command));
+        }
+        for step in steps {
+            match step {
+                Step::Write { group, command, deadline, what } => {
+                    let request = self.own_call(Purpose::Transaction(what));
+                    self.router.write(
+                        now,
+                        request,
+                        deadline,
+                        group,
+                        &Command::Transaction(command),
+                    );
+                }
+                Step::Reply { request, result } => {
+                    self.leases.on_transaction_ended(request, &result);
+                    self.subscriptions.on_ended(request, &result);
+                    if let Some(Purpose::Claim(asked)) = self.own.asked.remove(&request) {
+                        self.consumer.on_answer(now, asked, result.clone());
+                    }
+                    if !request.is_internal() {
+                        self.outputs.0.push(Output::Reply { request, result });
+                    }
+                }
+            }
+        }
+        is_busy
+    }
+
+    /// The node has halted: every transaction ends for its caller.
+    pub(super) fn close_transactions(&mut self) {
+        self.coordinator.close();
+        for step in self.coordinator.take_steps() {
+            if let Step::Reply { request, result } = step
+                && !request.is_internal()
+            {
+                self.outputs.0.push(Output::Reply { request, result });
+            }
+        }
+    }
+}
+
+/// Checks every length of a transaction; returns the bytes it holds.
+pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused> {
+    within("transaction (operations)", ops.len(), OPS_MAX)?;
+    within("batch (operations)", ops.len(), limits.batch_ops)?;
+    within("commit (topics)", ops.iter().filter(|op| op.is_append()).count(), APPENDS_MAX)?;
+    within("commit (logs)", ops.iter().map(Op::logs).sum(), LOGS_MAX)?;
+    let mut range_keys: usize = 0;
+    for op in ops {
+        if let Op::Topic { topic, op } = op {
+            topic::check_op(topic, op, limits)?;
+            continue;
+        }
+        let (name, key) = op.subject();
+        within("partition name", name.len(), limits.name_bytes)?;
+        if name.is_empty() || str::from_utf8(name).is_err() {
+            return Err(Refused::Invalid { what: "a partition name that is empty or not UTF-8" });
+        }
+        if matches!(op, Op::Release { .. }) {
+            within("holder's name", key.len(), HOLDER_BYTES_MAX)?;
+        } else {
+            within("key", key.len(), limits.key_bytes)?;
+        }
+        match op {
+            Op::Put { value, .. } | Op::Expect { expect: Expect::Value(Some(value)), .. } => {
+                within("value", value.len(), limits.value_bytes)?;
+            }
+            Op::ExpectRange { to, keys, .. } => {
+                // The end behind the longest key is one byte longer.
+                within("key", to.as_ref().map_or(0, Bytes::len), limits.key_bytes + 1)?;
+                range_keys = range_keys.saturating_add(len_usize(u64::from(*keys)));
+            }
+            Op::Expect { .. } | Op::Delete { .. } | Op::Release { .. } | Op::Topic { .. } => {}
+        }
+    }
+    within("transaction (keys in scanned ranges)", range_keys, RANGE_KEYS_MAX)?;
+    within("transaction", ops.iter().map(Op::weight).sum(), limits.batch_bytes)
+}

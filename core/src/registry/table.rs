@@ -1,0 +1,288 @@
+//! What the directory says: one value, replaced as a whole by compare-and-set on its revision.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::replication::Replication;
+use crate::bounded::{self, GROUPS_MAX, MEMBERS_MAX};
+use crate::ids::{GroupId, MemberId, ReplicaId, len_u64};
+use crate::raft::message::{Membership, Replica};
+use crate::registry::genesis::Genesis;
+
+/// Version of the stored form.
+const FORMAT: u8 = 1;
+/// That of a cluster whose number of replicas was set: a [`Replication`] follows the table.
+const FORMAT_SET: u8 = 2;
+
+/// The registered members and who is to hold a replica of which group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Table {
+    /// Rises by one with each change; a node never takes a lower one than it has.
+    pub version: u64,
+    /// The id that the next new replica gets. Ids below it are never given again.
+    pub next_replica: ReplicaId,
+    /// Everyone who is registered, sorted by id.
+    #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
+    pub members: Vec<Registered>,
+    /// Every group, sorted by id, the directory's own first.
+    #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
+    pub groups: Vec<Assignment>,
+}
+
+/// A registered member.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Registered {
+    /// Its id.
+    pub id: MemberId,
+    /// Its name; no two members have the same. One whose name another member took is called `b (lost)`.
+    #[serde(deserialize_with = "readable_name")]
+    pub name: String,
+    /// Where it listens.
+    pub address: String,
+    /// The number that its directory drew at its making.
+    pub birth: u64,
+    /// Its share of the shards, beside the others'.
+    pub weight: u16,
+    /// Whether it is to hold replicas.
+    pub standing: Standing,
+}
+
+/// Whether a member is to hold replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Standing {
+    /// It is.
+    Active,
+    /// It asked to go: what it holds moves elsewhere, with its help.
+    Leaving,
+    /// It has been away for too long: what it holds moves elsewhere, as far as there is room elsewhere.
+    Lost,
+}
+
+/// Who is to hold a group's replicas: an order to the group's leader.
+///
+/// A replica that is neither in `voters` nor in `learners` nor in `retiring` is in no membership of the group that is
+/// or can come into force: its member may drop it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Assignment {
+    /// The group.
+    pub group: GroupId,
+    /// The version of the table that gave this order; 0 for the genesis. A group follows an order once, and none that
+    /// is not later than the one it followed last (see [`Membership::order`]).
+    pub order: u64,
+    /// The voters asked for, the preferred leader first.
+    #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
+    pub voters: Vec<Replica>,
+    /// The learners asked for.
+    #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
+    pub learners: Vec<Replica>,
+    /// Replicas of earlier orders that may still take part until this order is settled.
+    #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
+    pub retiring: Vec<Replica>,
+    /// Whether the group's leader has said that the membership asked for is committed.
+    pub settled: bool,
+}
+
+/// Reads a name. In tables of the first release a member whose name another one took is called NUL and the number of its
+/// id: what it was called before is not known any more, and its id has to do.
+fn readable_name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    let name = String::deserialize(from)?;
+    Ok(match name.strip_prefix('\u{0}') {
+        Some(number) => alloc::format!("{NAMELESS}{number})"),
+        None => name,
+    })
+}
+
+impl Assignment {
+    /// The replicas asked for.
+    pub fn target(&self) -> impl Iterator<Item = Replica> + '_ {
+        self.voters.iter().chain(&self.learners).copied()
+    }
+
+    /// Every replica that may take part.
+    pub fn replicas(&self) -> impl Iterator<Item = Replica> + '_ {
+        self.target().chain(self.retiring.iter().copied())
+    }
+
+    /// The replica asked for on a member.
+    #[must_use]
+    pub fn on_member(&self, member: MemberId) -> Option<Replica> {
+        self.target().find(|replica| replica.member == member)
+    }
+
+    /// The member that should lead while it can.
+    #[must_use]
+    pub fn preferred_leader(&self) -> Option<MemberId> {
+        self.voters.first().map(|replica| replica.member)
+    }
+}
+
+/// What follows the name of a member that another one has taken over, with a number where there are several.
+pub(super) const FORMER: &str = " (lost";
+/// The same where only the id is known, which follows.
+const NAMELESS: &str = "(lost, m";
+
+/// Whether the member that is listed as `listed` calls itself `name`: that is its name, or was until another took it.
+pub(crate) fn is_called(listed: &str, name: &str) -> bool {
+    listed == name || former_name(listed) == Some(name) || listed.starts_with(NAMELESS)
+}
+
+/// `b` of `b (lost)` and `b (lost 2)`.
+fn former_name(listed: &str) -> Option<&str> {
+    let (name, rest) = listed.strip_suffix(')')?.rsplit_once(FORMER)?;
+    let is_number = |rest: &str| rest.strip_prefix(' ')?.parse::<u32>().ok();
+    (rest.is_empty() || is_number(rest).is_some()).then_some(name)
+}
+
+impl Registered {
+    /// True for a member whose name another one has taken.
+    pub(super) fn is_former(&self) -> bool {
+        former_name(&self.name).is_some() || self.name.starts_with(NAMELESS)
+    }
+
+    /// The founders of a cluster, as its first table has them.
+    pub fn founders(genesis: &Genesis) -> impl Iterator<Item = Self> + '_ {
+        genesis.members.iter().map(|founder| Self {
+            id: founder.id,
+            name: founder.name.clone(),
+            address: founder.address.clone(),
+            birth: founder.birth,
+            weight: 1,
+            standing: Standing::Active,
+        })
+    }
+}
+
+impl Table {
+    /// The first table of a cluster: what its founders agreed on.
+    #[must_use]
+    pub fn of_genesis(genesis: &Genesis) -> Self {
+        let layout = genesis.layout();
+        let groups = genesis.all_groups().map(|group| {
+            let voters = layout.voters(group);
+            let Membership { learners, .. } = layout.membership(group);
+            Assignment { group, order: 0, voters, learners, retiring: Vec::new(), settled: true }
+        });
+        Self {
+            version: 1,
+            next_replica: genesis.next_replica(),
+            members: Registered::founders(genesis).collect(),
+            groups: groups.collect(),
+        }
+    }
+
+    /// A group's assignment.
+    #[must_use]
+    pub fn group(&self, group: GroupId) -> Option<&Assignment> {
+        let place = self.groups.binary_search_by_key(&group, |assignment| assignment.group);
+        place.ok().map(|place| &self.groups[place])
+    }
+
+    /// A registered member.
+    #[must_use]
+    pub fn member(&self, id: MemberId) -> Option<&Registered> {
+        let place = self.members.binary_search_by_key(&id, |member| member.id);
+        place.ok().map(|place| &self.members[place])
+    }
+
+    /// Members that are to hold replicas, with their weights, sorted by id.
+    pub fn active(&self) -> impl Iterator<Item = (MemberId, u16)> + '_ {
+        let active = self.members.iter().filter(|member| member.standing == Standing::Active);
+        active.map(|member| (member.id, member.weight))
+    }
+
+    /// True when a replica on this member may take part in a group, now or later.
+    #[must_use]
+    pub fn holds_any(&self, member: MemberId) -> bool {
+        self.groups.iter().any(|group| group.replicas().any(|replica| replica.member == member))
+    }
+
+    /// The stored form.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        self.encode_with(None)
+    }
+
+    /// The stored form, with the number of replicas if that was ever set.
+    #[must_use]
+    pub fn encode_with(&self, replication: Option<Replication>) -> Vec<u8> {
+        let bytes = match replication {
+            None => postcard::to_allocvec(&(FORMAT, self)),
+            Some(replication) => postcard::to_allocvec(&(FORMAT_SET, self, replication)),
+        };
+        bytes.expect("memory is the only limit")
+    }
+
+    /// Reads the stored form.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
+        Self::decode_with(bytes).map(|(table, _)| table)
+    }
+
+    /// Reads the stored form, with the number of replicas if that was ever set.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn decode_with(bytes: &[u8]) -> Result<(Self, Option<Replication>), &'static str> {
+        let read = match bytes {
+            [FORMAT, body @ ..] => {
+                postcard::take_from_bytes::<Self>(body).map(|(table, rest)| (table, None, rest))
+            }
+            [FORMAT_SET, body @ ..] => {
+                postcard::take_from_bytes(body).map(|((table, set), rest)| (table, Some(set), rest))
+            }
+            _ => return Err("the directory is of a version that this library does not know"),
+        };
+        match read {
+            Ok((table, set, [])) if table.is_sound() && set.is_none_or(Replication::is_sound) => {
+                Ok((table, set))
+            }
+            Ok(_) | Err(_) => Err("the directory is damaged"),
+        }
+    }
+
+    /// True when everything is sorted and named once, every group has a voter, every replica is on a registered member,
+    /// and none has an id that may be given again.
+    #[must_use]
+    pub fn is_sound(&self) -> bool {
+        let names: BTreeSet<&str> = self.members.iter().map(|m| m.name.as_str()).collect();
+        let sound = |assignment: &Assignment| {
+            let ids: BTreeSet<ReplicaId> = assignment.replicas().map(|r| r.id).collect();
+            let members: BTreeSet<MemberId> = assignment.replicas().map(|r| r.member).collect();
+            !assignment.voters.is_empty()
+                && ids.len() == assignment.replicas().count()
+                && members.len() == assignment.replicas().count()
+                && members.iter().all(|&member| self.member(member).is_some())
+                && ids.last().is_none_or(|&last| last < self.next_replica)
+                && assignment.order <= self.version
+                && (!assignment.settled || assignment.retiring.is_empty())
+        };
+        self.members.is_sorted_by(|a, b| a.id < b.id)
+            && names.len() == self.members.len()
+            && self.groups.is_sorted_by(|a, b| a.group < b.group)
+            && self.groups.iter().all(sound)
+    }
+
+    /// True when it can be the directory of the cluster that begins like this: it names each of its groups, and no
+    /// others; its founders are those; and it gives away no replica id that they have had.
+    #[must_use]
+    pub fn is_of(&self, genesis: &Genesis) -> bool {
+        let is_one_of_them = |member: &Registered| match genesis.founder(member.id) {
+            Some(founder) => founder.birth == member.birth,
+            None => !member.id.is_founder(),
+        };
+        self.groups.iter().map(|assignment| assignment.group).eq(genesis.all_groups())
+            && self.members.iter().all(is_one_of_them)
+            && self.next_replica >= genesis.next_replica()
+    }
+
+    /// Groups whose order is not settled.
+    #[must_use]
+    pub fn moving(&self) -> u64 {
+        len_u64(self.groups.iter().filter(|group| !group.settled).count())
+    }
+}

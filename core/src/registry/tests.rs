@@ -1,0 +1,5 @@
+//! The directory against its promises.
+
+mod controller;
+mod follow;
+mod model;

@@ -1,0 +1,149 @@
+//! Makes shards of an old cluster the shards of a new one. No member runs on the store meanwhile.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::vec::Vec;
+use core::slice;
+
+use bytes::Bytes;
+
+use super::piece::EPOCH;
+use crate::ids::{GroupId, LogIndex, Revision, Term};
+use crate::raft::message::Entry;
+use crate::registry::genesis::Genesis;
+use crate::shard::apply::{self, Applier, PAYLOAD_VERSION, Stop};
+use crate::shard::key::{self, Pointer};
+use crate::shard::pending::Pending;
+use crate::shard::state::{COUNTER_MAX, State};
+use crate::shard::transaction::command::TxnId;
+use crate::store::{Store, StoreError, StoreState};
+
+/// What has become of a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settled {
+    /// Where it stands in the new cluster.
+    pub state: StoreState,
+    /// Its prepared parts that were dropped, because no decision was found.
+    pub dropped: Vec<TxnId>,
+}
+
+/// The store has the pieces of the shards. Applies the entries that follow them, and ends all that
+/// was under way. A shard without pieces begins empty.
+pub(crate) fn refound<S: Store>(
+    store: &mut S,
+    genesis: &Genesis,
+    mut tails: BTreeMap<GroupId, Vec<Entry>>,
+    wall_ms: u64,
+) -> Result<Vec<Settled>, StoreError> {
+    let layout = genesis.layout();
+    let (mut states, mut decided) = (Vec::new(), BTreeSet::new());
+    for group in genesis.groups() {
+        let mut shard = Shard::load(store, group)?;
+        shard.catch_up(&tails.remove(&group).unwrap_or_default())?;
+        decided.extend(shard.state.transactions.decided());
+        states.push(shard.state);
+    }
+    let settled = genesis.groups().zip(states).map(|(group, state)| {
+        let mut shard = Shard { store: &mut *store, state, pending: Pending::default() };
+        raise(&mut shard.state.meta.revision.0, wall_ms);
+        let dropped = shard.resolve(&decided)?;
+        shard.forget_callers()?;
+        // Loading works out what follows from that, such as the keys whose lease has ended.
+        let mut shard = Shard::load(store, group)?;
+        shard.state.meta.membership = layout.membership(group);
+        shard.begin_anew(wall_ms)?;
+        Ok(Settled { state: shard.state.store_state(), dropped })
+    });
+    settled.collect()
+}
+
+struct Shard<'a, S> {
+    store: &'a mut S,
+    state: State,
+    pending: Pending,
+}
+
+impl<'a, S: Store> Shard<'a, S> {
+    fn load(store: &'a mut S, group: GroupId) -> Result<Self, StoreError> {
+        let state = match store.get(&key::join(&key::epoch(group, EPOCH), &[key::META]))? {
+            Some(_) => State::load(store, group, EPOCH)?,
+            None => State::new(group, EPOCH, Default::default()),
+        };
+        Ok(Self { store, state, pending: Pending::default() })
+    }
+
+    fn catch_up(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        for entry in entries.iter().map(slice::from_ref) {
+            if entry[0].term < self.state.meta.term {
+                return Err(StoreError(format!("the log of {} is damaged", self.state.meta.group)));
+            }
+            apply::apply(&mut self.state, self.store, &mut self.pending, entry, None)
+                .map_err(|Stop(problem)| StoreError(problem))?;
+            self.state.backups.pinning.clear();
+            if self.pending.bytes() >= BATCH_BYTES {
+                self.write()?;
+            }
+        }
+        self.write()
+    }
+
+    /// Ends all parts, and answers those that had no decision.
+    fn resolve(&mut self, decided: &BTreeSet<TxnId>) -> Result<Vec<TxnId>, StoreError> {
+        let mut parts: Vec<TxnId> = self.state.transactions.prepared().collect();
+        let mut applier = Applier::new(&mut self.state, self.store, &mut self.pending);
+        for &txn in &parts {
+            applier.resolve(txn, decided.contains(&txn)).map_err(|Stop(why)| StoreError(why))?;
+        }
+        parts.retain(|txn| !decided.contains(txn));
+        self.write().map(|()| parts)
+    }
+
+    /// Removes the records of all who called the old cluster.
+    fn forget_callers(mut self) -> Result<(), StoreError> {
+        for kind in [key::SESSION, key::TRANSACTION, key::HOLDER, key::BACKUP] {
+            let from = key::join(&self.state.prefix, &[kind]);
+            self.store.scan(&from, &key::after(&from), false, &mut |key, _| {
+                self.pending.push(key.to_vec(), None);
+                true
+            })?;
+        }
+        self.store.write(self.pending.take(true))
+    }
+
+    fn begin_anew(&mut self, wall_ms: u64) -> Result<(), StoreError> {
+        let raise = |counter: &mut u64| raise(counter, wall_ms);
+        let State { meta, semaphores, topics, .. } = &mut self.state;
+        semaphores.raise_tokens(raise);
+        topics.end_claims(raise);
+        // An index above 0 makes every new replica ask for a snapshot.
+        (meta.version, meta.index, meta.term) = (PAYLOAD_VERSION, LogIndex(1), Term(1));
+        let pointer = Pointer { current: EPOCH, next: EPOCH.next() }.encode();
+        self.pending.push(key::pointer(meta.group).into(), Some(Bytes::copy_from_slice(&pointer)));
+        while self.state.endings.due().is_some_and(|due| due <= self.state.meta.stamp) {
+            Applier::new(&mut self.state, self.store, &mut self.pending).expire_keys();
+            self.write()?;
+        }
+        self.write()
+    }
+
+    fn write(&mut self) -> Result<(), StoreError> {
+        self.state.write(&mut self.pending);
+        self.store.write(self.pending.take(true))
+    }
+}
+
+/// Moves a counter past all numbers that callers may know. The old cluster went on counting, and so
+/// did any that was founded from it before, but none faster than the microseconds.
+fn raise(counter: &mut u64, wall_ms: u64) {
+    let micros = wall_ms.saturating_mul(1000).min(COUNTER_MAX / 2);
+    *counter = if micros > *counter { micros.max(GAP) } else { *counter + GAP };
+}
+
+/// Where a new counter of a shard at this revision begins. An old cluster may have had one like it.
+pub(in crate::shard) fn first_number(revision: Revision) -> u64 {
+    if revision.0 >= GAP { revision.0 } else { 0 }
+}
+
+/// No cluster counts so far by itself. A counter skips as much if the clock is behind.
+const GAP: u64 = 1 << 40;
+const BATCH_BYTES: usize = 4 << 20;

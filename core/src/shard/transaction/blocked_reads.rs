@@ -1,0 +1,167 @@
+//! Reads that have met a key which a prepared part writes. Its transaction may have committed
+//! already, so the value in the store may be stale.
+//!
+//! 1. A get waits for that one part. A later part was prepared after the get began, so the value
+//!    behind its lock was the newest at some moment of the call.
+//! 2. A scan waits for a moment without such a lock in its whole range. Keys of different moments
+//!    could show a transaction and miss an earlier one.
+//! 3. A question about a topic or a proc waits for the parts that were prepared before it came.
+//!
+//! Reads also wait here while they would show keys that have expired and are not removed yet.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use super::command::TxnId;
+use super::{Span, is_name};
+use crate::ids::{GroupId, ReadId};
+use crate::shard::admission::{Peer, Read};
+use crate::shard::command::{Query, Scan};
+use crate::shard::partition::KEY_BYTES_MAX;
+use crate::shard::state::State;
+use crate::shard::{key, topic};
+
+/// The reads of all groups that wait for a lock.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(in crate::shard) struct LockedReads {
+    all: BTreeMap<(GroupId, ReadId), Locked>,
+    expiring: BTreeMap<(GroupId, ReadId), Read>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Locked {
+    query: Query,
+    peer: Peer,
+    /// The part that it met first, and at which shard time.
+    txn: TxnId,
+    since: u64,
+}
+
+impl LockedReads {
+    /// Keeps a read if it has to wait.
+    pub(in crate::shard) fn keep(&mut self, read: &Read, state: &State) -> bool {
+        let Some(txn) = writer(&read.query, state) else { return false };
+        let (query, peer) = (read.query.clone(), read.peer);
+        self.all
+            .insert((read.group, read.id), Locked { query, peer, txn, since: state.meta.stamp });
+        true
+    }
+
+    /// Keeps a read if it may show an expired key.
+    pub(in crate::shard) fn keep_for_expiry(&mut self, read: &Read, state: &State) -> bool {
+        let waits = may_show_expired(&read.query, state);
+        if waits {
+            self.expiring.insert((read.group, read.id), read.clone());
+        }
+        waits
+    }
+
+    /// Takes out the reads of a group whose expired keys are removed.
+    pub(in crate::shard) fn take_expired(&mut self, state: &State) -> Vec<Read> {
+        let all = (state.meta.group, ReadId(0))..=(state.meta.group, ReadId(u64::MAX));
+        let free = self.expiring.extract_if(all, |_, read| !may_show_expired(&read.query, state));
+        free.map(|(_, read)| read).collect()
+    }
+
+    /// Takes out the reads of a group that can be answered now. Scans that have waited for long
+    /// ask for a reservation.
+    pub(in crate::shard) fn take_free(&mut self, state: &mut State) -> Vec<Read> {
+        let (group, now) = (state.meta.group, state.meta.stamp);
+        let is_free = |_: &(GroupId, ReadId), locked: &mut Locked| {
+            let Some(txn) = writer(&locked.query, state) else { return true };
+            if matches!(locked.query, Query::Topic { .. }) {
+                return state.transactions.since(txn) > locked.since;
+            }
+            let Query::Scan(scan) = &locked.query else { return txn != locked.txn };
+            let waited = now.saturating_sub(locked.since);
+            if waited >= SCAN_PATIENCE && !is_stuck(scan, state) {
+                state.transactions.want_reserved(&scan.partition, waited);
+            }
+            false
+        };
+        let free = self.all.extract_if((group, ReadId(0))..=(group, ReadId(u64::MAX)), is_free);
+        free.map(|((_, id), locked)| locked.into_read(id, group)).collect()
+    }
+
+    /// Takes out a read that waits for a lock.
+    pub(in crate::shard) fn take(&mut self, group: GroupId, read: ReadId) -> Option<Read> {
+        self.all.remove(&(group, read)).map(|locked| locked.into_read(read, group))
+    }
+
+    pub(in crate::shard) fn remove(&mut self, group: GroupId, read: ReadId) {
+        self.all.remove(&(group, read));
+        self.expiring.remove(&(group, read));
+    }
+
+    pub(in crate::shard) fn remove_group(&mut self, group: GroupId) {
+        self.all.retain(|&(of, _), _| of != group);
+        self.expiring.retain(|&(of, _), _| of != group);
+    }
+
+    pub(in crate::shard) fn is_empty(&self) -> bool {
+        self.all.is_empty() && self.expiring.is_empty()
+    }
+}
+
+impl Locked {
+    fn into_read(self, id: ReadId, group: GroupId) -> Read {
+        Read { id, group, peer: self.peer, query: self.query }
+    }
+}
+
+/// A scan or a count reads a snapshot, which does not say which of its keys have expired. So it
+/// waits if its range has any key with a TTL. A get waits only where it may not hide the key.
+fn may_show_expired(query: &Query, state: &State) -> bool {
+    if !state.is_expiring() {
+        return false;
+    }
+    let has_endings = |Span { from, to }: Span| {
+        state.endings.within((Bound::Included(&from), Bound::Excluded(&to))).next().is_some()
+    };
+    if let Query::Get { partition, key } = query {
+        !state.hides_expired() && is_name(partition) && state.is_expired(&key::name(partition, key))
+    } else if let Query::Scan(scan) = query {
+        span(scan).is_some_and(has_endings)
+    } else if let Query::Info { partition } = query {
+        is_name(partition) && has_endings(Span::new(partition, &[], None))
+    } else {
+        false
+    }
+}
+
+/// A part that writes what a question reads.
+fn writer(query: &Query, state: &State) -> Option<TxnId> {
+    if !state.transactions.has_parts() {
+        return None;
+    }
+    let locks = &state.transactions.locks;
+    if let Query::Get { partition, key } = query
+        && is_name(partition)
+        && key.len() <= KEY_BYTES_MAX
+    {
+        return locks.writer(&key::name(partition, key));
+    }
+    if let Query::Topic { topic, query } = query {
+        let names = topic::locks_of(&state.topics, topic, query);
+        let writers = names.iter().filter_map(|name| locks.writer(name));
+        return writers.min_by_key(|&txn| state.transactions.since(txn));
+    }
+    let Query::Scan(scan) = query else { return None };
+    locks.writers(&span(scan)?).next().map(|(_, txn)| txn)
+}
+
+/// Whether a stuck part is in a scan's way. A reservation would then hold up others for nothing.
+fn is_stuck(scan: &Scan, state: &State) -> bool {
+    let (transactions, now) = (&state.transactions, state.meta.stamp);
+    span(scan).is_some_and(|span| {
+        transactions.locks.writers(&span).any(|(_, txn)| transactions.is_stuck(txn, now))
+    })
+}
+
+fn span(scan: &Scan) -> Option<Span> {
+    is_name(&scan.partition).then(|| Span::new(&scan.partition, &scan.from, scan.to.as_deref()))
+}
+
+/// Nanoseconds that a scan waits before it asks for a reservation.
+const SCAN_PATIENCE: u64 = 100_000_000;

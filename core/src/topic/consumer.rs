@@ -1,0 +1,522 @@
+//! The caller's side of procs: looks for logs, waits for them, and claims them.
+//! `docs/design/topics.md` describes the protocol.
+//!
+//! Nothing here is durable. If this node dies, its claims time out.
+//!
+//! 1. A call claims only logs that it has in hand, and has one claim on its way at most.
+//! 2. A claim that no caller gets is given back.
+//! 3. "Nothing" is answered only if each proc had nothing to offer at some moment of the call.
+//! 4. The node has one question waiting for each idle proc, however many calls come and go.
+//! 5. No step but a return outlives its call by more than `STEP_TIME`.
+//! 6. A call never skips a disabled proc that the node has not reported.
+
+mod options;
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::mem;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use self::options::Given;
+use crate::call::{ClaimWish, Claimed, Failure, GivenOptions, Reply, Source};
+use crate::ids::{RequestId, len_usize};
+use crate::rng::Rng;
+use crate::shard::semaphore::command::countable;
+use crate::shard::topic::command::{ProcOp, TopicError, TopicOp, TopicOutcome};
+use crate::shard::topic::id::{ClaimId, ClaimToken, Offset, is_subscription};
+use crate::shard::topic::query::{Idle, Offer, TopicAnswer, TopicQuery};
+use crate::shard::transaction::command::Op;
+use crate::time::Instant;
+use crate::transaction::coordinator::STEP_TIME;
+
+/// Topic and name of a proc.
+pub(crate) type ProcKey = (Bytes, Bytes);
+
+/// All calls of this node that want a claim.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Consumer {
+    all: BTreeMap<RequestId, Claiming>,
+    due: BTreeSet<(Instant, RequestId)>,
+    /// The procs for which a question waits, with the calls that want its answer.
+    watches: BTreeMap<ProcKey, BTreeSet<Place>>,
+    /// How many looks at each proc, and returns to it, are under way.
+    looks: BTreeMap<ProcKey, usize>,
+    /// Calls that wait until all is given back, with their deadlines.
+    closing: BTreeSet<(Instant, RequestId)>,
+    /// When each proc of a list last had its turn, counted in `turns`.
+    served: BTreeMap<ProcKey, u64>,
+    turns: u64,
+    /// The procs that were reported as disabled, and have not been seen active since.
+    disabled: BTreeSet<ProcKey>,
+    /// The options that a claim of this node has last applied to each proc.
+    applied: BTreeMap<ProcKey, GivenOptions>,
+    rng: Rng,
+    steps: Vec<Step>,
+}
+
+/// A call, and one of its procs.
+type Place = (RequestId, usize);
+
+/// What the node is to do.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Step {
+    /// A linearizable question of its own.
+    Ask { topic: Bytes, query: TopicQuery, deadline: Instant, what: Asked },
+    /// A transaction of its own.
+    Commit { ops: Vec<Op<Bytes>>, deadline: Instant, what: Asked },
+    /// A call has ended.
+    Reply { request: RequestId, result: Result<Reply, Failure> },
+    /// Report a disabled proc.
+    Disabled(ProcKey),
+    /// Report an offset that was given for a proc that exists.
+    OffsetIgnored { name: Bytes, offset: Offset },
+}
+
+/// What a call of the node's own is for.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Asked {
+    Look(Place, ProcKey),
+    Watch(ProcKey),
+    /// A proc is made or takes options, or a log is buried. The call then looks again.
+    Repair(Place),
+    /// `is_fresh`: the offer was asked for during the call.
+    Claim {
+        place: Place,
+        proc: ProcKey,
+        id: ClaimId,
+        holder: u64,
+        is_fresh: bool,
+    },
+    /// It is repeated until its outcome is clear: the claim may have no time-out.
+    Return(ProcKey, ProcOp<Bytes>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Claiming {
+    wish: ClaimWish,
+    given: BTreeMap<ProcKey, Given>,
+    wait_until: Instant,
+    deadline: Instant,
+    /// The procs to look at, in order, and when the next look may begin.
+    queue: VecDeque<usize>,
+    look_at: Instant,
+    /// The procs for which a look or a repair is under way.
+    busy: BTreeSet<usize>,
+    /// The procs that were not yet found to have nothing.
+    unseen: BTreeSet<usize>,
+    /// The offers that were gone when the call tried to take them.
+    missed: BTreeMap<usize, ClaimId>,
+    /// What the caller gets if the claim that is under way succeeds.
+    taking: Option<Box<Claimed>>,
+    /// How long that claim may keep the call from its other procs.
+    patience: Duration,
+    due: Option<Instant>,
+}
+
+impl Consumer {
+    pub(crate) fn new(rng: Rng) -> Self {
+        let (all, due, watches, looks, closing, served, steps) = Default::default();
+        let (disabled, applied) = Default::default();
+        Self { all, due, watches, looks, closing, served, turns: 0, disabled, applied, rng, steps }
+    }
+
+    /// Takes a call.
+    pub(crate) fn claim(
+        &mut self,
+        now: Instant,
+        request: RequestId,
+        deadline: Instant,
+        mut wish: ClaimWish,
+        given: Vec<GivenOptions>,
+    ) {
+        let given = self.given_of(&wish.procs, given);
+        // Last come the procs that have had nothing lately, and those that may be out of reach.
+        wish.procs.sort_by_cached_key(|source| {
+            let proc = key(source);
+            (
+                self.looks.contains_key(&proc),
+                self.watches.contains_key(&proc),
+                self.served.get(&proc).copied(),
+            )
+        });
+        let places = 0..wish.procs.len();
+        let call = Claiming {
+            wait_until: now + wish.wait.min(deadline.since(now)),
+            deadline,
+            queue: places.clone().collect(),
+            look_at: now,
+            busy: BTreeSet::new(),
+            unseen: places.collect(),
+            missed: BTreeMap::new(),
+            taking: None,
+            patience: if wish.procs.len() > 1 { CLAIM_PATIENCE } else { STEP_TIME },
+            due: None,
+            wish,
+            given,
+        };
+        self.all.insert(request, call);
+        self.advance(now, request);
+    }
+
+    /// Nobody waits for a call any more.
+    pub(crate) fn cancel(&mut self, request: RequestId) {
+        self.end(request, Err(Failure::Interrupted));
+    }
+
+    /// The node is about to close: all calls for claims end. `request` ends with `end_closing`.
+    pub(crate) fn begin_closing(&mut self, request: RequestId, deadline: Instant) {
+        self.close();
+        self.closing.insert((deadline, request));
+    }
+
+    /// Ends such calls at their deadline, or as soon as nothing `is_under_way` any more.
+    pub(crate) fn end_closing(&mut self, now: Instant, is_under_way: impl Fn() -> bool) {
+        while let Some(&(deadline, request)) = self.closing.first()
+            && (deadline <= now || (self.steps.is_empty() && !is_under_way()))
+        {
+            self.closing.pop_first();
+            self.steps.push(Step::Reply { request, result: Ok(Reply::Committed) });
+        }
+    }
+
+    /// A call of the node's own has ended.
+    pub(crate) fn on_answer(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
+        if let Asked::Look(_, proc) | Asked::Watch(proc) = &what
+            && ends_disabling(&result)
+        {
+            self.disabled.remove(proc);
+        }
+        match what {
+            Asked::Look(place, proc) => {
+                self.on_heard(&proc);
+                // The question that waits should have said so. It may have been lost.
+                let is_overtaken = matches!(&result,
+                    Ok(Reply::TopicAnswer(answer)) if matches!(**answer, TopicAnswer::Offer(_)));
+                self.on_looked(now, place, result);
+                if is_overtaken {
+                    self.on_answer(now, Asked::Watch(proc), Err(Failure::Deadline));
+                }
+            }
+            Asked::Watch(proc) => {
+                let offer = result.ok().and_then(offer_in);
+                for place in self.watches.remove(&proc).unwrap_or_default() {
+                    match offer.clone() {
+                        Some(offer) => self.on_offer(now, place, offer, false),
+                        // It may be older than the call, so it proves nothing.
+                        None => self.look_again(now, place),
+                    }
+                }
+            }
+            Asked::Repair(place) => {
+                let Some(call) = self.all.get_mut(&place.0) else { return };
+                call.busy.remove(&place.1);
+                match refusal_in(&result) {
+                    Some(TopicError::NameTaken | TopicError::Full) => self.end(place.0, result),
+                    None if result == Err(Failure::Malformed) => self.end(place.0, result),
+                    Some(_) | None => self.look_again(now, place),
+                }
+            }
+            Asked::Claim { place, proc, id, holder, is_fresh } => {
+                let is_granted = result == Ok(Reply::Committed);
+                let is_wanted = self.all.contains_key(&place.0);
+                if result == Err(Failure::OutcomeUnknown) || (is_granted && !is_wanted) {
+                    self.give_back(now, proc, ProcOp::Return { id, holder: Some(holder) });
+                }
+                self.on_claimed(now, place, result, is_fresh);
+            }
+            Asked::Return(proc, op) => {
+                self.on_heard(&proc);
+                if let Err(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked) = result {
+                    self.give_back(now, proc, op);
+                }
+            }
+        }
+    }
+
+    /// Does what is due.
+    pub(crate) fn drive(&mut self, now: Instant) {
+        while let Some(&(at, request)) = self.due.first()
+            && at <= now
+        {
+            self.advance(now, request);
+        }
+    }
+
+    /// When `drive` has something to do again.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.due.first().into_iter().chain(self.closing.first()).map(|&(at, _)| at).min()
+    }
+
+    pub(crate) fn take_steps(&mut self) -> Vec<Step> {
+        mem::take(&mut self.steps)
+    }
+
+    /// Calls under way.
+    pub(crate) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// The node has halted: every call ends.
+    pub(crate) fn close(&mut self) {
+        while let Some(&request) = self.all.keys().next() {
+            self.end(request, Err(Failure::Closed { maybe: false }));
+        }
+    }
+
+    /// A claim is being given back. Its answer is to come with what this returns.
+    pub(crate) fn on_returning(&mut self, proc: ProcKey, op: ProcOp<Bytes>) -> Asked {
+        *self.looks.entry(proc.clone()).or_default() += 1;
+        Asked::Return(proc, op)
+    }
+
+    /// The application creates a proc, as a processor does when it starts. If the proc exists and
+    /// is disabled, that is reported again. The options that claims gave may be replaced.
+    pub(crate) fn on_creating(&mut self, proc: &ProcKey) {
+        self.applied.remove(proc);
+        self.disabled.remove(proc);
+    }
+
+    fn give_back(&mut self, now: Instant, proc: ProcKey, op: ProcOp<Bytes>) {
+        let (ops, what) = (ops_of(proc.clone(), op.clone()), self.on_returning(proc, op));
+        self.steps.push(Step::Commit { ops, deadline: now + STEP_TIME, what });
+    }
+
+    fn on_heard(&mut self, proc: &ProcKey) {
+        if let Some(more @ 2..) = self.looks.remove(proc) {
+            self.looks.insert(proc.clone(), more - 1);
+        }
+    }
+
+    /// Ends a call or takes its next look, and notes when it is due again.
+    fn advance(&mut self, now: Instant, request: RequestId) {
+        let Some(call) = self.all.get_mut(&request) else { return };
+        let (is_free, deadline) = (call.taking.is_none(), call.deadline);
+        if call.unseen.is_empty() && now >= if is_free { call.wait_until } else { deadline } {
+            return self.end(request, Ok(Reply::Claimed(None)));
+        }
+        if now >= deadline {
+            return self.end(request, Err(Failure::Deadline));
+        }
+        if is_free
+            && (call.busy.is_empty() || now >= call.look_at)
+            && let Some(at) = call.queue.pop_front()
+        {
+            call.busy.insert(at);
+            call.look_at = now + LOOK_PATIENCE;
+            let proc = key(&call.wish.procs[at]);
+            *self.looks.entry(proc.clone()).or_default() += 1;
+            let ((topic, name), deadline) = (proc.clone(), deadline.min(now + STEP_TIME));
+            let query = if call.given.get(&proc).is_none_or(|given| given.is_applied) {
+                TopicQuery::Next { name, count: call.wish.count, known: None }
+            } else {
+                TopicQuery::Proc { name, waits: false }
+            };
+            self.steps.push(Step::Ask {
+                topic,
+                query,
+                deadline,
+                what: Asked::Look((request, at), proc),
+            });
+        }
+        let look = Some(call.look_at).filter(|_| is_free && !call.queue.is_empty());
+        let over = Some(call.wait_until).filter(|&until| until > now);
+        let due = look.into_iter().chain(over).fold(deadline, Instant::min);
+        if let Some(before) = call.due.replace(due) {
+            self.due.remove(&(before, request));
+        }
+        self.due.insert((due, request));
+    }
+
+    fn look_again(&mut self, now: Instant, (request, at): Place) {
+        let Some(call) = self.all.get_mut(&request) else { return };
+        call.queue.push_back(at);
+        self.advance(now, request);
+    }
+
+    fn on_looked(&mut self, now: Instant, place: Place, result: Result<Reply, Failure>) {
+        let Some(call) = self.all.get_mut(&place.0) else { return };
+        call.busy.remove(&place.1);
+        call.look_at = now;
+        if result == Err(Failure::Deadline) {
+            return self.look_again(now, place);
+        }
+        let source = &mut call.wish.procs[place.1];
+        if refusal_in(&result) == Some(TopicError::NoProc)
+            && let Some((offset, rules)) = source.create.clone()
+        {
+            let ops = ops_of(key(source), ProcOp::Create { offset, rules, updates: false });
+            return self.repair(now, place, ops);
+        }
+        source.create = None; // A proc that is destroyed while the call waits stays so.
+        match result {
+            Ok(Reply::TopicAnswer(answer)) => {
+                if let TopicAnswer::Idle(idle) = *answer {
+                    return self.on_idle(now, place, idle);
+                }
+                if let TopicAnswer::Proc(info) = &*answer {
+                    return self.on_inspected(now, place, info);
+                }
+                match offer_in(Reply::TopicAnswer(answer)) {
+                    Some(offer) => self.on_offer(now, place, offer, true),
+                    None => self.end(place.0, Err(Failure::Malformed)),
+                }
+            }
+            other => self.end(place.0, other),
+        }
+    }
+
+    fn on_idle(&mut self, now: Instant, place: Place, idle: Idle) {
+        let call = self.all.get_mut(&place.0).expect("it is under way");
+        if idle == Idle::Disabled && !call.wish.skips_disabled {
+            let refused = Reply::Topic(TopicOutcome::Refused(TopicError::Disabled));
+            return self.end(place.0, Ok(refused));
+        }
+        call.unseen.remove(&place.1);
+        let proc = key(&call.wish.procs[place.1]);
+        if idle == Idle::Disabled && !self.disabled.contains(&proc) {
+            if self.disabled.len() >= REMEMBERED_MAX {
+                self.disabled.clear();
+            }
+            self.disabled.insert(proc.clone());
+            self.steps.push(Step::Disabled(proc.clone()));
+        }
+        if now < call.wait_until {
+            if !self.watches.contains_key(&proc) {
+                let (topic, name) = proc.clone();
+                let query = TopicQuery::Next { name, count: call.wish.count, known: Some(idle) };
+                let (deadline, what) = (now + STEP_TIME, Asked::Watch(proc.clone()));
+                self.steps.push(Step::Ask { topic, query, deadline, what });
+            }
+            self.watches.entry(proc).or_default().insert(place);
+        }
+        self.advance(now, place.0);
+    }
+
+    fn on_offer(&mut self, now: Instant, place: Place, offer: Offer, is_fresh: bool) {
+        let Some(call) = self.all.get_mut(&place.0).filter(|call| call.taking.is_none()) else {
+            return self.look_again(now, place);
+        };
+        let Offer { id, mut logs, reclaims, timeout, dead_letter } = offer;
+        // Unless the proc was created anew, another caller has had the missed claim.
+        if call.missed.remove(&place.1).is_some_and(|missed| missed.proc == id.proc) {
+            call.unseen.remove(&place.1);
+        }
+        let proc = key(&call.wish.procs[place.1]);
+        // The holder relies on its own timeout, even if another node has stored a different one.
+        let given = call.given.get(&proc).and_then(|given| given.options.reclaim_timeout);
+        let timeout = given.unwrap_or(timeout);
+        if let Some(topic) = dead_letter {
+            let mut ops = ops_of(proc, ProcOp::Bury(id));
+            let bodies = Vec::from([logs.swap_remove(0).body]);
+            ops.push(Op::Topic { topic, op: TopicOp::Append { ms: None, bodies } });
+            return self.repair(now, place, ops);
+        }
+        logs.truncate(len_usize(call.wish.count.into()));
+        let (count, holder) = (u32::try_from(logs.len()).expect("it was cut"), self.rng.next());
+        let token = ClaimToken { topic: proc.0.clone(), name: proc.1.clone(), id };
+        let until = timeout.map(|timeout| now + countable(timeout));
+        call.taking = Some(Box::new(Claimed { token, logs, reclaims, until }));
+        let ops = ops_of(proc.clone(), ProcOp::Claim { id, count, holder, timeout });
+        let what = Asked::Claim { place, proc, id, holder, is_fresh };
+        let deadline = call.deadline.min(now + call.patience);
+        self.steps.push(Step::Commit { ops, deadline, what });
+        self.advance(now, place.0);
+    }
+
+    fn repair(&mut self, now: Instant, place: Place, ops: Vec<Op<Bytes>>) {
+        let call = self.all.get_mut(&place.0).expect("it is under way");
+        call.busy.insert(place.1);
+        let deadline = call.deadline.min(now + STEP_TIME);
+        self.steps.push(Step::Commit { ops, deadline, what: Asked::Repair(place) });
+        self.advance(now, place.0);
+    }
+
+    fn on_claimed(
+        &mut self,
+        now: Instant,
+        place: Place,
+        result: Result<Reply, Failure>,
+        is_fresh: bool,
+    ) {
+        let Some(call) = self.all.get_mut(&place.0) else { return };
+        let claimed = call.taking.take();
+        if result == Ok(Reply::Committed) {
+            if call.wish.procs.len() > 1 {
+                if self.served.len() >= REMEMBERED_MAX {
+                    self.served.clear();
+                }
+                self.turns += 1;
+                self.served.insert(key(&call.wish.procs[place.1]), self.turns);
+            }
+            return self.end(place.0, Ok(Reply::Claimed(claimed)));
+        }
+        if result == Err(Failure::Malformed) {
+            return self.end(place.0, result);
+        }
+        if result.is_err() {
+            call.patience = STEP_TIME.min(call.patience * 2);
+        }
+        if is_fresh && refusal_in(&result) == Some(TopicError::Fenced) {
+            call.missed.extend(claimed.map(|claimed| (place.1, claimed.token.id)));
+        }
+        self.look_again(now, place);
+    }
+
+    fn end(&mut self, request: RequestId, result: Result<Reply, Failure>) {
+        let Some(call) = self.all.remove(&request) else { return };
+        if let Some(due) = call.due {
+            self.due.remove(&(due, request));
+        }
+        for (at, source) in call.wish.procs.iter().enumerate() {
+            if let Some(calls) = self.watches.get_mut(&key(source)) {
+                calls.remove(&(request, at));
+            }
+        }
+        self.steps.push(Step::Reply { request, result });
+    }
+}
+
+/// The transaction that changes a proc. A proc and its name come and go together.
+pub(crate) fn ops_of((topic, name): ProcKey, op: ProcOp<Bytes>) -> Vec<Op<Bytes>> {
+    let is_named = !is_subscription(&name);
+    let registers = is_named && matches!(op, ProcOp::Create { .. });
+    let ops = [
+        registers.then(|| TopicOp::Register(name.clone())),
+        (is_named && op == ProcOp::Destroy).then(|| TopicOp::Unregister(name.clone())),
+        matches!(op, ProcOp::Create { offset: Offset::Live, .. }).then_some(TopicOp::ReadEnd),
+        Some(TopicOp::Proc { name, op }),
+    ];
+    ops.into_iter().flatten().map(|op| Op::Topic { topic: topic.clone(), op }).collect()
+}
+
+fn key(source: &Source) -> ProcKey {
+    (source.topic.clone(), source.name.clone())
+}
+
+fn offer_in(reply: Reply) -> Option<Offer> {
+    let Reply::TopicAnswer(answer) = reply else { return None };
+    let TopicAnswer::Offer(offer) = *answer else { return None };
+    Some(offer).filter(|offer| !offer.logs.is_empty())
+}
+
+/// Whether the answer to `TopicQuery::Next` shows that the proc is active or gone.
+fn ends_disabling(result: &Result<Reply, Failure>) -> bool {
+    let Ok(Reply::TopicAnswer(answer)) = result else {
+        return refusal_in(result) == Some(TopicError::NoProc);
+    };
+    matches!(**answer, TopicAnswer::Offer(_) | TopicAnswer::Idle(Idle::Nothing))
+}
+
+pub(super) fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> {
+    if let Ok(Reply::Topic(TopicOutcome::Refused(error))) = result { Some(*error) } else { None }
+}
+
+/// How long a silent proc keeps a call from looking at the next one of its list.
+const LOOK_PATIENCE: Duration = Duration::from_millis(50);
+/// The same for a first claim that gets no answer.
+const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
+/// Most procs in each table that outlives the calls.
+const REMEMBERED_MAX: usize = 65_536;
