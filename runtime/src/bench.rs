@@ -10,14 +10,14 @@ use ring_core::io::Input;
 use ring_core::storage::Recovered;
 use ring_core::storage::record::Batch;
 
-use crate::directory::Segments;
+use crate::data_dir::Segments;
 use crate::error::OpenError;
-use crate::inbox::Item;
-use crate::log::{self, Files, LogTask, Writer};
-use crate::mailbox::{Mailbox, Taken};
 use crate::options::Options;
-use crate::scarce::Patience;
 use crate::shared::Shared;
+use crate::shared::inbox::Item;
+use crate::sys::fd_retry::Patience;
+use crate::sys::mailbox::{Mailbox, Taken};
+use crate::wal::{self, Files, LogTask, Writer};
 
 /// The log thread of a node without the node. Dropped, it ends.
 pub struct LogThread {
@@ -36,7 +36,7 @@ impl LogThread {
         let thread = {
             let files = Files::of(dir, Patience::until(|| true));
             let (shared, tasks) = (Arc::clone(&shared), Arc::clone(&tasks));
-            thread::spawn(move || log::run(Writer::new(files), &tasks, &shared))
+            thread::spawn(move || wal::run(Writer::new(files), &tasks, &shared))
         };
         Self { shared, tasks, thread: Some(thread), taken: Vec::new() }
     }

@@ -62,113 +62,71 @@
 //!
 //! # Source
 //!
-//! The modules in reading order: each builds on those above it. From `request` on they name each
-//! other. The inbox carries values of `net`, `request` and `ring`, which have files of their own.
+//! A module imports only from its own layer and from lower ones.
 //!
-//! | module | what it is |
-//! |---|---|
-//! | `scarce`, `descriptors` | file descriptors: waiting for one, and who gets the last |
-//! | `advice`, `error`, `proc_warnings` | what can go wrong, and the way out |
-//! | `operation`, `rejections` | the name of a call for messages; connections that were rejected |
-//! | `coop` | awaiting tokio's channels on any executor |
-//! | `address`, `transport`, [`security`], `options` | what a node is told at its start |
-//! | `clock`, `locks`, `logger`, `mailbox`, `own`, `panics` | what its threads are made of |
-//! | `directory`, `closed`, `forgotten` | the data directory, and two notes that stand in it |
-//! | `checks` | what is checked before a start |
-//! | `held` | what a node holds of semaphores, locks and elections |
-//! | `inbox` | what reaches core, and which thread runs core when |
-//! | `calls` | calls in flight |
-//! | `events` | events, and what the node shows because of them |
-//! | `shared` | what all threads of a node share |
-//! | `log`, `store` | the threads that write, and their files |
-//! | `net`, `listening` | connections and datagrams, and where a member listens |
-//! | `metrics` | numbers about a node, also over HTTP |
-//! | `compaction` | bytes on disk, and compaction on request |
-//! | `request` | requests, their handlers and streams |
-//! | `engine`, `starting`, `threads` | core at work, and how a node's threads start and stop |
-//! | `node`, `view`, `submit` | the node: its handle, what it sees, what bindings call |
-//! | `diagnostics` | the cause of a failed call, and whether a stream retries it |
-//! | `replication` | the number of replicas |
-//! | `partition`, `scan`, `watch` | replicated maps |
-//! | `semaphore` | semaphores, locks and elections |
-//! | `transaction` | changes that happen together |
-//! | `topic` | topics, procs and processors |
-//! | [`backup`] | backups, restores and recovery |
-//! | `ring` | who owns a key, and word of when that changes |
-//! | `bench` | parts for the library's own benchmarks |
+//! | layer | module | contents |
+//! |---|---|---|
+//! | 0 | `sys` | clocks, locks, mailboxes, panics, file descriptors |
+//! | 0 | [`security`] | mutual TLS, keys, sealed datagrams |
+//! | 1 | `error` | error types, and the remedies in their messages |
+//! | 2 | `logger` | the destination of a node's log output |
+//! | 2 | `options` | configuration, addresses, custom transports, checks before a start |
+//! | 2 | `data_dir` | the data directory and its marker files |
+//! | 3 | `net` | sockets, send queues, UDP |
+//! | 4 | `shared` | state shared by a node's threads: inbox, calls in flight, events |
+//! | 5 | `wal` | the write-ahead log (WAL): its thread and files |
+//! | 5 | `store` | the store, an LSM tree, and its threads |
+//! | 6 | `node` | [`Node`], its threads and connections, and the engine that runs core |
+//! | 6 | `partition` | key-value partitions, scans and watches |
+//! | 6 | `semaphore` | semaphores, locks and elections |
+//! | 6 | `transaction` | transactions |
+//! | 6 | `topic` | topics, procs (durable consumers) and processors |
+//! | 6 | `request` | requests, handlers and streams |
+//! | 6 | `ring` | the hash ring: key ownership and its changes |
+//! | 7 | [`backup`] | backup, restore and recovery |
+//! | 7 | `bench` | internals exposed to the library's own benchmarks |
 
-mod address;
-mod advice;
 pub mod backup;
 #[cfg(feature = "__bench")]
 #[doc(hidden)]
 pub mod bench;
-mod calls;
-mod checks;
-mod clock;
-mod closed;
-mod compaction;
-mod coop;
-mod descriptors;
-mod diagnostics;
-mod directory;
-mod engine;
+mod data_dir;
 mod error;
-mod events;
-mod forgotten;
-mod held;
-mod inbox;
-mod listening;
-mod locks;
-mod log;
 mod logger;
-mod mailbox;
-mod metrics;
 mod net;
 mod node;
-mod operation;
 mod options;
-mod own;
-mod panics;
 mod partition;
-mod proc_warnings;
-mod rejections;
-mod replication;
 mod request;
 mod ring;
-mod scan;
-mod scarce;
 pub mod security;
 mod semaphore;
 mod shared;
-mod starting;
 mod store;
-mod submit;
-mod threads;
+mod sys;
 mod topic;
 mod transaction;
-mod transport;
-mod view;
-mod watch;
+mod wal;
 
-pub use address::{AddressError, parse_address};
 pub use bytes::Bytes;
-pub use calls::CallCounts;
-pub use compaction::{Compaction, DiskUsage};
-pub use descriptors::raise_descriptor_limit;
-pub use diagnostics::Diagnostics;
+pub use error::operation::Operation;
+pub use error::proc_warnings::{explain_disabled, explain_ignored_offset};
 pub use error::{Error, OpenError, ScanError, SemaphoreError, explain};
-pub use events::Events;
-pub use listening::Listening;
 #[doc(hidden)]
 pub use logger::is_hidden;
-pub use metrics::Metrics;
+pub use net::listen::Listening;
 pub use net::{Connections, DatagramCounts};
 pub use node::Node;
-pub use operation::Operation;
+pub use node::compaction::{Compaction, DiskUsage};
+pub use node::diagnostics::Diagnostics;
+pub use node::metrics::Metrics;
+pub use node::view::{Member, View};
+pub use options::address::{AddressError, parse_address};
+pub use options::transport::{Acceptor, Connection, Pending, Transport};
 pub use options::{Data, Options};
+pub use partition::scan::{Item, Range, Scan};
+pub use partition::watch::{Watch, WatchError};
 pub use partition::{Compared, Info, Local, Partition, Value};
-pub use proc_warnings::{explain_disabled, explain_ignored_offset};
 pub use request::{
     Call, Canceller, HandleError, HandlerError, Incoming, Request, Response, StreamReader,
     StreamWriter,
@@ -206,16 +164,15 @@ pub use ring_core::shard::topic::query::{Log, ProcInfo, TopicAnswer, TopicInfo, 
 pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
 pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal, Role};
-pub use scan::{Item, Range, Scan};
 pub use security::{Denied, Keys, KeysError, Right, Secret};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
+pub use shared::calls::CallCounts;
+pub use shared::events::Events;
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
+pub use sys::fd_limit::raise_descriptor_limit;
 pub use topic::{
     Appends, Claim, Logs, Proc, ProcOptions, Processor, ProcessorOptions, Prune, Subscription,
     Topic,
 };
 pub use tracing::Dispatch;
 pub use transaction::Transaction;
-pub use transport::{Acceptor, Connection, Pending, Transport};
-pub use view::{Member, View};
-pub use watch::{Watch, WatchError};

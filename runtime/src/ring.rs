@@ -1,7 +1,5 @@
 //! The hash ring: who owns a key, and word of when that changes.
 
-pub(crate) mod tracks;
-
 use std::fmt;
 use std::sync::Arc;
 
@@ -11,12 +9,12 @@ use ring_core::node::Awaited;
 use ring_core::ring::{Placement, TrackId, slot_of};
 use tokio::sync::oneshot;
 
-pub use self::tracks::Tracked;
-use self::tracks::{Queue, Tracking};
-use crate::coop::on_any_executor;
 use crate::error::Error;
-use crate::inbox::Item;
 use crate::node::{Inner, Node};
+use crate::shared::inbox::Item;
+pub use crate::shared::tracks::Tracked;
+use crate::shared::tracks::{Queue, Tracking};
+use crate::sys::coop::on_any_executor;
 
 /// The ring of the members that are alive, as far as this node knows. Two nodes that know the same members alive give
 /// the same answers; while news of a change is under way they may differ. Nothing here needs a majority.

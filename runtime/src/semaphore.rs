@@ -14,12 +14,12 @@ use ring_core::shard::semaphore::command::{
 };
 use tokio::sync::oneshot;
 
-use crate::calls::wrong;
-use crate::coop::on_any_executor;
 use crate::error::{Error, SemaphoreError};
-use crate::held::Held;
 use crate::node::{Inner, Node};
 use crate::shared::Shared;
+use crate::shared::calls::wrong;
+use crate::shared::leases::Held;
+use crate::sys::coop::on_any_executor;
 
 /// A semaphore: so many may hold it at once, and others wait for their turn, first come, first
 /// served. Cheap to clone.

@@ -14,14 +14,14 @@ use ring_core::shard::topic::id::{ClaimToken, LogId};
 use ring_core::shard::transaction::command::{Op, OpenTransactions, RANGE_KEYS_MAX};
 use tokio::sync::oneshot;
 
-use crate::calls::wrong;
-use crate::coop::on_any_executor;
 use crate::error::{Error, ScanError, SemaphoreError};
-use crate::locks::Mutex;
 use crate::node::Node;
+use crate::partition::scan::{Item, Range};
 use crate::partition::{Partition, Value};
-use crate::scan::{Item, Range};
 use crate::semaphore::Lease;
+use crate::shared::calls::wrong;
+use crate::sys::coop::on_any_executor;
+use crate::sys::locks::Mutex;
 use crate::topic::{Appends, accepted};
 
 /// Reads and changes of any partitions. [`Transaction::commit`] makes all changes at one moment, if

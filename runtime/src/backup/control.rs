@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::BackupError;
-use crate::coop::on_any_executor;
 use crate::error::OpenError;
+use crate::sys::coop::on_any_executor;
 
 /// Follows and cancels a long call. Its clones control the same call.
 #[derive(Clone, Default)]

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use ring_core::backup::{FileError, TakeError};
 
-use crate::advice::advice;
+use crate::error::hint::advice;
 use crate::error::{Error, OpenError};
 
 /// A backup, a restore or a recovery did not succeed. What it has read from is as it was.

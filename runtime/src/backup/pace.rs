@@ -19,8 +19,8 @@ use ring_core::ids::GroupId;
 use ring_core::io::{Action, Reply};
 
 use super::control::REPORT_EVERY;
-use crate::locks::Mutex;
 use crate::node::Node;
+use crate::sys::locks::Mutex;
 
 /// The pace of one backup, from its first piece on.
 pub(super) struct Pace {

@@ -19,7 +19,7 @@ use super::read::Input;
 use super::{BackupError, Control};
 use crate::error::{Error, OpenError, ScanError};
 use crate::partition::Partition;
-use crate::scan::{Range, Scan};
+use crate::partition::scan::{Range, Scan};
 
 /// How a partition is restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

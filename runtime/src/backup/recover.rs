@@ -13,11 +13,11 @@ use serde::{Serialize, Serializer};
 use super::control::Job;
 use super::restore::Site;
 use super::{BackupError, Control, NewMember};
-use crate::directory::{Segments, lock_to_read};
+use crate::data_dir::quarantine;
+use crate::data_dir::{Segments, lock_to_read};
 use crate::error::OpenError;
-use crate::forgotten;
-use crate::log::torn_end;
 use crate::store::{Untouched, store_error};
+use crate::wal::torn_end;
 
 /// What a recovery has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,7 +170,7 @@ fn doubted(
 ) -> Result<BTreeSet<GroupId>, OpenError> {
     let mut doubted = BTreeSet::new();
     for (dir, Remains { log, .. }) in dirs.iter().zip(remains) {
-        let forgotten = forgotten::read(dir).map_err(OpenError::directory(dir, "read"))?;
+        let forgotten = quarantine::read(dir).map_err(OpenError::directory(dir, "read"))?;
         doubted.extend(forgotten.into_iter().map(|(shard, _)| shard));
         let founder = old.members.iter().find(|founder| founder.birth == log.birth);
         let id = founder.map_or(MemberId::joiner(log.birth), |founder| founder.id);

@@ -16,11 +16,11 @@ use super::control::Job;
 use super::read::Input;
 use super::take::draw;
 use super::{BackupError, Control, Source};
-use crate::clock::Clock;
-use crate::closed;
-use crate::directory::{Unfinished, create_private, sync_directory};
+use crate::data_dir::clean_shutdown;
+use crate::data_dir::{Unfinished, create_private, sync_directory};
 use crate::error::OpenError;
 use crate::store::{DiskStore, Loader, store_error};
+use crate::sys::clock::Clock;
 
 /// The first member of a new cluster. It is started with these names and without a list of
 /// `members`; others then `join` it.
@@ -176,7 +176,7 @@ impl Site {
             file.write_all(&bytes)?;
             file.sync_all()?;
             sync_directory(&dir)?;
-            closed::mark(self.directory.path(), &dir)
+            clean_shutdown::mark(self.directory.path(), &dir)
         };
         write().map_err(OpenError::directory(&dir, "write to"))?;
         self.directory.finish()?;

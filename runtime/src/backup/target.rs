@@ -10,7 +10,7 @@ use ring_core::backup::FileError;
 use super::error::SYNC_DIRECTORY;
 use super::read::Input;
 use super::{BackupError, Source};
-use crate::directory::sync_directory;
+use crate::data_dir::sync_directory;
 
 /// Where a backup goes. A path converts into it.
 pub enum Target {

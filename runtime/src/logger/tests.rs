@@ -5,13 +5,13 @@ use ring_core::wire::Message;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Metadata, Subscriber};
 
-use crate::events::Phase;
-use crate::inbox::Item;
-use crate::locks::Mutex;
 use crate::net::Link;
+use crate::node::threads::{Threads, start};
 use crate::options::{Data, Options};
 use crate::shared::Shared;
-use crate::threads::{Threads, start};
+use crate::shared::events::Phase;
+use crate::shared::inbox::Item;
+use crate::sys::locks::Mutex;
 
 /// Keeps where the library logs, and on which threads.
 #[derive(Clone, Default)]

@@ -18,8 +18,8 @@ use tokio::time::sleep;
 use super::backlog::PASSING_BYTES_MAX;
 use super::outlet::{Outlet, Sent};
 use super::size::size;
-use crate::locks::Mutex;
 use crate::security::{Fault, Proof};
+use crate::sys::locks::Mutex;
 
 /// A connection's queue, bounded in bytes. Core puts messages in and never waits; the connection's
 /// writer takes them out, encodes and sends them. What little there is on a connection that has
@@ -48,7 +48,7 @@ pub(crate) struct Link {
     /// Set when the two sides have shaken hands.
     welcome: AtomicBool,
     /// What a member has first said of itself, and the certificate that fits it.
-    pub(super) proven: OnceLock<Box<(Identity, Proof)>>,
+    pub(crate) proven: OnceLock<Box<(Identity, Proof)>>,
     /// A stranger's place, given back at the welcome.
     stranger: Mutex<Option<OwnedSemaphorePermit>>,
 }
@@ -83,7 +83,7 @@ pub(crate) struct Overflow {
 
 /// Why a connection ended.
 #[derive(Debug)]
-pub(super) enum End {
+pub(crate) enum End {
     /// The other side closed it.
     Closed,
     /// This side did, and everything was sent.
@@ -104,7 +104,7 @@ pub(super) enum End {
 
 /// What was taken off a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Took {
+pub(crate) struct Took {
     pub(super) bytes: usize,
     pub(super) is_awaited: bool,
     /// Nothing will follow.
@@ -191,7 +191,7 @@ impl Link {
         self.sent.notify_one();
     }
 
-    pub(super) async fn sent(&self) {
+    pub(crate) async fn sent(&self) {
         self.sent.notified().await;
     }
 
@@ -235,12 +235,12 @@ impl Link {
     }
 
     /// From now on what is queued is sent to `to`.
-    pub(super) fn open(&self, to: impl AsyncWrite + Unpin + Send + 'static) {
+    pub(crate) fn open(&self, to: impl AsyncWrite + Unpin + Send + 'static) {
         *self.outlet.lock() = Some(Outlet::new(to));
     }
 
     /// For the writer: sends a part of what is queued.
-    pub(super) async fn send_some(&self) -> Result<Sent, End> {
+    pub(crate) async fn send_some(&self) -> Result<Sent, End> {
         poll_fn(|cx| match &mut *self.outlet.lock() {
             Some(outlet) => outlet.poll(cx, self),
             None => Poll::Ready(Err(End::Dropped)),
@@ -249,7 +249,7 @@ impl Link {
     }
 
     /// For the writer: says to the other side that nothing follows.
-    pub(super) async fn shut(&self) -> io::Result<()> {
+    pub(crate) async fn shut(&self) -> io::Result<()> {
         poll_fn(|cx| match &mut *self.outlet.lock() {
             Some(outlet) => outlet.poll_shut(cx),
             None => Poll::Ready(Ok(())),
@@ -258,7 +258,7 @@ impl Link {
     }
 
     /// The connection has ended: its socket is let go.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         let outlet = self.outlet.lock().take();
         drop(outlet); // with no lock held
     }
@@ -282,7 +282,7 @@ impl Link {
     }
 
     /// An empty vector, for messages that come.
-    pub(super) fn spare(&self) -> Vec<Message> {
+    pub(crate) fn spare(&self) -> Vec<Message> {
         self.spare.lock().pop().unwrap_or_default()
     }
 
@@ -296,7 +296,7 @@ impl Link {
     }
 
     /// Moves what is queued into `into`, which is empty.
-    pub(super) fn take(&self, into: &mut Vec<Message>) -> Took {
+    pub(crate) fn take(&self, into: &mut Vec<Message>) -> Took {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.messages, into);
         let bytes = std::mem::take(&mut queue.bytes);
@@ -317,12 +317,12 @@ impl Link {
     }
 
     /// Waits until there is something for the writer to do.
-    pub(super) async fn more(&self) {
+    pub(crate) async fn more(&self) {
         self.more.notified().await;
     }
 
     /// Waits until the connection must be dropped.
-    pub(super) async fn over(&self) {
+    pub(crate) async fn over(&self) {
         self.over.notified().await;
         if self.queue.lock().phase == Phase::Closing {
             sleep(FLUSH_TIME).await;
@@ -330,7 +330,7 @@ impl Link {
     }
 
     /// Looks at an arrived message for who is there.
-    pub(super) fn note(&self, message: &Message, proof: Option<&Proof>) {
+    pub(crate) fn note(&self, message: &Message, proof: Option<&Proof>) {
         let who = if let Message::Hello(hello) = message {
             &hello.who
         } else if let Message::Welcome(welcome) = message {
@@ -346,7 +346,7 @@ impl Link {
         self.most.store(most.saturating_add(self.reserve()), Ordering::Relaxed);
     }
 
-    pub(super) fn is_welcome(&self) -> bool {
+    pub(crate) fn is_welcome(&self) -> bool {
         self.welcome.load(Ordering::Acquire)
     }
 

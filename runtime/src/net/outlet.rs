@@ -31,7 +31,7 @@ pub(super) struct Outlet {
 
 /// What was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sent {
+pub(crate) enum Sent {
     /// Some; there may be more.
     Some,
     /// All that there is.

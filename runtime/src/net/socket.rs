@@ -16,9 +16,9 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 use super::port::stop_listening;
 use super::reach;
-use crate::address::{UNIX, unix_path};
-use crate::panics::{catch, panic_text};
-use crate::transport::{Acceptor, Connection, Pending, Transport};
+use crate::options::address::{UNIX, unix_path};
+use crate::options::transport::{Acceptor, Connection, Pending, Transport};
+use crate::sys::panics::{catch, panic_text};
 
 /// One end of a connection.
 pub(crate) enum Socket {

@@ -11,27 +11,27 @@ use super::socket::Socket;
 use crate::security::{Fault, Metered, Proof, Right, Role, Subject, Whom};
 
 /// A connection, secured or not.
-pub(super) enum Stream {
+pub(crate) enum Stream {
     Plain(Socket),
     Tls(Box<TlsStream<Metered<Socket>>>),
 }
 
 /// The other end.
-pub(super) struct Peer {
+pub(crate) struct Peer {
     /// As it was dialled, or from where it came.
-    pub(super) address: String,
-    pub(super) ip: Option<IpAddr>,
-    pub(super) dialled: bool,
+    pub(crate) address: String,
+    pub(crate) ip: Option<IpAddr>,
+    pub(crate) dialled: bool,
     /// Its certificate; none if there is no TLS.
-    pub(super) proof: Option<Proof>,
+    pub(crate) proof: Option<Proof>,
     /// The right in the certificate that this node has shown to it.
-    pub(super) own_right: Right,
+    pub(crate) own_right: Right,
     /// There is no room for it if it is a client.
-    pub(super) must_be_member: bool,
+    pub(crate) must_be_member: bool,
 }
 
 impl Peer {
-    pub(super) fn new(socket: &Socket, address: String, dialled: bool) -> Self {
+    pub(crate) fn new(socket: &Socket, address: String, dialled: bool) -> Self {
         Self {
             address,
             ip: socket.peer_ip(),
@@ -43,12 +43,12 @@ impl Peer {
     }
 
     /// What the application is told of a fault of its.
-    pub(super) fn fault(&self, what: &'static str) -> Event {
+    pub(crate) fn fault(&self, what: &'static str) -> Event {
         Event::PeerFault { member: None, address: Some(self.address.clone()), what }
     }
 
     /// By what it is known in what is said of it.
-    pub(super) fn whom(&self) -> Whom {
+    pub(crate) fn whom(&self) -> Whom {
         match self.dialled {
             true => Whom::At(self.address.clone()),
             false => Whom::From(self.ip),
@@ -56,7 +56,7 @@ impl Peer {
     }
 
     /// Whether it may say this: an introduction must be of whom the certificate names.
-    pub(super) fn may_say(&self, message: &Message, known: Option<&Genesis>) -> Result<(), Fault> {
+    pub(crate) fn may_say(&self, message: &Message, known: Option<&Genesis>) -> Result<(), Fault> {
         let Some(Proof { subject, .. }) = &self.proof else {
             return Ok(());
         };
@@ -89,7 +89,7 @@ impl Peer {
     /// Whether the first bytes are TLS, to a node that has no keys: the beginning of a handshake if
     /// it was accepted, an alert as the answer to what was sent if it was dialled (RFC 8446, 5.1:
     /// content type, version 3.x, length). No frame begins like that: it would be longer than any.
-    pub(super) fn speaks_tls_to_plain(&self, bytes: &[u8]) -> bool {
+    pub(crate) fn speaks_tls_to_plain(&self, bytes: &[u8]) -> bool {
         let is_tls = if self.dialled {
             matches!(bytes, [21, 3, 1..=4, 0, 2, ..])
         } else {

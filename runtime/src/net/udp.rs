@@ -39,11 +39,11 @@ use ring_core::time::Instant;
 use ring_core::wire::message::Identity;
 use tokio::sync::mpsc;
 
-use crate::locks::Mutex;
 use crate::security::datagram::{
     DatagramKeys, Dropped, Introduction, NotIntroduced, OVERHEAD_BYTES, Opener, SENDERS_MAX,
     Sealer, Start,
 };
+use crate::sys::locks::Mutex;
 
 /// A datagram with where it comes from or goes to.
 pub(crate) type Addressed = (SocketAddr, Vec<u8>);
@@ -162,7 +162,7 @@ impl Datagrams {
     }
 
     /// A member is not heard until its next handshake.
-    pub(super) fn forget(&self, member: MemberId) {
+    pub(crate) fn forget(&self, member: MemberId) {
         match &mut *self.guard.lock() {
             Guard::Open { .. } => {}
             Guard::Early { met, .. } => drop(met.remove(&member)),
@@ -217,7 +217,7 @@ impl Datagrams {
     }
 
     /// What was in a datagram that has come; none: it is refused.
-    pub(super) fn receive(&self, now: Instant, datagram: &mut [u8]) -> Option<Vec<u8>> {
+    pub(crate) fn receive(&self, now: Instant, datagram: &mut [u8]) -> Option<Vec<u8>> {
         self.counters.received.fetch_add(1, Ordering::Relaxed);
         let opened = self.open(now, datagram);
         if opened.is_none() {
@@ -227,7 +227,7 @@ impl Datagrams {
     }
 
     /// Drops what core's inbox has no room for. What is left waits for core from now on.
-    pub(super) fn admit(&self, batch: &mut Vec<Addressed>) {
+    pub(crate) fn admit(&self, batch: &mut Vec<Addressed>) {
         let waiting = self.waiting.load(Ordering::Relaxed);
         let room = WAITING_MAX.saturating_sub(waiting);
         let dropped = batch.len().saturating_sub(room);
@@ -237,7 +237,7 @@ impl Datagrams {
     }
 
     /// Counts a datagram that was to be sent.
-    pub(super) fn count_sent(&self, is_sent: bool) {
+    pub(crate) fn count_sent(&self, is_sent: bool) {
         let counter = if is_sent { &self.counters.sent } else { &self.counters.failed };
         counter.fetch_add(1, Ordering::Relaxed);
     }
@@ -259,7 +259,7 @@ impl Datagrams {
     }
 
     /// Appends what is to be sent for a datagram; false: it is not to be sent.
-    pub(super) fn close(&self, plain: &[u8], out: &mut Vec<u8>) -> bool {
+    pub(crate) fn close(&self, plain: &[u8], out: &mut Vec<u8>) -> bool {
         match &mut *self.guard.lock() {
             Guard::Open { name } => {
                 out.extend_from_slice(&checksum(name, plain));

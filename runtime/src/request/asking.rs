@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Response;
 use crate::error::Error;
-use crate::locks::Mutex;
+use crate::sys::locks::Mutex;
 
 type Answer = Result<Response, Error>;
 

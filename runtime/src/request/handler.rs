@@ -20,15 +20,15 @@ use ring_core::rights::Right;
 use tokio::runtime;
 use tokio::sync::Notify;
 
-use super::ends::Ends;
 use super::stream::Open;
-use super::talk::Talk;
 use super::{Requests, Response, StreamReader, StreamWriter};
-use crate::inbox::Inbox;
-use crate::locks::{Mutex, RwLock};
 use crate::node::Node;
-use crate::panics::{catch, panic_text};
 use crate::partition::Partition;
+use crate::shared::inbox::Inbox;
+use crate::shared::request_command::Talk;
+use crate::shared::stream_state::Ends;
+use crate::sys::locks::{Mutex, RwLock};
+use crate::sys::panics::{catch, panic_text};
 
 /// An answer that is an error: a code and a text, which reach the caller as
 /// [`Failure::Handler`](ring_core::request::Failure::Handler).

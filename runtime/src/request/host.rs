@@ -13,12 +13,12 @@ use ring_core::rights::Right;
 use ring_core::time::Now;
 use tokio::task::AbortHandle;
 
-use super::ends::Ends;
 use super::handler::Given;
 use super::stream::Open;
-use super::talk::{Asking, Talk};
 use super::{Incoming, Requests, Response};
 use crate::error::Error;
+use crate::shared::request_command::{Asking, Talk};
+use crate::shared::stream_state::Ends;
 
 /// What core's thread holds of requests.
 pub(crate) struct Talks {

@@ -1,12 +1,10 @@
 //! Requests to the owner of a key, to a member, or to the leader of a partition, and the handlers that answer them.
 
 mod asking;
-mod ends;
 mod handler;
 mod host;
 mod monitoring;
 mod stream;
-pub(crate) mod talk;
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,15 +25,15 @@ use self::monitoring::Trace;
 pub(crate) use self::monitoring::{COMPACT, INFO, add as add_monitoring};
 use self::stream::Open;
 pub use self::stream::{StreamReader, StreamWriter};
-use self::talk::{Asking, Talk};
-use crate::coop::on_any_executor;
 use crate::error::Error;
-use crate::inbox::{Inbox, Item};
-use crate::mailbox::PushError;
+use crate::error::operation::Operation;
 use crate::node::{Inner, Node};
-use crate::operation::Operation;
 use crate::partition::Partition;
 use crate::shared::Shared;
+use crate::shared::inbox::{Inbox, Item};
+use crate::shared::request_command::{Asking, Talk};
+use crate::sys::coop::on_any_executor;
+use crate::sys::mailbox::PushError;
 
 /// What is asked of a handler: a route, and what belongs to it.
 ///

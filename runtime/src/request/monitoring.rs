@@ -11,10 +11,10 @@ use ring_core::ids::len_u64;
 use ring_core::ring::slot_of;
 
 use super::{HandleError, Handler, HandlerError, Incoming, Response, StreamWriter};
-use crate::compaction::DiskState;
-use crate::locks::Mutex;
 use crate::node::Inner;
+use crate::node::compaction::DiskState;
 use crate::shared::Shared;
+use crate::sys::locks::Mutex;
 
 /// Memory of the process: `{"resident":…,"virtual":…}` in bytes.
 const MEMORY: &str = "monitoring/memory";

@@ -12,9 +12,9 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::request::{Broken, Half, STREAM_WINDOW, StreamId, Way};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::ends::{Ends, Reading, Writing};
-use super::talk::Talk;
-use crate::inbox::Inbox;
+use crate::shared::inbox::Inbox;
+use crate::shared::request_command::Talk;
+use crate::shared::stream_state::{Ends, Reading, Writing};
 
 /// Ends of streams that nobody has taken yet. Dropped, they are given up.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use ring_core::ids::MemberId;
 
-use crate::locks::Mutex;
+use crate::sys::locks::Mutex;
 
 /// Decides what is said. Who is refused comes again every second, and whoever is at the port can
 /// make this node refuse: the same of the same is told once in [`QUIET`], and never more than

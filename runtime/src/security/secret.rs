@@ -25,7 +25,7 @@ use ring_core::ConfigError;
 use super::datagram;
 use super::keys::Keys;
 use super::subject::{Role, Subject};
-use crate::locks::{Mutex, MutexGuard};
+use crate::sys::locks::{Mutex, MutexGuard};
 
 /// A secret that all members and clients of a cluster share, in place of [`Keys`]. Cheap to clone.
 ///

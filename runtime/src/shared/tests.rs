@@ -8,7 +8,7 @@ use tokio::sync::broadcast;
 
 use super::*;
 use crate::error::explain;
-use crate::events::Phase;
+use crate::shared::events::Phase;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 

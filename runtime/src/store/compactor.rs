@@ -11,6 +11,7 @@ use super::output::file_bytes;
 use super::survey::{Goal, Survey};
 use super::sweep::Placed;
 use super::tables::{Recent, Swept};
+use crate::shared::store_control::Progress;
 
 /// What the store thread, the merge thread and callers ask of each other.
 #[derive(Default)]
@@ -45,16 +46,6 @@ pub(super) enum Full {
     WantsFlush,
     /// It has begun this flush. None: the disk has no room for it.
     Flushing(Option<SyncNumber>),
-}
-
-/// The progress of the last full compaction.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Progress {
-    /// Bytes of tables that were checked, and of all that are to be.
-    pub(crate) done_bytes: u64,
-    pub(crate) total_bytes: u64,
-    /// A part was left out for lack of free space.
-    pub(crate) lacks_space: bool,
 }
 
 struct Compactor<'a> {

@@ -11,14 +11,14 @@ use bytes::Bytes;
 use ring_core::ids::len_u64;
 use ring_core::store::{Store, StoreError, SyncNumber, View, WriteBatch};
 
-use crate::descriptors::Shares;
 use crate::error::OpenError;
 use crate::logger::Logger;
-use crate::scarce::Patience;
+use crate::sys::fd_limit::Shares;
+use crate::sys::fd_retry::Patience;
 
 use super::flusher::{Flusher, Wake};
+use super::memtable::RecentWrites;
 use super::pinned::{DiskSnapshot, Ranged};
-use super::recent::RecentWrites;
 use super::tables::{Recent, Tables};
 
 /// An ordered store in a directory.

@@ -15,9 +15,9 @@ use super::levels::Levels;
 use super::merge::L0_RUNS;
 use super::pinned::Ranged;
 use super::tables::{Recent, Tables};
-use crate::descriptors::POSTPONED_MAX;
-use crate::locks::{Condvar, Mutex};
-use crate::panics::panic_text;
+use crate::sys::fd_limit::POSTPONED_MAX;
+use crate::sys::locks::{Condvar, Mutex};
+use crate::sys::panics::panic_text;
 
 /// What a store and its threads share.
 pub(super) struct Flusher {
@@ -297,7 +297,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::scarce::Patience;
+    use crate::sys::fd_retry::Patience;
 
     const RUNS: usize = UNMERGED_MAX + 4;
 

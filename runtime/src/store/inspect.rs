@@ -6,14 +6,14 @@ use ring_core::config::Limits;
 use ring_core::shard::Worker;
 use ring_core::storage::Recovered;
 
-use super::list::{self, List, Problem, TABLES, WAY_OUT, What};
+use super::manifest::{self, List, Problem, TABLES, WAY_OUT, What};
+use super::read_only::Aside;
 use super::store_error;
-use super::untouched::Aside;
-use crate::advice::advice;
-use crate::checks::{fits, has_store};
-use crate::directory::{Segments, check_marker};
+use crate::data_dir::{Segments, check_marker};
+use crate::error::hint::advice;
 use crate::error::{COMPLETE, OpenError};
-use crate::log::torn_end;
+use crate::options::preflight::{fits, has_store};
+use crate::wal::torn_end;
 
 /// The state of a member's data directory, without its log.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -79,13 +79,13 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
 impl DirectoryReport {
     /// Checks a store's files.
     pub(super) fn look(&mut self, store: &Path) -> Option<List> {
-        self.note(list::check_marker(store));
-        for problem in self.note(list::foreign(store)).unwrap_or_default() {
+        self.note(manifest::check_marker(store));
+        for problem in self.note(manifest::foreign(store)).unwrap_or_default() {
             self.note::<()>(Err(problem));
         }
-        let list = self.note(list::read(store))?;
+        let list = self.note(manifest::read(store))?;
         for (id, sum) in &list.tables {
-            let bytes = self.note(list::check_whole(store, *id, *sum));
+            let bytes = self.note(manifest::check_whole(store, *id, *sum));
             self.tables.push(TableReport { path: store.join(TABLES).join(id.to_string()), bytes });
         }
         Some(list)

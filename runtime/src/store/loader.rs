@@ -16,7 +16,7 @@ use super::tables::{Recent, Tables};
 use super::{DiskStore, long, store_error};
 use crate::error::OpenError;
 use crate::logger::Logger;
-use crate::scarce::Patience;
+use crate::sys::fd_retry::Patience;
 
 /// A store in the making.
 pub(crate) struct Loader {

@@ -6,7 +6,7 @@
 use lsm_tree::merge::Merger;
 use lsm_tree::{InternalValue, Table, UserKey};
 
-use super::list::LAST_LEVEL;
+use super::manifest::LAST_LEVEL;
 use super::output::{Output, file_bytes};
 use super::tables::Tables;
 use super::version::{Run, Version};

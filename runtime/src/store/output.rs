@@ -20,8 +20,8 @@ use lsm_tree::{
 };
 use ring_core::ids::len_u64;
 
-use super::list::{Listed, TABLES};
-use crate::descriptors::Shares;
+use super::manifest::{Listed, TABLES};
+use crate::sys::fd_limit::Shares;
 
 /// Creates and opens the table files of a store.
 pub(super) struct Files {

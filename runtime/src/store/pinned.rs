@@ -11,9 +11,9 @@ use bytes::Bytes;
 use ring_core::store::{StoreError, View};
 
 use super::levels::Levels;
-use super::recent::ENTRY_BYTES;
+use super::memtable::ENTRY_BYTES;
 use super::tables::Recent;
-use crate::locks::Mutex;
+use crate::sys::locks::Mutex;
 
 /// A state of the store that later writes do not change.
 pub(crate) struct DiskSnapshot(Arc<Mutex<Arc<Levels>>>);

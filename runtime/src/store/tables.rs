@@ -17,19 +17,19 @@ use lsm_tree::{InternalValue, SeqNo, Table, TableId, ValueType};
 use ring_core::store::{Map, Range, StoreError};
 
 use super::flusher::RUNS_MAX;
-use super::list::{
+use super::long;
+use super::manifest::{
     self, LAST_LEVEL, Layout, List, MARKER, MARKER_TEXT, MARKER_TEXT_VALUES, Problem, TABLES, What,
 };
-use super::long;
 use super::merge::Merge;
 use super::output::{Files, Output, Written, file_bytes};
 use super::sweep::Placed;
 use super::version::{self, Version};
-use crate::directory::{check_access, create_private, sync_directory};
+use crate::data_dir::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
-use crate::locks::Mutex;
-use crate::panics::panic_text;
-use crate::scarce::{Patience, RAISE, Scarce};
+use crate::sys::fd_retry::{Patience, RAISE, Scarce};
+use crate::sys::locks::Mutex;
+use crate::sys::panics::panic_text;
 
 /// Recent writes: keys with their values; none: removed.
 pub(super) type Recent = Map<Option<Bytes>>;
@@ -80,10 +80,10 @@ impl Tables {
         let make = || {
             fs::create_dir_all(&tables)?;
             sync_directory(&tables)?;
-            list::write(dir, 0, &Layout::default())
+            manifest::write(dir, 0, &Layout::default())
         };
         make().map_err(OpenError::directory(dir, "create"))?;
-        list::write_marker(dir, MARKER_TEXT)
+        manifest::write_marker(dir, MARKER_TEXT)
             .map_err(OpenError::directory(&dir.join(MARKER), "write"))
     }
 
@@ -99,7 +99,7 @@ impl Tables {
 
     fn open_pinning(dir: &Path, patience: Arc<Patience>, pins: bool) -> Result<Self, OpenError> {
         let refused = |problem: Problem| problem.into_error(dir);
-        let is_marked = list::check_marker(dir).map_err(refused)?;
+        let is_marked = manifest::check_marker(dir).map_err(refused)?;
         // A killed process may have renamed a file without syncing the directory. The new name must
         // be durable before the old file is removed.
         let tables = dir.join(TABLES);
@@ -107,11 +107,11 @@ impl Tables {
             sync_directory(place).map_err(OpenError::directory(place, "sync"))?;
             check_access(place).map_err(OpenError::directory(place, "write to"))?;
         }
-        let list = list::read(dir).map_err(refused)?;
-        if let Some(problem) = list::foreign(dir).map_err(refused)?.into_iter().next() {
+        let list = manifest::read(dir).map_err(refused)?;
+        if let Some(problem) = manifest::foreign(dir).map_err(refused)?.into_iter().next() {
             return Err(refused(problem));
         }
-        list::check_frames(dir, &list).map_err(refused)?;
+        manifest::check_frames(dir, &list).map_err(refused)?;
 
         let files = Files::new(dir, pins);
         let listed = (list.number, &list.layout);
@@ -122,7 +122,7 @@ impl Tables {
             Ok(Err(e)) => return Err(why_not_opened(dir, &list, &text(&e))),
             Err(panic) => return Err(why_not_opened(dir, &list, panic_text(&*panic))),
         };
-        let removed = list::remove_leftovers(dir, &list);
+        let removed = manifest::remove_leftovers(dir, &list);
         removed.map_err(OpenError::directory(dir, "remove old files of"))?;
         files.ids.set(version.tables().map(Table::id).max().unwrap_or(0) + 1);
         files.seqnos.set(version.tables().map(Table::get_highest_seqno).max().unwrap_or(0) + 1);
@@ -304,13 +304,13 @@ impl Tables {
         version.number += 1;
         edit(&mut version);
         if !listing.is_marked && !version.values.is_empty() {
-            self.patience.insist(|| list::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
+            self.patience.insist(|| manifest::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
             listing.is_marked = true;
         }
         // Before the write: the list may be in force even if the write fails.
         version.tables().for_each(|table| table.is_deleted.store(false, Ordering::Release));
         let layout = version.layout();
-        self.patience.insist(|| list::write(&self.dir, version.number, &layout))?;
+        self.patience.insist(|| manifest::write(&self.dir, version.number, &layout))?;
         let kept: BTreeSet<TableId> = version.tables().map(Table::id).collect();
         for table in before.tables().filter(|table| !kept.contains(&table.id())) {
             table.is_deleted.store(true, Ordering::Release);
@@ -318,7 +318,7 @@ impl Tables {
         *self.present.lock() = Arc::new(version);
         listing.is_broken = false;
         drop(listing);
-        if let Err(error) = fs::remove_file(self.dir.join(list::file_name(before.number))) {
+        if let Err(error) = fs::remove_file(self.dir.join(manifest::file_name(before.number))) {
             tracing::warn!(%error, "cannot remove an old list of tables: the next start does");
         }
         Ok(())
@@ -454,7 +454,7 @@ fn not_opened(dir: &Path, attempt: &'static str, error: lsm_tree::Error) -> Open
 
 /// The error when the crate meets damage. The crate does not name the file, so all are checked.
 fn why_not_opened(dir: &Path, list: &List, problem: &str) -> OpenError {
-    let found = list.tables.keys().find_map(|id| list::check_table(dir, *id, false).err());
+    let found = list.tables.keys().find_map(|id| manifest::check_table(dir, *id, false).err());
     match found {
         Some(found) => found.into_error(dir),
         None => Problem::damaged(&dir.join(TABLES), problem).into_error(dir),

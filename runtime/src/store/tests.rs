@@ -10,7 +10,7 @@ use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber, View, WriteBa
 
 use super::*;
 use crate::logger::Logger;
-use crate::scarce::Patience;
+use crate::sys::fd_retry::Patience;
 
 fn b(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
@@ -28,7 +28,7 @@ fn open(dir: &Path) -> DiskStore {
 
 /// Lets a full compaction begin or go on, beside what the test does next.
 fn compact(store: &DiskStore) {
-    StoreControl::of(store).compact();
+    store.control().compact();
     Upkeep::new(Instant::now()).step(store, Instant::now(), false, |_| ()).unwrap();
 }
 

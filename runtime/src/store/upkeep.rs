@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 use ring_core::shard::Worker;
 use ring_core::store::{MemoryStore, Store, StoreDone, StoreError, SyncNumber};
 
-use super::compactor::{Full, Progress, Request};
+use super::compactor::{Full, Request};
 use super::disk::DiskStore;
 use super::flusher::Flusher;
 use super::survey::Goal;
 use super::tables::Recent;
-use crate::inbox::Item;
-use crate::mailbox::Closed;
 use crate::shared::Shared;
+use crate::shared::inbox::Item;
+use crate::shared::store_control::{Progress, StoreControl};
+use crate::sys::mailbox::Closed;
 
 /// A store that the store thread can run.
 pub(crate) trait Upkept: Store {
@@ -169,29 +170,26 @@ fn answer(flusher: &Flusher, number: Option<SyncNumber>, is_full_due: bool) {
     });
 }
 
-/// A store's size and full compaction, for other threads. It does not keep the store open.
-pub(crate) struct StoreControl(std::sync::Weak<Flusher>);
+impl DiskStore {
+    /// Returns a handle for other threads that does not keep the store open.
+    pub(crate) fn control(&self) -> Box<dyn StoreControl> {
+        Box::new(Arc::downgrade(self.flusher()))
+    }
+}
 
-impl StoreControl {
-    pub(crate) fn of(store: &DiskStore) -> Self {
-        Self(Arc::downgrade(store.flusher()))
+impl StoreControl for std::sync::Weak<Flusher> {
+    fn bytes(&self) -> u64 {
+        self.upgrade().map_or(0, |flusher| flusher.tables.present().bytes())
     }
 
-    /// Bytes of all listed tables.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.0.upgrade().map_or(0, |flusher| flusher.tables.present().bytes())
-    }
-
-    /// Begins a full compaction, after the one that is running.
-    pub(crate) fn compact(&self) {
-        if let Some(flusher) = self.0.upgrade() {
+    fn compact(&self) {
+        if let Some(flusher) = self.upgrade() {
             flusher.order(|orders| orders.compact = true);
         }
     }
 
-    /// Whether a full compaction is running, and its progress. None: the store has ended.
-    pub(crate) fn progress(&self) -> Option<(bool, Progress)> {
-        self.0.upgrade()?.state(|state| {
+    fn progress(&self) -> Option<(bool, Progress)> {
+        self.upgrade()?.state(|state| {
             let orders = &state.orders;
             let is_running = orders.compact || orders.full != Full::Idle;
             state.check_running().is_ok().then_some((is_running, orders.progress))

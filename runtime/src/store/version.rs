@@ -17,11 +17,11 @@ use lsm_tree::table::filter::standard_bloom::Builder as Filter;
 use lsm_tree::{InternalValue, SeqNo, Table, TableId, UserKey};
 use ring_core::store::{Map, StoreError};
 
-use super::list::{Layout, Listed, TABLES};
 use super::long;
+use super::manifest::{Layout, Listed, TABLES};
 use super::output::{Pointer, file_bytes};
 use super::tables::text;
-use crate::scarce::{Patience, Scarce};
+use crate::sys::fd_retry::{Patience, Scarce};
 
 /// An immutable list of tables.
 ///

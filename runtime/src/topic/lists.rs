@@ -16,11 +16,11 @@ use ring_core::time::Instant;
 use tokio::sync::oneshot;
 
 use super::{Proc, Prune, Topic, answer_in, wrong_answer};
-use crate::calls::Answer;
-use crate::coop::on_any_executor;
 use crate::error::Error;
+use crate::error::proc_warnings::explain_disabled;
 use crate::node::Node;
-use crate::proc_warnings::explain_disabled;
+use crate::shared::calls::Answer;
+use crate::sys::coop::on_any_executor;
 
 impl Node {
     /// All topics, by name. The list is not of one moment.

@@ -1,21 +1,21 @@
 //! Topics: ordered, replicated logs.
 //!
-//! | file | what it is |
+//! | file | contents |
 //! |---|---|
-//! | `mod.rs` | commits, and the removal of logs |
-//! | `logs.rs` | ranges and tails |
-//! | `proc.rs` | procs, claims and subscriptions |
-//! | `lists.rs` | what concerns all topics or all procs |
-//! | `processor.rs` | handlers that run by themselves |
+//! | `mod.rs` | appending and removing records |
+//! | `records.rs` | reading ranges and tails |
+//! | `proc.rs` | procs (durable consumers), claims and subscriptions |
+//! | `lists.rs` | operations on all topics or all procs |
+//! | `processor.rs` | handlers that claim and process records automatically |
 
 mod lists;
-mod logs;
 mod proc;
 mod processor;
+mod records;
 
-pub use logs::Logs;
 pub use proc::{Claim, Proc, ProcOptions, Subscription};
 pub use processor::{Processor, ProcessorOptions};
+pub use records::Logs;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ use ring_core::shard::topic::query::{TopicAnswer, TopicInfo, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::nanos;
 
-use crate::calls::wrong;
 use crate::error::Error;
+use crate::error::proc_warnings;
 use crate::node::Node;
-use crate::proc_warnings;
+use crate::shared::calls::wrong;
 
 /// An ordered, replicated log. It begins with its first commit. Cheap to clone.
 ///

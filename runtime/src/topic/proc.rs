@@ -16,11 +16,11 @@ use ring_core::time::Instant;
 use tokio::sync::{Mutex, oneshot};
 
 use super::{Topic, accepted, nanos, wrong_answer};
-use crate::calls::{Answer, wrong};
-use crate::coop::on_any_executor;
 use crate::error::Error;
+use crate::error::proc_warnings::explain_ignored_offset;
 use crate::node::Node;
-use crate::proc_warnings::explain_ignored_offset;
+use crate::shared::calls::{Answer, wrong};
+use crate::sys::coop::on_any_executor;
 
 /// A named reader of a topic. It hands out the next logs to one holder at a time, and remembers
 /// which are acked. Its name is unique in the cluster. Cheap to clone.

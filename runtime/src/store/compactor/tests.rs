@@ -16,15 +16,15 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::logger::Logger;
-use crate::scarce::Patience;
+use crate::store::DiskStore;
 use crate::store::inspect::DirectoryReport;
-use crate::store::list::{MARKER, MARKER_TEXT, MARKER_TEXT_VALUES};
+use crate::store::manifest::{MARKER, MARKER_TEXT, MARKER_TEXT_VALUES};
 use crate::store::merge::L0_RUNS;
 use crate::store::output::{LARGE_BYTES, Output};
 use crate::store::sweep::blocks;
 use crate::store::tables::Tables;
 use crate::store::upkeep::{PERIOD, SKIPPED_MAX, Upkeep};
-use crate::store::{DiskStore, StoreControl};
+use crate::sys::fd_retry::Patience;
 
 type Writes = Vec<(Bytes, Option<Bytes>)>;
 
@@ -122,7 +122,7 @@ impl Bench {
     }
 
     fn compact(&mut self) -> Progress {
-        let control = StoreControl::of(&self.store);
+        let control = self.store.control();
         control.compact();
         self.until(|_| !control.progress().unwrap().0);
         control.progress().unwrap().1

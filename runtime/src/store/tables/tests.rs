@@ -1,6 +1,6 @@
 use super::super::merge::L0_RUNS;
 use super::super::output::LARGE_BYTES;
-use super::list::CURRENT;
+use super::manifest::CURRENT;
 use super::*;
 
 fn run(pairs: &[(&str, Option<&str>)]) -> Recent {

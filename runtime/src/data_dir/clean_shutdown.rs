@@ -1,0 +1,101 @@
+//! The mark of a member that was closed in good order: everything that it had promised is durable.
+//!
+//! A member without it lets the others elect first after its start, in case that its disk has lost something (see
+//! `ring_core::raft`). The mark names the log's last segment and its length, so that it says nothing about a log that
+//! was written to since, or that lost its end.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+
+use ring_core::ids::SegmentId;
+use ring_core::storage::{self, Tail};
+
+use super::{segment_ids, sync_directory};
+
+const MARK: &str = "CLOSED";
+
+/// Marks a data directory whose log, at `log`, is complete and durable.
+pub(crate) fn mark(dir: &Path, log: &Path) -> io::Result<()> {
+    let Some(text) = end_of(log)? else { return Ok(()) };
+    let mut file = File::create(dir.join(MARK))?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    sync_directory(dir)
+}
+
+/// Takes the mark away, durably, before anything else is written. True when it was there, and the log was read to the very
+/// end that it names.
+pub(crate) fn take(dir: &Path, log: &Tail) -> io::Result<bool> {
+    let Some(is_true) = fits(dir, log)? else { return Ok(false) };
+    fs::remove_file(dir.join(MARK))?;
+    sync_directory(dir)?;
+    Ok(is_true)
+}
+
+/// Whether the log was read to the end that the mark names; none without a mark.
+pub(crate) fn fits(dir: &Path, log: &Tail) -> io::Result<Option<bool>> {
+    let text = match fs::read(dir.join(MARK)) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    Ok(Some(log.last.is_some_and(|last| text_of(last, log.last_len).as_bytes() == text)))
+}
+
+/// The last segment and its length; none for an empty log.
+fn end_of(log: &Path) -> io::Result<Option<String>> {
+    let Some(last) = segment_ids(log)?.pop() else { return Ok(None) };
+    let len = fs::metadata(log.join(storage::segment_name(last)))?.len();
+    Ok(Some(text_of(last, len)))
+}
+
+fn text_of(last: SegmentId, len: u64) -> String {
+    format!("{} {len}\n", storage::segment_name(last))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LAST: SegmentId = SegmentId(3);
+
+    /// A data directory with a log of three bytes.
+    fn directory() -> (tempfile::TempDir, std::path::PathBuf) {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = dir.path().join("log");
+        fs::create_dir(&log).expect("a log");
+        fs::write(log.join(storage::segment_name(LAST)), b"log").expect("a segment");
+        (dir, log)
+    }
+
+    fn read_to(last_len: u64) -> Tail {
+        Tail { last: Some(LAST), last_len, ..Tail::default() }
+    }
+
+    #[test]
+    fn the_mark_is_taken_once() {
+        let (dir, log) = directory();
+        assert!(!take(dir.path(), &read_to(3)).unwrap(), "nobody has closed it");
+        mark(dir.path(), &log).unwrap();
+        assert!(take(dir.path(), &read_to(3)).unwrap());
+        assert!(!take(dir.path(), &read_to(3)).unwrap());
+    }
+
+    /// The end may be gone from the disk, or read as zeros, which the log drops as a torn end.
+    #[test]
+    fn a_log_that_lost_its_end_was_not_closed() {
+        let (dir, log) = directory();
+        mark(dir.path(), &log).unwrap();
+        assert!(!take(dir.path(), &read_to(2)).unwrap());
+        mark(dir.path(), &log).unwrap();
+        assert!(!take(dir.path(), &Tail::default()).unwrap());
+    }
+
+    #[test]
+    fn an_empty_log_gets_no_mark() {
+        let dir = tempfile::tempdir().unwrap();
+        mark(dir.path(), dir.path()).unwrap();
+        assert!(!dir.path().join(MARK).exists());
+    }
+}

@@ -1,0 +1,85 @@
+//! The list of shards of which this member alone holds committed entries: the rest of each group has forgotten them.
+//!
+//! Such a replica takes part in nothing (see `ring_core::raft`). After a restart it must not take a snapshot from its
+//! group either, which would replace the only copy. One line a shard: shard, replica, first and last entry.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+
+use ring_core::ids::{GroupId, LogIndex, ReplicaId};
+use ring_core::raft::Loss;
+
+use super::sync_directory;
+
+const FILE: &str = "FORGOTTEN";
+/// Written first and renamed, so that the list is whole.
+const ASIDE: &str = "FORGOTTEN.new";
+
+/// Adds a shard, durably, unless it is there.
+pub(crate) fn add(dir: &Path, group: GroupId, loss: Loss) -> io::Result<()> {
+    let mut all = read(dir)?;
+    if all.contains(&(group, loss)) {
+        return Ok(());
+    }
+    all.push((group, loss));
+    let mut file = File::create(dir.join(ASIDE))?;
+    for (group, loss) in all {
+        if let Loss::Forgotten { replica, first, last } = loss {
+            writeln!(file, "{} {} {} {}", group.0, replica.0, first.0, last.0)?;
+        }
+    }
+    file.sync_all()?;
+    fs::rename(dir.join(ASIDE), dir.join(FILE))?;
+    sync_directory(dir)
+}
+
+/// All that were added.
+pub(crate) fn read(dir: &Path) -> io::Result<Vec<(GroupId, Loss)>> {
+    let text = match fs::read_to_string(dir.join(FILE)) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(error),
+    };
+    let damaged = |line| io::Error::new(ErrorKind::InvalidData, format!("no shard: {line:?}"));
+    text.lines().map(|line| parse(line).ok_or_else(|| damaged(line))).collect()
+}
+
+fn parse(line: &str) -> Option<(GroupId, Loss)> {
+    let words: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+    let [group, replica, first, last] = words[..] else { return None };
+    let (replica, first, last) = (ReplicaId(replica), LogIndex(first), LogIndex(last));
+    Some((GroupId(group.try_into().ok()?), Loss::Forgotten { replica, first, last }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn loss(replica: u64) -> Loss {
+        Loss::Forgotten { replica: ReplicaId(replica), first: LogIndex(813), last: LogIndex(815) }
+    }
+
+    #[test]
+    fn what_was_added_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(read(dir.path()).unwrap(), []);
+        for _ in 0..2 {
+            add(dir.path(), GroupId(7), loss(1)).unwrap();
+            add(dir.path(), GroupId(9), loss(2)).unwrap();
+        }
+        assert_eq!(read(dir.path()).unwrap(), [(GroupId(7), loss(1)), (GroupId(9), loss(2))]);
+    }
+
+    #[test]
+    fn a_damaged_list_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        for text in
+            ["7 1 813\n", "7 1 813 815 9\n", "7 1 813 x\n", "\n", "7 1 813 99999999999999999999\n"]
+        {
+            fs::write(dir.path().join(FILE), text).unwrap();
+            let error = read(dir.path()).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::InvalidData, "{text:?}");
+        }
+    }
+}

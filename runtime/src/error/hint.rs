@@ -1,0 +1,145 @@
+//! The way out after an error of the system on a file, directory or address. Such an error is not
+//! damage, so the advice is never to give up data.
+
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+use crate::sys::fd_retry::{RAISE, Scarce};
+
+/// The attempt to make a temporary directory in the place for those.
+pub(crate) const USE_TEMPORARY: &str = "make a temporary directory in";
+
+/// What to do after `attempt` failed on a file or directory.
+pub(crate) fn advice(attempt: &str, path: &Path, error: &io::Error) -> String {
+    if error.is_scarce() {
+        return String::from(RAISE);
+    }
+    if attempt == USE_TEMPORARY {
+        return String::from("set TMPDIR to a writable directory; a few KiB are enough");
+    }
+    let kind = error.kind();
+    let cannot_sync = [ErrorKind::InvalidInput, ErrorKind::Unsupported].contains(&kind);
+    if kind == ErrorKind::PermissionDenied {
+        whose(path)
+    } else if kind == ErrorKind::ReadOnlyFilesystem {
+        String::from("mount its file system so that it can be written to")
+    } else if [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&kind) {
+        String::from("free some space there")
+    } else if attempt == "sync" && cannot_sync {
+        let kind = file_system(path).map_or(String::new(), |kind| format!(" ({kind})"));
+        format!(
+            "its file system{kind} cannot make the names of new files durable, so a power cut could \
+             take them: put the data directory on one that can, such as ext4 or XFS, and not on a \
+             shared folder"
+        )
+    } else {
+        String::from("check its permissions and its disk")
+    }
+}
+
+/// What to do when an address cannot be listened on.
+pub(crate) fn listen_advice(error: &io::Error) -> &'static str {
+    let kind = error.kind();
+    if error.is_scarce() {
+        RAISE
+    } else if error.get_ref().is_some_and(|cause| cause.is::<Unresolved>()) {
+        "the name does not resolve: correct it, or, if it is published later, listen on an IP \
+         address or on 0.0.0.0"
+    } else if kind == ErrorKind::AddrInUse {
+        "stop what listens there or choose another address"
+    } else if kind == ErrorKind::AddrNotAvailable {
+        "this machine does not have that address: correct the address or its DNS record, or listen \
+         on 0.0.0.0"
+    } else if kind == ErrorKind::PermissionDenied {
+        "choose a port above 1023, or a socket path that this user may write"
+    } else if kind == ErrorKind::NotFound {
+        "create the socket's directory, or choose another address"
+    } else {
+        "choose another address"
+    }
+}
+
+/// Marks the error of a failed lookup, for which the standard library has no kind.
+#[derive(Debug)]
+pub(crate) struct Unresolved(pub(crate) io::Error);
+
+impl fmt::Display for Unresolved {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for Unresolved {}
+
+/// Names the owner and mode of a file that this process may not use.
+fn whose(path: &Path) -> String {
+    let known = path.ancestors().find_map(|place| Some((place, fs::metadata(place).ok()?)));
+    let Some((place, found)) = known else {
+        return String::from("check its permissions");
+    };
+    let (owner, mode, place) = (found.uid(), found.mode() & 0o7777, place.display());
+    match user() {
+        Some(0) | None => {
+            format!("{place} belongs to user {owner} and has mode {mode:o}: check its permissions")
+        }
+        Some(user) if user == owner => {
+            format!("{place} has mode {mode:o}: let its owner use it (`chmod -R u+rwX`)")
+        }
+        Some(user) => format!(
+            "{place} belongs to user {owner} and has mode {mode:o}, and this process runs as user \
+             {user}: start it as the owner, or give the whole data directory to this user \
+             (`chown -R`)"
+        ),
+    }
+}
+
+/// The effective user of this process. Known on Linux only.
+fn user() -> Option<u32> {
+    #[cfg(target_os = "linux")]
+    return Some(rustix::process::geteuid().as_raw());
+    #[cfg(not(target_os = "linux"))]
+    None
+}
+
+/// The type of the file system under a path. Known on Linux only.
+fn file_system(path: &Path) -> Option<String> {
+    let path = path.canonicalize().ok()?;
+    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
+    let mounts = mounts.lines().filter_map(|line| {
+        let (mount, kind) = line.split_once(" - ")?;
+        // Blanks and backslashes are escaped as octal numbers.
+        let place = mount.split(' ').nth(4)?.replace("\\040", " ").replace("\\134", "\\");
+        Some((PathBuf::from(place), kind.split(' ').next()?))
+    });
+    // The later of two mounts at one place hides the other.
+    let mount = mounts.filter(|(place, _)| path.starts_with(place));
+    mount.max_by_key(|(place, _)| place.components().count()).map(|(_, kind)| kind.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn advise(attempt: &str, path: &str, number: i32) -> String {
+        advice(attempt, Path::new(path), &io::Error::from_raw_os_error(number))
+    }
+
+    #[test]
+    fn each_cause_has_its_own_way_out() {
+        let (eacces, einval, emfile, enospc, eio) = (13, 22, 24, 28, 5);
+        let dir = tempfile::tempdir().unwrap();
+        let place = dir.path().to_string_lossy();
+        let denied = advise("write to", &format!("{place}/nowhere/at all"), eacces);
+        assert!(denied.starts_with(&*place) && denied.contains(" has mode "), "{denied}");
+        let folder = advise("sync", "/proc/self", einval);
+        assert!(folder.contains("its file system (proc) cannot"), "{folder}");
+        assert!(advise("open", "/", emfile).contains("ulimit -n"));
+        assert!(advise("write", "/", enospc).contains("free some space"));
+        assert!(advise("write", "/", eio).contains("its disk"));
+        for number in [eacces, einval, emfile, enospc, eio] {
+            assert!(!advise("sync", "/", number).contains("replace"), "error {number}");
+        }
+    }
+}

@@ -1,0 +1,534 @@
+//! What can go wrong, told so that the reader knows what, where and what to do.
+
+pub(crate) mod hint;
+pub(crate) mod operation;
+pub(crate) mod proc_warnings;
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use ring_core::config::ConfigError;
+use ring_core::directory::ChangeRefused;
+use ring_core::io::{Conflict, Failure, Halt, Refused};
+use ring_core::node::StartError;
+use ring_core::request;
+use ring_core::rights::Denied;
+use ring_core::ring::TrackError;
+use ring_core::shard::ending::{ENDING_MAX, ENDING_MAX_BEFORE_6};
+use ring_core::shard::semaphore::command::{Kind, SemaphoreOutcome};
+use ring_core::shard::topic::command::TopicError;
+use ring_core::storage::RecoveryError;
+use ring_core::wire::message::Refusal;
+use tracing::level_filters::LevelFilter;
+
+use self::hint::{advice, listen_advice};
+
+/// A call did not succeed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Error {
+    /// It was not accepted; nothing happened.
+    Refused(Refused),
+    /// It was accepted and did not succeed.
+    Failed(Failure),
+    /// A request was accepted and not answered with a response.
+    Request(request::Failure),
+    /// The directory does not let the member go.
+    Leave(ChangeRefused),
+    /// The key cannot be tracked.
+    Track(TrackError),
+    /// A semaphore, lock or election says no.
+    Semaphore(SemaphoreError),
+    /// A key is not as a transaction has read or expected it; nothing happened.
+    Conflict(Box<Conflict>),
+    /// A topic or a proc says no; nothing happened.
+    Topic(TopicError),
+    /// The client's certificate does not allow it; nothing happened.
+    Denied(Denied),
+}
+
+/// Why a semaphore, a lock or an election was not what was asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SemaphoreError {
+    /// Nothing was free in time.
+    Taken,
+    /// The semaphore has another number of permits.
+    Exists {
+        /// That number.
+        permits: u32,
+    },
+    /// There is no such semaphore, or it was removed while the caller waited.
+    NotFound,
+    /// The name stands for something else.
+    OtherKind(Kind),
+    /// The holder has the lock shared, and must release that first.
+    Upgrade,
+    /// The lease had ended, and somebody else has had its turn since.
+    Fenced,
+    /// The holder has nothing there: it was released before, or its lease had ended.
+    NotHeld,
+    /// There are too many holders and waiters, or for a put, too many keys with a TTL in its shard.
+    Full,
+    /// The lease was lost while something ran under it, which was cancelled.
+    Lost,
+}
+
+impl SemaphoreError {
+    /// The error that an outcome stands for, if any.
+    pub(crate) fn of(outcome: &SemaphoreOutcome) -> Option<Self> {
+        Some(match outcome {
+            SemaphoreOutcome::Taken => Self::Taken,
+            SemaphoreOutcome::Exists { permits } => Self::Exists { permits: *permits },
+            SemaphoreOutcome::NotFound => Self::NotFound,
+            SemaphoreOutcome::OtherKind(kind) => Self::OtherKind(*kind),
+            SemaphoreOutcome::Upgrade => Self::Upgrade,
+            SemaphoreOutcome::Fenced => Self::Fenced,
+            SemaphoreOutcome::NotHeld => Self::NotHeld,
+            SemaphoreOutcome::Full => Self::Full,
+            SemaphoreOutcome::Created
+            | SemaphoreOutcome::Destroyed
+            | SemaphoreOutcome::Held { .. }
+            | SemaphoreOutcome::Queued { .. }
+            | SemaphoreOutcome::Kept { .. }
+            | SemaphoreOutcome::Released => return None,
+        })
+    }
+}
+
+impl fmt::Display for SemaphoreError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Taken => "timed out waiting for other holders to release it",
+            Self::Exists { permits } => {
+                return write!(
+                    f,
+                    "the semaphore exists with another number of permits ({permits})"
+                );
+            }
+            Self::NotFound => {
+                "there is no such semaphore: create it, or say how many permits it has"
+            }
+            Self::OtherKind(Kind::Semaphore) => "the name is that of a semaphore",
+            Self::OtherKind(Kind::Lock) => "the name is that of a lock",
+            Self::OtherKind(Kind::Election) => "the name is that of an election",
+            Self::OtherKind(Kind::Life) => "the name is that of a node's keys",
+            Self::Upgrade => {
+                "the holder has the lock shared: release it first, then ask for it alone"
+            }
+            Self::Fenced => "the lease had ended, and another holder has had its turn since",
+            Self::NotHeld => "the holder has nothing there",
+            Self::Full => {
+                return write!(
+                    f,
+                    "too many holders and waiters, or too many keys with a TTL: a shard takes \
+                     {ENDING_MAX} such keys ({ENDING_MAX_BEFORE_6} until all members run 0.3.0); \
+                     spread them over more partitions, or shorten the TTL"
+                );
+            }
+            Self::Lost => "the lease was lost: what ran under it was cancelled",
+        })
+    }
+}
+
+impl std::error::Error for SemaphoreError {}
+
+impl Error {
+    /// True when the call may have happened, or may still happen. Repeating it may do it twice.
+    #[must_use]
+    pub fn is_outcome_unknown(&self) -> bool {
+        match self {
+            Self::Refused(_)
+            | Self::Leave(_)
+            | Self::Track(_)
+            | Self::Semaphore(_)
+            | Self::Topic(_)
+            | Self::Denied(_)
+            | Self::Conflict(_) => false,
+            Self::Request(failure) => failure.is_outcome_unknown(),
+            Self::Failed(failure) => match failure {
+                Failure::OutcomeUnknown | Failure::Closed { maybe: true } => true,
+                Failure::Deadline
+                | Failure::Interrupted
+                | Failure::Older
+                | Failure::Locked
+                | Failure::Malformed
+                | Failure::Closed { maybe: false } => false,
+            },
+        }
+    }
+
+    /// True when the call certainly did not happen and never will.
+    #[must_use]
+    pub fn certainly_not(&self) -> bool {
+        !self.is_outcome_unknown()
+    }
+
+    /// Whether it is logged at level `warn`: the cluster did not serve the call. An ordinary
+    /// answer, such as a conflict or a lock that is taken, is logged at level `debug`.
+    pub(crate) fn is_warning(&self) -> bool {
+        matches!(
+            self,
+            Self::Denied(_)
+                | Self::Failed(
+                    Failure::Deadline
+                        | Failure::OutcomeUnknown
+                        | Failure::Older
+                        | Failure::Locked
+                        | Failure::Malformed
+                )
+                | Self::Request(
+                    request::Failure::Deadline { .. }
+                        | request::Failure::OutcomeUnknown
+                        | request::Failure::NoRoute
+                )
+        )
+    }
+
+    /// False if no subscriber of the process could want it, so that it need not be formatted.
+    pub(crate) fn is_logged(&self) -> bool {
+        LevelFilter::current()
+            >= if self.is_warning() { LevelFilter::WARN } else { LevelFilter::DEBUG }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused(refused) => refused.fmt(f),
+            Self::Failed(failure) => failure.fmt(f),
+            Self::Request(failure) => failure.fmt(f),
+            Self::Leave(reason) => write!(f, "the member cannot leave: {reason}"),
+            Self::Track(error) => error.fmt(f),
+            Self::Semaphore(error) => error.fmt(f),
+            Self::Conflict(conflict) => conflict.fmt(f),
+            Self::Topic(error) => error.fmt(f),
+            Self::Denied(denied) => denied.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<Refused> for Error {
+    fn from(refused: Refused) -> Self {
+        Self::Refused(refused)
+    }
+}
+
+impl From<SemaphoreError> for Error {
+    fn from(error: SemaphoreError) -> Self {
+        Self::Semaphore(error)
+    }
+}
+
+impl From<TopicError> for Error {
+    fn from(error: TopicError) -> Self {
+        Self::Topic(error)
+    }
+}
+
+impl From<request::Failure> for Error {
+    fn from(failure: request::Failure) -> Self {
+        Self::Request(failure)
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+/// A scan cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ScanError {
+    /// The replica that held the scan's snapshot is gone, or the scan idled too long. A new scan
+    /// sees a newer state; to go on where this one stopped, begin it (or end it, if it runs in
+    /// reverse) at `resume`.
+    Interrupted {
+        /// Forwards: the first key (inclusive) that was not seen. In reverse: the end (exclusive)
+        /// of what was not seen.
+        resume: Bytes,
+    },
+    /// A page could not be had for another reason.
+    Call(Error),
+}
+
+impl fmt::Display for ScanError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Interrupted { resume } => write!(
+                f,
+                "the scan's snapshot is gone: scan again from \"{}\" (its replica was lost, or the \
+                 scan exceeded the limit cursors of the members, or cursor_ttl of the members or \
+                 of this node)",
+                resume.escape_ascii()
+            ),
+            Self::Call(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for ScanError {}
+
+/// A node could not be started. Its data directory is as it was, unless the variant says otherwise.
+#[derive(Debug)]
+pub enum OpenError {
+    /// The options cannot be used; names the field.
+    Config(ConfigError),
+    /// The address cannot be listened on.
+    Listen {
+        /// The address.
+        address: String,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// The address can be reached from other machines, where nothing is encrypted and nobody proves
+    /// who they are.
+    NotLoopback {
+        /// The address.
+        address: String,
+    },
+    /// Another node, in this process or another, works in the directory.
+    InUse {
+        /// The directory.
+        dir: PathBuf,
+    },
+    /// The directory holds something that is not a member's data.
+    Foreign {
+        /// The directory.
+        dir: PathBuf,
+        /// A file that does not belong there.
+        found: String,
+    },
+    /// The directory was written by a version of libring that this one does not understand.
+    Format {
+        /// The file that says so.
+        path: PathBuf,
+        /// What it says.
+        found: String,
+    },
+    /// A file or directory cannot be read or written.
+    Directory {
+        /// Which.
+        path: PathBuf,
+        /// What was tried.
+        attempt: &'static str,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// The log is damaged, or cannot be read; says file, offset and the way out.
+    Log {
+        /// The directory of the log.
+        dir: PathBuf,
+        /// What recovery found.
+        source: RecoveryError,
+    },
+    /// The store and the log of a directory do not belong together.
+    Torn {
+        /// The directory.
+        dir: PathBuf,
+        /// What is missing.
+        problem: String,
+    },
+    /// The store cannot be opened.
+    Store {
+        /// Its directory.
+        path: PathBuf,
+        /// The file, what is wrong with it, and the way out.
+        problem: String,
+    },
+    /// The system has no thread, no random number or no event queue for us.
+    System(io::Error),
+    /// A client could not connect to any member within its deadline.
+    Unreachable {
+        /// The addresses that it tried first.
+        join: Vec<String>,
+        /// What a member that refused it said last, if one did.
+        refused: Option<String>,
+    },
+    /// The node stopped for good before it was up.
+    Halted(Halt),
+    /// The node was closed before it was up.
+    Closed,
+    /// A restore into the directory is under way, or has not succeeded.
+    Unfinished {
+        /// The directory.
+        dir: PathBuf,
+    },
+}
+
+impl OpenError {
+    /// For `map_err` on something done to a path.
+    pub(crate) fn directory(
+        path: &Path,
+        attempt: &'static str,
+    ) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_path_buf();
+        move |source| Self::Directory { path, attempt, source }
+    }
+}
+
+impl From<StartError> for OpenError {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Config(error) => Self::Config(error),
+            StartError::Halt(halt) => Self::Halted(halt),
+        }
+    }
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Config(error) => error.fmt(f),
+            Self::Listen { address, source } => {
+                write!(f, "cannot listen on {address}: {source}; {}", listen_advice(source))
+            }
+            Self::NotLoopback { address } => write!(
+                f,
+                "will not listen on {address}: other machines could connect without encryption or \
+                 authentication; give it a `secret` or keys (`ring keys new`), listen on \
+                 127.0.0.1, or set `insecure` if you trust the network"
+            ),
+            Self::InUse { dir } => write!(
+                f,
+                "the data directory {} is in use by another member; if this is one of several \
+                 workers of a server, run one member and open each worker with `client` and \
+                 `join`; otherwise give each member its own directory",
+                dir.display()
+            ),
+            Self::Foreign { dir, found } => write!(
+                f,
+                "{} is not empty and not a data directory of libring (it holds \"{found}\"): \
+                 choose an empty or a new directory",
+                dir.display()
+            ),
+            Self::Format { path, found } => write!(
+                f,
+                "{} says \"{found}\", which this version of libring does not know: use the version \
+                 that wrote it",
+                path.display()
+            ),
+            Self::Directory { path, attempt, source } => write!(
+                f,
+                "cannot {attempt} {}: {source}; {}",
+                path.display(),
+                advice(attempt, path, source)
+            ),
+            Self::Log { dir, source } => write!(f, "the log in {}: {source}", dir.display()),
+            Self::Torn { dir, problem } => write!(
+                f,
+                "the data directory {} is incomplete: {problem}; {COMPLETE}",
+                dir.display()
+            ),
+            Self::Store { path, problem } => {
+                write!(f, "cannot open the store in {}: {problem}", path.display())
+            }
+            Self::System(source) => write!(f, "the system refused what a node needs: {source}"),
+            Self::Unreachable { join, refused } => {
+                write!(f, "no member answers at {}", join.join(", "))?;
+                match refused {
+                    Some(why) => write!(f, "; one refused: {why}"),
+                    None => {
+                        write!(f, "; check that the cluster runs and that the addresses are right")
+                    }
+                }
+            }
+            Self::Unfinished { dir } => write!(
+                f,
+                "a restore into {} has not finished: wait for it, or run it again",
+                dir.display()
+            ),
+            Self::Halted(halt) => write!(f, "halted: {halt}"),
+            Self::Closed => write!(f, "closed before it was up"),
+        }
+    }
+}
+
+/// A refusal in words, with what to do.
+#[must_use]
+pub fn explain(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::Version { min, max } => format!(
+            "it speaks versions {min} to {max} of the protocol: use a release that speaks one of \
+             them"
+        ),
+        Refusal::ClusterName { expected } => {
+            format!("its cluster is called \"{expected}\": correct the name or the address")
+        }
+        Refusal::Cluster { expected } => format!(
+            "it belongs to another cluster of the same name ({expected}): correct the address, or \
+             empty the data directory that is wrong"
+        ),
+        Refusal::Agreement => {
+            "it was configured with other members, shards or replication: give all members the \
+             same"
+                .into()
+        }
+        Refusal::RolledBack { seen } => format!(
+            "it has seen a later state of this data directory (start {}): bring back the newer \
+             directory",
+            seen.count()
+        ),
+        Refusal::Wiped => {
+            "it knows this member from another data directory: bring the old one back, or replace \
+             this member by a new one"
+                .into()
+        }
+        Refusal::Stranger => {
+            "it does not know this member, or knows its directory under another name: correct the name, or add it \
+             to the list of members"
+                .into()
+        }
+        Refusal::Full => {
+            "it has no room for more clients: close some, or raise limits.clients (1024 by \
+             default) and the limit of open files on every member"
+                .into()
+        }
+        Refusal::Twin => {
+            "this member runs elsewhere on a copy of the same data directory: give each member a directory of its own"
+                .into()
+        }
+        Refusal::Itself => {
+            "it is this very node: correct the address, unless this node replaces the member that \
+             was there"
+                .into()
+        }
+        Refusal::Ring => {
+            "it places keys on members by other rules: use a release of the same kind on all members"
+                .into()
+        }
+        Refusal::Certificate => {
+            "the certificate that it was shown names somebody else: give each member its own keys, \
+             and clients a client's (`ring keys add`)"
+                .into()
+        }
+    }
+}
+
+/// The way out when a part of the data directory is missing.
+pub(crate) const COMPLETE: &str =
+    "bring the missing part back, or replace this member by a new one on an empty directory";
+
+impl std::error::Error for OpenError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Config(error) => Some(error),
+            Self::Listen { source, .. } | Self::Directory { source, .. } => Some(source),
+            Self::System(source) => Some(source),
+            Self::Log { source, .. } => Some(source),
+            Self::Halted(halt) => Some(halt),
+            Self::NotLoopback { .. }
+            | Self::InUse { .. }
+            | Self::Foreign { .. }
+            | Self::Format { .. }
+            | Self::Torn { .. }
+            | Self::Unfinished { .. }
+            | Self::Store { .. }
+            | Self::Unreachable { .. }
+            | Self::Closed => None,
+        }
+    }
+}

@@ -1,0 +1,393 @@
+//! Where a member listens, and where others reach it with datagrams.
+//!
+//! # Names that lead to this machine only
+//!
+//! Debian and others write a machine's own name into `/etc/hosts` with the address 127.0.1.1. A
+//! member that listened there would be reached by nobody else. So where the own name leads to
+//! loopback addresses alone while other members are elsewhere, that address is passed over:
+//!
+//! 1. The member listens on all addresses of the machine, if it may listen beyond it at all. If it
+//!    may not, it is not started.
+//! 2. Others are to send datagrams to the address from which this machine reaches them.
+//!
+//! An address that is written as a number, and `localhost`, are taken at their word.
+
+use std::fmt;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use ring_core::ConfigError;
+use tokio::net::{TcpListener, UdpSocket, lookup_host};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::port::bind_datagrams;
+use super::socket::{Entrance, guarded};
+use crate::error::OpenError;
+use crate::error::hint::Unresolved;
+use crate::options::Options;
+use crate::options::address::{host_without_port, unix_path};
+use crate::options::transport::Transport;
+
+/// Where a member listens. Displayed, it says so for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listening {
+    /// All addresses; port 0 stands for one that the system chooses.
+    pub addresses: Vec<SocketAddr>,
+    /// Where the member's own name leads, if other machines do not reach it there. It listens on all
+    /// addresses then.
+    pub passed_over: Option<SocketAddr>,
+}
+
+impl fmt::Display for Listening {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let addresses: Vec<String> = self.addresses.iter().map(SocketAddr::to_string).collect();
+        write!(f, "listens at {}", addresses.join(" and "))?;
+        match self.passed_over {
+            Some(own) => write!(f, ", not at {own}, where other machines do not reach it"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Options {
+    /// Where a member with these options listens; none: at no internet address. Names are looked up
+    /// now, and again when the node is opened. Needs a runtime of `tokio`.
+    ///
+    /// # Errors
+    /// A name leads nowhere, or the member may not listen where it leads.
+    pub async fn listening(&self) -> Result<Option<Listening>, OpenError> {
+        let options = self.clone().without_blanks();
+        let Some(address) = options.listen_address() else { return Ok(None) };
+        if options.transport.is_some() || unix_path(&address).is_some() {
+            return Ok(None);
+        }
+        find(&options, address).await.map(Some)
+    }
+}
+
+/// Where others are, seen from this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Others {
+    /// At least one is on another machine, or reached like one.
+    At(SocketAddr),
+    /// All are on this one.
+    Here,
+    /// There are none yet, or some of their names lead nowhere at present.
+    Unknown,
+}
+
+/// Everything at which a node listens.
+pub(crate) struct Listeners {
+    /// For the connections of others.
+    pub(crate) entrance: Option<Entrance>,
+    /// For datagrams, with the address to which others send them. None: this node does not gossip.
+    pub(crate) datagrams: Option<(UdpSocket, SocketAddr)>,
+    /// For scrapers of metrics.
+    pub(crate) scraped: Vec<TcpListener>,
+}
+
+/// Listens wherever a node with these options does.
+pub(crate) async fn listen(options: &Options) -> Result<Listeners, OpenError> {
+    let (entrance, socket) = entrance(options).await?;
+    let datagrams = match socket {
+        Some(socket) => gossip_address(options, &socket).await.map(|told| (socket, told)),
+        None => None,
+    };
+    let scraped = match &options.metrics {
+        Some(address) => listen_at_name(address).await?,
+        None => Vec::new(),
+    };
+    Ok(Listeners { entrance, datagrams, scraped })
+}
+
+/// Where a node listens, if it does: for connections, and for datagrams.
+async fn entrance(options: &Options) -> Result<(Option<Entrance>, Option<UdpSocket>), OpenError> {
+    let Some(address) = options.listen_address() else { return Ok((None, None)) };
+    if let Some(transport) = &options.transport {
+        let patience = options.timers.handshake;
+        return Ok((Some(listen_at(&**transport, address, patience).await?), None));
+    }
+    if let Some(path) = unix_path(&address) {
+        let listener = Entrance::at(path).await;
+        let listener = listener.map_err(|source| OpenError::Listen { address, source })?;
+        return Ok((Some(listener), None));
+    }
+    let found = find(options, address.clone()).await?;
+    if found.passed_over.is_some() {
+        tracing::info!(address, "this member {found}");
+    }
+    let (listeners, socket) = listen_for_both(&address, &found.addresses, gossips(options)).await?;
+    Ok((Some(Entrance::Tcp(listeners)), socket))
+}
+
+/// Whether a member finds out by datagrams who is alive.
+fn gossips(options: &Options) -> bool {
+    let can_seal = options.keys.as_ref().is_none_or(|keys| keys.datagram().is_some());
+    if options.gossip && !can_seal {
+        tracing::warn!(
+            "the keys hold none for datagrams (datagram.keys, see `ring keys`): this member takes for alive who it \
+             is connected to"
+        );
+    }
+    options.gossip && can_seal
+}
+
+/// Listens at every address to which a name leads.
+async fn listen_at_name(address: &str) -> Result<Vec<TcpListener>, OpenError> {
+    bind_all(address, &look_up(address).await?).await
+}
+
+/// Listens at a transport of the application's.
+async fn listen_at(
+    transport: &dyn Transport,
+    address: String,
+    patience: Duration,
+) -> Result<Entrance, OpenError> {
+    let acceptor = timeout(patience, guarded(|| transport.listen(&address))).await;
+    let acceptor = acceptor.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    acceptor.map(Entrance::Own).map_err(|source| OpenError::Listen { address, source })
+}
+
+/// Where to listen; beyond this machine only with keys or a secret, or if that was asked for.
+async fn find(options: &Options, address: String) -> Result<Listening, OpenError> {
+    let mut found = look_up(&address).await?;
+    // Datagrams come to the first one.
+    found.sort_by_key(|found| found.ip().is_loopback());
+    let beyond = options.insecure || options.keys.is_some() || options.secret.is_some();
+    if !found.iter().all(|found| found.ip().is_loopback()) {
+        return match beyond {
+            true => Ok(Listening { addresses: found, passed_over: None }),
+            false => Err(OpenError::NotLoopback { address }),
+        };
+    }
+    let others = match is_own_name(&address) {
+        true => Others::of(options).await,
+        false => Others::Here,
+    };
+    let own = found[0];
+    let everywhere = match others {
+        Others::Here => return Ok(Listening { addresses: found, passed_over: None }),
+        Others::Unknown if !beyond => return Ok(Listening { addresses: found, passed_over: None }),
+        Others::At(other) if !beyond => {
+            let problem = format!(
+                "{address:?} leads to {} on this machine (see /etc/hosts), where {other} and other \
+                 machines do not reach this member; to listen on all addresses give it a \
+                 `secret` or keys (`ring keys new`), or set `insecure` if you trust the network",
+                own.ip()
+            );
+            return Err(OpenError::Config(ConfigError { field: "listen", problem }));
+        }
+        Others::At(other) => unspecified(other),
+        Others::Unknown => unspecified(own),
+    };
+    let addresses = vec![SocketAddr::new(everywhere, own.port())];
+    Ok(Listening { addresses, passed_over: Some(own) })
+}
+
+/// All addresses to which a name leads, each once; at least one.
+async fn look_up(address: &str) -> Result<Vec<SocketAddr>, OpenError> {
+    let error = |source: io::Error| OpenError::Listen {
+        address: address.to_owned(),
+        source: io::Error::new(source.kind(), Unresolved(source)),
+    };
+    let mut found: Vec<SocketAddr> = Vec::new();
+    for address in lookup_host(address).await.map_err(error)? {
+        if !found.contains(&address) {
+            found.push(address);
+        }
+    }
+    match found.is_empty() {
+        true => Err(error(io::Error::other("the name has no address"))),
+        false => Ok(found),
+    }
+}
+
+/// Whether an address names this machine by a name that others know, too.
+fn is_own_name(address: &str) -> bool {
+    let Some((host, _)) = address.rsplit_once(':') else { return false };
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    let is_number = host.contains(':') || !host.contains(|c: char| c.is_ascii_alphabetic());
+    !is_number && host != "localhost" && !host.ends_with(".localhost")
+}
+
+impl Others {
+    /// Looks up the other members that this one was told of, all at once.
+    async fn of(options: &Options) -> Self {
+        let others = options.members.iter().filter(|(name, _)| *name != options.name);
+        let others: Vec<&String> = others.map(|(_, at)| at).chain(&options.join).collect();
+        if others.is_empty() {
+            // They come later.
+            return Self::Unknown;
+        }
+        let mut lookups = JoinSet::new();
+        for address in others.into_iter().filter(|address| unix_path(address).is_none()) {
+            let address = address.clone();
+            lookups.spawn(async move { lookup_host(address).await.map(Vec::from_iter) });
+        }
+        let mut seen = Self::Here;
+        let found = async {
+            while let Some(found) = lookups.join_next().await {
+                let Ok(Ok(found)) = found else {
+                    seen = Self::Unknown;
+                    continue;
+                };
+                // Of a name with both, the version of IP that every machine has.
+                let elsewhere = found.into_iter().filter(|found| !found.ip().is_loopback());
+                if let Some(other) = elsewhere.min_by_key(SocketAddr::is_ipv6) {
+                    return Some(other);
+                }
+            }
+            None
+        };
+        match timeout(options.timers.handshake, found).await {
+            Ok(Some(other)) => Self::At(other),
+            Ok(None) => seen,
+            Err(_) => Self::Unknown,
+        }
+    }
+}
+
+/// All addresses of a machine, of the kind of this one.
+fn unspecified(like: SocketAddr) -> IpAddr {
+    match like.is_ipv4() {
+        true => Ipv4Addr::UNSPECIFIED.into(),
+        false => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// Listens at all of these that can be had. A name often has an address of each version of IP, and
+/// a machine only one of them.
+async fn bind_all(address: &str, found: &[SocketAddr]) -> Result<Vec<TcpListener>, OpenError> {
+    let mut listeners: Vec<TcpListener> = Vec::new();
+    let mut failed = None;
+    for &(mut at) in found {
+        if at.port() == 0
+            && let Some(first) = listeners.first().and_then(|first| first.local_addr().ok())
+        {
+            at.set_port(first.port());
+        }
+        match TcpListener::bind(at).await {
+            Ok(listener) => listeners.push(listener),
+            Err(error) => failed = failed.or(Some((at, error))),
+        }
+    }
+    match (listeners.is_empty(), failed) {
+        (true, failed) => {
+            let source = failed.map_or_else(|| io::ErrorKind::AddrNotAvailable.into(), |(_, e)| e);
+            Err(OpenError::Listen { address: address.to_owned(), source })
+        }
+        (false, Some((at, error))) if error.kind() == io::ErrorKind::AddrInUse => {
+            tracing::warn!(address, %at, "somebody else listens at one of its addresses");
+            Ok(listeners)
+        }
+        (false, _) => Ok(listeners),
+    }
+}
+
+/// Listens for connections, and for datagrams at the same port.
+async fn listen_for_both(
+    address: &str,
+    found: &[SocketAddr],
+    gossips: bool,
+) -> Result<(Vec<TcpListener>, Option<UdpSocket>), OpenError> {
+    let mut tries = 0;
+    loop {
+        let listeners = bind_all(address, found).await?;
+        if !gossips {
+            return Ok((listeners, None));
+        }
+        let error = |source| OpenError::Listen { address: format!("{address} (UDP)"), source };
+        let local = listeners[0].local_addr().map_err(error)?;
+        tries += 1;
+        match bind_datagrams(local).await {
+            Ok(socket) => return Ok((listeners, Some(socket))),
+            // The system chose the port for TCP alone: another one may be free for both.
+            Err(source)
+                if source.kind() == io::ErrorKind::AddrInUse
+                    && host_without_port(address).is_some()
+                    && tries < PORT_TRIES => {}
+            Err(source) => return Err(error(source)),
+        }
+    }
+}
+
+/// An address on no network (RFC 5737): the way there is that to most others. Nothing is sent to it.
+const SOMEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
+
+/// Where others reach this member with datagrams: where they reach it with connections. None: that is not known, or no
+/// datagrams go there.
+async fn gossip_address(options: &Options, socket: &UdpSocket) -> Option<SocketAddr> {
+    let local = socket.local_addr().ok()?;
+    let mut found = Vec::new();
+    if let Some(told) = options.reached_at() {
+        if unix_path(told).is_some() {
+            return None;
+        }
+        match lookup_host(told).await {
+            Ok(addresses) => found.extend(addresses.filter(|a| is_heard_at(local, a.ip()))),
+            Err(error) => tracing::warn!(address = told, %error, "cannot look up the own address"),
+        }
+    }
+    gossip_address_among(options, local, &found).await
+}
+
+/// The gossip address of a socket at `local`, if the member's own name resolves to `addresses`.
+pub(crate) async fn gossip_address_among(
+    options: &Options,
+    local: SocketAddr,
+    addresses: &[SocketAddr],
+) -> Option<SocketAddr> {
+    let is_everywhere = local.ip().is_unspecified();
+    let mut found = addresses.first().copied().unwrap_or(local);
+    if found.port() == 0 {
+        found.set_port(local.port());
+    }
+    let is_own_name = options.reached_at().is_some_and(is_own_name);
+    let is_only_here = found.ip().is_loopback() && is_own_name && !local.ip().is_loopback();
+    if is_only_here || found.ip().is_unspecified() {
+        let other = match Others::of(options).await {
+            Others::Here => None,
+            Others::At(other) => Some(other),
+            Others::Unknown => Some(SOMEWHERE),
+        };
+        match other {
+            None => {}
+            Some(other) if is_everywhere => {
+                let source = source_towards(other).await;
+                let source = source.filter(|source| is_heard_at(local, *source));
+                found.set_ip(source.unwrap_or(local.ip()));
+            }
+            Some(_) => found.set_ip(local.ip()),
+        }
+    }
+    if found.ip().is_unspecified() {
+        tracing::warn!(
+            address = %found,
+            "others cannot send datagrams there, so this member does not gossip: say where they reach it \
+             (`advertise`)"
+        );
+        return None;
+    }
+    Some(found)
+}
+
+/// Whether a socket that is bound there gets what is sent to an address of this version of IP.
+pub(crate) fn is_heard_at(local: SocketAddr, told: IpAddr) -> bool {
+    told.is_ipv4() == local.is_ipv4() || (told.is_ipv4() && local.ip().is_unspecified())
+}
+
+/// The address of this machine that others see when it talks to one of them. Nothing is sent.
+async fn source_towards(other: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind(SocketAddr::new(unspecified(other), 0)).await.ok()?;
+    socket.connect(other).await.ok()?;
+    let source = socket.local_addr().ok()?.ip();
+    Some(source).filter(|source| !source.is_loopback() && !source.is_unspecified())
+}
+
+/// So often a port is looked for that is free for both protocols.
+const PORT_TRIES: u32 = 16;
+
+#[cfg(test)]
+mod tests;

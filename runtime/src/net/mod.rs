@@ -1,0 +1,30 @@
+//! Sockets, send queues and UDP. The tasks that drive them are in `node`.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `socket`, `reach` | TCP, Unix and custom sockets; dialling a name with several addresses |
+//! | `listen`, `port` | the addresses on which a member listens; release of its ports |
+//! | `stream` | a plain or TLS byte stream, and the identity of its peer |
+//! | `link` | the state of a connection, shared by core and the connection's tasks |
+//! | `outlet`, `backlog`, `size` | the sending side: encoding, priorities, memory accounting |
+//! | `udp` | the datagrams of the failure detector |
+//! | `counters` | connection statistics |
+
+mod backlog;
+pub(crate) mod counters;
+pub(crate) mod link;
+pub(crate) mod listen;
+pub(crate) mod outlet;
+mod port;
+mod reach;
+mod size;
+pub(crate) mod socket;
+pub(crate) mod stream;
+pub(crate) mod udp;
+
+pub use self::counters::Connections;
+pub(crate) use self::link::Link;
+pub(crate) use self::port::Port;
+pub(crate) use self::socket::Entrance;
+pub use self::udp::DatagramCounts;
+pub(crate) use self::udp::Datagrams;

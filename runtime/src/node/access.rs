@@ -1,0 +1,105 @@
+//! What a certificate allows after the handshake: which messages and datagrams, and for how long.
+
+use std::future::pending;
+
+use ring_core::rights::Right;
+use ring_core::shard::command::ItemOutcome;
+use ring_core::wire::Message;
+
+use crate::net::link::{End, Link, Overflow};
+use crate::net::stream::Peer;
+use crate::security::datagram::{NotIntroduced, SENDERS_MAX};
+use crate::security::{Fault, Keys, Proof};
+use crate::shared::Shared;
+
+impl Shared {
+    /// Whether core may hear a message. Clients check their own calls, so a client that exceeds its
+    /// right is at fault. Writes are excepted: they may have begun before the right was lowered.
+    pub(super) fn admits(&self, link: &Link, peer: &Peer, message: &Message) -> bool {
+        let Some(proof) = peer.proof.as_ref().filter(|proof| proof.right < Right::Admin) else {
+            return true;
+        };
+        let Err(denied) = proof.right.check(Right::of_message(message)) else { return true };
+        if let &Message::Propose { group, session, ref commands, .. } = message
+            && link.is_welcome()
+        {
+            // A client repeats a command until it is answered. This answer ends its session.
+            let outcomes = commands.iter().map(|&(seq, _)| (seq, ItemOutcome::Expired)).collect();
+            // A full queue ends the connection.
+            let _: Result<(), Overflow> = link.send(Message::Proposed { group, session, outcomes });
+        }
+        let is_write = matches!(message, Message::Open { .. } | Message::Propose { .. });
+        let what = if is_write {
+            "sent a write that its certificate does not allow"
+        } else {
+            "sent what its certificate does not allow"
+        };
+        if let Some(before) = self.events.notice(peer.whom(), what) {
+            let (subject, has, needs) = (&proof.subject, denied.has, denied.needs);
+            tracing::warn!(peer = peer.address, before, %has, %needs, "dropped: {subject} {what}");
+            if !is_write {
+                self.events.report(peer.fault(what));
+            }
+        }
+        false
+    }
+
+    /// Whether the list in use revokes a certificate.
+    pub(super) fn revokes(&self, proof: &Proof) -> bool {
+        self.keys.as_ref().is_some_and(|keys| keys.borrow().revokes(proof))
+    }
+
+    /// Waits until new keys end a connection: the peer's certificate is revoked, or this node has
+    /// another right than the peer knows.
+    pub(super) async fn outdated(&self, peer: &Peer) -> End {
+        let (Some(keys), Some(proof)) = (&self.keys, &peer.proof) else { return pending().await };
+        let ends = |keys: &Keys| keys.revokes(proof) || keys.right() != peer.own_right;
+        let is_revoked =
+            keys.subscribe().wait_for(ends).await.is_ok_and(|keys| keys.revokes(proof));
+        if is_revoked { End::Unsecured(Fault::revoked()) } else { End::Dropped }
+    }
+
+    /// Core has let the peer of this link in. A member with a certificate is now heard by datagram,
+    /// too; if not, the answer says why.
+    pub(crate) fn introduce(&self, link: &Link) -> Option<NotIntroduced> {
+        let (datagrams, (who, proof)) = (self.datagrams.get()?, &**link.proven.get()?);
+        let mut introduced = self.introduced.lock();
+        // A list may have come since the handshake.
+        if self.revokes(proof) {
+            return None;
+        }
+        if introduced.len() >= SENDERS_MAX && !introduced.contains_key(&who.member) {
+            introduced.pop_first();
+        }
+        let proofs = introduced.entry(who.member).or_default();
+        proofs.retain(|known| known != proof);
+        if proofs.len() >= PROOFS_MAX {
+            proofs.remove(0);
+        }
+        proofs.push(proof.clone());
+        datagrams.introduce(self.clock.instant(), who)
+    }
+
+    /// Connections and datagrams use these keys from now on.
+    pub(crate) fn set_keys(&self, keys: &Keys) {
+        self.set_right(keys.right());
+        if let Some(in_use) = &self.keys {
+            in_use.send_replace(keys.clone());
+        }
+        let (Some(datagrams), Some(seals)) = (self.datagrams.get(), keys.datagram()) else {
+            return;
+        };
+        datagrams.set_keys(seals);
+        // Gossip would keep a revoked member the owner of keys for which nobody can reach it.
+        self.introduced.lock().retain(|&member, proofs| {
+            proofs.retain(|proof| !keys.revokes(proof));
+            if proofs.is_empty() {
+                datagrams.forget(member);
+            }
+            !proofs.is_empty()
+        });
+    }
+}
+
+/// The most certificates that are remembered of one member.
+const PROOFS_MAX: usize = 4;

@@ -1,0 +1,202 @@
+//! A member's bytes on disk, and compaction on request.
+//!
+//! Both travel as requests. The numbers are part of `monitoring/info`, which every release answers.
+//! A member whose response lacks them is older, and is never sent `monitoring/compact`.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use ring_core::ids::MemberId;
+use ring_core::io::Failure;
+use ring_core::node::View;
+use tokio::sync::oneshot;
+
+use super::Node;
+use crate::error::Error;
+use crate::request::{COMPACT, INFO, Request};
+use crate::shared::Shared;
+use crate::shared::inbox::Item;
+use crate::shared::store_control::Progress;
+use crate::sys::coop::on_any_executor;
+
+/// The size of a member's data directory. All zero for a member without one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskUsage {
+    /// Bytes of the store's tables. Replaced tables that an open scan still reads are not counted.
+    pub store_bytes: u64,
+    /// Bytes of the WAL.
+    pub wal_bytes: u64,
+}
+
+impl DiskUsage {
+    /// Core counts the bytes of a WAL also where none is written.
+    pub(crate) fn of(shared: &Shared, wal_bytes: u64) -> Self {
+        let store = shared.store.get();
+        store.map(|store| Self { store_bytes: store.bytes(), wal_bytes }).unwrap_or_default()
+    }
+
+    /// Store and WAL together.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.store_bytes.saturating_add(self.wal_bytes)
+    }
+}
+
+/// The progress or the result of [`Node::compact`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Compaction {
+    /// The member's size when the compaction began.
+    pub before: DiskUsage,
+    /// Its size now.
+    pub now: DiskUsage,
+    /// Bytes of tables that have been checked.
+    pub done_bytes: u64,
+    /// Bytes of tables to check. Zero while the tables that are mostly dead are removed first.
+    pub total_bytes: u64,
+    /// Some deleted data remains, because the disk had no room to rewrite its table.
+    pub lacks_space: bool,
+}
+
+impl Node {
+    /// The bytes that a member has on disk. The member may be this one.
+    ///
+    /// # Errors
+    /// [`Failure::Older`]: the member runs release 0.2.0 or older. Otherwise as [`Node::request`].
+    pub async fn disk_usage(&self, member: MemberId) -> Result<DiskUsage, Error> {
+        Ok(self.disk_state(member, Request::new(INFO)).await?.usage)
+    }
+
+    /// Removes all deleted and overwritten data from a member's disk now, and compacts its WAL.
+    /// Calls `on_progress` up to ten times per second, and resolves when the member is done. The
+    /// member serves calls meanwhile, and finishes even if this future is dropped.
+    ///
+    /// Members reclaim most space by themselves. This call needs [`Right::Admin`](crate::Right).
+    ///
+    /// # Errors
+    /// [`Failure::Older`]: the member runs release 0.2.0 or older; nothing happened.
+    /// [`Failure::OutcomeUnknown`]: it restarted meanwhile; call again.
+    /// Otherwise as [`Node::request`].
+    pub async fn compact(
+        &self,
+        member: MemberId,
+        mut on_progress: impl FnMut(&Compaction),
+    ) -> Result<Compaction, Error> {
+        let first = self.disk_state(member, Request::new(INFO)).await?;
+        let mut request = Request::new(COMPACT);
+        loop {
+            let state = self.disk_state(member, request).await?;
+            if state.start != first.start {
+                return Err(Failure::OutcomeUnknown.into());
+            }
+            let Progress { done_bytes, total_bytes, lacks_space } = state.progress;
+            let (before, now) = (first.usage, state.usage);
+            let compaction = Compaction { before, now, done_bytes, total_bytes, lacks_space };
+            if !state.is_compacting {
+                return Ok(compaction);
+            }
+            on_progress(&compaction);
+            request = Request::new(COMPACT).body(FOLLOW);
+        }
+    }
+
+    async fn disk_state(&self, member: MemberId, request: Request) -> Result<DiskState, Error> {
+        let response = self.request_to(member, request).await?;
+        DiskState::parse(&String::from_utf8_lossy(&response.body)).ok_or(Failure::Older.into())
+    }
+}
+
+/// What a member reports of its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DiskState {
+    /// Differs after a restart.
+    start: u32,
+    usage: DiskUsage,
+    is_compacting: bool,
+    progress: Progress,
+}
+
+impl DiskState {
+    pub(crate) async fn of(shared: &Shared) -> Result<Self, Error> {
+        let closed = || Error::from(Failure::Closed { maybe: false });
+        // The store first: it asks core to compact the WAL before it is done itself.
+        let store = shared.store.get();
+        let progress = store.map(|store| store.progress().ok_or_else(closed)).transpose()?;
+        let (is_running, progress) = progress.unwrap_or_default();
+        let (answer, answered) = oneshot::channel();
+        let look = move |view: View<'_>, now| {
+            let _: Result<(), _> = answer.send((view.status(now).log_bytes, view.compacts_wal()));
+        };
+        shared.inbox.put(Item::Look(Box::new(look)), 0).map_err(|_| closed())?;
+        let (wal_bytes, compacts_wal) = on_any_executor(answered).await.map_err(|_| closed())?;
+        let usage = DiskUsage::of(shared, wal_bytes);
+        Ok(Self { start: shared.start, usage, is_compacting: is_running || compacts_wal, progress })
+    }
+
+    /// Handles `monitoring/compact`: begins a compaction unless the body is `follow`, and responds
+    /// after a pause.
+    pub(crate) async fn after_compact(shared: &Shared, body: &[u8]) -> Result<Self, Error> {
+        if let Some(store) = shared.store.get() {
+            if body != FOLLOW.as_bytes() {
+                store.compact();
+            }
+            tokio::time::sleep(PROGRESS_PAUSE).await;
+        }
+        Self::of(shared).await
+    }
+
+    /// The members of a JSON object.
+    pub(crate) fn json(&self) -> String {
+        let Self { start, usage: DiskUsage { store_bytes, wal_bytes }, is_compacting, .. } = self;
+        let Progress { done_bytes, total_bytes, lacks_space } = self.progress;
+        format!(
+            "\"start\":{start},\"store_bytes\":{store_bytes},\"wal_bytes\":{wal_bytes},\
+             \"compacting\":{is_compacting},\"compaction_done_bytes\":{done_bytes},\
+             \"compaction_total_bytes\":{total_bytes},\"compaction_lacks_space\":{lacks_space}"
+        )
+    }
+
+    fn parse(json: &str) -> Option<Self> {
+        Some(Self {
+            start: field(json, "start")?,
+            usage: DiskUsage {
+                store_bytes: field(json, "store_bytes")?,
+                wal_bytes: field(json, "wal_bytes")?,
+            },
+            is_compacting: field(json, "compacting")?,
+            progress: Progress {
+                done_bytes: field(json, "compaction_done_bytes")?,
+                total_bytes: field(json, "compaction_total_bytes")?,
+                lacks_space: field(json, "compaction_lacks_space")?,
+            },
+        })
+    }
+}
+
+/// A number or boolean of a flat JSON object. No string can match: its quotes are escaped.
+fn field<T: FromStr>(json: &str, name: &str) -> Option<T> {
+    let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
+    rest.split([',', '}']).next()?.parse().ok()
+}
+
+const FOLLOW: &str = "follow";
+const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_is_parsed_from_its_json_and_not_from_that_of_an_older_member() {
+        let state = DiskState {
+            start: 1,
+            usage: DiskUsage { store_bytes: 2, wal_bytes: 3 },
+            is_compacting: true,
+            progress: Progress { done_bytes: 4, total_bytes: 5, lacks_space: true },
+        };
+        let older = r#"{"id":"1","name":"\"start\":7,","version":"0.2.0","routes":3"#;
+        assert_eq!(DiskState::parse(&format!("{older},{}}}", state.json())), Some(state));
+        assert_eq!(DiskState::parse(&format!("{older}}}")), None);
+    }
+}

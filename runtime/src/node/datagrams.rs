@@ -1,0 +1,146 @@
+//! The two tasks that carry datagrams between their socket and core.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, SocketAddrV6};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::UdpSocket;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use crate::net::udp::{Addressed, Datagrams};
+use crate::security::datagram::DATAGRAM_BYTES_MAX;
+use crate::shared::Shared;
+use crate::shared::inbox::Item;
+use crate::sys::mailbox::Closed;
+
+/// Receives until the node ends.
+pub(super) async fn receive(
+    datagrams: Arc<Datagrams>,
+    shared: Arc<Shared>,
+    socket: Arc<UdpSocket>,
+) {
+    let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+    let mut over = pin!(shared.events.is_over());
+    loop {
+        let ready = tokio::select! {
+            ready = socket.readable() => ready,
+            () = &mut over => return,
+        };
+        if let Err(error) = ready {
+            shared.cannot("cannot receive datagrams", &error);
+            sleep(PAUSE).await;
+        }
+        let mut batch: Vec<Addressed> = Vec::new();
+        for _ in 0..BATCH_MAX {
+            match socket.try_recv_from(&mut buffer) {
+                Ok((len, from)) => {
+                    let now = shared.clock.instant();
+                    if let Some(bytes) = datagrams.receive(now, &mut buffer[..len]) {
+                        batch.push((plain_address(from), bytes));
+                    }
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                // Some systems tell here that a datagram sent before found nobody.
+                Err(error) => {
+                    tracing::debug!(%error, "no datagram");
+                    break;
+                }
+            }
+        }
+        datagrams.admit(&mut batch);
+        if !batch.is_empty() && hand_over(&shared, batch).is_err() {
+            return;
+        }
+    }
+}
+
+fn hand_over(shared: &Shared, batch: Vec<Addressed>) -> Result<(), Closed> {
+    let bytes = batch.iter().map(|(_, bytes)| bytes.len()).sum();
+    shared.inbox.put_here(Item::Datagrams(batch), bytes)
+}
+
+/// Sends until the node has ended and nothing waits any more; who ends it waits for `alive` to be
+/// dropped. `scope` is that of the own address, if it is link-local.
+pub(super) async fn transmit(
+    datagrams: Arc<Datagrams>,
+    socket: Arc<UdpSocket>,
+    scope: u32,
+    mut outgoing: mpsc::Receiver<Addressed>,
+    alive: mpsc::Sender<()>,
+) {
+    let is_v6 = socket.local_addr().is_ok_and(|address| address.is_ipv6());
+    let mut batch = Vec::with_capacity(BATCH_MAX);
+    let mut bytes = Vec::new();
+    while outgoing.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        for (to, plain) in batch.drain(..) {
+            bytes.clear();
+            if !datagrams.close(&plain, &mut bytes) {
+                datagrams.count_sent(false);
+                continue;
+            }
+            let sent = socket.send_to(&bytes, reachable(to, is_v6, scope)).await;
+            if let Err(error) = &sent {
+                tracing::debug!(%to, %error, "a datagram was not sent");
+            }
+            datagrams.count_sent(sent.is_ok());
+        }
+    }
+    drop(alive);
+}
+
+/// As others name it: a socket for both versions of IP shows an address of the old one in the form
+/// of the new.
+fn plain_address(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+/// As a socket of this version of IP can reach it. Which link an address belongs to is this
+/// machine's own affair, and what others say of it means nothing here: members with link-local
+/// addresses share one link.
+fn reachable(address: SocketAddr, is_v6: bool, scope: u32) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(ip) if is_v6 => SocketAddr::new(ip.to_ipv6_mapped().into(), address.port()),
+        IpAddr::V6(ip) if ip.is_unicast_link_local() && scope > 0 => {
+            SocketAddrV6::new(ip, address.port(), 0, scope).into()
+        }
+        IpAddr::V4(_) | IpAddr::V6(_) => address,
+    }
+}
+
+/// The link of an address, if it is of one alone.
+pub(super) fn scope_of(address: SocketAddr) -> u32 {
+    match address {
+        SocketAddr::V6(address) => address.scope_id(),
+        SocketAddr::V4(_) => 0,
+    }
+}
+
+/// Received or sent at a time.
+const BATCH_MAX: usize = 64;
+const PAUSE: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_those_that_others_use() {
+        let v4 = SocketAddr::from(([10, 0, 0, 1], 7));
+        let mapped: SocketAddr = "[::ffff:10.0.0.1]:7".parse().expect("an address");
+        assert_eq!(plain_address(mapped), v4);
+        assert_eq!((reachable(v4, true, 0), reachable(v4, false, 0)), (mapped, v4));
+    }
+
+    #[test]
+    fn an_address_of_a_link_is_reached_over_the_own_link() {
+        let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
+        let own = scope_of(address("[fe80::1%3]:7"));
+        for other in ["[fe80::2]:7", "[fe80::2%9]:7"] {
+            assert_eq!(reachable(address(other), true, own), address("[fe80::2%3]:7"));
+        }
+        assert_eq!(reachable(address("[2001:db8::2]:7"), true, own), address("[2001:db8::2]:7"));
+    }
+}

@@ -1,0 +1,207 @@
+//! Why calls fail: the cause that the node knows, for error messages and log output.
+
+use std::fmt::{self, Write as _};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ring_core::directory::Registered;
+use ring_core::io::{Failure, Refused};
+use ring_core::request::{Failure as RequestFailure, Waited};
+use ring_core::ring::TrackError;
+
+use super::{Inner, Node};
+use crate::error::Error;
+use crate::error::operation::Operation;
+use crate::security::Whom;
+use crate::shared::Shared;
+use crate::shared::inbox::Item;
+use crate::shared::rejections::Kind;
+use crate::sys::mailbox::Closed;
+
+/// Explains errors by the present state of a node's connections. Cheap to clone. It does not keep
+/// the node running.
+#[derive(Clone)]
+pub struct Diagnostics {
+    shared: Arc<Shared>,
+}
+
+/// The cause of a timeout.
+struct Cause {
+    summary: &'static str,
+    /// It follows the outcome, so that a truncated message still has both summary and outcome.
+    detail: Option<String>,
+}
+
+impl Node {
+    /// What explains the errors of this node's calls.
+    #[must_use]
+    pub fn diagnostics(&self) -> Diagnostics {
+        Diagnostics { shared: Arc::clone(&self.inner.shared) }
+    }
+}
+
+impl Diagnostics {
+    /// How long a stream waits before it repeats a call that has failed with a transient error.
+    pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+    /// The text of an error, with the cause of a timeout if the node knows it: "no majority is
+    /// connected; it did not happen". Call it right after the failure.
+    #[must_use]
+    pub fn explain(&self, error: &Error) -> String {
+        self.shared.explain(error)
+    }
+
+    /// Whether a read that has failed with this error may succeed later: the error comes from an
+    /// outage or from load, and the cluster has not been replaced by another.
+    #[must_use]
+    pub fn is_transient(&self, error: &Error) -> bool {
+        self.shared.is_transient(error)
+    }
+}
+
+impl fmt::Debug for Diagnostics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Diagnostics").finish_non_exhaustive()
+    }
+}
+
+impl Inner {
+    /// Pauses before a stream repeats its call, or returns the error if it is not transient.
+    pub(crate) async fn before_retry(&self, error: Error) -> Result<(), Error> {
+        if !self.shared.is_transient(&error) {
+            return Err(error);
+        }
+        self.alarm(Diagnostics::RETRY_PAUSE).await;
+        Ok(())
+    }
+}
+
+impl Shared {
+    /// Logs a failed call, each distinct message once per minute. Any thread may call it.
+    pub(crate) fn log_failure(&self, operation: &Operation, error: &Error) {
+        if !error.is_logged() {
+            return;
+        }
+        let is_warning = error.is_warning();
+        // An application chooses the text of a handler's error, and of a conflict's key.
+        let text = match error {
+            Error::Request(RequestFailure::Handler { code, .. }) => {
+                format!("{operation}: the handler answered error {code}")
+            }
+            Error::Conflict(conflict) => {
+                format!("{operation}: {}", Operation::on("conflict in", &conflict.partition))
+            }
+            Error::Refused(_)
+            | Error::Failed(_)
+            | Error::Request(_)
+            | Error::Leave(_)
+            | Error::Track(_)
+            | Error::Semaphore(_)
+            | Error::Topic(_)
+            | Error::Denied(_) => format!("{operation}: {}", self.explain(error)),
+        };
+        let notices = if is_warning { &self.call_warnings } else { &self.call_details };
+        let Some(suppressed) = notices.tell(Instant::now(), Whom::Member(None), text.clone())
+        else {
+            return;
+        };
+        let log = move || match is_warning {
+            true => tracing::warn!(suppressed, "{text}"),
+            false => tracing::debug!(suppressed, "{text}"),
+        };
+        if self.logger.is_here() {
+            log();
+        } else {
+            let _: Result<(), Closed> = self.inbox.put(Item::Log(Box::new(log)), 0);
+        }
+    }
+
+    fn explain(&self, error: &Error) -> String {
+        let (cause, outcome) = if *error == Error::Failed(Failure::Deadline) {
+            (self.cause(), "it did not happen")
+        } else if *error == Error::Failed(Failure::OutcomeUnknown) {
+            (self.cause(), "it may or may not have happened")
+        } else if let Error::Request(RequestFailure::Deadline {
+            waited: Waited::Owner | Waited::Connection,
+        }) = error
+        {
+            // Requests need no majority.
+            (self.isolation(), "it was not handled")
+        } else if *error == Error::Request(RequestFailure::OutcomeUnknown) {
+            (self.isolation(), "it may or may not have been handled")
+        } else if *error == Error::Track(TrackError::Full) {
+            return format!("{error}, which is {}", self.options.limits.tracks);
+        } else {
+            return error.to_string();
+        };
+        let Some(Cause { summary, detail }) = cause else { return error.to_string() };
+        let detail = detail.map(|detail| format!(" ({detail})")).unwrap_or_default();
+        format!("{summary}; {outcome}{detail}")
+    }
+
+    fn cause(&self) -> Option<Cause> {
+        if !self.events.is_ready() {
+            let no_majority = || Cause { summary: "no majority is connected", detail: None };
+            return Some(self.isolation().unwrap_or_else(no_majority));
+        }
+        // A shard can lose its majority while the cluster keeps one.
+        let connected = self.events.connected();
+        let mut absent = self.registered();
+        absent
+            .retain(|member| !connected.contains(&member.id) && self.me.get() != Some(&member.id));
+        let mut detail =
+            Operation::on("not connected to member", &absent.first()?.name).to_string();
+        if let others @ 1.. = absent.len() - 1 {
+            let _: fmt::Result = write!(detail, " and {others} more");
+        }
+        Some(Cause { summary: "timed out", detail: Some(detail) })
+    }
+
+    /// Why this node is connected to no other member, if that is so. A member that is merely alone
+    /// has no such cause: it serves requests, and lacks a majority.
+    fn isolation(&self) -> Option<Cause> {
+        if self.events.connected().iter().any(|peer| !peer.is_client()) {
+            return None;
+        }
+        let rejections = self.rejections.recent(Instant::now());
+        let first = rejections.iter().min_by_key(|(_, first)| first.kind == Kind::Handshake);
+        let Some((address, rejection)) = first else {
+            return self.options.client.then_some(Cause { summary: UNREACHABLE, detail: None });
+        };
+        let (summary, why) = match rejection.kind {
+            Kind::OtherCluster if self.options.client => (REFUSED, REPLACED),
+            Kind::OtherCluster | Kind::ByPeer => (REFUSED, &*rejection.why),
+            Kind::Handshake => (UNREACHABLE, &*rejection.why),
+        };
+        Some(Cause { summary, detail: Some(format!("{address}: {why}")) })
+    }
+
+    fn is_transient(&self, error: &Error) -> bool {
+        let may_pass = matches!(
+            error,
+            Error::Refused(Refused::Full { .. })
+                | Error::Failed(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked)
+        );
+        may_pass && !self.is_replaced()
+    }
+
+    /// Whether another cluster answers at the addresses of a majority of the members.
+    fn is_replaced(&self) -> bool {
+        let (members, rejections) = (self.registered(), self.rejections.recent(Instant::now()));
+        let replaced = members.iter().filter_map(|member| rejections.get(&member.address));
+        replaced.filter(|rejection| rejection.kind == Kind::OtherCluster).count() * 2
+            > members.len()
+    }
+
+    fn registered(&self) -> Vec<Registered> {
+        match self.events.table() {
+            Some(table) => table.members.clone(),
+            None => self.events.genesis().into_iter().flat_map(Registered::founders).collect(),
+        }
+    }
+}
+
+const UNREACHABLE: &str = "no member is reachable";
+const REFUSED: &str = "refused by the cluster";
+const REPLACED: &str = "it belongs to another cluster of the same name: if the cluster \
+                        was replaced, open a new client";

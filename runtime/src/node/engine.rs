@@ -1,0 +1,486 @@
+//! Core at work: a turn gives core what waits, and carries out what core asks for.
+//!
+//! The inbox decides which thread runs a turn, and when ([`crate::shared::inbox`]). On a thread that is not
+//! the node's own nothing is logged: core's thread does that later ([`crate::logger`]).
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, mpsc};
+
+use ring_core::Node;
+use ring_core::ids::{ConnId, RequestId, SegmentId};
+use ring_core::io::{Dial, Event, Failure, Halt, Input, Outbox, Reply, World, carry_out};
+use ring_core::raft::Loss;
+use ring_core::request::Effect;
+use ring_core::rights::Right;
+use ring_core::storage::record::Batch;
+use ring_core::store::StoreTask;
+use ring_core::time::Instant;
+use ring_core::wire::Message;
+use ring_core::wire::message::Refusal;
+
+use super::connection::Net;
+use crate::data_dir::quarantine;
+use crate::error::Error;
+use crate::net::Link;
+use crate::request::Talks;
+use crate::shared::Shared;
+use crate::shared::calls::Answer;
+use crate::shared::inbox::{Core, Item, Next};
+use crate::shared::tracks::Tracks;
+use crate::sys::mailbox::{Mailbox, Taken};
+use crate::sys::panics::panic_text;
+use crate::wal::LogTask;
+
+/// A node and its world.
+pub(crate) struct Engine {
+    node: Node,
+    world: Host,
+    outbox: Outbox,
+    items: Vec<Item>,
+    /// Connections whose peer core has not let in yet.
+    unjudged: Vec<ConnId>,
+    /// Core's next deadline, as the last turn left it.
+    wakeup: Option<Instant>,
+    /// Until when core's thread waits for something to do.
+    alarm: Option<Instant>,
+    /// See [`Item::EndWaits`].
+    ending_waits: Option<mpsc::Sender<()>>,
+}
+
+/// Where a member's promises go.
+pub(crate) enum Log {
+    /// To the log thread.
+    Disk(Arc<Mailbox<LogTask>>),
+    /// Nowhere: they hold as long as the process does.
+    Memory,
+}
+
+/// Carries out what the core asks for.
+struct Host {
+    shared: Arc<Shared>,
+    net: Arc<Net>,
+    links: BTreeMap<ConnId, Arc<Link>>,
+    /// Those on which something was sent in this turn.
+    written: Vec<Arc<Link>>,
+    log: Log,
+    store: Arc<Mailbox<StoreTask>>,
+    /// Gathered in a turn, and handed over together at its end.
+    appends: Vec<LogTask>,
+    tasks: Vec<StoreTask>,
+    answers: Vec<(RequestId, Answer)>,
+    /// What this world tells the core itself, in the next turn.
+    next: Vec<Input>,
+    tracks: Tracks,
+    talks: Talks,
+    /// What could not be logged on the thread where it happened.
+    unsaid: Vec<Box<dyn FnOnce() + Send>>,
+    halt: Option<Halt>,
+}
+
+impl Engine {
+    pub(crate) fn new(
+        node: Node,
+        shared: Arc<Shared>,
+        net: Arc<Net>,
+        talks: Talks,
+        log: Log,
+        store: Arc<Mailbox<StoreTask>>,
+    ) -> Self {
+        let world = Host {
+            shared,
+            net,
+            links: BTreeMap::new(),
+            written: Vec::new(),
+            log,
+            store,
+            appends: Vec::new(),
+            tasks: Vec::new(),
+            answers: Vec::new(),
+            next: Vec::new(),
+            tracks: Tracks::default(),
+            talks,
+            unsaid: Vec::new(),
+            halt: None,
+        };
+        Self {
+            node,
+            world,
+            outbox: Outbox::new(),
+            items: Vec::new(),
+            unjudged: Vec::new(),
+            wakeup: None,
+            alarm: None,
+            ending_waits: None,
+        }
+    }
+
+    /// Works, on core's thread, until the node is closed or halts. A defect of ours stops this node
+    /// and nothing else.
+    pub(crate) fn run(mut self) {
+        let shared = Arc::clone(&self.world.shared);
+        self.guarded(Self::turn);
+        shared.inbox.serve(Box::new(self));
+    }
+
+    fn guarded(&mut self, act: impl FnOnce(&mut Self)) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| act(self))) {
+            let what = panic_text(&*panic).to_owned();
+            self.world.shared.defect.get_or_init(|| what.clone());
+            self.world.halt = Some(Halt::Defect { what });
+        }
+    }
+
+    fn turn(&mut self) {
+        let now = self.world.shared.clock.now();
+        if self.wakeup.is_some_and(|at| at <= now.instant) {
+            self.node.handle(now, Input::Wakeup);
+        }
+        for input in self.world.next.drain(..) {
+            self.node.handle(now, input);
+        }
+        for item in self.items.drain(..) {
+            match item {
+                Item::Connected { link, dial } => {
+                    let conn = link.conn();
+                    self.world.links.insert(conn, link);
+                    self.unjudged.push(conn);
+                    self.node.handle(now, Input::Connected { conn, dial });
+                }
+                // A connection that core has closed is silent, whatever was on its way.
+                Item::Messages { conn, mut messages } => {
+                    let Some(link) = self.world.links.get(&conn) else { continue };
+                    for message in messages.drain(..) {
+                        self.node.handle(now, Input::Message { conn, message });
+                    }
+                    link.put_back(messages);
+                }
+                Item::Disconnected { conn } => {
+                    if self.world.links.remove(&conn).is_some() {
+                        self.node.handle(now, Input::Disconnected { conn });
+                    }
+                }
+                Item::Datagrams(datagrams) => {
+                    self.world.taken(datagrams.len());
+                    for (from, bytes) in datagrams {
+                        self.node.handle(now, Input::Datagram { from, bytes });
+                    }
+                }
+                Item::Stored { upto } => self.node.handle(now, Input::Stored { upto }),
+                Item::Store(done) => {
+                    for done in done {
+                        self.node.handle(now, Input::Store(done));
+                    }
+                }
+                Item::CompactWal { bytes_min } => self.node.compact_wal(bytes_min),
+                Item::Input(input) => self.node.handle(now, input),
+                Item::Track(tracking) => self.world.tracks.begin(&mut self.node, tracking),
+                Item::Untrack(track) => self.world.tracks.end(&mut self.node, track),
+                Item::Talk(talk) => self.world.talks.tell(&mut self.node, now, talk),
+                Item::Join { addresses, answer } => {
+                    // Who asked may have gone.
+                    drop(answer.send(self.node.join(now, &addresses)));
+                }
+                Item::Resolved(resolved) => resolved.apply(&mut self.node, now),
+                Item::Look(look) => look(self.node.view(), now.instant),
+                Item::Log(line) => self.world.log(line),
+                Item::EndWaits(done) => {
+                    self.node.end_waits();
+                    self.ending_waits = Some(done);
+                }
+                Item::Call { request, call } => {
+                    if let Err(denied) =
+                        self.world.shared.check_right(Right::of_action(&call.action))
+                    {
+                        self.world.answers.push((request, Err(denied)));
+                    } else if let Err(refused) = self.node.submit(now, request, call) {
+                        self.world.answers.push((request, Err(Error::Refused(refused))));
+                    }
+                }
+            }
+        }
+        self.node.flush(now, &mut self.outbox);
+        self.introduce_peers();
+        carry_out(&mut self.outbox, &mut self.world);
+        self.world.end_turn();
+        self.ending_waits.take_if(|_| !self.node.is_ending_waits());
+        self.wakeup = self.node.wakeup().map(|wakeup| wakeup.at);
+        if cfg!(debug_assertions) {
+            self.node.check();
+        }
+    }
+
+    /// Opens the datagrams of the members that core has let in. If the handshake alone did that, a
+    /// refused copy of a member would silence its original by its later start.
+    fn introduce_peers(&mut self) {
+        self.unjudged.retain(|conn| {
+            let Some(link) = self.world.links.get(conn) else { return false };
+            let Some(member) = self.node.view().member_on(*conn) else { return true };
+            if let Some(why) = self.world.shared.introduce(link) {
+                self.world.log(move || tracing::debug!(%member, %why, "its datagrams are dropped"));
+            }
+            false
+        });
+    }
+}
+
+impl Core for Engine {
+    fn work(&mut self) -> Next {
+        self.world.say_unsaid();
+        while self.world.halt.is_none() {
+            let taken = self.world.shared.inbox.take_now(&mut self.items);
+            if self.world.shared.is_sealed() {
+                return Next::End;
+            }
+            if taken == Taken::Closed {
+                self.guarded(|engine| {
+                    let now = engine.world.shared.clock.now();
+                    let is_sure = engine.node.is_sure_of_its_log(now.instant);
+                    engine.world.shared.is_sure.store(is_sure, Ordering::Release);
+                    engine.node.stop(now);
+                    engine.turn();
+                });
+                return Next::End;
+            }
+            let now = self.world.shared.clock.instant();
+            let wakeup = self.wakeup;
+            let is_due = wakeup.is_some_and(|at| at <= now);
+            if taken == Taken::Late && !is_due && self.world.next.is_empty() {
+                self.alarm = wakeup;
+                return Next::Wait(
+                    wakeup.map(|at| std::time::Instant::now() + at.since(now).min(LONGEST_WAIT)),
+                );
+            }
+            self.guarded(Self::turn);
+        }
+        Next::End
+    }
+
+    fn work_here(&mut self) -> bool {
+        let world = &self.world;
+        if world.halt.is_some() || world.shared.is_sealed() || !world.unsaid.is_empty() {
+            return true;
+        }
+        match self.world.shared.inbox.take_now(&mut self.items) {
+            Taken::Items(_) => {}
+            Taken::Late => return false,
+            Taken::Closed => return true,
+        }
+        self.guarded(Self::turn);
+        let world = &self.world;
+        if world.halt.is_some() || !world.next.is_empty() || !world.unsaid.is_empty() {
+            return true;
+        }
+        let wakeup = self.wakeup;
+        let is_earlier = match (wakeup, self.alarm) {
+            (Some(wakeup), Some(alarm)) => wakeup < alarm,
+            (Some(_), None) => true,
+            (None, _) => false,
+        };
+        if is_earlier {
+            self.alarm = wakeup;
+        }
+        is_earlier
+    }
+
+    fn end(self: Box<Self>) {
+        self.world.end();
+    }
+}
+
+impl World for Host {
+    fn connect(&mut self, dial: Dial, address: String) {
+        self.net.dial(dial, address);
+    }
+
+    fn disconnect(&mut self, conn: ConnId) {
+        if let Some(link) = self.links.remove(&conn) {
+            link.close();
+        }
+    }
+
+    fn send(&mut self, conn: ConnId, message: Message) {
+        let Some(link) = self.links.get(&conn) else {
+            return;
+        };
+        let overflow = match link.put(message) {
+            Ok(is_first) => {
+                if is_first {
+                    self.written.push(Arc::clone(link));
+                }
+                return;
+            }
+            Err(overflow) => overflow,
+        };
+        self.log(move || {
+            tracing::warn!(%conn, most = overflow.most, "closed: it does not read fast enough");
+        });
+        self.shared.counters.overflows.fetch_add(1, Ordering::Relaxed);
+        self.links.remove(&conn);
+        self.next.push(Input::Disconnected { conn });
+        self.tell(Event::PeerFault {
+            member: None,
+            address: None,
+            what: "does not read fast enough",
+        });
+    }
+
+    fn await_sent(&mut self, conn: ConnId) {
+        self.written.extend(self.links.get(&conn).filter(|link| link.await_sent()).cloned());
+    }
+
+    fn datagram(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+        if let Some(datagrams) = self.shared.datagrams.get() {
+            datagrams.send(to, bytes);
+        }
+    }
+
+    fn append(&mut self, batch: Batch) {
+        match &self.log {
+            Log::Disk(_) => self.appends.push(LogTask::Append(batch)),
+            Log::Memory => self.next.push(Input::Stored { upto: batch.seq }),
+        }
+    }
+
+    fn discard(&mut self, below: SegmentId) {
+        match &self.log {
+            Log::Disk(_) => self.appends.push(LogTask::Discard { below }),
+            Log::Memory => {}
+        }
+    }
+
+    fn store(&mut self, task: StoreTask) {
+        self.tasks.push(task);
+    }
+
+    fn reply(&mut self, request: RequestId, result: Result<Reply, Failure>) {
+        self.answers.push((request, result.map_err(Error::Failed)));
+    }
+
+    fn request(&mut self, effect: Effect) {
+        self.talks.carry_out(effect);
+    }
+
+    fn event(&mut self, event: Event) {
+        let event = if let Event::Ring(event) = event {
+            self.tracks.tell(event).map(Event::Ring)
+        } else {
+            Some(event)
+        };
+        if let Some(event) = event {
+            self.tell(event);
+        }
+    }
+
+    fn halt(&mut self, reason: Halt) {
+        // At once: what else this turn asks for must not reach the disk.
+        self.shared.seal();
+        self.halt.get_or_insert(reason);
+    }
+}
+
+impl Host {
+    fn tell(&mut self, event: Event) {
+        if let Event::PromiseLost { loss: loss @ Loss::Forgotten { .. }, groups } = &event
+            && let Some(root) = self.shared.root.get()
+        {
+            let (root, loss, groups) = (root.clone(), *loss, groups.clone());
+            self.log(move || {
+                let added = groups.iter().try_for_each(|group| quarantine::add(&root, *group, loss));
+                if let Err(error) = added {
+                    tracing::error!(%error, "cannot note what the others have forgotten: do not restart this member");
+                }
+            });
+        }
+        if self.shared.events.is_news(&event) {
+            if self.shared.logger.is_here() {
+                self.say_unsaid();
+                self.shared.events.log(&event);
+            } else {
+                let (event, shared) = (event.clone(), Arc::clone(&self.shared));
+                self.unsaid.push(Box::new(move || shared.events.log(&event)));
+            }
+            if let Event::PeerRefused { member, reason: Refusal::Full, by_us: true, .. } = &event
+                && member.is_some_and(|member| member.is_client())
+            {
+                let most = self.shared.options.limits.clients;
+                self.log(move || tracing::warn!("limits.clients = {most} is reached: raise it"));
+            }
+        }
+        if let Event::Up { genesis } = &event
+            && let Some(datagrams) = self.shared.datagrams.get()
+        {
+            datagrams.begin(self.shared.clock.instant(), genesis.cluster);
+        }
+        self.shared.events.tell(event);
+    }
+
+    /// Logs something; on core's thread, if this one is none of the node's.
+    fn log(&mut self, line: impl FnOnce() + Send + 'static) {
+        if self.shared.logger.is_here() {
+            self.say_unsaid();
+            line();
+        } else {
+            self.unsaid.push(Box::new(line));
+        }
+    }
+
+    fn say_unsaid(&mut self) {
+        for line in self.unsaid.drain(..) {
+            line();
+        }
+    }
+
+    fn taken(&self, count: usize) {
+        if let Some(datagrams) = self.shared.datagrams.get() {
+            datagrams.taken(count);
+        }
+    }
+
+    fn end_turn(&mut self) {
+        if let Log::Disk(log) = &self.log {
+            log.push_all(&mut self.appends);
+        }
+        self.store.push_all(&mut self.tasks);
+        // Whoever has more to decide leaves the sending to others.
+        let is_idle = self.next.is_empty() && self.shared.inbox.is_idle();
+        for link in self.written.drain(..) {
+            link.flush(is_idle);
+        }
+        for (operation, error) in self.shared.calls.answer(&mut self.answers) {
+            self.shared.log_failure(&operation, &error);
+        }
+    }
+
+    /// The node has ended: its threads are told, then those who wait for it.
+    fn end(mut self) {
+        self.say_unsaid();
+        if self.halt.is_some() {
+            self.shared.seal();
+        }
+        self.shared.inbox.close();
+        if let Log::Disk(log) = &self.log {
+            log.close();
+        }
+        self.store.push_all(&mut vec![StoreTask::Persist]);
+        self.store.close();
+        if let Some(datagrams) = self.shared.datagrams.get() {
+            datagrams.end();
+        }
+        let at_once = self.shared.is_sealed() && self.halt.is_none();
+        for link in std::mem::take(&mut self.links).into_values() {
+            // Who halts still says what it has said; who is dropped does not.
+            if at_once { link.kill() } else { link.close() }
+        }
+        self.talks.end();
+        let defect = || self.shared.defect.get().map(|what| Halt::Defect { what: what.clone() });
+        let halt = self.halt.take().or_else(defect);
+        self.shared.ended(halt);
+        self.talks.drop_handlers();
+    }
+}
+
+/// The clock that runs through suspend may be ahead of the one that wakes us.
+const LONGEST_WAIT: std::time::Duration = std::time::Duration::from_secs(60);

@@ -1,0 +1,116 @@
+//! Repeated lookups of host names whose addresses core needs: those in `join`, and the member's
+//! own.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ring_core::Node;
+use tokio::net::lookup_host;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use super::connection::Net;
+use crate::net::listen::{gossip_address_among, is_heard_at};
+use crate::options::address::is_host_name;
+use crate::security::Whom;
+use crate::shared::Shared;
+use crate::shared::inbox::Item;
+use crate::shared::resolved::Resolved;
+
+impl Net {
+    /// Starts the lookups. Call it before core's first turn. `gossip` is the address of the UDP
+    /// socket and the one that is announced for it.
+    pub(crate) fn resolve_names(
+        self: &Arc<Self>,
+        node: &mut Node,
+        gossip: Option<(SocketAddr, SocketAddr)>,
+    ) {
+        let (shared, options) = (&self.shared, &self.shared.options);
+        let bootstraps = options.expect.is_some() && options.transport.is_none();
+        for name in options.join.iter().filter(|name| bootstraps && is_host_name(name)) {
+            node.on_resolved(shared.clock.now(), name, &[]);
+            self.tasks.spawn(follow_join(Arc::clone(shared), Arc::downgrade(self), name.clone()));
+        }
+        let own = options.reached_at().filter(|name| is_host_name(name));
+        if let (Some(name), Some((local, announced))) = (own, gossip) {
+            self.tasks.spawn(follow_own(Arc::clone(shared), name.to_owned(), local, announced));
+        }
+    }
+}
+
+/// Resolves a name in `join` until the node ends: often during peer discovery, seldom afterwards.
+async fn follow_join(shared: Arc<Shared>, net: Weak<Net>, name: String) {
+    let timers = &shared.options.timers;
+    let mut pause = timers.redial_min;
+    loop {
+        let found = look_up(&name).await;
+        // The warning below speaks for the name as a whole.
+        if let Some(net) = net.upgrade() {
+            let mut unreached = net.unreached.lock();
+            for address in &found {
+                unreached.remove(&address.to_string());
+            }
+        }
+        let (reply, silent) = oneshot::channel();
+        let (all, resolved) = (found.len(), Resolved::Join { name: name.clone(), found, reply });
+        let Ok(()) = shared.inbox.put(Item::Resolved(resolved), 0) else { return };
+        let Ok(silent) = silent.await else { return };
+        let is_late = pause >= timers.redial_max && all > 1 && !silent.is_empty();
+        if is_late && shared.events.notice(Whom::At(name.clone()), UNCOVERED).is_some() {
+            tracing::warn!(name, ?silent, "{UNCOVERED}");
+        }
+        sleep(pause).await;
+        let is_up = shared.events.genesis().is_some();
+        pause = (pause * 2).min(if is_up { JOIN_INTERVAL_MAX } else { timers.redial_max });
+    }
+}
+
+/// Resolves the member's own name until the node ends: the result at the start may have been stale.
+async fn follow_own(
+    shared: Arc<Shared>,
+    name: String,
+    local: SocketAddr,
+    mut announced: SocketAddr,
+) {
+    let mut before = BTreeSet::new();
+    let mut pause = OWN_INTERVAL_MIN;
+    loop {
+        sleep(pause).await;
+        pause = (pause * 2).min(OWN_INTERVAL_MAX);
+        let mut found = look_up(&name).await;
+        found.retain(|address| is_heard_at(local, address.ip()));
+        for address in found.iter_mut().filter(|address| address.port() == 0) {
+            address.set_port(local.port());
+        }
+        let now: BTreeSet<SocketAddr> = found.iter().copied().collect();
+        if now.is_empty() || now == before {
+            continue;
+        }
+        before = now;
+        if !before.contains(&announced)
+            && let Some(address) = gossip_address_among(&shared.options, local, &found).await
+            && address != announced
+        {
+            tracing::info!(name, old = %announced, new = %address, "the gossip address changed");
+            announced = address;
+            let Ok(()) = shared.inbox.put(Item::Resolved(Resolved::Gossip(address)), 0) else {
+                return;
+            };
+        }
+    }
+}
+
+/// The addresses of a name; none if the lookup fails.
+async fn look_up(name: &str) -> Vec<SocketAddr> {
+    let found = lookup_host(name).await.map(Vec::from_iter);
+    found.inspect_err(|error| tracing::debug!(name, %error, "lookup failed")).unwrap_or_default()
+}
+
+const UNCOVERED: &str = "the bootstrap waits until more than half of the addresses of this `join` \
+                         name answer: start those members, remove stale DNS records, or give \
+                         `join` one entry for each initial member";
+const JOIN_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const OWN_INTERVAL_MIN: Duration = Duration::from_millis(250);
+const OWN_INTERVAL_MAX: Duration = Duration::from_secs(10);

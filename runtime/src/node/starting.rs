@@ -1,0 +1,55 @@
+//! The start of a node. It reads files and may take long, so it runs on a thread of its own.
+
+use std::sync::mpsc;
+
+use tokio::sync::oneshot;
+
+use super::Node;
+use super::threads::STOP_TIME;
+use crate::error::OpenError;
+use crate::options::Options;
+use crate::shared::events::Listener;
+use crate::sys::coop::on_any_executor;
+use crate::sys::locks::Mutex;
+use crate::sys::node_thread::is_own;
+
+/// A start under way. Dropping it stops the node and waits for that, as dropping a [`Node`] does.
+pub(crate) struct Starting {
+    result: oneshot::Receiver<Result<Node, OpenError>>,
+    /// Disconnects when the thread holds nothing any more. The lock only makes the future `Sync`.
+    thread: Mutex<mpsc::Receiver<()>>,
+}
+
+impl Starting {
+    pub(crate) fn begin(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
+        let (done, result) = oneshot::channel();
+        let (running, thread) = mpsc::channel();
+        let start = move || {
+            // If the caller is gone, the node is dropped here and stops.
+            drop(done.send(Node::start(options, listener)));
+            drop(running);
+        };
+        let builder = std::thread::Builder::new().name("ring-open".into());
+        builder.spawn(start).map_err(OpenError::System)?;
+        Ok(Self { result, thread: Mutex::new(thread) })
+    }
+
+    /// The node, which may not be up yet.
+    pub(crate) async fn node(mut self) -> Result<Node, OpenError> {
+        on_any_executor(&mut self.result).await.map_err(|_| OpenError::Closed)?
+    }
+}
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        // A result that was taken leaves nothing to wait for.
+        if self.result.is_terminated() {
+            return;
+        }
+        self.result.close();
+        drop(self.result.try_recv());
+        if !is_own() {
+            let _: Result<(), _> = self.thread.get_mut().recv_timeout(STOP_TIME);
+        }
+    }
+}

@@ -1,0 +1,443 @@
+//! How a node's threads are started and stopped.
+
+use std::io;
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak, mpsc};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use ring_core::node::{Node, Restored};
+use ring_core::shard::Worker;
+use ring_core::store::{MemoryStore, StoreTask};
+use tokio::net::UdpSocket;
+use tokio::runtime::Runtime;
+use tokio::task::AbortHandle;
+
+use super::connection::Net;
+use super::datagrams::{receive, scope_of, transmit};
+use super::engine::{Engine, Log};
+use super::metrics;
+use crate::data_dir::clean_shutdown;
+use crate::data_dir::quarantine;
+use crate::data_dir::{Directory, Segments};
+use crate::error::OpenError;
+use crate::logger::{self, Logger};
+use crate::net::listen::{Listeners, listen};
+use crate::net::{Datagrams, Entrance, Port};
+use crate::options::preflight::{check_options, fits, has_store, warn_of_surroundings};
+use crate::options::{Data, Options};
+use crate::request::{Requests, Talks};
+use crate::security::{Keys, follow};
+use crate::shared::Shared;
+use crate::shared::events::{Events, Listener};
+use crate::store::{self, DiskStore, Upkept, store_error};
+use crate::sys::fd_retry::Patience;
+use crate::sys::locks::Mutex;
+use crate::sys::mailbox::Mailbox;
+use crate::sys::node_thread::{is_own, mark_own};
+use crate::sys::panics::panic_text;
+use crate::wal::{self, Files, LogTask, Writer};
+
+/// Everything that must be stopped when a node ends. Dropped, it stops it at once.
+pub(crate) struct Threads {
+    shared: Arc<Shared>,
+    pub(crate) requests: Arc<Requests>,
+    appends: Arc<Mailbox<LogTask>>,
+    tasks: Arc<Mailbox<StoreTask>>,
+    /// Cloned into each thread; its other end is told when all are gone.
+    running: Option<mpsc::Sender<()>>,
+    gone: mpsc::Receiver<()>,
+    /// To be joined then, so that nothing of them is left when the node is.
+    handles: Mutex<Vec<JoinHandle<()>>>,
+    sockets: Option<Runtime>,
+    /// Runs handlers that were added where nothing would run them; made for the first one.
+    handlers: OnceLock<Runtime>,
+    listening: Option<AbortHandle>,
+    /// Ends when all connections have.
+    connections: tokio::sync::mpsc::Receiver<()>,
+    /// Freed when the sockets are closed.
+    ports: Vec<Port>,
+    /// Released last.
+    directory: Option<Directory>,
+}
+
+/// What was durable, and the threads that go on from there.
+struct Prepared {
+    restored: Restored,
+    log: Option<Body>,
+    store: Body,
+}
+
+/// What a thread does.
+type Body = Box<dyn FnOnce() + Send>;
+
+/// A node that has been started, and where it listens.
+type Started = (Arc<Shared>, Threads, Option<SocketAddr>);
+
+/// Starts a node. What it has started when it fails is stopped again.
+pub(crate) fn start(options: Options, told: Option<Listener>) -> Result<Started, OpenError> {
+    let shared = Arc::new(Shared::new(options.without_blanks()));
+    let logger = shared.logger.clone();
+    logger.run(|| start_logged(shared, told))
+}
+
+fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, OpenError> {
+    let options = &shared.options;
+    check_options(options)?;
+    warn_of_surroundings(options);
+    // Before anything is touched: is it a configuration at all?
+    let _probe = Node::new(options.config(None), Restored::default(), 0, shared.clock.now())?;
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let sockets = runtime("ring-net", (cores / 2).clamp(1, 4), &shared.logger)?;
+    let Listeners { entrance, datagrams, scraped } = sockets.block_on(listen(options))?;
+    let address = entrance.as_ref().and_then(Entrance::address);
+    let mut config = options.config(address.map(|address| address.port()));
+    shared.advertised.get_or_init(|| config.address.clone());
+    config.gossip = datagrams.as_ref().map(|(_, told)| *told);
+    let directory = match &options.data {
+        Data::Dir(path) if !options.client => Some(Directory::open(path)?),
+        Data::Dir(_) | Data::Memory => None,
+    };
+    let (net, connections) =
+        Net::new(Arc::clone(&shared), sockets.handle().clone(), config.members.len());
+
+    let (running, gone) = mpsc::channel();
+    let mut threads = Threads {
+        shared: Arc::clone(&shared),
+        requests: Arc::new(Requests::new(Arc::clone(&shared))),
+        appends: Arc::new(Mailbox::new()),
+        tasks: Arc::new(Mailbox::new()),
+        running: Some(running),
+        gone,
+        handles: Mutex::default(),
+        sockets: Some(sockets),
+        handlers: OnceLock::new(),
+        listening: None,
+        connections,
+        ports: (datagrams.as_ref().and_then(|(socket, _)| Port::of_datagrams(socket)).into_iter())
+            .chain(scraped.iter().filter_map(Port::of_listener))
+            .collect(),
+        directory,
+    };
+    if let Some(told) = told {
+        threads.listen(Events::of(&shared.events), told);
+    }
+    let Prepared { restored, log, store } = match &threads.directory {
+        Some(directory) => threads.prepare_disk(directory)?,
+        None => threads.prepare_memory()?,
+    };
+    let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
+    let mut node = Node::new(config, restored, seed, shared.clock.now())?;
+    // Those for which there is no handler are answered here.
+    node.serve_requests();
+    shared.me.get_or_init(|| node.view().me());
+    let gossip = datagrams.as_ref().and_then(|(udp, told)| Some((udp.local_addr().ok()?, *told)));
+    net.resolve_names(&mut node, gossip);
+    if let Some((socket, told)) = datagrams {
+        threads.carry_datagrams((socket, scope_of(told)), &node, &net);
+    }
+    threads.follow_keys();
+    let (appends, tasks) = (Arc::clone(&threads.appends), Arc::clone(&threads.tasks));
+    let way = if log.is_some() { Log::Disk(appends) } else { Log::Memory };
+    let talks = Talks::new(Arc::clone(&threads.requests));
+    let engine = Engine::new(node, Arc::clone(&shared), Arc::clone(&net), talks, way, tasks);
+    if let Some(log) = log {
+        threads.begin("ring-log", log)?;
+    }
+    threads.begin("ring-store", store)?;
+    threads.begin("ring-core", Box::new(move || engine.run()))?;
+    if let (Some(entrance), Some(sockets)) = (entrance, &threads.sockets) {
+        threads.listening = Some(sockets.spawn(net.listen(entrance)).abort_handle());
+    }
+    for scraped in scraped {
+        if let Ok(address) = scraped.local_addr() {
+            shared.metrics_address.get_or_init(|| address);
+        }
+        threads.spawn(metrics::serve(scraped, Arc::downgrade(&shared)));
+    }
+    threads.spawn(watch_core(Arc::downgrade(&shared), Arc::downgrade(&threads.requests)));
+    let Options { name, data, .. } = &shared.options;
+    tracing::info!(name, ?address, ?data, "started");
+    Ok((shared, threads, address))
+}
+
+impl Threads {
+    /// Recovers log and store.
+    fn prepare_disk(&self, directory: &Directory) -> Result<Prepared, OpenError> {
+        let (dir, path) = (directory.log(), directory.store());
+        let log = Segments::of(&dir)?.recover()?;
+        let appends = Arc::clone(&self.appends);
+        let files = Files::of(&dir, Patience::until(move || appends.is_closed()));
+        files.secure(&log.tail)?;
+        let torn = |problem: String| OpenError::Torn { dir: directory.path().into(), problem };
+        if !path.is_dir() {
+            has_store(&log, directory.path(), &path)?;
+            directory.make_store(DiskStore::make)?;
+        }
+        let (tasks, waited_for) = (Arc::clone(&self.tasks), Arc::clone(&self.tasks));
+        let wake = Box::new(move || tasks.nudge());
+        let patience = Patience::until(move || waited_for.is_closed());
+        let store = DiskStore::open(&path, wake, patience, &self.shared.logger)?;
+        self.shared.store.get_or_init(|| store.control());
+        let (worker, states) =
+            Worker::new(store, &self.shared.options.limits).map_err(store_error(&path))?;
+        fits(&log, &states).map_err(torn)?;
+        let root = directory.path().to_path_buf();
+        wal::torn_end::warn(&root, &log.tail)?;
+        let closed =
+            clean_shutdown::take(&root, &log.tail).map_err(OpenError::directory(&root, "write"))?;
+        let forgotten = quarantine::read(&root).map_err(OpenError::directory(&root, "read"))?;
+        self.shared.root.get_or_init(|| root.clone());
+        let (appends, shared) = (Arc::clone(&self.appends), Arc::clone(&self.shared));
+        Ok(Prepared {
+            restored: Restored { log, store: states, closed, forgotten },
+            log: Some(Box::new(move || {
+                if wal::run(Writer::new(files), &appends, &shared)
+                    && shared.is_sure.load(Ordering::Acquire)
+                    && let Err(error) = clean_shutdown::mark(&root, &dir)
+                {
+                    tracing::warn!(%error, "cannot mark the directory as closed: the next start takes a second longer");
+                }
+            })),
+            store: self.store_thread(worker, path),
+        })
+    }
+
+    fn prepare_memory(&self) -> Result<Prepared, OpenError> {
+        let limits = &self.shared.options.limits;
+        let place = PathBuf::from("memory");
+        let worker = Worker::new(MemoryStore::new(), limits);
+        let (worker, store) = worker.map_err(store_error(&place))?;
+        Ok(Prepared {
+            restored: Restored { store, ..Restored::default() },
+            log: None,
+            store: self.store_thread(worker, place),
+        })
+    }
+
+    fn store_thread<S: Upkept + Send + 'static>(&self, worker: Worker<S>, place: PathBuf) -> Body
+    where
+        S::Snapshot: Send,
+    {
+        let (tasks, shared) = (Arc::clone(&self.tasks), Arc::clone(&self.shared));
+        Box::new(move || store::run(worker, &place, &tasks, &shared))
+    }
+
+    /// Receives and sends datagrams from now on.
+    fn carry_datagrams(&self, (socket, scope): (UdpSocket, u32), node: &Node, net: &Net) {
+        let (shared, socket) = (&self.shared, Arc::new(socket));
+        let keys = shared.options.keys.as_ref().and_then(Keys::datagram);
+        let (me, boot) = (node.view().me(), node.view().boot());
+        let (datagrams, outgoing) = Datagrams::new(&shared.options.cluster, keys, me, boot);
+        let datagrams = shared.datagrams.get_or_init(|| datagrams);
+        let (received, sent) = (Arc::clone(datagrams), Arc::clone(datagrams));
+        self.spawn(receive(received, Arc::clone(shared), Arc::clone(&socket)));
+        self.spawn(transmit(sent, socket, scope, outgoing, net.alive()));
+    }
+
+    /// Takes new files of keys, now and from now on. Call it before the first connection.
+    fn follow_keys(&self) {
+        if let Some(keys) = &self.shared.options.keys {
+            let shared = Arc::clone(&self.shared);
+            self.spawn(follow(keys.clone(), move |keys| shared.set_keys(keys)));
+        }
+    }
+
+    fn begin(&self, name: &str, body: Body) -> Result<(), OpenError> {
+        let (running, logger) = (self.running.clone(), self.shared.logger.clone());
+        let thread = std::thread::Builder::new().name(name.into());
+        let started = thread.spawn(move || {
+            mark_own();
+            logger.run(body);
+            drop(running);
+        });
+        self.handles.lock().push(started.map_err(OpenError::System)?);
+        Ok(())
+    }
+
+    /// What runs the sockets.
+    pub(crate) fn executor(&self) -> Option<tokio::runtime::Handle> {
+        self.sockets.as_ref().map(|sockets| sockets.handle().clone())
+    }
+
+    /// What runs handlers that were added on a runtime that may stand still; none: there is no
+    /// thread to be had.
+    pub(crate) fn handlers(&self) -> Option<tokio::runtime::Handle> {
+        if self.handlers.get().is_none() {
+            let made = runtime("ring-handler", 1, &self.shared.logger);
+            // Two callers are kept apart by the lock around this.
+            drop(self.handlers.set(made.ok()?));
+        }
+        self.handlers.get().map(|handlers| handlers.handle().clone())
+    }
+
+    /// Tells `listener` what happens. What it panics with is a defect.
+    pub(crate) fn listen(&self, mut events: Events, mut listener: Listener) {
+        let shared = Arc::clone(&self.shared);
+        self.spawn(async move {
+            while let Some(event) = events.next().await {
+                if let Err(panic) = catch_unwind(AssertUnwindSafe(|| listener(event))) {
+                    return shared.halt_on_defect(panic_text(&*panic).to_owned());
+                }
+            }
+        });
+    }
+
+    /// Runs something beside the sockets.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(sockets) = &self.sockets {
+            sockets.spawn(task);
+        }
+    }
+
+    /// Stops in good order, on a thread of its own; then says whether all are gone.
+    pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
+        // A member has watches to answer first.
+        if self.shared.options.client && !self.shared.calls.may_hold() {
+            self.shared.inbox.close();
+        }
+        let thread = std::thread::Builder::new().name("ring-stop".into());
+        // If there is no thread to be had, everything is dropped here, and stops.
+        let _ = thread.spawn(move || {
+            let gone = self.shut(true);
+            drop(self);
+            done(gone);
+        });
+    }
+
+    /// Stops at once, and waits for it: whoever drops a node can use its port and directory again.
+    pub(crate) fn stop(mut self) {
+        self.shared.seal();
+        self.shared.inbox.close();
+        let (done, stopped) = mpsc::channel();
+        let thread = std::thread::Builder::new().name("ring-stop".into());
+        let started = thread.spawn(move || {
+            self.shut(false);
+            drop(self);
+            let _: Result<(), mpsc::SendError<()>> = done.send(());
+        });
+        // A waker that drops the last handle runs on a thread that is to be stopped: it cannot wait
+        // for itself.
+        if let Ok(thread) = started
+            && !is_own()
+            && stopped.recv_timeout(STOP_TIME).is_ok()
+        {
+            let _: Result<(), _> = thread.join();
+        }
+    }
+
+    /// As `close` or `stop`, on the caller's thread, which must be none of a node's and outside of
+    /// any executor; says whether all threads are gone.
+    pub(crate) fn stop_here(mut self, in_order: bool) -> bool {
+        self.shut(in_order)
+    }
+
+    fn shut(&mut self, in_order: bool) -> bool {
+        let logger = self.shared.logger.clone();
+        logger.run(|| self.shut_logged(in_order))
+    }
+
+    /// Waits for the threads, then for the connections; says whether the threads are gone.
+    fn shut_logged(&mut self, in_order: bool) -> bool {
+        let Some(running) = self.running.take() else {
+            return true;
+        };
+        drop(running);
+        if in_order {
+            // Before others can have it, nobody here may count on it any more.
+            self.shared.events.held.lose_all();
+            self.shared.calls.give_back();
+            self.shared.inbox.end_waits();
+        } else {
+            self.shared.seal();
+        }
+        self.shared.inbox.close();
+        if let Some(listening) = self.listening.take() {
+            listening.abort();
+        }
+        // The core thread closes these when it ends, with its last words in them; but it may never
+        // have begun.
+        let ended = self.gone.recv_timeout(CORE_TIME) == Err(mpsc::RecvTimeoutError::Disconnected);
+        if !ended {
+            tracing::error!("a thread of this node does not end; its directory stays locked");
+            std::mem::forget(self.directory.take());
+        } else if !is_own() {
+            for thread in self.handles.get_mut().drain(..) {
+                let _: Result<(), _> = thread.join(); // It is at its very end, or it has panicked.
+            }
+        }
+        if let Some(handlers) = self.handlers.take() {
+            handlers.shutdown_background();
+        }
+        if let Some(sockets) = self.sockets.take() {
+            if in_order {
+                let connections = self.connections.recv();
+                let wait = async { tokio::time::timeout(CONNECTIONS_TIME, connections).await };
+                drop(sockets.block_on(wait));
+            }
+            if tokio::runtime::Handle::try_current().is_ok() {
+                sockets.shutdown_background();
+            } else {
+                sockets.shutdown_timeout(SOCKETS_TIME);
+            }
+        }
+        self.ports.clear();
+        self.directory = None;
+        ended
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        if self.running.is_some() {
+            // It never began, or ends in no order: nothing may look complete.
+            self.shared.seal();
+        }
+        self.appends.close();
+        self.tasks.close();
+        self.shut(false);
+    }
+}
+
+fn runtime(name: &str, threads: usize, logger: &Logger) -> Result<Runtime, OpenError> {
+    let logger = logger.clone();
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
+        .thread_name(name)
+        .on_thread_start(move || {
+            mark_own();
+            logger.enter();
+        })
+        .on_thread_stop(logger::leave)
+        .enable_io()
+        .enable_time()
+        .build()
+        .map_err(OpenError::System)
+}
+
+/// Looks after calls and requests that the core thread does not answer, as long as the node lives.
+async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    loop {
+        ticks.tick().await;
+        let (Some(shared), Some(requests)) = (shared.upgrade(), requests.upgrade()) else {
+            return;
+        };
+        shared.calls.give_up_late();
+        requests.give_up_late();
+    }
+}
+
+/// How long a dropped node holds up its dropper at most.
+pub(crate) const STOP_TIME: Duration = Duration::from_secs(5);
+/// How long the threads may take to end: a sync of a slow disk.
+const CORE_TIME: Duration = Duration::from_secs(30);
+/// How long the connections may take to send what is queued.
+const CONNECTIONS_TIME: Duration = Duration::from_secs(4);
+const SOCKETS_TIME: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests;

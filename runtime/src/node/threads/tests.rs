@@ -1,0 +1,87 @@
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use ring_core::ids::LogSeq;
+use ring_core::io::{Action, Failure, Halt};
+
+use super::*;
+use crate::error::Error;
+use crate::shared::events::Phase;
+use crate::shared::inbox::Item;
+
+fn options(dir: &Path) -> Options {
+    Options { data: Data::Dir(dir.to_path_buf()), shards: 2, ..Options::default() }
+}
+
+/// Every file of a directory with its content.
+fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for entry in std::fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            files.extend(content(&path));
+        } else {
+            files.insert(path.clone(), std::fs::read(path).unwrap());
+        }
+    }
+    files
+}
+
+fn put(
+    shared: &Shared,
+) -> Result<tokio::sync::oneshot::Receiver<crate::shared::calls::Answer>, Error> {
+    let action = Action::Put { key: Bytes::from("k"), value: Bytes::from("v") };
+    shared.calls.call("p", action, Duration::from_secs(10))
+}
+
+fn wait_for(shared: &Shared, wanted: impl Fn(&Phase) -> bool) -> Phase {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let mut phase = shared.events.phase();
+    runtime.block_on(async { phase.wait_for(wanted).await.unwrap().clone() })
+}
+
+/// A panic on the core thread stops this member for good, answers everyone, and harms neither host
+/// nor directory.
+#[test]
+fn a_defect_stops_the_member_and_nothing_else() {
+    let dir = tempfile::tempdir().unwrap();
+    let (shared, threads, _) = start(options(dir.path()), None).unwrap();
+    wait_for(&shared, |phase| *phase == Phase::Up);
+    put(&shared).unwrap().blocking_recv().unwrap().unwrap();
+    // No world of ours says this: the core asserts that it was appended.
+    shared.inbox.put(Item::Stored { upto: LogSeq(1 << 60) }, 0).unwrap();
+    let halted = wait_for(&shared, |phase| matches!(phase, Phase::Halted(_)));
+    let Phase::Halted(Halt::Defect { what }) = halted else { panic!("{halted:?}") };
+    assert!(what.starts_with("only what was appended"), "{what}");
+    let log = dir.path().join("log");
+    let before = content(&log);
+    let error = loop {
+        match put(&shared) {
+            Ok(answer) => drop(answer),
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(error, Error::Refused(ring_core::io::Refused::Halted));
+    assert!(shared.is_sealed());
+    threads.stop();
+    assert_eq!(content(&log), before);
+    // The next start is none the worse.
+    let (shared, threads, _) = start(options(dir.path()), None).unwrap();
+    wait_for(&shared, |phase| *phase == Phase::Up);
+    threads.stop();
+}
+
+/// A call that is under way when the defect shows is answered too.
+#[test]
+fn a_defect_leaves_no_caller_waiting() {
+    let (shared, threads, _) =
+        start(Options { data: Data::Memory, ..Options::default() }, None).unwrap();
+    let first = put(&shared).unwrap();
+    shared.inbox.put(Item::Stored { upto: LogSeq(1 << 60) }, 0).unwrap();
+    match first.blocking_recv().unwrap() {
+        Ok(_) | Err(Error::Failed(Failure::Closed { maybe: true })) => {}
+        Err(error) => panic!("{error}"),
+    }
+    threads.stop();
+}

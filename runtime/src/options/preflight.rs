@@ -1,0 +1,168 @@
+//! What is checked before a node starts: its options, the process around it, and whether the log
+//! and the store of its data directory belong together.
+
+use std::path::Path;
+
+use ring_core::ConfigError;
+use ring_core::storage::Recovered;
+use ring_core::store::StoreState;
+
+use super::Options;
+use crate::error::OpenError;
+use crate::security::{Keys, Role, Subject};
+use crate::sys::fd_limit::Shares;
+
+/// Checks the options that core never sees.
+pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
+    let wrong = |field, problem: &str| {
+        Err(OpenError::Config(ConfigError { field, problem: problem.into() }))
+    };
+    if options.client && options.join.is_empty() {
+        return wrong("join", "a client needs at least one address of a member");
+    }
+    if options.client && options.listen.is_some() {
+        return wrong("listen", "a client does not listen");
+    }
+    if options.client && options.expect.is_some() {
+        return wrong("expect", "a client founds nothing");
+    }
+    let told = !options.join.is_empty() || options.expect.is_some();
+    let joins = !options.client && told && options.members.is_empty();
+    if joins && options.listen.is_none() {
+        return wrong(
+            "listen",
+            "missing: a member that joins says where it listens (host:port, or unix:/path)",
+        );
+    }
+    options.check_addresses().map_err(OpenError::Config)?;
+    if let Some(listen) = &options.listen
+        && joins
+        && options.reached_at().is_none()
+        && options.is_everywhere(listen)
+    {
+        let problem =
+            format!("missing: others cannot reach {listen:?}; say where they reach this member");
+        return wrong("advertise", &problem);
+    }
+    if options.deadline.is_zero() {
+        return wrong("deadline", "calls need some time");
+    }
+    if let Some(keys) = &options.keys
+        && let Err(problem) = keys.fit(&options.cluster, options.client, &options.name)
+    {
+        return wrong("keys", &problem);
+    }
+    Ok(())
+}
+
+/// Sets `keys` from `secret`, if there is one. Blocks for the derivation.
+pub(crate) fn with_derived_keys(options: Options) -> Result<Options, OpenError> {
+    let Some(secret) = &options.secret else { return Ok(options) };
+    let wrong = |field, problem: &str| {
+        Err(OpenError::Config(ConfigError { field, problem: problem.into() }))
+    };
+    if options.keys.is_some() {
+        return wrong("secret", "a node has either `secret` or `keys`: remove one of them");
+    }
+    // Core checks names later, but no certificate can be issued for an empty one.
+    for (field, name) in [("cluster", &options.cluster), ("name", &options.name)] {
+        if name.is_empty() {
+            return wrong(field, "empty; 1 to 255 bytes are allowed");
+        }
+    }
+    let role = if options.client { Role::Client } else { Role::Member };
+    let subject = Subject { cluster: options.cluster.clone(), role, name: options.name.clone() };
+    let keys = secret.issue(&subject).map_err(OpenError::System)?;
+    Ok(Options { keys: Some(keys), ..options })
+}
+
+/// Says what the program and its system keep this node from doing well.
+pub(crate) fn warn_of_surroundings(options: &Options) {
+    if cfg!(panic = "abort") {
+        tracing::warn!(
+            "this program is built with `panic = \"abort\"`: a damaged file or a defect that would stop this node \
+             ends the whole process"
+        );
+    }
+    if let Some(problem) = Shares::now().too_few().filter(|_| !options.client) {
+        tracing::warn!("{problem}");
+    }
+    if let Some(notice) = options.keys.as_ref().and_then(Keys::notice) {
+        tracing::warn!("{notice}");
+    }
+}
+
+/// Checks that a member without a store has no log either.
+pub(crate) fn has_store(log: &Recovered, dir: &Path, store: &Path) -> Result<(), OpenError> {
+    if log.tail.last.is_none() {
+        return Ok(());
+    }
+    let problem = format!("it has a log, but its store {} is gone", store.display());
+    Err(OpenError::Torn { dir: dir.into(), problem })
+}
+
+/// Whether store and log are halves of one member.
+pub(crate) fn fits(log: &Recovered, store: &[StoreState]) -> Result<(), String> {
+    if log.tail.last.is_none() {
+        return match store.first() {
+            Some(_) => Err("it has a store, but its log is gone".into()),
+            None => Ok(()),
+        };
+    }
+    for (group, recovered) in &log.groups {
+        let held = store.iter().find(|state| state.group == *group);
+        let held = held.map_or_else(Default::default, |state| state.index);
+        if held < recovered.cut_index {
+            return Err(format!(
+                "the store is older than the log: it holds shard {group} up to entry {held}, the \
+                 log begins behind entry {}",
+                recovered.cut_index
+            ));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use ring_core::ids::{GroupId, LogIndex};
+    use ring_core::storage::{RecoveredGroup, Tail};
+
+    use super::*;
+
+    #[test]
+    fn a_store_older_than_its_log_is_noticed() {
+        let group = |cut: u64| RecoveredGroup {
+            replica: Default::default(),
+            term: Default::default(),
+            vote: None,
+            commit: LogIndex(cut),
+            cut_index: LogIndex(cut),
+            cut_term: Default::default(),
+            membership: Default::default(),
+            entries: Vec::new(),
+        };
+        let log = |cut| Recovered {
+            tail: Tail { last: Some(Default::default()), ..Tail::default() },
+            groups: [(GroupId(1), group(cut))].into(),
+            ..Recovered::default()
+        };
+        let held = |index| StoreState {
+            group: GroupId(1),
+            index: LogIndex(index),
+            term: Default::default(),
+            membership: Default::default(),
+            stamp: 0,
+            digest: 0,
+            epoch: Default::default(),
+            version: 1,
+        };
+        assert_eq!(fits(&log(0), &[]), Ok(()));
+        assert_eq!(fits(&log(7), &[held(7)]), Ok(()));
+        assert_eq!(fits(&log(7), &[held(9)]), Ok(()));
+        assert!(fits(&log(7), &[held(6)]).unwrap_err().contains("older"));
+        assert!(fits(&log(7), &[]).unwrap_err().contains("older"));
+        assert!(fits(&Recovered::default(), &[held(1)]).unwrap_err().contains("log is gone"));
+        assert_eq!(fits(&Recovered::default(), &[]), Ok(()));
+    }
+}

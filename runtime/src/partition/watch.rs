@@ -1,0 +1,166 @@
+//! Watches: what changes in a partition, as it happens.
+
+use std::collections::VecDeque;
+use std::fmt;
+
+use bytes::Bytes;
+use ring_core::ids::Revision;
+use ring_core::io::{Action, Failure, Reply};
+use ring_core::shard::command::{Changed, WATCH_WAIT};
+use tokio::sync::oneshot;
+
+use super::Partition;
+use crate::error::Error;
+use crate::shared::calls::{Answer, wrong};
+use crate::sys::coop::on_any_executor;
+
+/// The changes of a range of keys, in the order in which they were committed, each once and none left out. A future of
+/// [`Watch::next`] may be dropped and called again without loss.
+///
+/// A replica keeps the changes that open watches have yet to fetch, up to
+/// [`crate::Limits::watch_bytes`], and a history for watches that begin in the past or come from
+/// another replica ([`crate::Limits::history_bytes`]). Both are in memory. A watch whose changes
+/// are in neither ends with [`WatchError::Compacted`]: scan the range, and watch after the scan's
+/// revision.
+///
+/// A watch waits through an outage of any length, and resumes where it was.
+#[derive(Debug)]
+pub struct Watch {
+    partition: Partition,
+    from: Bytes,
+    to: Option<Bytes>,
+    /// Everything up to here was fetched.
+    fetched: Revision,
+    /// Everything up to here was given out.
+    seen: Revision,
+    /// Fetched and not given out.
+    page: VecDeque<Changed>,
+    /// The page that was asked for.
+    waiting: Option<oneshot::Receiver<Answer>>,
+    /// Whether a replica has answered it.
+    is_open: bool,
+}
+
+/// A watch cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WatchError {
+    /// Some of the changes are forgotten.
+    Compacted {
+        /// The first revision that the asked replica remembers.
+        first: Revision,
+    },
+    /// The node has ended, the call is not allowed, or the cluster was replaced by another.
+    Call(Error),
+}
+
+impl fmt::Display for WatchError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Compacted { first } => write!(
+                f,
+                "changes before revision {} are forgotten: scan the range, and watch after the \
+                 scan's revision. Members keep changes until they restart: limits.history_bytes \
+                 and limits.history_time for a watch that begins in the past or loses its replica, \
+                 limits.watch_bytes for one that reads late",
+                first.0
+            ),
+            Self::Call(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for WatchError {}
+
+impl Watch {
+    pub(crate) fn new(
+        partition: Partition,
+        from: Bytes,
+        to: Option<Bytes>,
+        revision: Revision,
+    ) -> Self {
+        let (fetched, seen) = (revision, revision);
+        Self {
+            partition,
+            from,
+            to,
+            fetched,
+            seen,
+            page: VecDeque::new(),
+            waiting: None,
+            is_open: false,
+        }
+    }
+
+    /// Everything up to this revision was given out: a watch that is to go on where this one is begins after it.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.seen
+    }
+
+    /// The next change; waits for it.
+    ///
+    /// # Errors
+    /// See [`WatchError`].
+    pub async fn next(&mut self) -> Result<Changed, WatchError> {
+        loop {
+            if let Some(changed) = self.page.pop_front() {
+                // A revision may hold several changes: it is seen with the last.
+                match self.page.front() {
+                    Some(next) if next.revision == changed.revision => {}
+                    Some(_) => self.seen = changed.revision,
+                    None => self.seen = self.fetched,
+                }
+                return Ok(changed);
+            }
+            match self.fetch(Some(self.fetched)).await {
+                Err(WatchError::Call(error)) => {
+                    self.partition.node().before_retry(error).await.map_err(WatchError::Call)?;
+                }
+                fetched => fetched?,
+            }
+        }
+    }
+
+    /// What was committed before this call is not told.
+    pub(crate) async fn begin_now(&mut self) -> Result<(), Error> {
+        match self.fetch(None).await {
+            Ok(()) => Ok(()),
+            Err(WatchError::Call(error)) => Err(error),
+            // Nothing of before was asked for.
+            Err(WatchError::Compacted { first: _ }) => Err(Failure::Malformed.into()),
+        }
+    }
+
+    async fn fetch(&mut self, after: Option<Revision>) -> Result<(), WatchError> {
+        if self.waiting.is_none() {
+            let (from, to) = (self.from.clone(), self.to.clone());
+            let action =
+                Action::Watch { from, to, after, limit: if self.is_open { PAGE } else { 0 } };
+            // A replica holds the query for up to `WATCH_WAIT` while nothing changes.
+            let wait = WATCH_WAIT * u32::from(after.is_some());
+            let partition =
+                self.partition.with_deadline(self.partition.deadline().saturating_add(wait));
+            self.waiting = Some(partition.ask(action).map_err(WatchError::Call)?);
+        }
+        let waiting = self.waiting.as_mut().expect("set above");
+        let answer =
+            on_any_executor(waiting).await.unwrap_or(Err(Failure::Closed { maybe: false }.into()));
+        self.waiting = None;
+        match answer {
+            Ok(Reply::Changes { changes, upto }) => {
+                (self.fetched, self.is_open) = (upto, true);
+                if changes.is_empty() {
+                    self.seen = upto;
+                }
+                self.page.extend(changes);
+                Ok(())
+            }
+            Ok(Reply::Compacted { first }) => Err(WatchError::Compacted { first }),
+            Ok(other) => wrong(&other).map_err(WatchError::Call),
+            Err(error) => Err(WatchError::Call(error)),
+        }
+    }
+}
+
+/// Most changes in one answer.
+const PAGE: u32 = 1024;

@@ -1,0 +1,73 @@
+//! Binds the id of a connected client to the name in its certificate.
+//!
+//! A client chooses its own id, and core replaces an older connection of an id with a newer one.
+//! Without the binding, any client could keep another one disconnected until its leases expire.
+//!
+//! A certificate with a greater right may take a bound id. Otherwise a reader that connects first,
+//! for example after the member has restarted, would lock the writer out.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use ring_core::ids::{ConnId, MemberId};
+use ring_core::wire::Message;
+
+use super::Shared;
+use crate::net::stream::Peer;
+use crate::security::{Right, Subject};
+use crate::sys::locks::Mutex;
+
+/// The subject and right in the certificate of each client connection.
+#[derive(Debug, Default)]
+pub(crate) struct ClientIds(Mutex<BTreeMap<(MemberId, ConnId), (Subject, Right)>>);
+
+/// The id of one connection, bound until this value is dropped.
+pub(crate) struct Binding<'a> {
+    shared: &'a Shared,
+    conn: ConnId,
+    id: Option<MemberId>,
+}
+
+impl<'a> Binding<'a> {
+    pub(crate) fn new(shared: &'a Shared, conn: ConnId) -> Self {
+        Self { shared, conn, id: None }
+    }
+
+    /// Binds the id in a client's hello. False: the id is not this client's, which is reported.
+    pub(crate) fn admits(&mut self, peer: &Peer, message: &Message) -> bool {
+        let (Message::Hello(hello), Some(proof)) = (message, &peer.proof) else { return true };
+        let id = hello.who.member;
+        if !id.is_client() || self.bind(id, &proof.subject, proof.right) {
+            return true;
+        }
+        self.shared.counters.refused.fetch_add(1, Ordering::Relaxed);
+        let what = "uses the id of another client";
+        if let Some(before) = self.shared.events.notice(peer.whom(), what) {
+            tracing::warn!(peer = peer.address, before, %id, "refused: {} {what}", proof.subject);
+            self.shared.events.report(peer.fault(what));
+        }
+        false
+    }
+
+    fn bind(&mut self, id: MemberId, subject: &Subject, right: Right) -> bool {
+        if let Some(bound) = self.id {
+            return bound == id;
+        }
+        let mut ids = self.shared.client_ids.0.lock();
+        let mut others = ids.range((id, ConnId(0))..=(id, ConnId(u64::MAX)));
+        if others.any(|(_, (other, has))| other != subject && *has >= right) {
+            return false;
+        }
+        ids.insert((id, self.conn), (subject.clone(), right));
+        self.id = Some(id);
+        true
+    }
+}
+
+impl Drop for Binding<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.shared.client_ids.0.lock().remove(&(id, self.conn));
+        }
+    }
+}

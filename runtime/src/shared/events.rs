@@ -1,0 +1,297 @@
+//! Events: each is logged, told to the application, and changes what the node shows.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use ring_core::directory::Table;
+use ring_core::genesis::Genesis;
+use ring_core::ids::MemberId;
+use ring_core::io::{Event, Halt, Peer};
+use ring_core::ring::Placement;
+use tokio::sync::{broadcast, watch};
+
+use super::leases;
+use crate::error::explain;
+use crate::logger::log_event;
+use crate::security::{Notices, Whom};
+use crate::sys::coop::on_any_executor;
+use crate::sys::locks::{Mutex, MutexGuard};
+
+/// Tells events, and keeps what the node shows because of them.
+pub(crate) struct Publisher {
+    /// None: the node has ended, and nothing follows.
+    listeners: Mutex<Option<broadcast::Sender<Event>>>,
+    /// Keeps the log from saying the same again and again.
+    notices: Notices,
+    phase: watch::Sender<Phase>,
+    /// Known when the node is up.
+    genesis: OnceLock<Genesis>,
+    /// The newest directory.
+    table: Mutex<Option<Arc<Table>>>,
+    /// The number of replicas, if it has changed since the genesis.
+    replication: Mutex<Option<u32>>,
+    /// Who owns which keys.
+    placement: Mutex<Arc<Placement>>,
+    /// What is thought of the other members.
+    peers: Mutex<BTreeMap<MemberId, Peer>>,
+    /// The members and clients to which the node is connected.
+    connected: Mutex<BTreeSet<MemberId>>,
+    /// Whether a majority is connected.
+    is_ready: AtomicBool,
+    /// The semaphores, locks and leaderships that this node holds.
+    pub(crate) held: leases::Table,
+}
+
+/// How far a node has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// It is not up yet; a peer may have refused it.
+    Opening {
+        refused: Option<String>,
+    },
+    Up,
+    Halted(Halt),
+    Closed,
+}
+
+impl Publisher {
+    pub(crate) fn new() -> Self {
+        Self {
+            listeners: Mutex::new(Some(broadcast::Sender::new(EVENTS))),
+            notices: Notices::default(),
+            phase: watch::Sender::new(Phase::Opening { refused: None }),
+            genesis: OnceLock::new(),
+            table: Mutex::new(None),
+            replication: Mutex::new(None),
+            placement: Mutex::new(Arc::new(Placement::new([]))),
+            peers: Mutex::default(),
+            connected: Mutex::default(),
+            is_ready: AtomicBool::new(false),
+            held: leases::Table::default(),
+        }
+    }
+
+    /// What happens from now on; none: the node has ended.
+    pub(crate) fn subscribe(&self) -> Option<broadcast::Receiver<Event>> {
+        self.listeners.lock().as_ref().map(broadcast::Sender::subscribe)
+    }
+
+    /// Logs what happened and tells it. Only for the node's own threads.
+    pub(crate) fn report(&self, event: Event) {
+        if self.is_news(&event) {
+            self.log(&event);
+        }
+        self.tell(event);
+    }
+
+    /// Logs what happened.
+    pub(crate) fn log(&self, event: &Event) {
+        log_event(event, |member| self.name_of(member));
+    }
+
+    /// Whether the log is to say it: not of what is told again and again.
+    pub(crate) fn is_news(&self, event: &Event) -> bool {
+        let (whom, what) = if let Event::ChangeRefused { reason } = event {
+            (None, reason.to_string())
+        } else if let Event::PeerRefused { member, reason, by_us: true, .. } = event {
+            (*member, explain(reason))
+        } else if let Event::PeerFault { member, what, .. } = event {
+            (*member, (*what).to_owned())
+        } else {
+            return true;
+        };
+        self.notice(Whom::Member(whom), what).is_some()
+    }
+
+    /// Whether the log is to say this of somebody now. None if not, else how often it was not said
+    /// since the last time.
+    pub(crate) fn notice(&self, whom: Whom, what: impl Into<Cow<'static, str>>) -> Option<u64> {
+        self.notices.tell(Instant::now(), whom, what)
+    }
+
+    /// What a member is called, as far as this node knows.
+    fn name_of(&self, member: MemberId) -> String {
+        let table = self.table.lock().clone();
+        let registered = table.as_ref().and_then(|table| table.member(member));
+        registered.map_or_else(|| member.to_string(), |registered| registered.name.clone())
+    }
+
+    /// Tells the application what happened, and notes what the node shows from now on.
+    pub(crate) fn tell(&self, event: Event) {
+        match &event {
+            Event::Up { genesis } => {
+                let _: Result<(), Genesis> = self.genesis.set(genesis.clone());
+                self.advance(Phase::Up);
+            }
+            Event::DirectoryChanged { table } => {
+                // Nobody asks about those whom it does not have any more.
+                self.peers.lock().retain(|id, _| table.member(*id).is_some());
+                *self.table.lock() = Some(Arc::new((**table).clone()));
+            }
+            Event::ReplicationChanged { replicas } => *self.replication.lock() = Some(*replicas),
+            Event::RingChanged { placement } => *self.placement.lock() = Arc::clone(placement),
+            Event::Member { peer, .. } => {
+                self.peers.lock().insert(peer.id, (**peer).clone());
+            }
+            Event::PeerConnected { member, .. } => {
+                self.connected.lock().insert(*member);
+            }
+            Event::PeerDisconnected { member, .. } => {
+                self.connected.lock().remove(member);
+            }
+            Event::LeaseRenewed { holder, token, until } => {
+                // Nobody but the holder counts it.
+                return self.held.renew(holder, *token, *until);
+            }
+            Event::LeaseLost { holder, token, .. } => self.held.lose(holder, *token),
+            Event::Ready => self.is_ready.store(true, Ordering::Relaxed),
+            Event::NotReady => self.is_ready.store(false, Ordering::Relaxed),
+            Event::Ring(_)
+            | Event::TopicAhead { .. }
+            | Event::ProcDisabled { .. }
+            | Event::OffsetIgnored { .. }
+            | Event::ChangeRefused { .. }
+            | Event::Left
+            | Event::Gathering { .. }
+            | Event::PeerReconnecting { .. }
+            | Event::PeerFailed { .. }
+            | Event::Halted { .. }
+            | Event::PeerRefused { .. }
+            | Event::LeaderChanged { .. }
+            | Event::PromiseLost { .. }
+            | Event::PeerFault { .. } => {}
+        }
+        if let Some(listeners) = &*self.listeners.lock() {
+            let _ = listeners.send(event); // It is nobody's fault that nobody listens.
+        }
+    }
+
+    /// The node has ended, which is told. Listeners hear no end before [`Publisher::close`].
+    pub(crate) fn end(&self, halt: Option<Halt>) {
+        match halt {
+            Some(halt) => {
+                self.report(Event::Halted { reason: halt.clone() });
+                self.advance(Phase::Halted(halt));
+            }
+            None => {
+                tracing::info!("closed");
+                self.advance(Phase::Closed);
+            }
+        }
+    }
+
+    /// Nothing follows.
+    pub(crate) fn close(&self) {
+        self.held.lose_all();
+        self.listeners.lock().take();
+    }
+
+    pub(crate) fn genesis(&self) -> Option<&Genesis> {
+        self.genesis.get()
+    }
+
+    pub(crate) fn replication(&self) -> Option<u32> {
+        self.replication.lock().or_else(|| Some(self.genesis()?.replication))
+    }
+
+    pub(crate) fn table(&self) -> Option<Arc<Table>> {
+        self.table.lock().clone()
+    }
+
+    pub(crate) fn placement(&self) -> Arc<Placement> {
+        Arc::clone(&self.placement.lock())
+    }
+
+    pub(crate) fn peers(&self) -> MutexGuard<'_, BTreeMap<MemberId, Peer>> {
+        self.peers.lock()
+    }
+
+    pub(crate) fn connected(&self) -> BTreeSet<MemberId> {
+        self.connected.lock().clone()
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_ready.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn phase(&self) -> watch::Receiver<Phase> {
+        self.phase.subscribe()
+    }
+
+    /// Resolves when the node has ended.
+    pub(crate) async fn is_over(&self) {
+        let mut phase = self.phase();
+        let over = |phase: &Phase| match phase {
+            Phase::Opening { .. } | Phase::Up => false,
+            Phase::Halted(_) | Phase::Closed => true,
+        };
+        // The sender is in this very struct: it is not gone.
+        let _: Result<_, watch::error::RecvError> = phase.wait_for(over).await;
+    }
+
+    /// A peer that was dialled and this node do not get together: what to say if it never gets up.
+    pub(crate) fn refused(&self, why: &str) {
+        self.advance(Phase::Opening { refused: Some(why.to_owned()) });
+    }
+
+    /// It has dialled itself: what to say if it never gets up, and nobody else has refused it.
+    pub(crate) fn met_itself(&self, why: &str) {
+        if *self.phase.borrow() == (Phase::Opening { refused: None }) {
+            self.refused(why);
+        }
+    }
+
+    fn advance(&self, to: Phase) {
+        self.phase.send_if_modified(|phase| {
+            let moves = match (&*phase, &to) {
+                (Phase::Opening { .. }, _) => true,
+                (Phase::Up, Phase::Halted(_) | Phase::Closed) => true,
+                (Phase::Up | Phase::Halted(_) | Phase::Closed, _) => false,
+            };
+            if moves {
+                *phase = to;
+            }
+            moves
+        });
+    }
+}
+
+/// What a node tells, from the moment at which this was made. Bounded: a slow listener misses the
+/// oldest.
+#[derive(Debug)]
+pub struct Events {
+    receiver: Option<broadcast::Receiver<Event>>,
+    missed: u64,
+}
+
+impl Events {
+    pub(crate) fn of(publisher: &Publisher) -> Self {
+        Self { receiver: publisher.subscribe(), missed: 0 }
+    }
+
+    /// The next event; none when the node has ended.
+    pub async fn next(&mut self) -> Option<Event> {
+        loop {
+            match on_any_executor(self.receiver.as_mut()?.recv()).await {
+                Ok(event) => return Some(event),
+                Err(broadcast::error::RecvError::Lagged(missed)) => self.missed += missed,
+                Err(broadcast::error::RecvError::Closed) => self.receiver = None,
+            }
+        }
+    }
+
+    /// How many events were dropped because they were not taken in time.
+    #[must_use]
+    pub fn missed(&self) -> u64 {
+        self.missed
+    }
+}
+
+/// Told what happens.
+pub(crate) type Listener = Box<dyn FnMut(Event) + Send>;
+
+/// Events that wait for a listener; it misses the oldest at more.
+const EVENTS: usize = 1024;

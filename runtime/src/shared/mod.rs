@@ -1,0 +1,176 @@
+//! What the threads of one node share.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `inbox` | core's input queue, and the core lock |
+//! | `calls` | calls in flight |
+//! | `events` | events, and the node state derived from them |
+//! | `leases` | the permits, locks and leaderships that this node holds |
+//! | `request_command`, `stream_state` | commands to core about requests; buffers of streams |
+//! | `tracks` | tracked keys of the hash ring |
+//! | `resolved` | results of host name lookups |
+//! | `client_ids`, `rejections` | client ids bound to certificates; recent rejected connections |
+//! | `store_control` | the store's size and full compaction |
+
+pub(crate) mod calls;
+pub(crate) mod client_ids;
+pub(crate) mod events;
+pub(crate) mod inbox;
+pub(crate) mod leases;
+pub(crate) mod rejections;
+pub(crate) mod request_command;
+pub(crate) mod resolved;
+pub(crate) mod store_control;
+pub(crate) mod stream_state;
+pub(crate) mod tracks;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use ring_core::ids::{GroupId, MemberId};
+use ring_core::io::{Failure, Halt, Refused};
+use tokio::sync::watch;
+
+use self::calls::Calls;
+use self::client_ids::ClientIds;
+use self::events::Publisher;
+use self::inbox::Inbox;
+use self::rejections::Rejections;
+use self::store_control::StoreControl;
+use crate::error::Error;
+use crate::logger::Logger;
+use crate::net::counters::Counters;
+use crate::net::udp::Datagrams;
+use crate::options::Options;
+use crate::security::{Keys, Notices, Proof, Right};
+use crate::sys::clock::Clock;
+use crate::sys::locks::Mutex;
+
+/// What the threads of one node share.
+pub(crate) struct Shared {
+    pub(crate) options: Options,
+    /// The keys in use. Those in `options` are the ones of the start.
+    pub(crate) keys: Option<watch::Sender<Keys>>,
+    /// Their right, as an index into [`Right::ALL`]: each call reads it.
+    right: AtomicUsize,
+    /// The distinct certificates of each member's last handshakes, the latest last.
+    pub(crate) introduced: Mutex<BTreeMap<MemberId, Vec<Proof>>>,
+    pub(crate) client_ids: ClientIds,
+    pub(crate) logger: Logger,
+    pub(crate) clock: Clock,
+    pub(crate) counters: Counters,
+    /// Who this node is; known before anyone can ask.
+    pub(crate) me: OnceLock<MemberId>,
+    /// Where others reach this member since this start. Empty if it does not say.
+    pub(crate) advertised: OnceLock<String>,
+    /// Where scrapers are answered, if they are.
+    pub(crate) metrics_address: OnceLock<SocketAddr>,
+    /// None: this node does not gossip.
+    pub(crate) datagrams: OnceLock<Arc<Datagrams>>,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) calls: Calls,
+    pub(crate) events: Publisher,
+    pub(crate) rejections: Rejections,
+    /// Rate limits for the log output about failed calls: at level `warn`, and at level `debug`.
+    pub(crate) call_warnings: Notices,
+    pub(crate) call_details: Notices,
+    /// A number that was drawn at this start.
+    pub(crate) start: u32,
+    /// Set when nothing may be written to the data directory any more.
+    sealed: AtomicBool,
+    /// The data directory, of a member that has one.
+    pub(crate) root: OnceLock<PathBuf>,
+    /// The store in that directory.
+    pub(crate) store: OnceLock<Box<dyn StoreControl>>,
+    /// Whether this start ended with nothing to doubt: see [`crate::data_dir::clean_shutdown`].
+    pub(crate) is_sure: AtomicBool,
+    /// The first defect of ours that was met, in core or in a layer above it.
+    pub(crate) defect: OnceLock<String>,
+}
+
+impl Shared {
+    /// All shards of the cluster.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = GroupId> + use<> {
+        self.events.genesis().expect("a node that is up knows its cluster").groups()
+    }
+
+    pub(crate) fn new(options: Options) -> Self {
+        let (clock, inbox) = (Clock::start(), Arc::new(Inbox::new()));
+        let calls = Calls::new(Arc::clone(&inbox), clock, &options.limits);
+        Self {
+            logger: Logger::new(options.logger.clone()),
+            keys: options.keys.clone().map(watch::Sender::new),
+            right: index_of(options.keys.as_ref().map_or(Right::Admin, Keys::right)).into(),
+            introduced: Mutex::default(),
+            client_ids: ClientIds::default(),
+            rejections: Rejections::new(options.timers.redial_max),
+            call_warnings: Notices::default(),
+            call_details: Notices::default(),
+            options,
+            clock,
+            counters: Counters::default(),
+            me: OnceLock::new(),
+            advertised: OnceLock::new(),
+            metrics_address: OnceLock::new(),
+            datagrams: OnceLock::new(),
+            inbox,
+            calls,
+            events: Publisher::new(),
+            // Without chance the names of this start's holders are those of another's.
+            start: getrandom::u32().unwrap_or_else(|_| std::process::id()),
+            sealed: AtomicBool::new(false),
+            root: OnceLock::new(),
+            store: OnceLock::new(),
+            is_sure: AtomicBool::new(false),
+            defect: OnceLock::new(),
+        }
+    }
+
+    /// Refuses a call of this node that members would drop.
+    pub(crate) fn check_right(&self, needs: Right) -> Result<(), Error> {
+        Right::ALL[self.right.load(Ordering::Relaxed)].check(needs).map_err(Error::Denied)
+    }
+
+    pub(crate) fn set_right(&self, right: Right) {
+        self.right.store(index_of(right), Ordering::Relaxed);
+    }
+
+    /// From now on nothing is written to the data directory.
+    pub(crate) fn seal(&self) {
+        self.sealed.store(true, Ordering::Release);
+    }
+
+    /// A defect of ours was met: the node writes nothing from now on, and halts when core's thread
+    /// next looks.
+    pub(crate) fn halt_on_defect(&self, what: String) {
+        self.defect.get_or_init(|| what);
+        self.seal();
+        self.inbox.close();
+    }
+
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.sealed.load(Ordering::Acquire)
+    }
+
+    /// The node has ended: says so to everyone who waits.
+    pub(crate) fn ended(&self, halt: Option<Halt>) {
+        let later: Error = match &halt {
+            Some(_) => Refused::Halted.into(),
+            None => Failure::Closed { maybe: false }.into(),
+        };
+        self.events.end(halt);
+        self.calls.end(later);
+        self.events.close();
+        self.inbox.clear();
+    }
+}
+
+fn index_of(right: Right) -> usize {
+    Right::ALL.partition_point(|less| *less < right)
+}
+
+#[cfg(test)]
+mod tests;

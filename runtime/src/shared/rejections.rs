@@ -1,0 +1,106 @@
+//! The recent outgoing connections that were rejected: the evidence for the cause of a timeout.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ring_core::wire::message::Refusal;
+
+use crate::error::explain;
+use crate::security::Fault;
+use crate::sys::locks::Mutex;
+
+/// The last rejection at each address. A node redials continually, so an entry that is not renewed
+/// expires.
+#[derive(Debug)]
+pub(crate) struct Rejections {
+    by_address: Mutex<BTreeMap<String, (Instant, Rejection)>>,
+    ttl: Duration,
+}
+
+/// Why a connection was not established.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Rejection {
+    pub(crate) kind: Kind,
+    /// The reason and the remedy.
+    pub(crate) why: String,
+    /// The peer's certificate is of another authority or another cluster.
+    pub(crate) is_foreign: bool,
+}
+
+/// Which side rejected the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The peer, because it belongs to another cluster of the same name.
+    OtherCluster,
+    /// The peer, for any other reason.
+    ByPeer,
+    /// This node, or neither: the TLS handshake failed.
+    Handshake,
+}
+
+impl Rejections {
+    pub(crate) fn new(redial_max: Duration) -> Self {
+        Self { by_address: Mutex::default(), ttl: redial_max.saturating_mul(2).max(TTL_MIN) }
+    }
+
+    pub(crate) fn record(&self, now: Instant, address: &str, rejection: Rejection) {
+        let mut all = self.by_address.lock();
+        all.retain(|_, (at, _)| now.duration_since(*at) < self.ttl);
+        all.insert(address.to_owned(), (now, rejection));
+    }
+
+    /// Whether a foreign certificate is the last that was seen at each of these addresses.
+    pub(crate) fn are_all_foreign(&self, now: Instant, addresses: &[String]) -> bool {
+        let recent = self.recent(now);
+        addresses.iter().all(|address| recent.get(address).is_some_and(|last| last.is_foreign))
+    }
+
+    /// The entries that have not expired, by address.
+    pub(crate) fn recent(&self, now: Instant) -> BTreeMap<String, Rejection> {
+        let all = self.by_address.lock();
+        let recent = all.iter().filter(|(_, (at, _))| now.duration_since(*at) < self.ttl);
+        recent.map(|(address, (_, rejection))| (address.clone(), rejection.clone())).collect()
+    }
+}
+
+impl From<&Refusal> for Rejection {
+    fn from(refusal: &Refusal) -> Self {
+        let is_other = matches!(refusal, Refusal::Cluster { .. });
+        Self {
+            kind: if is_other { Kind::OtherCluster } else { Kind::ByPeer },
+            why: explain(refusal),
+            is_foreign: false,
+        }
+    }
+}
+
+impl Rejection {
+    pub(crate) fn of_fault(fault: &Fault, why: String) -> Self {
+        let by_peer = matches!(
+            fault,
+            Fault::RefusedExpired
+                | Fault::RefusedForeign
+                | Fault::RefusedMissing
+                | Fault::RefusedOther { .. }
+        );
+        let is_foreign = matches!(fault, Fault::Foreign | Fault::OtherCluster { .. });
+        Self { kind: if by_peer { Kind::ByPeer } else { Kind::Handshake }, why, is_foreign }
+    }
+}
+
+const TTL_MIN: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejection_expires_unless_it_is_repeated() {
+        let (rejections, start) = (Rejections::new(Duration::from_secs(1)), Instant::now());
+        let rejection = Rejection { kind: Kind::ByPeer, why: "full".into(), is_foreign: false };
+        rejections.record(start, "a", rejection.clone());
+        rejections.record(start, "b", rejection.clone());
+        rejections.record(start + Duration::from_secs(1), "b", rejection.clone());
+        assert_eq!(rejections.recent(start + TTL_MIN), [("b".into(), rejection)].into());
+    }
+}

@@ -1,0 +1,26 @@
+//! Results of host name lookups, as the inbox carries them.
+
+use std::net::SocketAddr;
+
+use ring_core::Node;
+use ring_core::time::Now;
+use tokio::sync::oneshot;
+
+/// The result of a lookup, on its way to core.
+pub(crate) enum Resolved {
+    /// The addresses of a name in `join`. The reply has those that delay the bootstrap.
+    Join { name: String, found: Vec<SocketAddr>, reply: oneshot::Sender<Vec<SocketAddr>> },
+    /// The address at which other members reach this one with datagrams.
+    Gossip(SocketAddr),
+}
+
+impl Resolved {
+    pub(crate) fn apply(self, node: &mut Node, now: Now) {
+        match self {
+            Self::Join { name, found, reply } => {
+                drop(reply.send(node.on_resolved(now, &name, &found)));
+            }
+            Self::Gossip(address) => node.set_gossip_address(now, address),
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! The interface through which other threads measure and compact the store.
+
+/// A store's size and full compaction, for other threads. It does not keep the store open.
+pub(crate) trait StoreControl: Send + Sync {
+    /// Bytes of all listed tables.
+    fn bytes(&self) -> u64;
+
+    /// Begins a full compaction, after the one that is running.
+    fn compact(&self);
+
+    /// Whether a full compaction is running, and its progress. None: the store has ended.
+    fn progress(&self) -> Option<(bool, Progress)>;
+}
+
+/// The progress of the last full compaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// Bytes of tables that were checked, and of all that are to be.
+    pub(crate) done_bytes: u64,
+    pub(crate) total_bytes: u64,
+    /// A part was left out for lack of free space.
+    pub(crate) lacks_space: bool,
+}

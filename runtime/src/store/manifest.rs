@@ -1,0 +1,384 @@
+//! The list of tables that a store uses, and the check of its directory before a start.
+//!
+//! The file `current` names the list in force, a file `v…`, with its checksum. A list has the
+//! layout of the crate `lsm-tree`, through which releases up to 0.2.0 read it. They would delete
+//! value tables as unlisted, so the format marker changes before the first one is listed.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, Cursor, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use super::archive::{self, Flaw, Section, number, put_number};
+use crate::data_dir::sync_directory;
+use crate::error::hint::advice;
+
+/// The list in force.
+#[derive(Debug)]
+pub(super) struct List {
+    /// The list's own file.
+    pub(super) file: PathBuf,
+    pub(super) number: u64,
+    pub(super) layout: Layout,
+    /// The checksum of each table's file, by table number.
+    pub(super) tables: BTreeMap<u64, u128>,
+}
+
+/// Where each table stands.
+#[derive(Debug, Default)]
+pub(super) struct Layout {
+    /// Each run with its level, the newest first.
+    pub(super) runs: Vec<(u8, Vec<Listed>)>,
+    pub(super) values: Vec<Listed>,
+}
+
+/// One table in a list.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Listed {
+    pub(super) id: u64,
+    pub(super) checksum: u128,
+    /// Added to the sequence numbers in the file.
+    pub(super) seqno_offset: u64,
+}
+
+/// A problem that prevents a store from being opened.
+#[derive(Debug)]
+pub(crate) struct Problem {
+    /// The file or directory.
+    pub(crate) path: PathBuf,
+    pub(crate) what: What,
+}
+
+/// Kinds of problems.
+#[derive(Debug)]
+pub(crate) enum What {
+    /// The system refuses access. The file may be sound.
+    Io(io::Error),
+    /// Its bytes are not those that were written.
+    Damaged(String),
+    /// A needed file is missing.
+    Gone,
+    /// The file is not part of a store.
+    Foreign,
+    /// The format marker is missing.
+    NoStore,
+    /// The format marker names another format: its text.
+    Format(String),
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}: {}", self.path.display(), self.problem(), self.remedy())
+    }
+}
+
+impl Problem {
+    /// The problem as the end of a sentence that begins with the path.
+    pub(crate) fn problem(&self) -> String {
+        match &self.what {
+            What::Io(error) => format!("cannot be read ({error})"),
+            What::Damaged(what) => format!("is damaged ({what})"),
+            What::Gone => String::from("is gone"),
+            What::Foreign => String::from("does not belong there"),
+            What::NoStore => String::from(
+                "is missing (this is no store, or one of a format before 2, which this libring \
+                 does not read)",
+            ),
+            What::Format(found) => format!("says {found}"),
+        }
+    }
+
+    /// The way out.
+    pub(crate) fn remedy(&self) -> String {
+        match &self.what {
+            What::Io(error) => advice("read", &self.path, error),
+            What::Damaged(_) | What::Gone | What::NoStore => String::from(WAY_OUT),
+            What::Foreign => String::from("remove it, or move it elsewhere"),
+            What::Format(_) => String::from("use the version that wrote it"),
+        }
+    }
+
+    pub(super) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_path_buf();
+        move |error| Self { path, what: What::Io(error) }
+    }
+
+    pub(super) fn damaged(path: &Path, what: impl Into<String>) -> Self {
+        Self { path: path.to_path_buf(), what: What::Damaged(what.into()) }
+    }
+
+    pub(super) fn flaw(path: &Path) -> impl FnOnce(Flaw) -> Self + use<> {
+        let path = path.to_path_buf();
+        move |flaw| match flaw {
+            Flaw::Io(error) => Self { path, what: What::Io(error) },
+            Flaw::Damaged { at, what } => Self::damaged(&path, format!("at byte {at}, {what}")),
+        }
+    }
+}
+
+/// Writes a list and puts it in force, durably. After an error either list may be in force, and
+/// the call can be repeated.
+pub(super) fn write(dir: &Path, number: u64, layout: &Layout) -> io::Result<()> {
+    // Opened first: once `current` names the list, nothing may fail for lack of a descriptor.
+    let directory = File::open(dir)?;
+    let bytes = encode(layout)?;
+    write_synced(&dir.join(file_name(number)), &bytes)?;
+    directory.sync_all()?;
+    let sum = archive::checksum(&mut &bytes[..])?;
+    let names = [&number.to_le_bytes()[..], &sum.to_le_bytes(), &[XXH3]].concat();
+    replace(dir, CURRENT, &names)?;
+    directory.sync_all()
+}
+
+/// Writes the format marker, durably.
+pub(super) fn write_marker(dir: &Path, text: &str) -> io::Result<()> {
+    replace(dir, MARKER, text.as_bytes())?;
+    sync_directory(dir)
+}
+
+/// The name of a list's file.
+pub(super) fn file_name(number: u64) -> String {
+    format!("v{number}")
+}
+
+fn replace(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let aside = dir.join(format!("{ASIDE}.{name}"));
+    write_synced(&aside, bytes)?;
+    fs::rename(&aside, dir.join(name))
+}
+
+fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+fn encode(layout: &Layout) -> io::Result<Vec<u8>> {
+    let put_run = |to: &mut Vec<u8>, run: &[Listed]| {
+        put_number(to, run.len(), 4);
+        for table in run {
+            to.extend_from_slice(&table.id.to_le_bytes());
+            to.push(XXH3);
+            to.extend_from_slice(&table.checksum.to_le_bytes());
+            to.extend_from_slice(&table.seqno_offset.to_le_bytes());
+        }
+    };
+    let (mut tables, mut values) = (vec![LAST_LEVEL + 1], Vec::new());
+    for level in 0..=LAST_LEVEL {
+        let runs = layout.runs.iter().filter(|(of, _)| *of == level);
+        put_number(&mut tables, runs.clone().count(), 1);
+        runs.for_each(|(_, run)| put_run(&mut tables, run));
+    }
+    put_run(&mut values, &layout.values);
+    archive::build(&[
+        ("format_version", &[3]),
+        ("crate_version", b"3.1.10"),
+        ("tree_type", &[0]),
+        ("level_count", &[LAST_LEVEL + 1]),
+        ("filter_hash_type", &[XXH3]),
+        (TABLES, &tables),
+        ("blob_files", &[0; 4]),
+        ("blob_gc_stats", &[0; 4]),
+        (VALUES, &values),
+    ])
+}
+
+/// Removes what a crash has left: unlisted tables, other lists and temporary files.
+pub(super) fn remove_leftovers(dir: &Path, list: &List) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let number = name.strip_prefix('v').and_then(|number| number.parse::<u64>().ok());
+        if name.starts_with(ASIDE) || number.is_some_and(|number| number != list.number) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    for entry in fs::read_dir(dir.join(TABLES))? {
+        let entry = entry?;
+        let id = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
+        if id.is_some_and(|id| !list.tables.contains_key(&id)) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// The number and the checksum of the list that `current` names.
+fn parse_current(mut rest: &[u8]) -> Option<(u64, u128)> {
+    let version = u64::try_from(number(&mut rest, 8)?).ok()?;
+    let sum = number(&mut rest, 16)?;
+    (rest == [XXH3]).then_some((version, sum))
+}
+
+/// Reads and checks the list in force.
+pub(super) fn read(dir: &Path) -> Result<List, Problem> {
+    let current = dir.join(CURRENT);
+    let Some((version, sum)) = parse_current(&read_file(&current)?) else {
+        return Err(Problem::damaged(&current, "it names no list of tables"));
+    };
+    let file = dir.join(file_name(version));
+    let bytes = match read_file(&file) {
+        // Either the list is lost, or its number in `current` is damaged.
+        Err(Problem { what: What::Gone, .. }) => {
+            let what = format!("the list of tables that it names, {}, is gone", file.display());
+            return Err(Problem::damaged(&current, what));
+        }
+        read => read?,
+    };
+    if archive::checksum(&mut &bytes[..]).map_err(Problem::io(&file))? != sum {
+        let what =
+            "it does not have the checksum that `current` names: one of the two is not as it was";
+        return Err(Problem::damaged(&file, what));
+    }
+    let sections = archive::sections(&mut Cursor::new(&bytes)).map_err(Problem::flaw(&file))?;
+    let Some(layout) = decode(&bytes, &sections) else {
+        return Err(Problem::damaged(&file, "this list of tables makes no sense"));
+    };
+    let all = layout.runs.iter().flat_map(|(_, run)| run).chain(&layout.values);
+    let tables = all.map(|table| (table.id, table.checksum)).collect();
+    Ok(List { file, number: version, layout, tables })
+}
+
+/// Parses the tables, which are listed by level and run.
+fn decode(bytes: &[u8], sections: &[Section]) -> Option<Layout> {
+    let section = |wanted: &str| {
+        let (_, range) = sections.iter().find(|(name, _)| name == wanted.as_bytes())?;
+        bytes.get(usize::try_from(range.start).ok()?..usize::try_from(range.end).ok()?)
+    };
+    let take_run = |rest: &mut &[u8]| -> Option<Vec<Listed>> {
+        let tables = (0..number(rest, 4)?).map(|_| {
+            let id = u64::try_from(number(rest, 8)?).ok()?;
+            let _kind_of_checksum = number(rest, 1)?;
+            let checksum = number(rest, 16)?;
+            Some(Listed { id, checksum, seqno_offset: u64::try_from(number(rest, 8)?).ok()? })
+        });
+        tables.collect()
+    };
+    let rest = &mut section(TABLES)?;
+    let mut layout = Layout::default();
+    if number(rest, 1)? != u128::from(LAST_LEVEL + 1) {
+        return None;
+    }
+    for level in 0..=LAST_LEVEL {
+        for _run in 0..number(rest, 1)? {
+            layout.runs.push((level, take_run(rest)?));
+        }
+    }
+    if let Some(mut values) = section(VALUES) {
+        layout.values = take_run(&mut values)?;
+    }
+    rest.is_empty().then_some(layout)
+}
+
+/// Checks that the format marker names a format that this version reads. True: it allows value
+/// tables.
+pub(super) fn check_marker(dir: &Path) -> Result<bool, Problem> {
+    let path = dir.join(MARKER);
+    let found = match read_file(&path) {
+        Err(Problem { what: What::Gone, .. }) => return Err(Problem { path, what: What::NoStore }),
+        read => read?,
+    };
+    if found == MARKER_TEXT.as_bytes() || found == MARKER_TEXT_VALUES.as_bytes() {
+        return Ok(found == MARKER_TEXT_VALUES.as_bytes());
+    }
+    let found = String::from_utf8_lossy(&found[..found.len().min(80)]);
+    let (found, old, new) = (found.trim(), MARKER_TEXT.trim(), MARKER_TEXT_VALUES.trim());
+    let what = What::Format(format!("{found:?}; this libring reads {old:?} and {new:?}"));
+    Err(Problem { path, what })
+}
+
+/// Finds foreign files. Unlisted tables are not foreign: a crash leaves them, and the next start
+/// removes them.
+pub(super) fn foreign(dir: &Path) -> Result<Vec<Problem>, Problem> {
+    let mut found = Vec::new();
+    for name in NEVER_THERE {
+        let path = dir.join(name);
+        if path.symlink_metadata().is_ok() {
+            found.push(Problem { path, what: What::Foreign });
+        }
+    }
+    let tables = dir.join(TABLES);
+    let entries = fs::read_dir(&tables).map_err(Problem::io(&tables))?;
+    for entry in entries {
+        let entry = entry.map_err(Problem::io(&tables))?;
+        let (name, path) = (entry.file_name(), entry.path());
+        let is_passed_over = name == ".DS_Store" || name.as_encoded_bytes().starts_with(b"._");
+        let id = name.to_str().and_then(|name| name.parse::<u64>().ok());
+        let is_table = id.is_some_and(|id| *name == *id.to_string()) && !path.is_dir();
+        if !is_table && !is_passed_over {
+            found.push(Problem { path, what: What::Foreign });
+        }
+    }
+    found.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(found)
+}
+
+/// Checks the parts of all listed tables that the crate trusts without a checksum.
+pub(super) fn check_frames(dir: &Path, list: &List) -> Result<(), Problem> {
+    for id in list.tables.keys() {
+        let (path, mut file) = open_table(dir, *id)?;
+        archive::sections(&mut file).map_err(Problem::flaw(&path))?;
+    }
+    Ok(())
+}
+
+/// Checks the blocks of a table, those with data only if `with_data` is set.
+pub(super) fn check_table(dir: &Path, id: u64, with_data: bool) -> Result<(), Problem> {
+    let (path, mut file) = open_table(dir, id)?;
+    let sections = archive::sections(&mut file).map_err(Problem::flaw(&path))?;
+    archive::check_table(&file, &sections, with_data).map_err(Problem::flaw(&path))
+}
+
+/// Checks a whole table against its checksum, and returns its length.
+pub(super) fn check_whole(dir: &Path, id: u64, wanted: u128) -> Result<u64, Problem> {
+    let (path, mut file) = open_table(dir, id)?;
+    if archive::checksum(&mut file).map_err(Problem::io(&path))? != wanted {
+        check_table(dir, id, true)?;
+        return Err(Problem::damaged(
+            &path,
+            "each of its parts is sound, and yet it is not the file that the list of tables \
+             names: it was brought from elsewhere, or written to a disk that was full at times",
+        ));
+    }
+    Ok(file.metadata().map_err(Problem::io(&path))?.len())
+}
+
+fn open_table(dir: &Path, id: u64) -> Result<(PathBuf, File), Problem> {
+    let path = dir.join(TABLES).join(id.to_string());
+    match File::open(&path) {
+        Ok(file) => Ok((path, file)),
+        Err(error) => Err(gone_or(path, error)),
+    }
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>, Problem> {
+    fs::read(path).map_err(|error| gone_or(path.to_path_buf(), error))
+}
+
+fn gone_or(path: PathBuf, error: io::Error) -> Problem {
+    let is_gone = error.kind() == ErrorKind::NotFound;
+    Problem { path, what: if is_gone { What::Gone } else { What::Io(error) } }
+}
+
+/// The way out after damage.
+pub(super) const WAY_OUT: &str = "bring the file back from a backup of this very state, or replace \
+                                  this member by a new one on an empty directory";
+pub(super) const MARKER: &str = "FORMAT";
+pub(super) const MARKER_TEXT: &str = "libring store, format 2\n";
+pub(super) const MARKER_TEXT_VALUES: &str = "libring store, format 3, with value tables\n";
+pub(super) const LAST_LEVEL: u8 = 6;
+/// The section of a list that names the value tables.
+const VALUES: &str = "value_tables";
+/// The checksum's type in `current`.
+const XXH3: u8 = 0;
+/// File names of the crate.
+pub(super) const CURRENT: &str = "current";
+/// The names of temporary files begin with this.
+const ASIDE: &str = ".tmp";
+pub(super) const TABLES: &str = "tables";
+/// Names that the crate treats specially and that no store of this library has.
+const NEVER_THERE: [&str; 2] = ["version", "blobs"];
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,215 @@
+use std::env;
+use std::process::Command;
+
+use bytes::Bytes;
+use ring_core::rng::Rng;
+use ring_core::store::{Store, WriteBatch};
+use tempfile::TempDir;
+
+use super::*;
+use crate::logger::Logger;
+use crate::store::DiskStore;
+use crate::store::inspect::{DirectoryProblem, DirectoryReport};
+use crate::store::tables::Tables;
+use crate::sys::fd_retry::Patience;
+
+type Pairs = Vec<(Bytes, Bytes)>;
+
+/// A store in which newer tables hide the values of older ones, and its contents.
+fn filled() -> (TempDir, Pairs) {
+    let dir = tempfile::tempdir().unwrap();
+    DiskStore::make(dir.path()).unwrap();
+    let patience = Patience::until(|| true);
+    let open = DiskStore::open(dir.path(), Box::new(|| ()), patience, &Logger::new(None));
+    let mut store = open.unwrap();
+    for round in 1..=3 {
+        let write = |key| {
+            let value = Bytes::from(format!("round {round}"));
+            (Bytes::from(format!("key {key:02}")), Some(value))
+        };
+        let writes = (0..25).map(write).collect();
+        store.write(WriteBatch { writes, whole: true }).unwrap();
+        store.sync().unwrap();
+    }
+    drop(store);
+    let held = read_all(dir.path()).unwrap();
+    assert!(held.len() == 25 && held.iter().all(|(_, value)| value == "round 3"), "{held:?}");
+    (dir, held)
+}
+
+/// Opens a store, and reads it by scan and key by key.
+fn read_all(dir: &Path) -> Result<Pairs, String> {
+    let tables = Tables::open(dir, Patience::until(|| true).into()).map_err(|e| e.to_string())?;
+    let version = tables.present();
+    let pairs = version.pairs().map_err(|e| e.0)?;
+    for (key, value) in &pairs {
+        let found = version.get(key).map_err(|e| e.0)?;
+        assert_eq!(found.as_ref(), Some(value), "two ways to read {key:?}");
+    }
+    Ok(pairs)
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to.join(TABLES)).unwrap();
+    for file in files(from) {
+        fs::copy(from.join(&file), to.join(&file)).unwrap();
+    }
+}
+
+/// All files of a store.
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let list = |below: &str| -> Vec<PathBuf> {
+        let entries = fs::read_dir(dir.join(below)).unwrap().map(|entry| entry.unwrap());
+        let files = entries.filter(|entry| entry.path().is_file());
+        files.map(|entry| Path::new(below).join(entry.file_name())).collect()
+    };
+    [list(""), list(TABLES)].concat()
+}
+
+fn problems(dir: &Path) -> DirectoryReport {
+    let mut report = DirectoryReport::default();
+    report.look(dir);
+    report
+}
+
+/// A flipped bit never changes a value, removes a table, or makes the process allocate gigabytes.
+/// The test runs itself again in a process with limited memory.
+#[test]
+fn every_flipped_byte_of_a_store_is_refused_or_harmless() {
+    if env::var_os(CHILD).is_some() {
+        return flip_all();
+    }
+    let name = "store::manifest::tests::every_flipped_byte_of_a_store_is_refused_or_harmless";
+    let flipped = Command::new("sh")
+        .args(["-c", "ulimit -v 3000000 && exec \"$0\" \"$@\""])
+        .arg(env::current_exe().unwrap())
+        .args([name, "--exact", "--nocapture"])
+        .env(CHILD, "1")
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&flipped.stderr);
+    assert!(flipped.status.success(), "{}: {said}", flipped.status);
+}
+
+fn flip_all() {
+    let (whole, held) = filled();
+    let stride: u64 = env::var("RING_FLIP_STRIDE").map_or(4, |text| text.parse().unwrap());
+    let (mut dice, mut refused, mut harmless) = (Rng::new(1), 0, 0);
+    for file in files(whole.path()) {
+        let bytes = fs::read(whole.path().join(&file)).unwrap();
+        // The lists are short and matter most.
+        let stride = if file.starts_with(TABLES) { stride } else { 1 };
+        let mut place = 0;
+        while place < bytes.len() {
+            for mask in [1 << dice.below(8), 0xFF] {
+                let what = format!("{} ^ {mask:#x} at byte {place}", file.display());
+                let dir = tempfile::tempdir().unwrap();
+                copy(whole.path(), dir.path());
+                let mut rotten = bytes.clone();
+                rotten[place] ^= mask;
+                fs::write(dir.path().join(&file), &rotten).unwrap();
+
+                let found = problems(dir.path()).problems;
+                // When list and checksum differ, either of the two files can be the damaged one.
+                let name = file.to_string_lossy();
+                let is_named = |found: &DirectoryProblem| {
+                    found.path.ends_with(&file) || found.problem.contains(&*name)
+                };
+                let named = found.iter().any(is_named);
+                assert!(named, "{what} is not noticed by a check: {found:?}");
+                let tables = fs::read_dir(dir.path().join(TABLES)).unwrap().count();
+                match read_all(dir.path()) {
+                    Ok(found) => {
+                        assert_eq!(found, held, "{what}");
+                        harmless += 1;
+                    }
+                    Err(why) => {
+                        let way_out = match file.ends_with(MARKER) {
+                            true => "use the version that wrote it",
+                            false => "replace this member",
+                        };
+                        assert!(why.contains(&*name) && why.contains(way_out), "{what}: {why}");
+                        refused += 1;
+                    }
+                }
+                let left = fs::read_dir(dir.path().join(TABLES)).unwrap().count();
+                assert_eq!(left, tables, "{what}: tables were removed");
+            }
+            place += 1 + usize::try_from(dice.below(stride)).unwrap();
+        }
+    }
+    eprintln!("{refused} flips were refused, {harmless} harmless");
+    assert!(refused > 1000, "{refused}");
+}
+
+/// A foreign file is named with the way out. Neither it nor a table is removed.
+#[test]
+fn what_does_not_belong_there_is_named() {
+    let (dir, held) = filled();
+    let tables = dir.path().join(TABLES);
+    for name in [".nfs0001", "2~", ".2.Ab12Cd", "02", "+2", "lost+found"] {
+        let path = tables.join(name);
+        fs::write(&path, "a guest").unwrap();
+        refuse_guest(dir.path(), &path);
+        fs::remove_file(&path).unwrap();
+    }
+    for path in [tables.join("77"), tables.join("copy"), dir.path().join("blobs")] {
+        fs::create_dir(&path).unwrap();
+        refuse_guest(dir.path(), &path);
+        fs::remove_dir(&path).unwrap();
+    }
+    // The crate ignores this file of macOS.
+    fs::write(tables.join(".DS_Store"), "").unwrap();
+    assert_eq!(problems(dir.path()).problems, []);
+    assert_eq!(read_all(dir.path()).unwrap(), held);
+}
+
+fn refuse_guest(dir: &Path, path: &Path) {
+    let why = read_all(dir).unwrap_err();
+    let name = path.display().to_string();
+    assert!(why.contains(&format!("{name} does not belong there: remove it")), "{why}");
+    assert!(!why.contains("replace"), "nobody gives up data for it: {why}");
+    let found = problems(dir).problems;
+    assert!(found.len() == 1 && found[0].path == path, "{found:?}");
+    assert!(path.exists());
+}
+
+#[test]
+fn a_lost_file_is_named() {
+    let (whole, _) = filled();
+    for file in files(whole.path()) {
+        let dir = tempfile::tempdir().unwrap();
+        copy(whole.path(), dir.path());
+        fs::remove_file(dir.path().join(&file)).unwrap();
+        let why = read_all(dir.path()).unwrap_err();
+        let is_gone = why.contains("is gone") || why.contains("FORMAT is missing");
+        assert!(why.contains(&*file.to_string_lossy()) && is_gone, "{why}");
+        assert_eq!(problems(dir.path()).problems.len(), 1, "{}", file.display());
+    }
+}
+
+/// A crash leaves unlisted tables. The next start removes them.
+#[test]
+fn leftovers_of_a_crash_are_no_problem() {
+    let (dir, held) = filled();
+    fs::write(dir.path().join(TABLES).join("1000"), "half a table").unwrap();
+    fs::write(dir.path().join("v1000"), "half a list").unwrap();
+    fs::write(dir.path().join(".tmpAb12Cd"), "half of a new `current`").unwrap();
+    assert_eq!(problems(dir.path()).problems, []);
+    let before = files(dir.path()).len();
+    assert_eq!(read_all(dir.path()).unwrap(), held);
+    assert_eq!(files(dir.path()).len(), before - 3);
+}
+
+/// A table of another store is sound in itself.
+#[test]
+fn another_table_under_the_same_name_is_noticed_by_a_check() {
+    let (dir, _) = filled();
+    let (other, _) = filled();
+    let name = files(dir.path()).into_iter().find(|file| file.starts_with(TABLES)).unwrap();
+    fs::copy(other.path().join(&name), dir.path().join(&name)).unwrap();
+    let found = problems(dir.path()).problems;
+    assert!(found.len() == 1 && found[0].problem.contains("brought from elsewhere"), "{found:?}");
+}
+
+const CHILD: &str = "LIBRING_FLIP_TEST_CHILD";

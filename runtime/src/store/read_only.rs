@@ -1,0 +1,125 @@
+//! A store that is read and not changed.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ring_core::store::{Store, StoreError, View, WriteBatch};
+
+use super::levels::Levels;
+use super::manifest::{self, CURRENT, List, MARKER, TABLES};
+use super::tables::Tables;
+use crate::error::OpenError;
+use crate::error::hint::USE_TEMPORARY;
+use crate::sys::fd_retry::Patience;
+
+/// A temporary copy of a store, with links to its tables. Opening the store itself would change it.
+pub(super) struct Aside(PathBuf);
+
+impl Aside {
+    pub(super) fn of(store: &Path, list: &List) -> Result<Self, OpenError> {
+        let place = std::env::temp_dir();
+        let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
+        let dir = place.join(format!("ring-fsck-{seed:016x}"));
+        let copy = || -> io::Result<Self> {
+            DirBuilder::new().mode(0o700).create(&dir)?;
+            let aside = Self(dir.clone());
+            let store = store.canonicalize()?;
+            for file in [Path::new(MARKER), Path::new(CURRENT), &list.file] {
+                let name = file.file_name().unwrap_or_default();
+                fs::copy(store.join(name), dir.join(name))?;
+            }
+            fs::create_dir(dir.join(TABLES))?;
+            for id in list.tables.keys() {
+                let table = Path::new(TABLES).join(id.to_string());
+                symlink(store.join(&table), dir.join(&table))?;
+            }
+            Ok(aside)
+        };
+        copy().map_err(OpenError::directory(&place, USE_TEMPORARY))
+    }
+
+    pub(super) fn open(self) -> Result<Untouched, OpenError> {
+        let tables = Tables::open_lean(&self.0, Arc::new(Patience::until(|| true)))?;
+        Ok(Untouched { levels: Arc::new(Levels::of(tables.present())), _aside: Arc::new(self) })
+    }
+}
+
+impl Drop for Aside {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.0) {
+            tracing::warn!(dir = %self.0.display(), %error, "cannot remove a temporary directory");
+        }
+    }
+}
+
+/// Tables as a store that refuses writes.
+#[derive(Clone)]
+pub(crate) struct Untouched {
+    levels: Arc<Levels>,
+    _aside: Arc<Aside>,
+}
+
+impl Untouched {
+    pub(crate) fn open(store: &Path) -> Result<Self, OpenError> {
+        let list = manifest::check_marker(store).and_then(|_| manifest::read(store));
+        let list = list.and_then(|list| manifest::check_frames(store, &list).map(|()| list));
+        Aside::of(store, &list.map_err(|problem| problem.into_error(store))?)?.open()
+    }
+}
+
+impl View for Untouched {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.levels.get(key)
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        self.scan_step(from, to, reverse, usize::MAX, visit).map(drop)
+    }
+
+    fn scan_step(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.levels.scan(None, (from, to), reverse, tombstones_max, visit)
+    }
+
+    fn scan_lengths(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        tombstones_max: usize,
+        visit: &mut dyn FnMut(&[u8], usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        self.levels.scan_lengths(None, (from, to), tombstones_max, visit)
+    }
+}
+
+impl Store for Untouched {
+    type Snapshot = Self;
+
+    fn write(&mut self, _: WriteBatch) -> Result<(), StoreError> {
+        Err(StoreError(String::from("it is only looked at")))
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Self {
+        self.clone()
+    }
+}

@@ -1,0 +1,127 @@
+//! Waiting for file descriptors.
+//!
+//! A process that reaches its limit of open files, or the system's, has no disk error, and the
+//! shortage passes when files or connections are closed. So log and store wait and try again while
+//! they have written nothing, and log a warning.
+
+use std::io;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::locks::Mutex;
+
+/// Waits for descriptors while the node runs.
+pub(crate) struct Patience {
+    is_over: Box<dyn Fn() -> bool + Send + Sync>,
+    /// The time of the last warning.
+    said: Mutex<Option<Instant>>,
+}
+
+/// Errors that can report a missing descriptor.
+pub(crate) trait Scarce {
+    /// True for EMFILE and ENFILE.
+    fn is_scarce(&self) -> bool;
+}
+
+impl Scarce for io::Error {
+    fn is_scarce(&self) -> bool {
+        if let Some(number) = self.raw_os_error() {
+            return [ENFILE, EMFILE].contains(&number);
+        }
+        // The crate `tempfile` wraps the error, so that only its text has the number.
+        let text = self.to_string();
+        [ENFILE, EMFILE].iter().any(|number| text.contains(&format!("(os error {number})")))
+    }
+}
+
+impl Patience {
+    /// Waits until `is_over` returns true.
+    pub(crate) fn until(is_over: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { is_over: Box::new(is_over), said: Mutex::new(None) }
+    }
+
+    /// Repeats `act` while it fails for want of a descriptor. `act` must open its files before it
+    /// writes anything.
+    pub(crate) fn insist<T, E: Scarce>(
+        &self,
+        mut act: impl FnMut() -> Result<T, E>,
+    ) -> Result<T, E> {
+        loop {
+            match act() {
+                Err(error) if error.is_scarce() && self.wait() => {}
+                done => return done,
+            }
+        }
+    }
+
+    /// Pauses before the next attempt. False when the node has ended.
+    pub(crate) fn wait(&self) -> bool {
+        if (self.is_over)() {
+            return false;
+        }
+        let mut said = self.said.lock();
+        if said.is_none_or(|said| said.elapsed() > SAY_AGAIN) {
+            *said = Some(Instant::now());
+            tracing::warn!(
+                "no file descriptor is left, and the data directory needs one: waiting until a \
+                 file or a connection is closed; {RAISE}"
+            );
+        }
+        drop(said);
+        thread::sleep(PAUSE);
+        true
+    }
+}
+
+/// These numbers are the same on all Unix systems.
+const ENFILE: i32 = 23;
+const EMFILE: i32 = 24;
+
+/// The way out.
+pub(crate) const RAISE: &str =
+    "raise the limit of open files (`ulimit -n`, `LimitNOFILE=` of systemd)";
+
+const PAUSE: Duration = Duration::from_millis(50);
+const SAY_AGAIN: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn what_lacks_a_descriptor_is_tried_again_and_nothing_else_is() {
+        let patience = Patience::until(|| false);
+        let mut answers = vec![Ok(7), Err(EMFILE), Err(ENFILE)];
+        let act = || answers.pop().unwrap().map_err(io::Error::from_raw_os_error);
+        assert_eq!(patience.insist(act).unwrap(), 7);
+
+        let wrapped =
+            io::Error::other(format!("{} at path x", io::Error::from_raw_os_error(EMFILE)));
+        assert!(wrapped.is_scarce());
+
+        let mut tries = 0;
+        let full = patience.insist(|| {
+            tries += 1;
+            Err::<(), _>(io::Error::from(io::ErrorKind::StorageFull))
+        });
+        assert_eq!((full.unwrap_err().kind(), tries), (io::ErrorKind::StorageFull, 1));
+    }
+
+    #[test]
+    fn nobody_waits_for_a_descriptor_once_the_node_ends() {
+        let ended = Arc::new(AtomicBool::new(false));
+        let seen = Arc::clone(&ended);
+        let patience = Patience::until(move || seen.load(Ordering::Relaxed));
+        let mut tries = 0;
+        let failed = patience.insist(|| {
+            tries += 1;
+            ended.store(tries == 3, Ordering::Relaxed);
+            Err::<(), _>(io::Error::from_raw_os_error(EMFILE))
+        });
+        assert!(failed.unwrap_err().is_scarce());
+        assert_eq!(tries, 3);
+    }
+}

@@ -1,0 +1,201 @@
+//! Ranges and tails: the logs of a topic, page by page.
+
+use std::collections::VecDeque;
+use std::ops::{Bound, Range, RangeBounds};
+
+use ring_core::io::{Action, Refused, TopicAction};
+use ring_core::shard::command::WATCH_WAIT;
+use ring_core::shard::topic::command::TopicError;
+use ring_core::shard::topic::id::{Offset, Position};
+use ring_core::shard::topic::query::{Log, TopicAnswer, TopicQuery};
+use tokio::sync::oneshot;
+
+use super::{Topic, answer_in, wrong_answer};
+use crate::error::Error;
+use crate::shared::calls::Answer;
+use crate::sys::coop::on_any_executor;
+
+/// Logs of one topic, each once and in order. It holds one page at a time. A future of
+/// [`Logs::next`] may be dropped and called again without loss.
+#[derive(Debug)]
+#[must_use = "nothing is read before `next`"]
+pub struct Logs {
+    topic: Topic,
+    rest: Rest,
+    reverse: bool,
+    /// Whether a fetch is repeated after a transient error.
+    resumes: bool,
+    /// How many may still be given out.
+    left: u64,
+    page: VecDeque<Log>,
+    waiting: Option<oneshot::Receiver<Answer>>,
+}
+
+/// What is not fetched yet.
+#[derive(Debug)]
+enum Rest {
+    Between(Bound<Position>, Bound<Position>),
+    /// The first page has settled which logs the range has.
+    Seqs(Range<u64>),
+    /// All from this `seq` on that come after the offset, which may lie in the future.
+    Tail(u64, Offset),
+}
+
+impl Topic {
+    /// The logs between two places, the oldest first: those that were committed when the first of
+    /// them is read. `..` is all. A range that ends before it begins is empty.
+    pub fn range(&self, bounds: impl RangeBounds<Position>) -> Logs {
+        self.logs(Rest::Between(bounds.start_bound().cloned(), bounds.end_bound().cloned()))
+    }
+
+    /// The same logs as [`Topic::range`] with the same bounds, the newest first.
+    pub fn revrange(&self, bounds: impl RangeBounds<Position>) -> Logs {
+        Logs { reverse: true, ..self.range(bounds) }
+    }
+
+    /// All logs from an offset on, also those to come. The topic need not exist yet. A tail keeps
+    /// no log from being removed, as a proc does. Once this call has returned, the tail waits
+    /// through an outage of any length, and resumes where it was.
+    ///
+    /// # Errors
+    /// See [`Topic`].
+    pub async fn tail(&self, offset: Offset) -> Result<Logs, Error> {
+        let kept = match self.info().await {
+            Ok(info) => (info.last.seq + 1).saturating_sub(info.length)..info.last.seq + 1,
+            Err(Error::Topic(TopicError::NoTopic)) => 0..0,
+            Err(error) => return Err(error),
+        };
+        let from = match offset {
+            Offset::All => kept.start,
+            Offset::After(Position::Seq(seq)) => seq.saturating_add(1),
+            Offset::After(Position::Id(id))
+                if id.seq < kept.start && id.ms <= self.first_ms().await? =>
+            {
+                id.seq + 1
+            }
+            Offset::After(time) if !kept.is_empty() => {
+                let mut later = self.range((Bound::Excluded(time), Bound::Unbounded)).limit(1);
+                later.next().await?.map_or(kept.end, |log| log.id.seq)
+            }
+            Offset::Live | Offset::After(_) => kept.end,
+        };
+        Ok(Logs { resumes: true, ..self.logs(Rest::Tail(from, offset)) })
+    }
+
+    /// The `ms` of the first log which is kept.
+    async fn first_ms(&self) -> Result<u64, Error> {
+        Ok(self.range(..).limit(1).next().await?.map_or(u64::MAX, |log| log.id.ms))
+    }
+
+    fn logs(&self, rest: Rest) -> Logs {
+        let (topic, page) = (self.clone(), VecDeque::new());
+        Logs { topic, rest, reverse: false, resumes: false, left: u64::MAX, page, waiting: None }
+    }
+}
+
+impl Logs {
+    /// The same, which ends after so many logs.
+    pub fn limit(self, left: u64) -> Self {
+        Self { left, ..self }
+    }
+
+    /// The same, which reports an outage as an error once the topic's deadline has passed, as a
+    /// range does. A tail otherwise waits through it.
+    pub fn without_retry(self) -> Self {
+        Self { resumes: false, ..self }
+    }
+
+    /// The next log; none at the end. A tail waits for it.
+    ///
+    /// # Errors
+    /// [`TopicError::NoTopic`] for a range of a topic that never had a log.
+    /// [`TopicError::Collected`] when logs were removed before their turn. After any error the next
+    /// call goes on.
+    pub async fn next(&mut self) -> Result<Option<Log>, Error> {
+        while self.left > 0 {
+            if let Some(log) = self.page.pop_front() {
+                self.left -= 1;
+                return Ok(Some(log));
+            }
+            let Some(query) = self.query() else { break };
+            match self.fetch(query).await {
+                Err(error) if self.resumes => self.topic.node.inner.before_retry(error).await?,
+                fetched => fetched?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether [`Logs::next`] has a log at hand.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.left > 0 && !self.page.is_empty()
+    }
+
+    /// All that are left, in memory.
+    ///
+    /// # Errors
+    /// As [`Logs::next`].
+    pub async fn collect(mut self) -> Result<Vec<Log>, Error> {
+        let mut all = Vec::new();
+        while let Some(log) = self.next().await? {
+            all.push(log);
+        }
+        Ok(all)
+    }
+
+    fn query(&self) -> Option<TopicQuery> {
+        let limit = u32::try_from(self.left).unwrap_or(u32::MAX);
+        let at = |seq| Bound::Included(Position::Seq(seq));
+        let (from, to) = match self.rest {
+            Rest::Between(from, to) => (from, to),
+            Rest::Seqs(ref seqs) => (at(seqs.start), at(seqs.clone().next_back()?)),
+            Rest::Tail(from, _) => return Some(TopicQuery::Tail { from, limit }),
+        };
+        Some(TopicQuery::Range { from, to, reverse: self.reverse, limit })
+    }
+
+    async fn fetch(&mut self, query: TopicQuery) -> Result<(), Error> {
+        let Topic { node, name, deadline } = &self.topic;
+        let waiting = match self.waiting.take() {
+            Some(waiting) => waiting,
+            None => {
+                let deadline = deadline.saturating_add(WATCH_WAIT * u32::from(query.may_wait()));
+                let action = Action::Topic(TopicAction::Ask { query, shard: None });
+                node.inner.shared.calls.call(name, action, deadline)?
+            }
+        };
+        let reply = on_any_executor(self.waiting.insert(waiting)).await;
+        self.waiting = None;
+        let answer = answer_in(reply.unwrap_or(Err(Refused::Halted.into()))?)?;
+        if answer == TopicAnswer::Again {
+            return Ok(());
+        }
+        let TopicAnswer::Logs { logs, rest } = answer else { return wrong_answer(answer) };
+        if self.take_page(logs, rest) { Ok(()) } else { Err(TopicError::Collected.into()) }
+    }
+
+    /// False if logs are missing before the page.
+    fn take_page(&mut self, mut logs: Vec<Log>, mut rest: Range<u64>) -> bool {
+        let first = logs.first().map(|log| log.id.seq);
+        let due = match self.rest {
+            Rest::Between(..) => first,
+            Rest::Seqs(ref seqs) if self.reverse => {
+                // Logs that were removed meanwhile are missed when their turn comes.
+                rest.start = if logs.is_empty() { rest.end } else { seqs.start };
+                Some(seqs.end - 1)
+            }
+            Rest::Seqs(ref seqs) => Some(seqs.start),
+            Rest::Tail(from, _) => Some(from),
+        };
+        self.rest = match self.rest {
+            Rest::Between(..) | Rest::Seqs(_) => Rest::Seqs(rest),
+            Rest::Tail(_, offset) => {
+                logs.retain(|log| offset.takes(log.id));
+                Rest::Tail(rest.start, offset)
+            }
+        };
+        self.page = logs.into();
+        first == due
+    }
+}

@@ -1,0 +1,297 @@
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use ring_core::ids::{Boot, len_u64, len_usize};
+use ring_core::storage::record::{Checkpoint, Record};
+use ring_core::storage::{Log, Tail};
+
+use super::*;
+use crate::data_dir::Segments;
+
+/// A disk that notes what is done to it, and fails the operation with a given number.
+#[derive(Clone, Default)]
+struct Paper {
+    done: Rc<RefCell<Vec<String>>>,
+    fails: Option<(usize, io::ErrorKind)>,
+}
+
+impl Paper {
+    fn note(&self, what: String) -> io::Result<()> {
+        let number = self.done.borrow().len();
+        self.done.borrow_mut().push(what);
+        match self.fails {
+            Some((at, kind)) if at == number => Err(kind.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Disk for Paper {
+    type File = SegmentId;
+
+    fn create(&mut self, segment: SegmentId) -> io::Result<SegmentId> {
+        self.note(format!("create {segment}")).map(|()| segment)
+    }
+
+    fn write(&mut self, file: &mut SegmentId, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.note(format!("write {file} {} at {offset}", bytes.len()))
+    }
+
+    fn trim(&mut self, file: SegmentId, len: u64) -> io::Result<()> {
+        self.note(format!("trim {file} {len}"))
+    }
+
+    fn sync(&mut self, file: &mut SegmentId) -> io::Result<()> {
+        self.note(format!("sync {file}"))
+    }
+
+    fn sync_names(&mut self) -> io::Result<()> {
+        self.note("sync names".into())
+    }
+
+    fn remove(&mut self, below: SegmentId) -> io::Result<()> {
+        self.note(format!("remove below {below}"))
+    }
+
+    fn show(&self, segment: Option<SegmentId>) -> String {
+        segment.map_or("log".into(), |segment| segment.to_string())
+    }
+}
+
+/// A log that opens a segment for each `true`, and appends to it for each `false`.
+fn batches(opens: &[bool]) -> Vec<Batch> {
+    let mut log = Log::new(&Tail::default(), 1 << 20);
+    let batch = |opens: &bool| {
+        if *opens {
+            log.open_segment(Checkpoint::default());
+        } else {
+            log.push(Record::Boot(Boot(1)));
+        }
+        log.seal().unwrap()
+    };
+    opens.iter().map(batch).collect()
+}
+
+fn appends(batches: &[Batch]) -> Vec<LogTask> {
+    batches.iter().cloned().map(LogTask::Append).collect()
+}
+
+#[test]
+fn what_waits_is_written_once_and_synced_once() {
+    let disk = Paper::default();
+    let mut writer = Writer::new(disk.clone());
+    let made = batches(&[true, false, false, false]);
+    let (first, rest) = made.split_at(1);
+
+    let stored = writer.work_off(&mut appends(first)).unwrap();
+    assert_eq!(stored, Some(LogSeq(1)));
+    let wrote = "write seg1 4096 at 0";
+    assert_eq!(disk.done.take(), ["create seg1", wrote, "sync seg1", "sync names"]);
+
+    let stored = writer.work_off(&mut appends(rest)).unwrap();
+    assert_eq!(stored, Some(LogSeq(4)));
+    assert_eq!(disk.done.take(), [wrote, "sync seg1"]);
+}
+
+/// A new segment says that everything before it is durable: so it is.
+#[test]
+fn a_segment_is_durable_before_the_next_one_exists() {
+    let disk = Paper::default();
+    let mut writer = Writer::new(disk.clone());
+    let made = batches(&[true, false, true, false]);
+    assert_eq!(writer.work_off(&mut appends(&made)).unwrap(), Some(LogSeq(4)));
+    let done = disk.done.take();
+    let expected = [
+        "create seg1",
+        "write seg1 4096 at 0",
+        "sync seg1",
+        "sync names",
+        "write seg1 4096 at 0",
+        "sync seg1",
+        &format!("trim seg1 {}", made[0].len + made[1].len),
+        "create seg2",
+        "write seg2 4096 at 0",
+        "sync seg2",
+        "sync names",
+        "write seg2 4096 at 0",
+        "sync seg2",
+    ];
+    assert_eq!(done, expected);
+}
+
+#[test]
+fn old_segments_go_after_what_was_asked_before_is_durable() {
+    let disk = Paper::default();
+    let mut writer = Writer::new(disk.clone());
+    let made = batches(&[true, false]);
+    let mut tasks = appends(&made);
+    tasks.push(LogTask::Discard { below: SegmentId(1) });
+    assert_eq!(writer.work_off(&mut tasks).unwrap(), Some(LogSeq(2)));
+    let done = disk.done.take();
+    assert_eq!(done[5..], ["sync seg1", "remove below seg1", "sync names"]);
+
+    let mut tasks = vec![LogTask::Discard { below: SegmentId(1) }];
+    assert_eq!(writer.work_off(&mut tasks).unwrap(), None);
+    assert_eq!(disk.done.take(), ["remove below seg1", "sync names"]);
+}
+
+/// Whatever fails is the last thing that is done, and no batch is called stored.
+#[test]
+fn after_a_failure_nothing_is_done() {
+    let made = batches(&[true, false, true]);
+    for at in 0..11 {
+        let disk = Paper { fails: Some((at, io::ErrorKind::Other)), ..Paper::default() };
+        let mut writer = Writer::new(disk.clone());
+        let problem = writer.work_off(&mut appends(&made)).unwrap_err();
+        assert!(problem.starts_with("cannot "), "{problem}");
+        assert_eq!(disk.done.borrow().len(), at + 1);
+    }
+}
+
+#[test]
+fn a_full_disk_is_named_with_what_to_do() {
+    let disk = Paper { fails: Some((1, io::ErrorKind::StorageFull)), ..Paper::default() };
+    let problem = Writer::new(disk).work_off(&mut appends(&batches(&[true]))).unwrap_err();
+    assert_eq!(problem, "cannot write seg1: no storage space (free some space in log first)");
+}
+
+#[test]
+fn the_thread_reports_a_failure_and_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let gone = dir.path().join("gone");
+    let shared = Shared::new(crate::Options::default());
+    let mailbox = Mailbox::new();
+    for batch in batches(&[true, false]) {
+        mailbox.push(LogTask::Append(batch), 0).unwrap();
+    }
+    let files = Files::of(&gone, Patience::until(|| true));
+    run(Writer::new(files), &mailbox, &shared); // returns although the mailbox is open
+    let mut items = Vec::new();
+    shared.inbox.take(&mut items, None);
+    let [Item::Input(Input::LogFailed { problem })] = &*items else { panic!("one failure") };
+    assert!(problem.contains(&*gone.to_string_lossy()), "{problem}");
+}
+
+#[test]
+fn nothing_is_written_once_the_node_is_sealed() {
+    let dir = tempfile::tempdir().unwrap();
+    let shared = Shared::new(crate::Options::default());
+    let mailbox = Mailbox::new();
+    mailbox.push(LogTask::Append(batches(&[true]).remove(0)), 0).unwrap();
+    shared.seal();
+    run(Writer::new(Files::of(dir.path(), Patience::until(|| true))), &mailbox, &shared);
+    assert_eq!(segment_ids(dir.path()).unwrap(), []);
+}
+
+#[test]
+fn files_are_recovered_and_removed_oldest_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = Writer::new(Files::of(dir.path(), Patience::until(|| true)));
+    let made = batches(&[true, false, true, true, false]);
+    writer.work_off(&mut appends(&made)).unwrap();
+    std::fs::write(dir.path().join("notes.txt"), "not ours").unwrap();
+    assert_eq!(segment_ids(dir.path()).unwrap(), [1, 2, 3].map(SegmentId));
+
+    let recovered = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
+    assert_eq!(recovered.boot, Boot(1));
+    assert_eq!(recovered.tail.next_seq, LogSeq(6));
+    assert_eq!(recovered.tail.last, Some(SegmentId(3)));
+    Files::of(dir.path(), Patience::until(|| true)).secure(&recovered.tail).unwrap();
+
+    writer.work_off(&mut vec![LogTask::Discard { below: SegmentId(3) }]).unwrap();
+    assert_eq!(segment_ids(dir.path()).unwrap(), [SegmentId(3)]);
+    let again = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
+    assert_eq!(again.tail.next_seq, LogSeq(6));
+}
+
+/// After a failed sync, bytes can be readable that are on no disk. A start rewrites them before it
+/// relies on them, and leaves alone what a later batch knew to be durable.
+#[test]
+fn a_start_writes_anew_what_no_batch_knew_durable() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = Log::new(&Tail::default(), 1 << 20);
+    log.open_segment(Checkpoint::default());
+    let mut made = vec![log.seal().unwrap()];
+    for stored in [1, 3, 3, 3] {
+        log.on_stored(LogSeq(stored.min(made.len().try_into().unwrap())));
+        log.push(Record::Boot(Boot(1)));
+        made.push(log.seal().unwrap());
+    }
+    let files = || Files::of(dir.path(), Patience::until(|| true));
+    Writer::new(files()).work_off(&mut appends(&made)).unwrap();
+
+    let tail = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap().tail;
+    let path = dir.path().join(storage::segment_name(SegmentId(1)));
+    let bytes = std::fs::read(&path).unwrap();
+    let unsure = |len| storage::unsure_from(&bytes, SegmentId(1), len);
+    assert_eq!(unsure(tail.last_len), made[3].offset, "batches 4 and 5: the last one knew of 3");
+    assert_eq!(unsure(made[1].offset), 0, "one batch alone is in doubt");
+    files().secure(&tail).unwrap();
+    assert_eq!(std::fs::read(&path).unwrap(), bytes);
+}
+
+#[test]
+fn a_log_that_ends_in_good_order_keeps_no_zeros_and_fits_its_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let (shared, mailbox) = (Shared::new(crate::Options::default()), Mailbox::new());
+    mailbox.push_all(&mut appends(&batches(&[true, false, true, false])));
+    mailbox.close();
+    assert!(run(Writer::new(Files::of(dir.path(), Patience::until(|| true))), &mailbox, &shared));
+    let report = storage::inspect(&mut Segments::of(dir.path()).unwrap());
+    assert_eq!(report.segments.iter().map(|segment| segment.void).collect::<Vec<_>>(), [0, 0]);
+    crate::data_dir::clean_shutdown::mark(dir.path(), dir.path()).unwrap();
+    let tail = Segments::of(dir.path()).unwrap().recover().unwrap().tail;
+    assert!(crate::data_dir::clean_shutdown::take(dir.path(), &tail).unwrap());
+}
+
+/// Any choice of a write's sectors is a torn end, also once the segment is not the last. A durable
+/// sector that reads as zeros is damage.
+#[test]
+fn a_power_cut_in_prepared_blocks_is_told_from_damage() {
+    const SECTOR: usize = 512;
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = Writer::new(Files::of(dir.path(), Patience::until(|| true)));
+    let mut log = Log::new(&Tail::default(), 1 << 20);
+    log.open_segment(Checkpoint::default());
+    let mut write = |count: usize| {
+        let batch = |_| {
+            log.push(Record::Boot(Boot(1)));
+            log.seal().unwrap()
+        };
+        let made: Vec<Batch> = (0..count).map(batch).collect();
+        log.on_stored(writer.work_off(&mut appends(&made)).unwrap().unwrap());
+        (fs::read(dir.path().join(storage::segment_name(SegmentId(1)))).unwrap(), made)
+    };
+    let ((before, _), (after, made)) = (write(90), write(30));
+    assert_eq!(before.len(), after.len(), "the blocks were prepared");
+    let sectors = (0..after.len()).step_by(SECTOR).map(|at| at..at + SECTOR);
+    let changed: Vec<_> = sectors.filter(|at| before[at.clone()] != after[at.clone()]).collect();
+    assert!(changed[1..].iter().any(|at| at.start % blocks::BLOCK == 0), "two blocks change");
+
+    for landed in 0..1_u32 << changed.len() {
+        let mut torn = before.clone();
+        for (_, at) in changed.iter().enumerate().filter(|(bit, _)| landed >> bit & 1 == 1) {
+            torn[at.clone()].copy_from_slice(&after[at.clone()]);
+        }
+        let same = len_u64(torn.iter().zip(&after).take_while(|(a, b)| a == b).count());
+        let whole = made.iter().map(|batch| batch.offset + batch.len).rfind(|end| *end <= same);
+        let mut files = BTreeMap::from([(SegmentId(1), bytes::Bytes::from(torn))]);
+        let tail = storage::recover(&mut files).unwrap().tail;
+        assert_eq!(tail.last_len, whole.unwrap_or(made[0].offset), "{landed:b}");
+
+        let (mut next, mut opening) = (Log::new(&tail, 1 << 20), Vec::new());
+        next.open_segment(Checkpoint { boot: Boot(1), ..Checkpoint::default() });
+        storage::encode_batch(&next.seal().unwrap(), &mut opening);
+        files.insert(SegmentId(2), opening.into());
+        assert_eq!(storage::inspect(&mut files).damage, None, "{landed:b}");
+    }
+
+    for at in (0..len_usize(made[0].offset)).step_by(SECTOR) {
+        let mut rotten = after.clone();
+        rotten[at..at + SECTOR].fill(0);
+        let mut files = BTreeMap::from([(SegmentId(1), bytes::Bytes::from(rotten))]);
+        let damage = storage::inspect(&mut files).damage;
+        assert!(matches!(damage, Some(storage::RecoveryError::Damaged { .. })), "{at}: {damage:?}");
+    }
+}

@@ -1,0 +1,108 @@
+//! Signs that the WAL once had more than recovery has read.
+//!
+//! The batches that prove a batch durable often share its block. Damage to the last block therefore
+//! looks like a write that a power cut has torn, after which a member must start. So these signs
+//! are warnings, and never errors.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
+use std::path::Path;
+
+use ring_core::storage::{self, Tail};
+
+use crate::data_dir::clean_shutdown;
+use crate::error::OpenError;
+
+/// Logs the [`warnings`] of a data directory.
+pub(crate) fn warn(dir: &Path, tail: &Tail) -> Result<(), OpenError> {
+    for warning in warnings(dir, tail)? {
+        tracing::warn!("{warning}");
+    }
+    Ok(())
+}
+
+/// One text for each sign in the data directory `dir`, whose WAL was recovered up to `tail`.
+pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError> {
+    let (log, mut warnings) = (dir.join("log"), Vec::new());
+    // Segments after the last one have no valid first batch, and the length 0.
+    for &(segment, len) in tail.segments.iter().filter(|(id, _)| Some(*id) >= tail.last) {
+        let path = log.join(storage::segment_name(segment));
+        let count = count_non_zero(&path, len).map_err(OpenError::directory(&path, "read"))?;
+        if count > 0 {
+            warnings.push(format!(
+                "{}: {count} non-zero bytes follow the end of the WAL at byte {len}, and are \
+                 ignored. A crash during a write leaves such bytes, and loses nothing that was \
+                 acknowledged. Otherwise the last block is damaged: {CONSEQUENCE}",
+                path.display()
+            ));
+        }
+    }
+    if clean_shutdown::fits(dir, tail).map_err(OpenError::directory(dir, "read"))? == Some(false) {
+        warnings.push(format!(
+            "{}: the WAL does not end where the last clean shutdown recorded its end: \
+             {CONSEQUENCE}",
+            log.display()
+        ));
+    }
+    Ok(warnings)
+}
+
+fn count_non_zero(path: &Path, from: u64) -> io::Result<usize> {
+    let mut file = BufReader::new(File::open(path)?);
+    file.seek(SeekFrom::Start(from))?;
+    let mut count = 0;
+    loop {
+        let bytes = file.fill_buf()?;
+        if bytes.is_empty() {
+            return Ok(count);
+        }
+        count += bytes.iter().filter(|&&byte| byte != 0).count();
+        let len = bytes.len();
+        file.consume(len);
+    }
+}
+
+const CONSEQUENCE: &str =
+    "the last writes may be lost unless another replica has them; check the disk";
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use ring_core::ids::SegmentId;
+
+    use super::*;
+
+    /// The warnings of segments with these contents and valid lengths, without their remedies.
+    fn signs(segments: &[(&[u8], u64)]) -> Vec<String> {
+        let (dir, mut tail) = (tempfile::tempdir().unwrap(), Tail::default());
+        let log = dir.path().join("log");
+        fs::create_dir(&log).unwrap();
+        for (id, &(bytes, len)) in (1..).map(SegmentId).zip(segments) {
+            fs::write(log.join(storage::segment_name(id)), bytes).unwrap();
+            tail.segments.push((id, len));
+            tail.last = (len > 0).then_some(id).or(tail.last);
+        }
+        let short = |text: &String| {
+            let (_, text) = text.rsplit_once("/000000000000000").unwrap();
+            text.split_once(", and").unwrap().0.to_owned()
+        };
+        warnings(dir.path(), &tail).unwrap().iter().map(short).collect()
+    }
+
+    #[test]
+    fn prepared_zeros_and_the_torn_end_of_an_earlier_start_are_no_sign() {
+        assert_eq!(signs(&[(b"batch torn", 5), (b"batch\0\0\0", 5), (b"", 0)]), [""; 0]);
+    }
+
+    #[test]
+    fn bytes_are_counted_beyond_zeros_and_in_segments_without_a_valid_batch() {
+        let last = [b"batch", &[0; 20_000][..], b"ab\0c"].concat();
+        let expected = [
+            "1.log: 3 non-zero bytes follow the end of the WAL at byte 5",
+            "2.log: 4 non-zero bytes follow the end of the WAL at byte 0",
+        ];
+        assert_eq!(signs(&[(&last, 5), (b"junk", 0)]), expected);
+        assert_eq!(signs(&[(b"", 0), (b"junk", 0)]), expected[1..]);
+    }
+}
