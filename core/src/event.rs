@@ -27,6 +27,7 @@ pub enum Event {
         genesis: Genesis,
     },
     /// This member looks for others to found the cluster with.
+    #[doc(alias = "PeerDiscovery")]
     Gathering {
         /// Who was found, by name, this member included.
         found: Vec<String>,
@@ -94,6 +95,7 @@ pub enum Event {
         leader: Option<MemberId>,
     },
     /// The directory is another: who is registered, or who is to hold what.
+    #[doc(alias = "RegistryChanged")]
     DirectoryChanged {
         /// What it says now.
         table: Box<Table>,
@@ -171,6 +173,7 @@ pub enum Event {
     },
     /// A disk holds less than its member had confirmed; see [`Loss::explain`]. Told once for all
     /// shards that it concerns.
+    #[doc(alias = "AcknowledgedWriteLost")]
     PromiseLost {
         /// What was lost. Its numbers are of the first shard.
         loss: Loss,

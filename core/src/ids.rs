@@ -138,6 +138,7 @@ impl RequestId {
 
 impl GroupId {
     /// The directory's group. Reserved; the shards begin at 1.
+    #[doc(alias = "REGISTRY")]
     pub const DIRECTORY: Self = Self(0);
 }
 

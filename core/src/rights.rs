@@ -20,6 +20,7 @@ use crate::wire::message::{Leave, Message};
 use crate::wire::request::Part;
 
 /// What a client may do. Each right includes those before it.
+#[doc(alias = "Permission")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Right {
     /// Read and watch all data, and ask how the cluster is.

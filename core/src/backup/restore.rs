@@ -8,7 +8,7 @@ use core::iter;
 use crate::ids::{GroupId, MemberId};
 use crate::raft::message::{Entry, Membership};
 use crate::registry::genesis::{Founder, Genesis, cluster_id};
-use crate::shard::backup::{Settled, refound};
+use crate::shard::backup::{Settled, restore_shards};
 use crate::store::{Store, StoreError};
 use crate::wal::record::{Batch, Checkpoint, GroupCheckpoint};
 use crate::wal::{Log, Tail};
@@ -45,6 +45,7 @@ pub struct Founded {
 ///
 /// # Errors
 /// The store has failed, or an entry is of a later release.
+#[doc(alias("restore", "bootstrap"))]
 pub fn found(
     store: &mut impl Store,
     new: &NewCluster,
@@ -60,7 +61,7 @@ pub fn found(
         shards: new.shards,
         replication: new.replication,
     };
-    let shards = refound(store, &genesis, tails, new.wall_ms)?;
+    let shards = restore_shards(store, &genesis, tails, new.wall_ms)?;
     store.sync()?;
 
     let cut = |group, (index, term), membership: Membership| GroupCheckpoint {

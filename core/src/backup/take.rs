@@ -50,7 +50,7 @@ pub struct Taker {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    Resting,
+    Waiting,
     Probing,
     Holding { until: Instant },
     Pinning,
@@ -108,7 +108,7 @@ impl Taker {
     #[must_use]
     pub fn new(now: Instant, header: Header, id: u64, patience: Duration) -> Self {
         let (left, open, stuck, copying, error, calls) = Default::default();
-        let (stage, due, writer) = (Stage::Resting, Some(now), Writer::new(header));
+        let (stage, due, writer) = (Stage::Waiting, Some(now), Writer::new(header));
         Self {
             id,
             tries: 0,
@@ -130,7 +130,7 @@ impl Taker {
     pub fn calls(&mut self, now: Instant) -> Vec<(Asked, Call)> {
         if self.due.take_if(|due| *due <= now).is_some() {
             match self.stage {
-                Stage::Resting => self.begin(now, Stage::Probing),
+                Stage::Waiting => self.begin(now, Stage::Probing),
                 Stage::Holding { until } => {
                     for shard in mem::take(&mut self.open) {
                         let action = Action::Transaction(TransactionAction::Open { shard });
@@ -225,7 +225,7 @@ impl Taker {
     fn begin(&mut self, now: Instant, stage: Stage) {
         (self.stage, self.due, self.left) = (stage, None, self.shards());
         match stage {
-            Stage::Resting => self.due = Some(now + HOLD_TIME),
+            Stage::Waiting => self.due = Some(now + HOLD_TIME),
             Stage::Probing => self.step_all(BackupStep::Keep, now + self.patience),
             Stage::Holding { until } => self.step_all(BackupStep::Hold, until),
             Stage::Pinning => self.step_all(BackupStep::Pin, now + self.patience),
@@ -249,7 +249,7 @@ impl Taker {
                 self.writer.end();
                 self.begin(now, Stage::Over);
             }
-            Stage::Resting | Stage::Over => {}
+            Stage::Waiting | Stage::Over => {}
         }
     }
 
@@ -291,7 +291,7 @@ impl Taker {
         }
         self.let_go(now);
         self.id = self.id.wrapping_add(1);
-        self.begin(now, Stage::Resting);
+        self.begin(now, Stage::Waiting);
     }
 
     fn fail(&mut self, now: Instant, error: TakeError) {
@@ -306,7 +306,7 @@ impl Taker {
         if self.stage != Stage::Copying {
             self.left = self.shards();
         }
-        if !matches!(self.stage, Stage::Resting | Stage::Probing) {
+        if !matches!(self.stage, Stage::Waiting | Stage::Probing) {
             self.step_all(BackupStep::End, now + HOLD_TIME);
         }
     }

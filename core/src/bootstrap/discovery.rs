@@ -59,7 +59,7 @@ pub(crate) struct Terms {
     /// How many found it.
     pub(crate) founders: usize,
     /// The most initial members, if a host name stands for more than `founders`.
-    pub(crate) founders_max: usize,
+    pub(crate) initial_members_max: usize,
     pub(crate) shards: u32,
     pub(crate) replication: u32,
 }
@@ -69,12 +69,12 @@ pub(crate) struct Terms {
 /// Invariants: 1. One write is under way at a time, and nothing is decided meanwhile. 2. What it says that it holds is
 /// durable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Gathering {
+pub(crate) struct Discovery {
     terms: Terms,
     /// This member, as a genesis names it.
     own: Founder,
     /// Who was found at each address that this member was told to join.
-    told: BTreeMap<String, Option<BTreeSet<MemberId>>>,
+    seeds: BTreeMap<String, Option<BTreeSet<MemberId>>>,
     /// Who is connected.
     peers: BTreeMap<MemberId, Peer>,
     /// The genesis that is durable here.
@@ -100,17 +100,17 @@ enum Writing {
 struct Peer {
     name: String,
     birth: u64,
-    said: Option<Said>,
+    report: Option<PeerReport>,
     /// The introductions that it was told.
     introduced: u64,
 }
 
 /// What a peer that gathers, too, has said last.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Said {
+struct PeerReport {
     address: String,
     /// None: it has yet to find some of them.
-    told: Option<BTreeSet<MemberId>>,
+    seeds: Option<BTreeSet<MemberId>>,
     holds: Option<ClusterId>,
 }
 
@@ -136,7 +136,7 @@ pub(crate) struct Progress {
     pub(crate) missing: Option<String>,
 }
 
-impl Gathering {
+impl Discovery {
     /// `held` is a genesis that was written down before this start.
     pub(crate) fn new(
         terms: Terms,
@@ -147,7 +147,7 @@ impl Gathering {
     ) -> Self {
         let at = |address: &String| (*address == own.address).then(|| [own.id].into());
         Self {
-            told: join.iter().map(|address| (address.clone(), at(address))).collect(),
+            seeds: join.iter().map(|address| (address.clone(), at(address))).collect(),
             terms,
             own,
             peers: BTreeMap::new(),
@@ -166,19 +166,19 @@ impl Gathering {
     }
 
     /// This member answered at an address that was dialled, or another one did.
-    pub(crate) fn on_found_at(&mut self, address: &str, who: MemberId) {
-        if let Some(found) = self.told.get_mut(address) {
-            *found = Some([who].into());
+    pub(crate) fn on_found_at(&mut self, address: &str, peer: MemberId) {
+        if let Some(found) = self.seeds.get_mut(address) {
+            *found = Some([peer].into());
         }
     }
 
     /// Sets the members behind host names in `join`; none while more addresses must answer.
     pub(crate) fn set_behind(&mut self, names: Vec<(String, Option<BTreeSet<MemberId>>)>) {
-        self.told.extend(names);
+        self.seeds.extend(names);
     }
 
     pub(crate) fn on_connected(&mut self, member: MemberId, name: String, birth: u64) {
-        self.peers.insert(member, Peer { name, birth, said: None, introduced: 0 });
+        self.peers.insert(member, Peer { name, birth, report: None, introduced: 0 });
     }
 
     pub(crate) fn on_lost(&mut self, member: MemberId) {
@@ -186,13 +186,13 @@ impl Gathering {
     }
 
     /// What to say to a member that is connected.
-    pub(crate) fn say(&mut self, to: MemberId) -> Option<Gather> {
+    pub(crate) fn report(&mut self, to: MemberId) -> Option<Gather> {
         let me = self.own.id;
-        let told = self.all_told();
+        let seeds = self.all_seeds();
         let held = self.held.as_ref();
         let holds = held.map(|genesis| genesis.cluster);
         let peer = self.peers.get(&to)?;
-        let theirs = peer.said.as_ref().and_then(|said| said.holds);
+        let theirs = peer.report.as_ref().and_then(|report| report.holds);
         let is_proposal = |genesis: &&Genesis| {
             genesis.proposer() == me && genesis.founder(to).is_some() && theirs != holds
         };
@@ -201,15 +201,15 @@ impl Gathering {
         let mut others = Vec::new();
         if peer.introduced < self.introductions {
             let reached = |(&id, peer): (&MemberId, &Peer)| {
-                peer.said.as_ref().map(|said| (id, said.address.clone()))
+                peer.report.as_ref().map(|report| (id, report.address.clone()))
             };
             others.extend(self.peers.iter().filter(|(id, _)| **id != to).filter_map(reached));
         }
         self.peers.get_mut(&to)?.introduced = self.introductions;
         Some(Gather {
             address: self.own.address.clone(),
-            is_complete: told.is_some(),
-            told: told.into_iter().flatten().collect(),
+            is_complete: seeds.is_some(),
+            told: seeds.into_iter().flatten().collect(),
             others,
             holds,
             proposal,
@@ -219,25 +219,25 @@ impl Gathering {
     }
 
     /// What a member that gathers, too, says.
-    pub(crate) fn on_said(&mut self, from: MemberId, said: Gather) -> Step {
+    pub(crate) fn on_report(&mut self, from: MemberId, report: Gather) -> Step {
         let Some(peer) = self.peers.get_mut(&from) else { return Step::Wait };
-        if let Some(genesis) = said.cluster {
+        if let Some(genesis) = report.cluster {
             return self.on_cluster(from, genesis);
         }
-        let address = peer.said.as_ref().map(|said| &said.address);
-        if address != Some(&said.address) {
+        let address = peer.report.as_ref().map(|report| &report.address);
+        if address != Some(&report.address) {
             self.introductions += 1;
         }
-        peer.said = Some(Said {
-            address: said.address,
-            told: said.is_complete.then(|| said.told.into_iter().collect()),
-            holds: said.holds,
+        peer.report = Some(PeerReport {
+            address: report.address,
+            seeds: report.is_complete.then(|| report.told.into_iter().collect()),
+            holds: report.holds,
         });
         if self.writing.is_some() {
             return Step::Wait;
         }
-        match (&self.held, said.proposal) {
-            (Some(held), _) if held.proposer() == from && said.void == Some(held.cluster) => {
+        match (&self.held, report.proposal) {
+            (Some(held), _) if held.proposer() == from && report.void == Some(held.cluster) => {
                 self.release()
             }
             (None, Some(proposal)) if self.accepts(from, &proposal) => self.hold(proposal),
@@ -306,7 +306,7 @@ impl Gathering {
     }
 
     pub(crate) fn progress(&self) -> Progress {
-        let gathers = self.peers.values().filter(|peer| peer.said.is_some());
+        let gathers = self.peers.values().filter(|peer| peer.report.is_some());
         let mut found: Vec<String> = gathers.map(|peer| peer.name.clone()).collect();
         found.push(self.own.name.clone());
         found.sort_unstable();
@@ -334,17 +334,17 @@ impl Gathering {
     }
 
     /// Whom this member was told to join; none: it has yet to find some of them.
-    fn all_told(&self) -> Option<BTreeSet<MemberId>> {
-        let each: Option<Vec<_>> = self.told.values().map(Option::as_ref).collect();
+    fn all_seeds(&self) -> Option<BTreeSet<MemberId>> {
+        let each: Option<Vec<_>> = self.seeds.values().map(Option::as_ref).collect();
         Some(each?.into_iter().flatten().copied().collect())
     }
 
     /// A proposal that this member can take part in.
     fn accepts(&self, from: MemberId, proposal: &Genesis) -> bool {
-        let told = self.all_told();
+        let seeds = self.all_seeds();
         self.fits(proposal)
             && proposal.proposer() == from
-            && told.is_some_and(|told| told.iter().all(|&id| proposal.founder(id).is_some()))
+            && seeds.is_some_and(|seeds| seeds.iter().all(|&id| proposal.founder(id).is_some()))
     }
 
     /// At least as many as expected, this one as it is among them, each once, on the terms that this member was given.
@@ -357,7 +357,7 @@ impl Gathering {
             ..self.terms
         };
         terms == self.terms
-            && (terms.founders..=terms.founders_max).contains(&genesis.members.len())
+            && (terms.founders..=terms.initial_members_max).contains(&genesis.members.len())
             && names.len() == genesis.members.len()
             && genesis.members.is_sorted_by(|a, b| a.id < b.id)
             && genesis.members.iter().all(|f| f.id == MemberId::joiner(f.birth))
@@ -367,23 +367,23 @@ impl Gathering {
     /// Whether an own proposal may still be held by all: all are there, hold nothing else, and are a closed set.
     fn stands(&self, held: &Genesis) -> bool {
         let is_closed =
-            |told: &BTreeSet<MemberId>| told.iter().all(|&id| held.founder(id).is_some());
+            |seeds: &BTreeSet<MemberId>| seeds.iter().all(|&id| held.founder(id).is_some());
         let is_there = |founder: &Founder| {
             let Some(peer) = self.peers.get(&founder.id) else { return false };
-            let Some(said) = &peer.said else { return false };
-            said.holds.is_none_or(|holds| holds == held.cluster)
-                && said.told.as_ref().is_some_and(is_closed)
-                && (&peer.name, &said.address) == (&founder.name, &founder.address)
+            let Some(report) = &peer.report else { return false };
+            report.holds.is_none_or(|holds| holds == held.cluster)
+                && report.seeds.as_ref().is_some_and(is_closed)
+                && (&peer.name, &report.address) == (&founder.name, &founder.address)
         };
         self.fits(held)
-            && self.all_told().is_some_and(|told| is_closed(&told))
+            && self.all_seeds().is_some_and(|seeds| is_closed(&seeds))
             && held.members.iter().all(|f| f.id == self.own.id || is_there(f))
     }
 
     fn is_held_by_all(&self, held: &Genesis) -> bool {
         let holds = |id: MemberId| {
-            let said = self.peers.get(&id).and_then(|peer| peer.said.as_ref());
-            said.is_some_and(|said| said.holds == Some(held.cluster))
+            let report = self.peers.get(&id).and_then(|peer| peer.report.as_ref());
+            report.is_some_and(|report| report.holds == Some(held.cluster))
         };
         held.members.iter().all(|f| f.id == self.own.id || holds(f.id))
     }
@@ -391,20 +391,20 @@ impl Gathering {
     /// A closed set of as many as expected, of those who hold nothing: the lowest ids first, each with whom it was told
     /// to join. The same for all who know the same.
     fn choose(&self) -> Option<BTreeSet<MemberId>> {
-        let own_told = self.all_told()?;
+        let own_seeds = self.all_seeds()?;
         let mut free: BTreeMap<MemberId, (&str, &BTreeSet<MemberId>)> =
-            BTreeMap::from([(self.own.id, (self.own.name.as_str(), &own_told))]);
+            BTreeMap::from([(self.own.id, (self.own.name.as_str(), &own_seeds))]);
         for (&id, peer) in &self.peers {
-            if let Some(Said { told: Some(told), holds: None, .. }) = &peer.said
+            if let Some(PeerReport { seeds: Some(seeds), holds: None, .. }) = &peer.report
                 && id == MemberId::joiner(peer.birth)
             {
-                free.insert(id, (&peer.name, told));
+                free.insert(id, (&peer.name, seeds));
             }
         }
-        let Terms { founders, founders_max, .. } = self.terms;
+        let Terms { founders, initial_members_max, .. } = self.terms;
         // Only a host name can stand for more members than expected.
-        let is_crowded = free.values().any(|(_, told)| told.len() > founders);
-        let most = if is_crowded { founders_max } else { founders };
+        let is_crowded = free.values().any(|(_, seeds)| seeds.len() > founders);
+        let most = if is_crowded { initial_members_max } else { founders };
         let mut chosen = BTreeSet::new();
         for &first in free.keys() {
             if chosen.len() >= founders {
@@ -414,7 +414,7 @@ impl Gathering {
             let mut open = vec![first];
             while let Some(id) = open.pop() {
                 if next.insert(id) {
-                    open.extend(free.get(&id).into_iter().flat_map(|(_, told)| told.iter()));
+                    open.extend(free.get(&id).into_iter().flat_map(|(_, seeds)| seeds.iter()));
                 }
             }
             let names: BTreeSet<Option<&str>> =
@@ -431,8 +431,8 @@ impl Gathering {
     fn draw(&mut self, chosen: &BTreeSet<MemberId>) -> Genesis {
         let founder = |&id: &MemberId| {
             let Some(peer) = self.peers.get(&id) else { return self.own.clone() };
-            let said = peer.said.as_ref();
-            let address = said.map(|said| said.address.clone()).unwrap_or_default();
+            let report = peer.report.as_ref();
+            let address = report.map(|report| report.address.clone()).unwrap_or_default();
             Founder { id, name: peer.name.clone(), address, birth: peer.birth }
         };
         let members: Vec<Founder> = chosen.iter().map(founder).collect();

@@ -15,11 +15,11 @@ use alloc::string::String;
 
 use crate::ids::{ClusterId, MemberId};
 use crate::registry::genesis::{Founder, Genesis, cluster_id};
-use crate::wire::message::Founding as Said;
+use crate::wire::message::Founding as BootstrapReport;
 
 /// One founder's part in the creation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Founding {
+pub(crate) struct Bootstrap {
     me: MemberId,
     births: BTreeMap<MemberId, u64>,
     /// The cluster that each founder named in its last handshake.
@@ -45,7 +45,7 @@ pub(crate) enum Step {
     Split(ClusterId),
 }
 
-impl Founding {
+impl Bootstrap {
     pub(crate) fn new(me: MemberId, birth: u64, genesis: Option<Genesis>, founded: bool) -> Self {
         Self {
             me,
@@ -58,7 +58,7 @@ impl Founding {
         }
     }
 
-    pub(crate) fn is_founded(&self) -> bool {
+    pub(crate) fn is_bootstrapped(&self) -> bool {
         self.founded
     }
 
@@ -67,9 +67,9 @@ impl Founding {
     }
 
     /// What this founder tells the others.
-    pub(crate) fn say(&self) -> Said {
+    pub(crate) fn report(&self) -> BootstrapReport {
         let held = self.genesis.as_ref().filter(|_| self.held);
-        Said {
+        BootstrapReport {
             births: self.births.iter().map(|(&member, &birth)| (member, birth)).collect(),
             holds: held.map(|genesis| genesis.cluster),
             founded: self.founded,
@@ -138,8 +138,8 @@ impl Founding {
     }
 
     /// What another founder says.
-    pub(crate) fn on_said(&mut self, from: MemberId, said: &Said) -> Step {
-        let Some(theirs) = said.holds.filter(|_| !self.founded) else { return Step::Wait };
+    pub(crate) fn on_report(&mut self, from: MemberId, report: &BootstrapReport) -> Step {
+        let Some(theirs) = report.holds.filter(|_| !self.founded) else { return Step::Wait };
         let Some(genesis) = &self.genesis else { return Step::Wait };
         if theirs != genesis.cluster {
             return Step::Split(theirs);
@@ -147,7 +147,7 @@ impl Founding {
         if from != self.me {
             self.holders.insert(from);
         }
-        if said.founded && self.held {
+        if report.founded && self.held {
             self.founded = true;
             return Step::Founded;
         }
@@ -167,19 +167,20 @@ mod tests {
 
     #[test]
     fn takes_part_only_when_every_founder_holds_the_genesis() {
-        let mut a = Founding::new(MemberId(1), 11, None, false);
+        let mut a = Bootstrap::new(MemberId(1), 11, None, false);
         assert_eq!(a.advance("c", &members(), 1, 2), Step::Wait, "b's birth is not known");
 
         a.on_birth(MemberId(2), 22, None);
         let Step::Hold(genesis) = a.advance("c", &members(), 1, 2) else { panic!("must hold") };
         assert_eq!(genesis.members[1].birth, 22);
-        assert_eq!(a.say().holds, None, "not durable yet");
+        assert_eq!(a.report().holds, None, "not durable yet");
         a.on_held();
-        assert_eq!(a.say().holds, Some(genesis.cluster));
+        assert_eq!(a.report().holds, Some(genesis.cluster));
         assert_eq!(a.advance("c", &members(), 1, 2), Step::Wait, "b has not said that it holds it");
 
-        let b = Said { births: Vec::new(), holds: Some(genesis.cluster), founded: false };
-        assert_eq!(a.on_said(MemberId(2), &b), Step::Wait);
+        let b =
+            BootstrapReport { births: Vec::new(), holds: Some(genesis.cluster), founded: false };
+        assert_eq!(a.on_report(MemberId(2), &b), Step::Wait);
         assert_eq!(a.advance("c", &members(), 1, 2), Step::Founded);
     }
 
@@ -187,7 +188,7 @@ mod tests {
     fn a_founder_writes_no_genesis_beside_one_that_another_holds() {
         let theirs = cluster_id("c", [(MemberId(1), 11), (MemberId(2), 22)].into_iter());
         let step_of = |birth| {
-            let mut a = Founding::new(MemberId(1), birth, None, false);
+            let mut a = Bootstrap::new(MemberId(1), birth, None, false);
             a.on_birth(MemberId(2), 22, Some(theirs));
             a.advance("c", &members(), 1, 2)
         };
@@ -197,14 +198,14 @@ mod tests {
 
     #[test]
     fn a_birth_that_changes_after_the_agreement_splits() {
-        let mut a = Founding::new(MemberId(1), 11, None, false);
+        let mut a = Bootstrap::new(MemberId(1), 11, None, false);
         a.on_birth(MemberId(2), 22, None);
         assert!(matches!(a.advance("c", &members(), 1, 2), Step::Hold(_)));
         let other = ClusterId(5);
-        let b = Said { births: Vec::new(), holds: Some(other), founded: false };
-        assert_eq!(a.on_said(MemberId(2), &b), Step::Split(other));
+        let b = BootstrapReport { births: Vec::new(), holds: Some(other), founded: false };
+        assert_eq!(a.on_report(MemberId(2), &b), Step::Split(other));
         a.founded = true;
-        assert_eq!(a.on_said(MemberId(2), &b), Step::Wait, "no peer halts a cluster that exists");
+        assert_eq!(a.on_report(MemberId(2), &b), Step::Wait, "no peer halts a cluster that exists");
     }
 
     use alloc::vec::Vec;

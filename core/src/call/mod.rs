@@ -116,6 +116,7 @@ pub enum Action {
     /// Numbers about the partition. Answered with `Reply::Info`.
     Info,
     /// Set a key that ends. Answered with `Reply::Written`.
+    #[doc(alias("PutWithTtl", "PutEphemeral"))]
     PutLiving {
         /// The key.
         key: Bytes,
@@ -284,6 +285,7 @@ impl fmt::Display for Conflict {
 impl core::error::Error for Conflict {}
 
 /// How long a key lives.
+#[doc(alias("TTL", "ephemeral"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum KeyLife {
     /// At least this long, and little longer.

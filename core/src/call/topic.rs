@@ -53,6 +53,7 @@ pub enum TopicAction {
 }
 
 /// Which logs a caller wants to claim.
+#[doc(alias = "ClaimRequest")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClaimWish {
     /// The procs. Those that have logs take turns from call to call.

@@ -90,13 +90,13 @@ fn validate_expect(config: &Config) -> Result<(), ConfigError> {
         let problem = "missing: say where the others reach this member (host:port)";
         return wrong("address", String::from(problem));
     }
-    let mut told: Vec<&String> = config.join.iter().collect();
-    told.sort_unstable();
-    told.dedup();
-    if told.len() > usize::from(expect) {
+    let mut addresses: Vec<&String> = config.join.iter().collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    if addresses.len() > usize::from(expect) {
         let problem = format!(
             "{} addresses, but {expect} members are expected, and who is at these addresses is to be one of them",
-            told.len()
+            addresses.len()
         );
         return wrong("join", problem);
     }

@@ -18,7 +18,7 @@ pub(crate) struct News {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Place {
-    told: u32,
+    sent: u32,
     /// Counts down with each addition, so that the newest comes first.
     age: u64,
     member: MemberId,
@@ -27,27 +27,27 @@ struct Place {
 impl News {
     /// Something new is known of a member.
     pub(crate) fn add(&mut self, member: MemberId) {
-        self.add_told(member, 0);
+        self.add_sent(member, 0);
     }
 
     /// Something is known of a member that counts as told so often already.
-    pub(crate) fn add_told(&mut self, member: MemberId, told: u32) {
+    pub(crate) fn add_sent(&mut self, member: MemberId, sent: u32) {
         self.added += 1;
-        self.put(Place { told, age: u64::MAX - self.added, member });
+        self.put(Place { sent, age: u64::MAX - self.added, member });
     }
 
     /// Somebody else tells the same of the member. That counts as told once; after `limit` times it is forgotten.
     pub(crate) fn heard(&mut self, member: MemberId, limit: u32) {
         if let Some(place) = self.places.get(&member) {
-            self.told(*place, limit);
+            self.sent(*place, limit);
         }
     }
 
-    fn told(&mut self, place: Place, limit: u32) {
-        if place.told + 1 >= limit {
+    fn sent(&mut self, place: Place, limit: u32) {
+        if place.sent + 1 >= limit {
             self.remove(place.member);
         } else {
-            self.put(Place { told: place.told + 1, ..place });
+            self.put(Place { sent: place.sent + 1, ..place });
         }
     }
 
@@ -68,17 +68,17 @@ impl News {
 
     /// Offers the members in order until `take` says to stop; those it took count as told, and are forgotten when
     /// they were told `limit` times.
-    pub(crate) fn tell(&mut self, limit: u32, mut take: impl FnMut(MemberId) -> Taken) {
-        let mut told = alloc::vec::Vec::new();
+    pub(crate) fn transmit(&mut self, limit: u32, mut take: impl FnMut(MemberId) -> Taken) {
+        let mut sent = alloc::vec::Vec::new();
         for place in &self.order {
             match take(place.member) {
-                Taken::Told => told.push(*place),
+                Taken::Sent => sent.push(*place),
                 Taken::Passed => {}
                 Taken::Full => break,
             }
         }
-        for place in told {
-            self.told(place, limit);
+        for place in sent {
+            self.sent(place, limit);
         }
     }
 
@@ -101,7 +101,7 @@ impl News {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
     /// It is on its way.
-    Told,
+    Sent,
     /// Not this one.
     Passed,
     /// There is no room for this one or any other.
@@ -114,16 +114,16 @@ mod tests {
     use alloc::vec::Vec;
 
     fn round(news: &mut News, limit: u32, room: usize) -> Vec<u64> {
-        let mut told = Vec::new();
-        news.tell(limit, |member| {
-            if told.len() == room {
+        let mut sent = Vec::new();
+        news.transmit(limit, |member| {
+            if sent.len() == room {
                 return Taken::Full;
             }
-            told.push(member.0);
-            Taken::Told
+            sent.push(member.0);
+            Taken::Sent
         });
         news.check();
-        told
+        sent
     }
 
     #[test]
@@ -142,7 +142,7 @@ mod tests {
     fn what_is_heard_counts_as_told() {
         let mut news = News::default();
         news.add(MemberId(1));
-        news.add_told(MemberId(2), 3);
+        news.add_sent(MemberId(2), 3);
         news.heard(MemberId(1), 4);
         news.heard(MemberId(9), 4);
         assert_eq!(round(&mut news, 4, 1), [1], "it was told once, the other one three times");

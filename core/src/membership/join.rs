@@ -7,7 +7,7 @@ use super::Membership;
 use super::config::SEEDS_MAX;
 use super::effects::{Event, JoinFailure};
 use super::member::is_reachable;
-use super::questions::Why;
+use super::queries::Why;
 use super::send::Piece;
 use super::wire::Body;
 use crate::ids::MemberId;

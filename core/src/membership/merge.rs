@@ -84,7 +84,7 @@ impl Membership {
             entry.profile = Some(Statement::read(incarnation, profile));
             self.table.insert(member, entry, &mut self.rng);
             self.pass_on(member, via);
-            self.tell_change(member, Event::Joined);
+            self.emit_change(member, Event::Joined);
             return;
         };
         let (was_present, was) = (entry.is_present(), entry.state());
@@ -113,9 +113,9 @@ impl Membership {
         }
         let present = self.table.get(member).is_some_and(Entry::is_present);
         if !was_present && present {
-            self.tell_change(member, Event::Joined);
+            self.emit_change(member, Event::Joined);
             if !newer {
-                self.tell(member, Event::Suspected);
+                self.emit(member, Event::Suspected);
             }
             // It was thought gone, and speaks: it may have been on the other side of a split, with others.
             if let Via::Datagram(sender, _) = via
@@ -125,10 +125,10 @@ impl Membership {
             }
         } else if present {
             if newer && was == State::Suspect {
-                self.tell(member, Event::Recovered);
+                self.emit(member, Event::Recovered);
             }
             if !same || restarted {
-                self.tell_change(member, |member| Event::Updated { member, restarted });
+                self.emit_change(member, |member| Event::Updated { member, restarted });
             }
         }
     }
@@ -180,9 +180,9 @@ impl Membership {
             self.pull(member, via);
         }
         if !was_present {
-            self.tell_change(member, Event::Joined);
+            self.emit_change(member, Event::Joined);
         }
-        self.tell(member, Event::Suspected);
+        self.emit(member, Event::Suspected);
     }
 
     /// Others suspect a suspect as well: it has less time (Lifeguard, "LHA-Suspicion").
@@ -232,7 +232,7 @@ impl Membership {
         }
         self.news.add(member);
         if was_present {
-            self.tell_change(member, if left { Event::Left } else { Event::Failed });
+            self.emit_change(member, if left { Event::Left } else { Event::Failed });
             self.on_gone(t);
         }
         while self.table.gone() > self.config.dead_max {
@@ -324,11 +324,11 @@ impl Membership {
     /// Tells of a member that is there. In a comparison many are told of at once, and to a newcomer all: most of that
     /// is known to everybody else. So this member tells it a few times only; for whom it is new tells it in full.
     fn pass_on(&mut self, member: MemberId, via: Via) {
-        let told = match via {
+        let sent = match via {
             Via::Stream(_) => self.tellings().saturating_sub(self.config.transmissions),
             Via::Own | Via::Datagram(..) => 0,
         };
-        self.news.add_told(member, told);
+        self.news.add_sent(member, sent);
     }
 
     /// Who says what this member knows and tells, tells it too.
@@ -345,15 +345,15 @@ impl Membership {
         }
     }
 
-    fn tell(&mut self, member: MemberId, event: impl FnOnce(super::Member) -> Event) {
+    fn emit(&mut self, member: MemberId, event: impl FnOnce(super::Member) -> Event) {
         if let Some(member) = self.table.get(member).and_then(|entry| entry.member(member)) {
             self.out.events.push(event(member));
         }
     }
 
     /// Tells of a change of the view.
-    fn tell_change(&mut self, member: MemberId, event: impl FnOnce(super::Member) -> Event) {
+    fn emit_change(&mut self, member: MemberId, event: impl FnOnce(super::Member) -> Event) {
         self.version += 1;
-        self.tell(member, event);
+        self.emit(member, event);
     }
 }

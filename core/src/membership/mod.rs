@@ -44,7 +44,7 @@ mod join;
 mod member;
 mod merge;
 mod probe;
-mod questions;
+mod queries;
 mod replay;
 mod send;
 mod suspicion;
@@ -75,7 +75,7 @@ use gossip::News;
 use join::Seed;
 use member::Statement;
 use probe::Probe;
-use questions::Questions;
+use queries::Queries;
 use table::{Entry, Standing, Table};
 
 /// The failure detector of one member.
@@ -107,7 +107,7 @@ pub struct Membership {
     next_sync: Instant,
     next_grave: Instant,
     /// Pings and requests that may still be answered.
-    asked: Questions,
+    asked: Queries,
     /// Pings for others, by the time at which they are told that there was no answer yet.
     relays: BTreeSet<(Instant, u64)>,
     seeds: Vec<Seed>,
@@ -200,7 +200,7 @@ impl Membership {
             next_probe: Instant::NEVER,
             next_sync: Instant::NEVER,
             next_grave: Instant::NEVER,
-            asked: Questions::default(),
+            asked: Queries::default(),
             relays: BTreeSet::new(),
             seeds: Vec::new(),
             out,

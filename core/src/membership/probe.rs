@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use alloc::vec::Vec;
 
 use super::merge::Via;
-use super::questions::Why;
+use super::queries::Why;
 use super::wire::{Accusers, Body, Claim, Header};
 use super::{Incarnation, Membership, Phase};
 use crate::ids::{MemberId, len_usize};
@@ -97,7 +97,7 @@ impl Membership {
     /// it is alive, whatever became of the datagrams.
     pub fn vouch(&mut self, member: MemberId) {
         self.on_probe_answer(member);
-        self.tell_suspect(member);
+        self.notify_suspect(member);
     }
 
     /// The target answered, to whomever.
@@ -118,7 +118,7 @@ impl Membership {
         if let Some(accusers) = Accusers::new(&[self.me]) {
             self.learn(t, Claim::Suspect { member, incarnation, accusers }, Via::Own);
         }
-        self.tell_suspect(member);
+        self.notify_suspect(member);
         if let Some((address, _)) = self.reach(member) {
             let seq = self.send(address, Some(member), Body::Ping { to: member.into() }, &[]);
             self.ask(t, seq, Some(member), Why::Other);
@@ -152,17 +152,17 @@ impl Membership {
             && at <= t
         {
             self.relays.remove(&(at, seq));
-            let Some(question) = self.asked.get(seq) else { continue };
-            if let Why::Relay { origin, echo, .. } = question.why {
+            let Some(query) = self.asked.get(seq) else { continue };
+            if let Why::Relay { origin, echo, .. } = query.why {
                 self.send(origin, None, Body::Nack { echo }, &[]);
             }
         }
     }
 
     pub(super) fn on_relayed(&mut self, helper: MemberId, echo: u64) {
-        let Some(question) = self.asked.get(echo) else { return };
-        if let Why::Indirect { target, .. } = question.why
-            && question.to == Some(helper)
+        let Some(query) = self.asked.get(echo) else { return };
+        if let Why::Indirect { target, .. } = query.why
+            && query.to == Some(helper)
         {
             self.asked.remove(echo);
             self.on_probe_answer(target);
@@ -170,9 +170,9 @@ impl Membership {
     }
 
     pub(super) fn on_nack(&mut self, helper: MemberId, echo: u64) {
-        let Some(question) = self.asked.get_mut(echo) else { return };
-        if let Why::Indirect { target, nacked } = &mut question.why
-            && question.to == Some(helper)
+        let Some(query) = self.asked.get_mut(echo) else { return };
+        if let Why::Indirect { target, nacked } = &mut query.why
+            && query.to == Some(helper)
             && !*nacked
         {
             *nacked = true;

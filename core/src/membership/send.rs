@@ -10,7 +10,7 @@ use core::net::SocketAddr;
 use super::effects::{Event, JoinFailure};
 use super::gossip::Taken;
 use super::merge::Via;
-use super::questions::{Question, Why};
+use super::queries::{Query, Why};
 use super::replay::Window;
 use super::suspicion::rounds;
 use super::table::RoundTrip;
@@ -63,7 +63,7 @@ impl Membership {
         }
         let limit = self.tellings();
         let (table, mut misfits) = (&self.table, 0);
-        self.news.tell(limit, |member| {
+        self.news.transmit(limit, |member| {
             if misfits == MISFITS_MAX || writer.is_full() {
                 return Taken::Full;
             }
@@ -72,7 +72,7 @@ impl Membership {
             }
             let update = table.get(member).and_then(|entry| entry.thought(member));
             if update.is_some_and(|update| writer.add(&update)) {
-                return Taken::Told;
+                return Taken::Sent;
             }
             misfits += 1;
             Taken::Passed
@@ -128,15 +128,15 @@ impl Membership {
     /// Remembers that a datagram may be answered.
     pub(super) fn ask(&mut self, t: Instant, seq: u64, to: Option<MemberId>, why: Why) {
         let keep = self.config.period * (self.config.health_max + 2);
-        while let Some(&(oldest, question)) = self.asked.oldest()
-            && (self.asked.len() >= ASKED_MAX || question.sent + keep <= t)
+        while let Some(&(oldest, query)) = self.asked.oldest()
+            && (self.asked.len() >= ASKED_MAX || query.sent + keep <= t)
         {
-            if let Why::Relay { due, .. } = question.why {
+            if let Why::Relay { due, .. } = query.why {
                 self.relays.remove(&(due, oldest));
             }
             self.asked.remove(oldest);
         }
-        self.asked.push(seq, Question { to, why, sent: t });
+        self.asked.push(seq, Query { to, why, sent: t });
     }
 
     /// A datagram came. Whatever it is, it is not the caller's fault: it counts, or is dropped and counted.
@@ -321,11 +321,11 @@ impl Membership {
     }
 
     pub(super) fn may_answer(&self, sender: MemberId, echo: u64) -> bool {
-        let question = self.asked.get(echo);
-        question.is_some_and(|question| match question.why {
+        let query = self.asked.get(echo);
+        query.is_some_and(|query| match query.why {
             Why::Indirect { .. } => false,
             Why::Seed(_) => true,
-            Why::Probe | Why::Relay { .. } | Why::Other => question.to == Some(sender),
+            Why::Probe | Why::Relay { .. } | Why::Other => query.to == Some(sender),
         })
     }
 
@@ -334,11 +334,11 @@ impl Membership {
         if !self.may_answer(sender, echo) {
             return;
         }
-        let question = self.asked.remove(echo).expect("a question that may be answered");
+        let query = self.asked.remove(echo).expect("a question that may be answered");
         if let Some((_, rtt)) = self.table.contact(sender) {
-            *rtt = Some(RoundTrip::with(*rtt, t.since(question.sent)));
+            *rtt = Some(RoundTrip::with(*rtt, t.since(query.sent)));
         }
-        match question.why {
+        match query.why {
             Why::Probe => self.on_probe_answer(sender),
             Why::Relay { origin, echo: asked, due } => {
                 self.relays.remove(&(due, echo));

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::member::State;
 use super::merge::Via;
-use super::questions::Why;
+use super::queries::Why;
 use super::table::{Entry, bucket_of};
 use super::wire::{BUCKETS, Body, Claim, SyncMessage, Update};
 use super::{Membership, Phase};
@@ -41,7 +41,7 @@ impl Membership {
         match self.phase {
             Phase::Running => {
                 self.compare_with(member);
-                self.tell_suspect(member);
+                self.notify_suspect(member);
             }
             Phase::Waiting | Phase::Leaving { .. } | Phase::Gone => {}
         }
@@ -49,7 +49,7 @@ impl Membership {
 
     /// A suspect hears of it over a stream, if there is one (the buddy notice, where datagrams may be what fails), and answers with
     /// what it says of itself. A comparison would not do: a suspect is present, and the hashes are equal.
-    pub(super) fn tell_suspect(&mut self, member: MemberId) {
+    pub(super) fn notify_suspect(&mut self, member: MemberId) {
         let entry = self.table.get(member);
         let Some(entry) = entry.filter(|entry| entry.state() == State::Suspect) else { return };
         let updates = records(member, entry).map(Claim::to_update).collect();

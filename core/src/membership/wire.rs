@@ -94,7 +94,7 @@ pub(crate) struct Header {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Body {
     /// Are you there, `to`? Whoever else has its address now does not answer.
-    Ping { to: Whom },
+    Ping { to: Recipient },
     /// I am.
     Ack { echo: u64 },
     /// I am, and are you? I have no proof that you sent this now: answer with an `Ack`.
@@ -118,9 +118,9 @@ pub(crate) enum Body {
 /// The last 32 bits of a member's id, little-endian. It is only to tell those apart who have one address one after the
 /// other; an answer names its sender in full, so one of the wrong member counts for nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Whom([u8; 4]);
+pub(crate) struct Recipient([u8; 4]);
 
-impl From<MemberId> for Whom {
+impl From<MemberId> for Recipient {
     fn from(member: MemberId) -> Self {
         let [a, b, c, d, ..] = member.0.to_le_bytes();
         Self([a, b, c, d])

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::client::Client;
 use super::cluster::{Actor, Input, leader_of};
-use super::resolver::Chores;
+use super::resolver::ResolverTasks;
 use crate::config::Limits;
 use crate::ids::{GroupId, MemberId, ReadId, Seq, Term};
 use crate::raft::message::{Entry, EntryBody, Membership};
@@ -28,11 +28,11 @@ pub(super) struct Group {
     id: GroupId,
     pub(super) worker: Worker<MemoryStore>,
     /// Questions that the worker has not answered.
-    pub(super) questions: BTreeMap<ReadId, Question>,
+    pub(super) pending_queries: BTreeMap<ReadId, PendingQuery>,
     /// Answers to writes that have met a lock. They leave when a lock is freed.
     blocked: Sends,
     /// The leader as a caller of groups.
-    member: Client<Chores>,
+    member: Client<ResolverTasks>,
     news: News,
     /// Shard time of the last entry.
     stamp: u64,
@@ -41,7 +41,7 @@ pub(super) struct Group {
 }
 
 #[derive(Clone, Hash)]
-pub(super) struct Question {
+pub(super) struct PendingQuery {
     pub(super) query: Query,
     asker: MemberId,
     call: u64,
@@ -55,12 +55,12 @@ impl Group {
         let mut worker = load(MemoryStore::new());
         let create = StoreTask::Create { group: id, membership: Membership::default() };
         worker.run([create], &mut Vec::new());
-        let member = Client::new(leader_of(id), Chores::default());
+        let member = Client::new(leader_of(id), ResolverTasks::default());
         Self {
             id,
             worker,
             member,
-            questions: BTreeMap::new(),
+            pending_queries: BTreeMap::new(),
             blocked: Vec::new(),
             news: News::default(),
             stamp: 0,
@@ -100,11 +100,11 @@ impl Group {
             }
             Message::Ask { call, group, query, linearizable: _ } => {
                 // A counter would tell states apart by questions that are long answered.
-                let last = self.questions.keys().next_back();
+                let last = self.pending_queries.keys().next_back();
                 let read = last.map_or(ReadId(0), |last| last.next());
                 let until = now + WATCH_WAIT;
-                let question = Question { query: query.clone(), asker: from, call, until };
-                self.questions.insert(read, question);
+                let pending_query = PendingQuery { query: query.clone(), asker: from, call, until };
+                self.pending_queries.insert(read, pending_query);
                 self.run(StoreTask::Read { read, group, peer: None, query }, send);
             }
             other => panic!("no client says {other:?}"),
@@ -115,10 +115,11 @@ impl Group {
         if self.tick_at().is_some_and(|at| at <= now) {
             self.propose(now, Vec::new(), send);
         }
-        let old = self.questions.iter().filter(|(_, question)| question.until <= now);
+        let old =
+            self.pending_queries.iter().filter(|(_, pending_query)| pending_query.until <= now);
         for read in old.map(|(&read, _)| read).collect::<Vec<_>>() {
             self.run(StoreTask::CloseWatch { read, group: self.id }, send);
-            if self.questions.remove(&read).is_some() {
+            if self.pending_queries.remove(&read).is_some() {
                 self.run(StoreTask::CloseLocked { read, group: self.id, answers: false }, send);
             }
         }
@@ -127,9 +128,9 @@ impl Group {
     /// A new leader has only what the store has. Its shard time goes on from the last entry.
     fn become_leader(&mut self, now: Instant, send: &mut Sends) {
         self.worker = load(self.worker.store().clone());
-        self.questions.clear();
+        self.pending_queries.clear();
         self.blocked.clear();
-        self.member = Client::new(leader_of(self.id), Chores::default());
+        self.member = Client::new(leader_of(self.id), ResolverTasks::default());
         self.append(EntryBody::Noop, send);
         self.behind = now.0 - self.stamp;
     }
@@ -171,9 +172,10 @@ impl Group {
                     all.extend(outcomes.into_iter().flatten());
                 }
                 StoreDone::Read { read, answer } => {
-                    let question = self.questions.remove(&read).expect("ONCE: a second answer");
-                    let answer = Message::Answer { call: question.call, result: Ok(answer) };
-                    send.push((question.asker, answer));
+                    let pending_query =
+                        self.pending_queries.remove(&read).expect("ONCE: a second answer");
+                    let answer = Message::Answer { call: pending_query.call, result: Ok(answer) };
+                    send.push((pending_query.asker, answer));
                 }
                 StoreDone::Locked { .. } => {}
                 other => panic!("the store says {other:?}"),
@@ -195,17 +197,17 @@ impl Actor for Group {
             Input::Timer => self.on_timer(now, send),
             Input::LeaderLost(_) => self.become_leader(now, send),
         }
-        for chore in core::mem::take(&mut self.news.transactions).chores {
-            self.member.program.resolver.on_chore(now, self.id, true, chore);
+        for resolver_task in core::mem::take(&mut self.news.transactions).chores {
+            self.member.program.resolver.on_task(now, self.id, true, resolver_task);
         }
         self.member.turn(now, &Input::Timer, send);
         self.worker.check(self.id);
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.questions
+        self.pending_queries
             .values()
-            .map(|question| question.until)
+            .map(|pending_query| pending_query.until)
             .chain(self.tick_at())
             .chain(self.member.deadline())
             .min()

@@ -39,12 +39,12 @@ use cluster::{Cluster, Event, Time, Turns};
 use hashed::hash_of;
 
 /// Says what is right. Its memory of the path is part of the state.
-trait Judge<P>: Clone + Hash {
+trait Oracle<P>: Clone + Hash {
     /// Panics if the state after an event is wrong. Notes the situations that it shows.
     fn on_state(&mut self, cluster: &Cluster<P>, situations: &mut Situations);
 
     /// Panics if something is left undone in a state without messages and timers.
-    fn on_rest(&self, cluster: &Cluster<P>);
+    fn on_idle(&self, cluster: &Cluster<P>);
 }
 
 /// Names of situations that came about. They show that the bounds reach what they are meant to.
@@ -60,12 +60,12 @@ struct Counts {
 }
 
 /// Visits and judges every state that can follow one of `starts`.
-fn search<P: Program>(starts: &[Cluster<P>], judge: &impl Judge<P>) -> Counts {
+fn search<P: Program>(starts: &[Cluster<P>], oracle: &impl Oracle<P>) -> Counts {
     let (mut counts, mut turns) = (Counts::default(), Turns::new());
     for start in starts {
         let (counts, turns) = (&mut counts, &mut turns);
         Search { start, seen: BTreeSet::new(), path: Vec::new(), turns, counts }
-            .visit(start, judge);
+            .visit(start, oracle);
     }
     counts
 }
@@ -81,8 +81,8 @@ struct Search<'a, P: Program> {
 }
 
 impl<P: Program> Search<'_, P> {
-    fn visit(&mut self, cluster: &Cluster<P>, judge: &impl Judge<P>) {
-        let hash = hash_of(&(cluster, judge));
+    fn visit(&mut self, cluster: &Cluster<P>, oracle: &impl Oracle<P>) {
+        let hash = hash_of(&(cluster, oracle));
         if !self.seen.insert(hash) {
             assert!(self.path.iter().all(|(before, ..)| *before != hash), "REST: a cycle");
             return;
@@ -91,15 +91,15 @@ impl<P: Program> Search<'_, P> {
         self.counts.depth = self.counts.depth.max(self.path.len());
         let events = cluster.events();
         if events.is_empty() {
-            judge.on_rest(cluster);
+            oracle.on_idle(cluster);
         }
         for event in events {
             self.counts.transitions += 1;
             self.path.push((hash, cluster.now, event.clone()));
-            let (mut cluster, mut judge) = (cluster.clone(), judge.clone());
+            let (mut cluster, mut oracle) = (cluster.clone(), oracle.clone());
             cluster.on_event(event, self.turns);
-            judge.on_state(&cluster, &mut self.counts.situations);
-            self.visit(&cluster, &judge);
+            oracle.on_state(&cluster, &mut self.counts.situations);
+            self.visit(&cluster, &oracle);
             self.path.pop();
         }
     }

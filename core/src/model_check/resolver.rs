@@ -10,15 +10,15 @@ use crate::shard::command::Command;
 use crate::shard::transaction::command::TransactionOutcome;
 use crate::time::Instant;
 use crate::transaction::coordinator::STEP_TIME;
-use crate::transaction::resolver::{Asked, Resolver, Step};
+use crate::transaction::resolver::{CallPurpose, Resolver, Step};
 
 #[derive(Clone, Default, Hash)]
-pub(super) struct Chores {
+pub(super) struct ResolverTasks {
     pub(super) resolver: Resolver,
-    asked: BTreeMap<RequestId, Asked>,
+    asked: BTreeMap<RequestId, CallPurpose>,
 }
 
-impl Program for Chores {
+impl Program for ResolverTasks {
     fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
         let what = self.asked.remove(&request).expect("ONCE: a second answer");
         self.resolver.on_answer(now, what, &result.map(outcome_of));

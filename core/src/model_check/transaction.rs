@@ -17,7 +17,7 @@ use super::cluster::{Budget, Cluster, Crash};
 use super::hashed::Hashed;
 use super::resolver::note_call;
 use super::std::{env, eprintln};
-use super::{Judge, Situations, search};
+use super::{Oracle, Situations, search};
 use crate::call::{Failure, Reply};
 use crate::ids::{GroupId, RequestId, Revision};
 use crate::rng::Rng;
@@ -25,7 +25,7 @@ use crate::router::Router;
 use crate::shard::command::{Command, Expect};
 use crate::shard::transaction::command::Op;
 use crate::time::Instant;
-use crate::transaction::coordinator::{Asked, Coordinator, Step};
+use crate::transaction::coordinator::{CallPurpose, Coordinator, Step};
 
 /// Both have read both keys, and write both: at most one may commit.
 #[test]
@@ -56,10 +56,10 @@ fn explore(plans: [(&[GroupId], &[GroupId]); 2], expected: &[&str]) {
         Some(_) => Vec::from([budget(1, 1)]),
         None => Vec::from([budget(1, 0), budget(0, 1)]),
     };
-    let judge = Serial { ops: Hashed::new(ops), commits: Vec::new(), denied: [false; 2] };
+    let oracle = Serial { ops: Hashed::new(ops), commits: Vec::new(), denied: [false; 2] };
     let mut situations = Situations::new();
     for budget in budgets {
-        let counts = search(&[Cluster::new(&callers, &[100; 4], CRASHES, budget)], &judge);
+        let counts = search(&[Cluster::new(&callers, &[100; 4], CRASHES, budget)], &oracle);
         eprintln!("{budget:?}: {counts:?}");
         situations.extend(counts.situations);
     }
@@ -86,7 +86,7 @@ fn ops_of(name: &'static str, (reads, writes): (&[GroupId], &[GroupId])) -> Ops 
 struct Caller {
     who: usize,
     coordinator: Coordinator,
-    asked: BTreeMap<RequestId, Asked>,
+    asked: BTreeMap<RequestId, CallPurpose>,
     result: Option<Result<Reply, Failure>>,
 }
 
@@ -157,7 +157,7 @@ impl Serial {
     }
 }
 
-impl Judge<Caller> for Serial {
+impl Oracle<Caller> for Serial {
     fn on_state(&mut self, cluster: &Cluster<Caller>, situations: &mut Situations) {
         for (who, name) in NAMES.into_iter().enumerate() {
             let Some((_, revision)) = get(cluster, DECIDING, name).flatten() else { continue };
@@ -200,7 +200,7 @@ impl Judge<Caller> for Serial {
         situations.extend((self.commits.len() == 2).then_some(BOTH));
     }
 
-    fn on_rest(&self, cluster: &Cluster<Caller>) {
+    fn on_idle(&self, cluster: &Cluster<Caller>) {
         for (group, key) in [FIRST, DECIDING].into_iter().flat_map(|g| NAMES.map(|key| (g, key))) {
             assert!(get(cluster, group, key).is_some(), "REST: {key} stays locked");
         }

@@ -6,7 +6,7 @@ use alloc::string::String;
 
 use super::Node;
 use super::names::Names;
-use crate::bootstrap::discovery::{Gathering, Progress, Step, Terms};
+use crate::bootstrap::discovery::{Discovery, Progress, Step, Terms};
 use crate::bounded::MEMBERS_MAX;
 use crate::config::{Config, EXPECT_MAX, TEXT_MAX};
 use crate::event::Event;
@@ -19,21 +19,21 @@ use crate::wal::record::Record;
 use crate::wire::message::{Gather, Message};
 
 /// Names the gathering's dice.
-const GATHERING: u64 = 4;
+const DISCOVERY_RNG: u64 = 4;
 
 /// What the node notes beside its gathering.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Gathered {
+pub(super) struct DiscoveryState {
     /// The batch that makes durable what the gathering asked for.
     asked_at: Option<LogSeq>,
     /// The batch that makes durable that this member belongs to a cluster: nobody is told before, nor is the application of
     /// one that it founds.
-    pub(super) founded_at: Option<LogSeq>,
+    pub(super) bootstrapped_at: Option<LogSeq>,
     /// Addresses that it was told.
     pub(super) introduced: BTreeSet<String>,
     pub(super) names: Names,
     /// What the application was told last.
-    told: Option<Progress>,
+    reported: Option<Progress>,
 }
 
 /// The gathering of a member that has no cluster and is to found one with others, or may have agreed to.
@@ -43,9 +43,9 @@ pub(super) fn begin(
     me: MemberId,
     birth: u64,
     rng: &Rng,
-) -> Option<Gathering> {
-    let gathers = config.expect.is_some() || recovered.genesis.is_some();
-    if config.client || !me.is_joiner() || recovered.founded || !gathers {
+) -> Option<Discovery> {
+    let is_discovering = config.expect.is_some() || recovered.genesis.is_some();
+    if config.client || !me.is_joiner() || recovered.founded || !is_discovering {
         return None;
     }
     let (name, address) = (config.name.clone(), config.address.clone());
@@ -53,28 +53,28 @@ pub(super) fn begin(
     let terms = Terms {
         cluster: config.cluster.clone(),
         founders: config.expect.unwrap_or_default().into(),
-        founders_max: config.expect.map_or(0, |_| config.limits.members.min(EXPECT_MAX)),
+        initial_members_max: config.expect.map_or(0, |_| config.limits.members.min(EXPECT_MAX)),
         shards: super::shards::at_start(config, recovered),
         replication: config.replication,
     };
     let held = recovered.genesis.clone();
-    Some(Gathering::new(terms, own, &config.join, held, rng.fork(GATHERING)))
+    Some(Discovery::new(terms, own, &config.join, held, rng.fork(DISCOVERY_RNG)))
 }
 
 impl Node {
     /// With each tick.
-    pub(super) fn drive_gathering(&mut self, now: Instant) {
+    pub(super) fn drive_discovery(&mut self, now: Instant) {
         self.follow_names();
-        let Some(gathering) = &mut self.gathering else { return };
-        let step = gathering.drive();
-        self.on_gathering_step(now, step);
+        let Some(discovery) = &mut self.discovery else { return };
+        let step = discovery.drive();
+        self.on_discovery_step(now, step);
         for member in self.connected_members() {
-            self.say_gathering(member);
+            self.send_discovery_reports(member);
         }
-        let Some(gathering) = &self.gathering else { return };
-        let progress = gathering.progress();
-        if self.gathered.told.as_ref() != Some(&progress) {
-            self.gathered.told = Some(progress.clone());
+        let Some(discovery) = &self.discovery else { return };
+        let progress = discovery.progress();
+        if self.discovery_state.reported.as_ref() != Some(&progress) {
+            self.discovery_state.reported = Some(progress.clone());
             let expect = self.config.expect.unwrap_or_default();
             let Progress { found, missing } = progress;
             self.event(Event::Gathering { found, expect, missing });
@@ -82,53 +82,58 @@ impl Node {
     }
 
     /// A link is up.
-    pub(super) fn gather_with(&mut self, member: MemberId) {
-        let (Some(gathering), Some(guest)) = (&mut self.gathering, self.guests.get(&member)) else {
+    pub(super) fn on_discovery_link(&mut self, member: MemberId) {
+        let (Some(discovery), Some(connected_peer)) =
+            (&mut self.discovery, self.connected_peers.get(&member))
+        else {
             return;
         };
-        gathering.on_connected(member, guest.name.clone(), guest.birth);
-        self.say_gathering(member);
+        discovery.on_connected(member, connected_peer.name.clone(), connected_peer.birth);
+        self.send_discovery_reports(member);
     }
 
-    fn say_gathering(&mut self, member: MemberId) {
-        if let Some(said) = self.gathering.as_mut().and_then(|gathering| gathering.say(member)) {
-            self.send(member, Message::Gather(Box::new(said)));
+    fn send_discovery_reports(&mut self, member: MemberId) {
+        if let Some(report) = self.discovery.as_mut().and_then(|discovery| discovery.report(member))
+        {
+            self.send(member, Message::Gather(Box::new(report)));
         }
     }
 
     /// Who answered a dial: it may be one of those whom this member was told to join.
-    pub(super) fn note_found_at(&mut self, conn: ConnId, who: MemberId) {
+    pub(super) fn note_found_at(&mut self, conn: ConnId, peer: MemberId) {
         let Some(address) = self.links.dialled(conn).map(String::from) else { return };
-        if let Some(gathering) = &mut self.gathering {
-            gathering.on_found_at(&address, who);
+        if let Some(discovery) = &mut self.discovery {
+            discovery.on_found_at(&address, peer);
         }
         // For a resolved name this replaces the one member that answered.
-        self.note_member_at(&address, who);
+        self.note_member_at(&address, peer);
     }
 
-    pub(super) fn on_gather(&mut self, now: Instant, from: MemberId, said: Gather) {
-        let others = said.others.iter().map(|(_, address)| address);
-        if others.chain([&said.address]).any(|address| !is_address(address)) {
+    pub(super) fn on_discovery_report(&mut self, now: Instant, from: MemberId, report: Gather) {
+        let others = report.others.iter().map(|(_, address)| address);
+        if others.chain([&report.address]).any(|address| !is_address(address)) {
             return self.peer_fault(Some(from), "an address that no member can have");
         }
-        if self.gathering.is_none() {
-            return self.tell_cluster(from, &said);
+        if self.discovery.is_none() {
+            return self.send_cluster(from, &report);
         }
-        if said.cluster.is_none() {
+        if report.cluster.is_none() {
             let me = self.me;
-            for (_, address) in said.others.iter().filter(|(id, _)| *id != me) {
+            for (_, address) in report.others.iter().filter(|(id, _)| *id != me) {
                 self.introduce(now, address.clone());
             }
         }
-        let Some(gathering) = &mut self.gathering else { return };
-        let step = gathering.on_said(from, said);
-        self.on_gathering_step(now, step);
+        let Some(discovery) = &mut self.discovery else { return };
+        let step = discovery.on_report(from, report);
+        self.on_discovery_step(now, step);
     }
 
     /// A member of a cluster answers those who look for one.
-    fn tell_cluster(&mut self, to: MemberId, said: &Gather) {
-        let Some(genesis) = self.known_genesis().filter(|_| said.cluster.is_none()) else { return };
-        let void = said.holds.filter(|&held| held != genesis.cluster);
+    fn send_cluster(&mut self, to: MemberId, report: &Gather) {
+        let Some(genesis) = self.known_genesis().filter(|_| report.cluster.is_none()) else {
+            return;
+        };
+        let void = report.holds.filter(|&held| held != genesis.cluster);
         let answer = Gather { void, cluster: Some(genesis), ..Gather::default() };
         self.send(to, Message::Gather(Box::new(answer)));
     }
@@ -137,14 +142,14 @@ impl Node {
     pub(super) fn introduce(&mut self, now: Instant, address: String) {
         let is_known = address == self.config.address
             || self.config.join.contains(&address)
-            || self.gathered.introduced.contains(&address);
-        if !is_known && !address.is_empty() && self.gathered.introduced.len() < MEMBERS_MAX {
+            || self.discovery_state.introduced.contains(&address);
+        if !is_known && !address.is_empty() && self.discovery_state.introduced.len() < MEMBERS_MAX {
             self.links.add_target(now, None, address.clone());
-            self.gathered.introduced.insert(address);
+            self.discovery_state.introduced.insert(address);
         }
     }
 
-    pub(super) fn on_gathering_step(&mut self, now: Instant, step: Step) {
+    pub(super) fn on_discovery_step(&mut self, now: Instant, step: Step) {
         match step {
             Step::Wait => return,
             Step::Hold(genesis) => {
@@ -164,42 +169,42 @@ impl Node {
             Step::Release => self.records.push(Record::Released),
             Step::Found(genesis) => return self.belong(now, genesis),
         }
-        self.gathered.asked_at = Some(self.log.next_seq());
+        self.discovery_state.asked_at = Some(self.log.next_seq());
     }
 
     /// The cluster exists: this member takes part in it, or joins it.
     fn belong(&mut self, now: Instant, genesis: Genesis) {
-        self.gathering = None;
-        self.gathered.asked_at = None;
+        self.discovery = None;
+        self.discovery_state.asked_at = None;
         self.take_genesis(&genesis);
         let is_founder = genesis.founder(self.me).is_some();
-        for address in core::mem::take(&mut self.gathered.introduced) {
+        for address in core::mem::take(&mut self.discovery_state.introduced) {
             self.links.forget_seed(&address);
         }
-        self.founding.join(genesis.clone());
+        self.bootstrap.join(genesis.clone());
         self.genesis = Some(genesis);
         if is_founder {
-            self.found_groups(now);
+            self.bootstrap_groups(now);
         } else {
             self.keep_links(now);
         }
         self.route_early(now);
     }
 
-    pub(super) fn on_gathering_stored(&mut self, upto: LogSeq) {
-        if self.gathered.founded_at.is_some_and(|at| at <= upto) {
-            self.gathered.founded_at = None;
-            if self.has_founded(self.me) {
+    pub(super) fn on_discovery_stored(&mut self, upto: LogSeq) {
+        if self.discovery_state.bootstrapped_at.is_some_and(|at| at <= upto) {
+            self.discovery_state.bootstrapped_at = None;
+            if self.is_initial_member(self.me) {
                 self.come_up();
             }
         }
-        if self.gathered.asked_at.is_some_and(|at| at <= upto) {
-            self.gathered.asked_at = None;
-            if let Some(gathering) = &mut self.gathering {
-                gathering.on_stored();
+        if self.discovery_state.asked_at.is_some_and(|at| at <= upto) {
+            self.discovery_state.asked_at = None;
+            if let Some(discovery) = &mut self.discovery {
+                discovery.on_stored();
             }
             for member in self.connected_members() {
-                self.say_gathering(member);
+                self.send_discovery_reports(member);
             }
         }
     }

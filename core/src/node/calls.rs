@@ -14,7 +14,7 @@ use crate::error::Refused;
 use crate::ids::RequestId;
 use crate::io::Output;
 use crate::ring::{home_shard, shard_of};
-use crate::semaphore::LivingKey;
+use crate::semaphore::EphemeralKey;
 use crate::shard::command::{Command, Query, Scan, Watch};
 use crate::time::{Instant, Now};
 use crate::wire::message::Leave;
@@ -106,8 +106,8 @@ impl Node {
                 self.router.query(now, request, deadline, group, query, true);
             }
             Action::PutLiving { key, value, life } => {
-                let key = LivingKey { partition, key, value };
-                self.route_living(now, (request, deadline, group), key, life);
+                let key = EphemeralKey { partition, key, value };
+                self.route_expiring_put(now, (request, deadline, group), key, life);
             }
             Action::Semaphore(action) => {
                 self.route_semaphore(now, (request, deadline, group), partition, action);

@@ -18,9 +18,9 @@ use crate::time::Instant;
 pub(super) struct Losses {
     noticed: BTreeMap<Cause, Noticed>,
     /// When each cause was told last.
-    told: BTreeMap<Cause, Instant>,
+    reported: BTreeMap<Cause, Instant>,
     /// Members that are connected to another start of this one: since when they say so, and when last.
-    pub(super) turned_away: BTreeMap<MemberId, (Instant, Instant)>,
+    pub(super) rejected_by: BTreeMap<MemberId, (Instant, Instant)>,
 }
 
 /// What several shards may have in common.
@@ -51,20 +51,20 @@ impl Cause {
 }
 
 /// A member that others take for a copy of itself for this many election time-outs halts.
-const TURNED_AWAY: u32 = 10;
+const REJECTED_TIMEOUTS_MAX: u32 = 10;
 
 /// A shard without a leader for this many election time-outs is reported. Others may still be electing before.
 const LEADERLESS: u32 = 10;
 
 impl Node {
     /// The link to this member is lost, and its next start may hold less than this one had confirmed.
-    pub(super) fn doubt_peer(&mut self, now: Instant, member: MemberId) {
+    pub(super) fn suspect_peer_data_loss(&mut self, now: Instant, member: MemberId) {
         if member.is_client() {
             return;
         }
         // To its next start they would say that it has what only this one had.
-        self.beats.remove(&member);
-        self.losses.told.remove(&Cause::End(member));
+        self.heartbeats.remove(&member);
+        self.losses.reported.remove(&Cause::End(member));
         self.with_led_groups(now, |raft| raft.on_peer_lost(member));
     }
 
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// This start follows an end that was not clean: see [`crate::raft`].
-    pub(super) fn doubt_own_logs(&mut self, now: Instant) {
+    pub(super) fn suspect_own_data_loss(&mut self, now: Instant) {
         let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
         let is_preferred = |id| self.preferred_leader(id, first.as_ref()) == Some(self.me);
         let all: Vec<(GroupId, bool)> =
@@ -103,7 +103,7 @@ impl Node {
     }
 
     /// An earlier start was told that its group has forgotten something, and this replica is still the same.
-    pub(super) fn rest(&mut self, now: Instant, id: GroupId, loss: Loss) {
+    pub(super) fn quarantine(&mut self, now: Instant, id: GroupId, loss: Loss) {
         let Loss::Forgotten { replica, .. } = loss else { return };
         if self.groups.get(&id).is_some_and(|group| group.raft.id() == replica) {
             self.with_group(now, id, |group, fx| group.raft.rest(loss, fx));
@@ -123,17 +123,17 @@ impl Node {
     /// this one may have been started, which says the same: so a member that gossip calls dead turns nobody away who is
     /// connected to others. Nor does anybody before there is a cluster: two members may have been given one name by
     /// mistake.
-    pub(super) fn is_turned_away(&mut self, now: Instant, by: Option<MemberId>) -> bool {
+    pub(super) fn is_rejected_for_too_long(&mut self, now: Instant, by: Option<MemberId>) -> bool {
         let Some(by) = by.filter(|by| *by != self.me) else { return false };
         let is_gone = self.alive.gossip().is_some()
             && self.alive.peer(by).is_some_and(|peer| peer.state != State::Alive)
             && self.members.keys().any(|member| self.links.conn_of(*member).is_some());
-        if is_gone || !self.founding.is_founded() {
-            self.losses.turned_away.remove(&by);
+        if is_gone || !self.bootstrap.is_bootstrapped() {
+            self.losses.rejected_by.remove(&by);
             return false;
         }
-        let patience = self.config.timers.election_max * TURNED_AWAY;
-        let (since, last) = self.losses.turned_away.entry(by).or_insert((now, now));
+        let patience = self.config.timers.election_max * REJECTED_TIMEOUTS_MAX;
+        let (since, last) = self.losses.rejected_by.entry(by).or_insert((now, now));
         if now.since(*last) >= patience {
             *since = now;
         }
@@ -164,7 +164,7 @@ impl Node {
     }
 
     /// With each tick. The shards of one member notice the same cause within a moment of each other.
-    pub(super) fn tell_losses(&mut self, now: Instant) {
+    pub(super) fn emit_losses(&mut self, now: Instant) {
         let patience = self.config.timers.election_max;
         let again = patience * 60;
         let mut noticed = core::mem::take(&mut self.losses.noticed);
@@ -181,15 +181,15 @@ impl Node {
         };
         let due = self.losses.noticed.iter().filter(|(cause, noticed)| ripe(cause, noticed));
         let due: Vec<Cause> = due.map(|(&cause, _)| cause).collect();
-        self.losses.told.retain(|_, told| now.since(*told) < again);
+        self.losses.reported.retain(|_, reported| now.since(*reported) < again);
         for cause in due {
             let Some(Noticed { loss, groups, .. }) = self.losses.noticed.remove(&cause) else {
                 continue;
             };
-            if self.losses.told.contains_key(&cause) {
+            if self.losses.reported.contains_key(&cause) {
                 continue;
             }
-            self.losses.told.insert(cause, now);
+            self.losses.reported.insert(cause, now);
             self.event(Event::PromiseLost { loss, groups });
         }
     }

@@ -104,22 +104,22 @@ impl Node {
             | Message::RequestsSent { .. }
             | Message::StreamCredit { .. } => {}
             Message::Ping => self.send(from, Message::Pong),
-            Message::Founding(said) => self.on_founding(now, from, &said),
-            Message::Gather(said) => self.on_gather(now, from, *said),
+            Message::Founding(report) => self.on_bootstrap_report(now, from, &report),
+            Message::Gather(report) => self.on_discovery_report(now, from, *report),
             Message::Raft(message) if self.is_void(from, message.group, message.from) => {}
             Message::Raft(message) => {
                 self.with_group(now, message.group, |group, fx| {
                     group.raft.on_message(now, from, message, fx);
                 });
             }
-            Message::Beats(beats) => {
-                for beat in beats {
-                    self.on_beat(now, from, beat, Body::Beat);
+            Message::Beats(heartbeats) => {
+                for beat in heartbeats {
+                    self.on_heartbeat(now, from, beat, Body::Beat);
                 }
             }
             Message::BeatAnswers(answers) => {
                 for answer in answers {
-                    self.on_beat(now, from, answer, Body::BeatAnswer);
+                    self.on_heartbeat(now, from, answer, Body::BeatAnswer);
                 }
             }
             Message::Open { group, nonce } => self.on_open(from, group, nonce),
@@ -161,18 +161,18 @@ impl Node {
             }
             Message::Sync(message) => self.on_sync(now, from, message),
             Message::Version(version) => self.learn_version(now, version),
-            Message::SetReplication(wish) => self.on_wish(from, wish),
+            Message::SetReplication(requested) => self.on_set_replication(from, requested),
             Message::Replication(setting) => self.on_replication(now, from, setting),
             Message::Table(_)
             | Message::TableVersion(_)
             | Message::Register { .. }
             | Message::Leave { .. }
             | Message::Settled { .. }
-            | Message::ChangeRefused(_) => self.on_directory_message(now, from, message),
+            | Message::ChangeRefused(_) => self.on_registry_message(now, from, message),
         }
     }
 
-    fn on_beat<T>(
+    fn on_heartbeat<T>(
         &mut self,
         now: Instant,
         from: MemberId,

@@ -50,7 +50,7 @@ impl Hash for Spare {
 
 impl Node {
     /// The cluster exists: this member's replicas begin.
-    pub(super) fn found_groups(&mut self, now: Instant) {
+    pub(super) fn bootstrap_groups(&mut self, now: Instant) {
         let genesis = self.genesis.clone().expect("a founded node has a genesis");
         let layout = genesis.layout();
         for id in genesis.all_groups() {
@@ -179,7 +179,10 @@ impl Node {
     ) {
         let Some(group) = self.groups.get_mut(&id) else {
             // Before the cluster is founded here others may have begun.
-            if self.founding.is_founded() && !self.dropping.contains(&id) && self.table.is_none() {
+            if self.bootstrap.is_bootstrapped()
+                && !self.dropping.contains(&id)
+                && self.table.is_none()
+            {
                 self.peer_fault(None, "a message for a group that this member has no replica of");
             }
             return;
@@ -217,11 +220,11 @@ impl Node {
             } else {
                 let held = self.held.entry(seq).or_default();
                 for (to, message) in fx.promises.drain(..) {
-                    let promise = (to, Message::Raft(message));
+                    let acknowledgement = (to, Message::Raft(message));
                     // While a disk stands still its leader repeats itself; what would only be said twice is not
                     // gathered without end.
-                    if held.len() < HELD_MAX || !held.contains(&promise) {
-                        held.push(promise);
+                    if held.len() < HELD_MAX || !held.contains(&acknowledgement) {
+                        held.push(acknowledgement);
                     }
                 }
             }
@@ -266,10 +269,10 @@ impl Node {
         let (group, from, replica, term) = (message.group, message.from, message.to, message.term);
         if let Body::Beat(beat) = message.body {
             let beat = BeatOf { group, from, to: replica, term, beat };
-            self.beats.entry(to).or_default().push(beat);
+            self.heartbeats.entry(to).or_default().push(beat);
         } else if let Body::BeatAnswer(beat) = message.body {
             let beat = BeatOf { group, from, to: replica, term, beat };
-            self.beat_answers.entry(to).or_default().push(beat);
+            self.heartbeat_responses.entry(to).or_default().push(beat);
         } else {
             self.send(to, Message::Raft(message));
         }
@@ -355,8 +358,8 @@ impl Node {
         let mut answers = Vec::new();
         group.digest = digest;
         group.stamp = group.stamp.max(stamp);
-        for chore in mem::take(&mut news.transactions.chores) {
-            self.resolver.on_chore(now, id, group.raft.is_leader(), chore);
+        for resolver_task in mem::take(&mut news.transactions.chores) {
+            self.resolver.on_task(now, id, group.raft.is_leader(), resolver_task);
         }
         if let Some(ahead) = news.topic_ahead.take().filter(|_| group.raft.is_leader()) {
             let event = Event::TopicAhead { topic: show_name(&ahead.0), ms: ahead.1 };
@@ -437,19 +440,19 @@ impl Node {
             let pins = pinning.contains(&id);
             self.with_group(now, id, |group, fx| {
                 group.persisted = group.persisted.max(state.index);
-                let mut target = group.cut_target(if pins { 0 } else { tail_bytes });
+                let mut target = group.compaction_target(if pins { 0 } else { tail_bytes });
                 // Who is being brought up needs what it lacks, as long as that can be held.
                 if let Some(floor) = group.raft.needed_index(now, is_early)
                     && group.raft.log().bytes() < memory_max
                 {
                     target = target.min(floor.max(group.raft.log().cut_index()));
                 }
-                let cuts = target > group.raft.log().cut_index();
+                let compacts = target > group.raft.log().cut_index();
                 if pins {
                     // What cannot be cut moves to the log's end, so that an idle group pins nothing.
                     group.raft.rewrite(target, fx);
                 }
-                if cuts || pins {
+                if compacts || pins {
                     group.raft.cut(target, fx);
                 }
             });
@@ -463,7 +466,7 @@ impl Node {
     /// Leaderships go to the members that the placement prefers, a few at a time, only where the heir could take
     /// over at once.
     pub(super) fn hand_over(&mut self, now: Instant) {
-        let mut heirs = Vec::new();
+        let mut successors = Vec::new();
         let filling = self.members_being_filled();
         let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
         for (&id, group) in &self.groups {
@@ -473,15 +476,15 @@ impl Node {
             let Some(replica) = group.raft.membership().on_member(member) else { continue };
             let is_free = self.links.conn_of(member).is_some() && !filling.contains(&member);
             if is_free && group.raft.could_hand_over(replica.id) {
-                heirs.push((id, replica.id));
+                successors.push((id, replica.id));
             }
-            if heirs.len() == HAND_OVERS {
+            if successors.len() == HAND_OVERS {
                 break;
             }
         }
-        for (id, heir) in heirs {
+        for (id, successor) in successors {
             self.with_group(now, id, |group, fx| {
-                let handed = group.raft.transfer(now, heir, fx);
+                let handed = group.raft.transfer(now, successor, fx);
                 handed.expect("asked just before whether it could");
             });
         }

@@ -51,7 +51,7 @@ use crate::event::{Event, MemberChange, Peer};
 use crate::ids::MemberId;
 use crate::io::Output;
 use crate::membership::{
-    self, Effects, Event as Told, Incarnation, Membership, Profile, ProfileError, State,
+    self, Effects, Event as MembershipEvent, Incarnation, Membership, Profile, ProfileError, State,
     SyncMessage,
 };
 use crate::registry::Registered;
@@ -179,7 +179,7 @@ impl Node {
     /// they need not find out. Its next start outranks that.
     pub fn stop(&mut self, now: Now) {
         if !self.halted {
-            self.say_departure(now.instant);
+            self.announce_departure(now.instant);
         }
     }
 
@@ -231,7 +231,7 @@ impl Node {
         if mem::take(&mut self.alive.is_due) {
             let registered = self.view().registered();
             self.count_alive(&registered);
-            self.tell_peers(registered);
+            self.emit_member_changes(registered);
         }
     }
 
@@ -250,18 +250,18 @@ impl Node {
         }
         for event in effects.events {
             match event {
-                Told::Joined(_)
-                | Told::Suspected(_)
-                | Told::Recovered(_)
-                | Told::Failed(_)
-                | Told::Left(_)
-                | Told::Updated { .. } => self.alive.is_due = true,
-                Told::Departed => {}
+                MembershipEvent::Joined(_)
+                | MembershipEvent::Suspected(_)
+                | MembershipEvent::Recovered(_)
+                | MembershipEvent::Failed(_)
+                | MembershipEvent::Left(_)
+                | MembershipEvent::Updated { .. } => self.alive.is_due = true,
+                MembershipEvent::Departed => {}
                 // Seen in its counters.
-                Told::Refuted { .. }
-                | Told::JoinFailed { .. }
-                | Told::Twin { .. }
-                | Told::Stalled { .. } => {}
+                MembershipEvent::Refuted { .. }
+                | MembershipEvent::JoinFailed { .. }
+                | MembershipEvent::Twin { .. }
+                | MembershipEvent::Stalled { .. } => {}
             }
         }
     }
@@ -269,7 +269,7 @@ impl Node {
     /// The failure detector begins when this member belongs to the cluster: a founder when the cluster exists, one that
     /// joins when it is registered for the first time.
     fn begin_gossip(&mut self, now: Instant) {
-        let belongs = self.founding.is_founded() && (self.me.is_founder() || self.is_up);
+        let belongs = self.bootstrap.is_bootstrapped() && (self.me.is_founder() || self.is_up);
         if self.alive.gossip.is_some() || self.config.client || !belongs {
             return;
         }
@@ -309,13 +309,13 @@ impl Node {
     /// Who has left the cluster says so by gossip.
     fn follow_departure(&mut self, now: Instant) {
         if self.departure == Departure::Left && !self.alive.is_leaving {
-            self.say_departure(now);
+            self.announce_departure(now);
             // It is not alive any more for itself either, whether or not it was counted before.
             self.ring_due = true;
         }
     }
 
-    fn say_departure(&mut self, now: Instant) {
+    fn announce_departure(&mut self, now: Instant) {
         if let Some(gossip) = &mut self.alive.gossip {
             gossip.leave(now);
             self.alive.is_leaving = true;
@@ -352,7 +352,7 @@ impl Node {
     }
 
     /// Tells the application what is different from what it was told.
-    fn tell_peers(&mut self, registered: Vec<Registered>) {
+    fn emit_member_changes(&mut self, registered: Vec<Registered>) {
         let registered = registered.into_iter().filter(|m| m.id != self.me);
         let registered: BTreeMap<MemberId, String> =
             registered.map(|member| (member.id, member.name)).collect();

@@ -74,8 +74,8 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::bootstrap::discovery::Gathering;
-use crate::bootstrap::fixed::Founding;
+use crate::bootstrap::discovery::Discovery;
+use crate::bootstrap::fixed::Bootstrap;
 use crate::config::Config;
 use crate::event::{Event, Halt};
 use crate::ids::{Boot, CursorId, GroupId, LogSeq, MemberId, ReadId, RequestId};
@@ -87,7 +87,7 @@ use crate::request::Requests;
 use crate::ring::RingView;
 use crate::rng::Rng;
 use crate::router::Router;
-use crate::semaphore::{Asked, Leases};
+use crate::semaphore::{CallPurpose, Leases};
 use crate::shard::task::StoreDone;
 use crate::store::StoreState;
 use crate::time::{Instant, Now};
@@ -98,7 +98,7 @@ use crate::transaction::resolver::{self, Resolver};
 use crate::wal::Log;
 use crate::wal::record::{Checkpoint, GroupCheckpoint, Record};
 use crate::wire::message::{BeatOf, Message};
-use bootstrap::Gathered;
+use bootstrap::DiscoveryState;
 use data_loss::Losses;
 use group_set::GroupSet;
 use link::Links;
@@ -140,14 +140,14 @@ pub struct Node {
     boots_at: LogSeq,
     /// Members that joined and are not registered any more: their starts stay known. At most [`FORMER_MAX`].
     former: BTreeSet<MemberId>,
-    founding: Founding,
+    bootstrap: Bootstrap,
     /// The batch that makes the genesis durable.
     genesis_at: Option<LogSeq>,
     /// While this member looks for others to found a cluster with.
-    gathering: Option<Gathering>,
-    gathered: Gathered,
+    discovery: Option<Discovery>,
+    discovery_state: DiscoveryState,
     /// The number of shards until there is a genesis. Never 0.
-    founding_shards: u32,
+    bootstrap_shards: u32,
     genesis: Option<Genesis>,
     log: Log,
     /// Nothing is said before this batch, which holds this start's counter, is durable.
@@ -169,10 +169,10 @@ pub struct Node {
     unstored: BTreeMap<LogSeq, GroupSet>,
     /// Messages of this node to itself.
     local: VecDeque<Message>,
-    beats: BTreeMap<MemberId, Vec<BeatOf<Beat>>>,
-    beat_answers: BTreeMap<MemberId, Vec<BeatOf<BeatAnswer>>>,
+    heartbeats: BTreeMap<MemberId, Vec<BeatOf<Beat>>>,
+    heartbeat_responses: BTreeMap<MemberId, Vec<BeatOf<BeatAnswer>>>,
     outputs: Pending,
-    next_beat: Instant,
+    next_heartbeat: Instant,
     next_hand_over: Instant,
     reads: Reads,
     responses: Responses,
@@ -192,13 +192,13 @@ pub struct Node {
     halted: bool,
     /// The newest directory that this node was told of.
     table: Option<Table>,
-    director: Director,
+    controller: Director,
     replicating: Replicating,
     /// The director has something to do.
-    directory_due: bool,
+    registry_due: bool,
     own: OwnCalls,
     /// Members that are connected, as they called themselves.
-    guests: BTreeMap<MemberId, Guest>,
+    connected_peers: BTreeMap<MemberId, ConnectedPeer>,
     /// Groups whose state the store has yet to forget.
     dropping: BTreeSet<GroupId>,
     /// Those of them for which the log has yet to say so durably, and in which batch it does.
@@ -246,26 +246,26 @@ enum Purpose {
     /// This call of the application reads the number of replicas.
     Replication(RequestId),
     /// Something about a lease.
-    Lease(Asked),
+    Lease(CallPurpose),
     /// A step of a transaction of this node.
-    Transaction(coordinator::Asked),
+    Transaction(coordinator::CallPurpose),
     /// A step that one of its replicas has asked for.
-    Chore(resolver::Asked),
+    Chore(resolver::CallPurpose),
     /// A step on the way to a claim.
-    Claim(consumer::Asked),
+    Claim(consumer::CallPurpose),
     /// The renewal or the end of a subscription.
     Subscription,
 }
 
 impl Purpose {
-    fn is_directors(&self) -> bool {
+    fn is_for_controller(&self) -> bool {
         matches!(self, Self::ReadTable | Self::WriteTable)
     }
 }
 
 /// A member that is connected, as it called itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Guest {
+struct ConnectedPeer {
     name: String,
     birth: u64,
     /// Which of its starts speaks.
@@ -354,7 +354,7 @@ impl Node {
             return Some(Wakeup { at, timer });
         }
         let raft = self.deadlines.first().map(|&(at, group)| (at, Timer::Raft(group)));
-        let beat = Some((self.next_beat, Timer::Beat));
+        let beat = Some((self.next_heartbeat, Timer::Beat));
         let link = self.links.deadline().map(|at| (at, Timer::Link));
         let calls = [
             self.router.deadline(),
@@ -391,7 +391,7 @@ impl Node {
         self.requests.check();
         let stored = self.log.stored();
         assert!(self.held.keys().all(|&seq| seq > stored), "2: a held promise is not stored");
-        assert!(self.groups.is_empty() || self.founding.is_founded(), "3: founded");
+        assert!(self.groups.is_empty() || self.bootstrap.is_bootstrapped(), "3: founded");
     }
 
     fn halt(&mut self, reason: Halt) {
@@ -469,11 +469,11 @@ impl Node {
         });
         Checkpoint {
             birth: self.birth,
-            genesis: match &self.gathering {
-                Some(gathering) => gathering.written().cloned(),
-                None => self.founding.genesis().cloned(),
+            genesis: match &self.discovery {
+                Some(discovery) => discovery.written().cloned(),
+                None => self.bootstrap.genesis().cloned(),
             },
-            founded: self.founding.is_founded(),
+            founded: self.bootstrap.is_bootstrapped(),
             boot: self.boot,
             earlier: self.earlier.clone(),
             peers: self.boots.iter().map(|(&member, &boot)| (member, boot)).collect(),

@@ -48,12 +48,12 @@ impl Node {
             return Vec::new();
         }
         let mut addresses: BTreeSet<SocketAddr> = found.iter().copied().take(MEMBERS_MAX).collect();
-        if self.gathering.is_none() {
+        if self.discovery.is_none() {
             self.probe_unknown(now.instant, &addresses);
             return Vec::new();
         }
         // A resolver may fail, or return another subset each time.
-        let before = self.gathered.names.addresses.remove(name).unwrap_or_default();
+        let before = self.discovery_state.names.addresses.remove(name).unwrap_or_default();
         let stays = |address: &SocketAddr| found.is_empty() || self.is_reached_at(*address);
         addresses.extend(before.into_iter().filter(stays));
         for &address in &addresses {
@@ -61,25 +61,25 @@ impl Node {
         }
         let silent = addresses.iter().copied().filter(|&address| self.is_silent(address));
         let silent = if self.behind(&addresses).is_none() { silent.collect() } else { Vec::new() };
-        self.gathered.names.addresses.insert(name.into(), addresses);
+        self.discovery_state.names.addresses.insert(name.into(), addresses);
         self.follow_names();
         silent
     }
 
     /// Records which member answered at a dialled address.
-    pub(super) fn note_member_at(&mut self, address: &str, who: MemberId) {
-        let names = &mut self.gathered.names;
+    pub(super) fn note_member_at(&mut self, address: &str, peer: MemberId) {
+        let names = &mut self.discovery_state.names;
         if let Ok(address) = address.parse()
-            && (self.gathering.is_some() || names.seeds.contains(&address))
+            && (self.discovery.is_some() || names.seeds.contains(&address))
         {
-            names.found.insert(address, who);
+            names.found.insert(address, peer);
         }
         self.follow_names();
     }
 
     /// A dial failed. One unused address of a name is no event: the name itself is dialled too.
     pub(super) fn on_connect_failed(&mut self, now: Instant, dial: Dial) {
-        let seeds = &self.gathered.names.seeds;
+        let seeds = &self.discovery_state.names.seeds;
         let is_of_name = |event: &Event| {
             let Event::PeerFailed { member: None, address } = event else { return false };
             address.parse().is_ok_and(|address| seeds.contains(&address))
@@ -91,33 +91,33 @@ impl Node {
 
     /// Gives peer discovery the members behind each name, and drops the seeds that are done.
     pub(super) fn follow_names(&mut self) {
-        let names = &self.gathered.names;
+        let names = &self.discovery_state.names;
         let behind = names.addresses.iter().map(|(name, all)| (name.clone(), self.behind(all)));
         let behind: Vec<_> = behind.collect();
-        let is_done = |address: &SocketAddr| match self.gathering {
+        let is_done = |address: &SocketAddr| match self.discovery {
             Some(_) => {
                 !names.addresses.values().any(|all| all.contains(address))
-                    && !self.gathered.introduced.contains(&address.to_string())
+                    && !self.discovery_state.introduced.contains(&address.to_string())
             }
             None => names.found.contains_key(address) || self.is_silent(*address),
         };
         let done: Vec<SocketAddr> = names.seeds.iter().copied().filter(is_done).collect();
         for address in done {
             self.links.forget_seed(&address.to_string());
-            self.gathered.names.seeds.remove(&address);
-            if self.gathering.is_some() {
-                self.gathered.names.found.remove(&address);
+            self.discovery_state.names.seeds.remove(&address);
+            if self.discovery.is_some() {
+                self.discovery_state.names.found.remove(&address);
             }
         }
-        match &mut self.gathering {
-            Some(gathering) => gathering.set_behind(behind),
-            None => self.gathered.names.addresses.clear(),
+        match &mut self.discovery {
+            Some(discovery) => discovery.set_behind(behind),
+            None => self.discovery_state.names.addresses.clear(),
         }
     }
 
     /// The members behind a name with these addresses; none while the name is not covered.
     fn behind(&self, addresses: &BTreeSet<SocketAddr>) -> Option<BTreeSet<MemberId>> {
-        let found = &self.gathered.names.found;
+        let found = &self.discovery_state.names.found;
         let has_answered = |address: &&SocketAddr| found.contains_key(*address);
         if !addresses.iter().all(|address| has_answered(&address) || self.is_silent(*address)) {
             return None;
@@ -140,8 +140,8 @@ impl Node {
         if is_early || (ipv4 < 2 && addresses.len() - ipv4 < 2) {
             return;
         }
-        let mut found = core::mem::take(&mut self.gathered.names.found);
-        found.retain(|_, who| self.is_reached(*who));
+        let mut found = core::mem::take(&mut self.discovery_state.names.found);
+        found.retain(|_, peer| self.is_reached(*peer));
         // A second connection would replace the one in use.
         let gossip = self.alive.gossip();
         let profiles = self.links.connected().filter_map(|member| gossip?.profile(member));
@@ -149,25 +149,25 @@ impl Node {
         for address in addresses.difference(&known).filter(|address| !found.contains_key(address)) {
             self.add_seed(now, *address);
         }
-        self.gathered.names.found = found;
+        self.discovery_state.names.found = found;
     }
 
     fn add_seed(&mut self, now: Instant, address: SocketAddr) {
         let text = address.to_string();
         if self.links.fruitless_at(&text).is_none() {
             self.links.add_target(now, None, text);
-            self.gathered.names.seeds.insert(address);
+            self.discovery_state.names.seeds.insert(address);
         }
     }
 
     /// Whether an address was tried, and no member has answered there.
     fn is_silent(&self, address: SocketAddr) -> bool {
-        !self.gathered.names.found.contains_key(&address)
+        !self.discovery_state.names.found.contains_key(&address)
             && self.links.fruitless_at(&address.to_string()).is_some_and(|dials| dials > 0)
     }
 
     fn is_reached_at(&self, address: SocketAddr) -> bool {
-        self.gathered.names.found.get(&address).is_some_and(|who| self.is_reached(*who))
+        self.discovery_state.names.found.get(&address).is_some_and(|peer| self.is_reached(*peer))
     }
 
     fn is_reached(&self, member: MemberId) -> bool {

@@ -6,20 +6,22 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::link::{Accepted, Contest, Handshake, Judge, common_version};
-use super::{Guest, Node};
-use crate::bootstrap::discovery::Gathering;
+use super::link::{Accepted, Admission, DuplicateCheck, Handshake, common_version};
+use super::{ConnectedPeer, Node};
+use crate::bootstrap::discovery::Discovery;
 use crate::bootstrap::fixed::Step;
 use crate::bounded::MEMBERS_MAX;
 use crate::error::Refused;
 use crate::event::{Event, Halt};
 use crate::ids::{Boot, ConnId, MemberId};
 use crate::io::{Dial, Output};
-use crate::registry::genesis::{Genesis, agreement, agreement_to_gather};
+use crate::registry::genesis::{Genesis, agreement, discovery_agreement};
 use crate::registry::{Standing, is_called};
 use crate::time::{Instant, Now};
 use crate::wal::record::Record;
-use crate::wire::message::{Founding as Said, Identity, MemberStatus, Message, Refusal, Welcome};
+use crate::wire::message::{
+    Founding as BootstrapReport, Identity, MemberStatus, Message, Refusal, Welcome,
+};
 
 /// Most addresses that are dialled: those of all members, and as many more.
 const TARGETS_MAX: usize = 2 * MEMBERS_MAX;
@@ -39,12 +41,12 @@ impl Node {
         self.requests.on_conn_lost(now, conn);
         if let Some(member) = self.links.drop_conn(now, conn) {
             self.router.on_disconnected(now, member);
-            self.doubt_peer(now, member);
-            self.give_up_reads_asked_of(member);
+            self.suspect_peer_data_loss(now, member);
+            self.cancel_reads_sent_to(member);
             self.lose_leader(now, member);
             self.miss_link(now, member);
-            if let Some(gathering) = &mut self.gathering {
-                gathering.on_lost(member);
+            if let Some(discovery) = &mut self.discovery {
+                discovery.on_lost(member);
             }
             self.ready_due = true;
             let address = self.address_of(member);
@@ -81,7 +83,7 @@ impl Node {
     }
 
     /// Tells whether a majority of the registered members is connected, when that has changed.
-    pub(super) fn tell_ready(&mut self) {
+    pub(super) fn emit_ready(&mut self) {
         if !core::mem::take(&mut self.ready_due)
             || (self.is_up, self.config.client) == (false, false)
         {
@@ -121,35 +123,35 @@ impl Node {
 
     pub(super) fn on_handshake(&mut self, now: Instant, conn: ConnId, message: &Message) {
         let me = self.identity(self.shards());
-        let members = self.judged();
+        let members = self.known_members();
         let (boots, former) = (&self.boots, &self.former);
-        let held = self.gathering.as_ref().and_then(Gathering::written);
+        let held = self.discovery.as_ref().and_then(Discovery::written);
         let version = u16::from(self.versions.cluster);
-        let judge = Judge { me: &me, members: &members, boots, former, version, held };
-        match self.links.on_handshake(conn, message, &judge) {
+        let admission = Admission { me: &me, members: &members, boots, former, version, held };
+        match self.links.on_handshake(conn, message, &admission) {
             None => {}
-            Some(Handshake::Refused { who, reason }) => {
+            Some(Handshake::Refused { peer, reason }) => {
                 let by_us = !matches!(message, Message::Refuse(_));
-                self.on_refused(now, conn, who, reason, by_us);
+                self.on_refused(now, conn, peer, reason, by_us);
             }
             Some(Handshake::Accepted(accepted)) => {
-                let Accepted { who, new_boot, welcome } = *accepted;
-                if !self.wins_contest(now, conn, who.member, who.boot) {
+                let Accepted { peer, new_boot, welcome } = *accepted;
+                if !self.passes_duplicate_check(now, conn, peer.member, peer.boot) {
                     return;
                 }
                 // A client comes again when there is a cluster to tell it about.
-                if who.member.is_client() && !self.may_tell_genesis() {
+                if peer.member.is_client() && !self.may_send_genesis() {
                     self.links.drop_conn(now, conn);
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
                 // Who has no cluster yet has no use for a link over which it learns of none.
                 let is_unborn = self.me.is_joiner() && self.genesis.is_none();
-                let gathers = self.gathering.is_some()
-                    && (who.agreement != 0 || who.cluster.is_some())
-                    && !who.member.is_client();
+                let is_discovering = self.discovery.is_some()
+                    && (peer.agreement != 0 || peer.cluster.is_some())
+                    && !peer.member.is_client();
                 if is_unborn
-                    && !gathers
+                    && !is_discovering
                     && welcome.as_ref().is_none_or(|welcome| welcome.genesis.is_none())
                 {
                     self.links.drop_conn(now, conn);
@@ -162,65 +164,71 @@ impl Node {
                     (_, None) => 1,
                 };
                 let is_listed =
-                    self.table.as_ref().is_some_and(|table| table.member(who.member).is_some());
-                if !who.member.is_client() {
+                    self.table.as_ref().is_some_and(|table| table.member(peer.member).is_some());
+                if !peer.member.is_client() {
                     // Also of one that is registered: it may be forgotten while the link is up, and ask again.
-                    let (name, birth, boot) = (who.name.clone(), who.birth, who.boot);
-                    let guest = Guest { name, birth, boot, version };
-                    self.guests.insert(who.member, guest);
+                    let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
+                    let connected_peer = ConnectedPeer { name, birth, boot, version };
+                    self.connected_peers.insert(peer.member, connected_peer);
                 }
-                if who.member.is_joiner() && !is_listed {
+                if peer.member.is_joiner() && !is_listed {
                     // Not durable until it is registered: nobody has let it promise anything. The latest start
                     // counts: it is the one that may be given replicas.
-                    self.boots.insert(who.member, who.boot);
+                    self.boots.insert(peer.member, peer.boot);
                 }
                 // A client remembers nothing, and promises nothing that a peer's lost memory could break.
                 if let Some(boot) = new_boot.filter(|_| !self.config.client) {
-                    self.boots.insert(who.member, boot);
-                    self.note_boot(who.member);
+                    self.boots.insert(peer.member, boot);
+                    self.note_boot(peer.member);
                 }
-                if who.member.is_founder() && self.me.is_founder() {
-                    self.founding.on_birth(who.member, who.birth, who.cluster);
+                if peer.member.is_founder() && self.me.is_founder() {
+                    self.bootstrap.on_birth(peer.member, peer.birth, peer.cluster);
                     if self.genesis.is_none() {
-                        self.boots.insert(who.member, who.boot);
+                        self.boots.insert(peer.member, peer.boot);
                     }
                 }
                 // To the side that dialled the answer is still owed.
                 let answer = if let Message::Hello(_) = message {
-                    let wants = who.member.is_client() || who.cluster.is_none();
+                    let wants = peer.member.is_client() || peer.cluster.is_none();
                     let genesis = if wants { self.known_genesis() } else { None };
                     Some(Welcome { version, who: me.clone(), genesis })
                 } else {
-                    self.links.identify(now, conn, who.member);
-                    self.note_found_at(conn, who.member);
+                    self.links.identify(now, conn, peer.member);
+                    self.note_found_at(conn, peer.member);
                     let genesis = welcome.and_then(|welcome| welcome.genesis);
                     if self.config.client {
                         self.learn_genesis(now, genesis);
                     } else if self.me.is_joiner() {
-                        self.join_cluster(now, who.member, genesis);
+                        self.join_cluster(now, peer.member, genesis);
                     }
                     None
                 };
                 // Also of a start that another connection has brought and that is not durable yet. A client has none.
-                let is_client = who.member.is_client();
+                let is_client = peer.member.is_client();
                 let seq = if is_client { self.log.stored() } else { self.boots_at };
-                self.links.hold(conn, (who.member, who.boot, version), seq, answer);
+                self.links.hold(conn, (peer.member, peer.boot, version), seq, answer);
                 self.open_ready_links(now);
             }
         }
     }
 
     /// Whether no other start of this member is connected and answers; see [`Contest`].
-    fn wins_contest(&mut self, now: Instant, conn: ConnId, who: MemberId, boot: Boot) -> bool {
-        match self.links.contest(now, who, boot) {
-            Contest::Free => return true,
-            Contest::Won(silent) => {
+    fn passes_duplicate_check(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        peer: MemberId,
+        boot: Boot,
+    ) -> bool {
+        match self.links.check_duplicate(now, peer, boot) {
+            DuplicateCheck::Free => return true,
+            DuplicateCheck::Won(silent) => {
                 self.on_disconnected(now, silent);
                 self.outputs.0.push(Output::Disconnect { conn: silent });
                 return true;
             }
-            Contest::Lost => self.on_refused(now, conn, Some(who), Refusal::Twin, true),
-            Contest::Open(asked) => {
+            DuplicateCheck::Lost => self.on_refused(now, conn, Some(peer), Refusal::Twin, true),
+            DuplicateCheck::Open(asked) => {
                 if let Some(asked) = asked {
                     self.ping(asked);
                 }
@@ -237,7 +245,7 @@ impl Node {
             let surplus = self.links.set_up(self.me, conn, member);
             let is_taken = answer.is_none();
             // Who looks for others learns from it who is at the address that it dialled.
-            if (surplus != Some(conn) || self.gathering.is_some())
+            if (surplus != Some(conn) || self.discovery.is_some())
                 && let Some(welcome) = answer
             {
                 self.outputs
@@ -254,7 +262,7 @@ impl Node {
             }
             // Only the side that was dialled has judged the other one.
             if is_taken {
-                self.losses.turned_away.remove(&member);
+                self.losses.rejected_by.remove(&member);
             }
             if !member.is_client() {
                 self.with_led_groups(now, |raft| raft.on_peer_linked(member));
@@ -264,15 +272,15 @@ impl Node {
             self.event(Event::PeerConnected { member, address });
             self.compare_views(now, member);
             self.requests.on_change();
-            if self.founding.is_founded() || self.config.client {
+            if self.bootstrap.is_bootstrapped() || self.config.client {
                 self.send(member, Message::TableVersion(self.table_version()));
             }
             self.send_version(member);
-            self.gather_with(member);
+            self.on_discovery_link(member);
             if member.is_founder() && self.me.is_founder() {
-                let said = self.founding.say();
-                self.send(member, Message::Founding(said));
-                self.advance_founding(now);
+                let report = self.bootstrap.report();
+                self.send(member, Message::Founding(report));
+                self.advance_bootstrap(now);
             }
             // The side that was dialled has the link up as soon as it has said welcome, and sends what waited for it.
             for (at, part) in self.links.take_early(conn) {
@@ -285,12 +293,12 @@ impl Node {
         &mut self,
         now: Instant,
         conn: ConnId,
-        who: Option<MemberId>,
+        peer: Option<MemberId>,
         reason: Refusal,
         by_us: bool,
     ) {
         let dialled = self.links.dialled(conn).map(String::from);
-        let address = dialled.or_else(|| self.address_of(who?));
+        let address = dialled.or_else(|| self.address_of(peer?));
         if by_us {
             let message = Message::Refuse(reason.clone());
             self.outputs.0.push(Output::Send { conn, message });
@@ -316,8 +324,10 @@ impl Node {
             match &reason {
                 Refusal::RolledBack { seen } => self.halt(Halt::RolledBack { seen: *seen }),
                 Refusal::Wiped => self.halt(Halt::Wiped),
-                Refusal::Agreement if !self.founding.is_founded() => self.halt(Halt::Agreement),
-                Refusal::Twin if self.is_turned_away(now, who) => self.halt(Halt::Twin),
+                Refusal::Agreement if !self.bootstrap.is_bootstrapped() => {
+                    self.halt(Halt::Agreement)
+                }
+                Refusal::Twin if self.is_rejected_for_too_long(now, peer) => self.halt(Halt::Twin),
                 Refusal::Agreement
                 | Refusal::Version { .. }
                 | Refusal::ClusterName { .. }
@@ -333,14 +343,15 @@ impl Node {
         // One list of addresses may serve all members: that its own is among them is nothing to tell, unless another
         // member is to be there. A member that this one replaces is not.
         let is_other = |name: &String| !is_called(name, &self.config.name);
-        let is_anothers = who.filter(|who| *who != self.me).is_some_and(|who| match &self.table {
-            Some(table) => table
-                .member(who)
-                .is_some_and(|member| member.standing != Standing::Lost && is_other(&member.name)),
-            None => self.members.get(&who).is_some_and(|(name, _)| is_other(name)),
-        });
+        let is_anothers =
+            peer.filter(|peer| *peer != self.me).is_some_and(|peer| match &self.table {
+                Some(table) => table.member(peer).is_some_and(|member| {
+                    member.standing != Standing::Lost && is_other(&member.name)
+                }),
+                None => self.members.get(&peer).is_some_and(|(name, _)| is_other(name)),
+            });
         if !met_itself || (!by_us && is_anothers) {
-            self.event(Event::PeerRefused { member: who, address, reason, by_us });
+            self.event(Event::PeerRefused { member: peer, address, reason, by_us });
         }
     }
 
@@ -364,12 +375,12 @@ impl Node {
     /// A member that joins takes the cluster's genesis for its own, durably, before it asks for anything.
     pub(super) fn join_cluster(&mut self, now: Instant, from: MemberId, genesis: Option<Genesis>) {
         let Some(genesis) = genesis.filter(|_| self.genesis.is_none()) else { return };
-        if let Some(gathering) = &mut self.gathering {
-            let step = gathering.on_cluster(from, genesis);
-            return self.on_gathering_step(now, step);
+        if let Some(discovery) = &mut self.discovery {
+            let step = discovery.on_cluster(from, genesis);
+            return self.on_discovery_step(now, step);
         }
         self.take_genesis(&genesis);
-        self.founding.join(genesis.clone());
+        self.bootstrap.join(genesis.clone());
         self.genesis = Some(genesis);
         self.keep_links(now);
         self.route_early(now);
@@ -382,25 +393,28 @@ impl Node {
             let named = (founder.name.clone(), founder.address.clone());
             self.members.insert(founder.id, named);
             // On another directory somebody else may have had its id.
-            let guest = self.guests.get(&founder.id).filter(|guest| guest.birth == founder.birth);
-            if let Some(guest) = guest {
-                self.boots.insert(founder.id, guest.boot);
+            let connected_peer = self
+                .connected_peers
+                .get(&founder.id)
+                .filter(|connected_peer| connected_peer.birth == founder.birth);
+            if let Some(connected_peer) = connected_peer {
+                self.boots.insert(founder.id, connected_peer.boot);
             }
             self.note_boot(founder.id);
         }
         self.records.push(Record::Genesis(genesis.clone()));
         self.records.push(Record::Founded);
-        self.gathered.founded_at = Some(self.log.next_seq());
+        self.discovery_state.bootstrapped_at = Some(self.log.next_seq());
     }
 
     /// Whether this member durably belongs to a cluster that exists.
-    fn may_tell_genesis(&self) -> bool {
-        self.founding.is_founded() && self.gathered.founded_at.is_none()
+    fn may_send_genesis(&self) -> bool {
+        self.bootstrap.is_bootstrapped() && self.discovery_state.bootstrapped_at.is_none()
     }
 
     /// The genesis, once the cluster exists; with the addresses that this member was configured with.
     pub(super) fn known_genesis(&self) -> Option<Genesis> {
-        let mut genesis = self.genesis.clone().filter(|_| self.may_tell_genesis())?;
+        let mut genesis = self.genesis.clone().filter(|_| self.may_send_genesis())?;
         for founder in &mut genesis.members {
             if let Some((_, address)) = self.members.get(&founder.id)
                 && !address.is_empty()
@@ -426,9 +440,9 @@ impl Node {
             agreement: if client {
                 0
             } else if self.me.is_joiner() {
-                let expect = self.config.expect.filter(|_| self.gathering.is_some());
+                let expect = self.config.expect.filter(|_| self.discovery.is_some());
                 expect.map_or(0, |expect| {
-                    agreement_to_gather(cluster, expect.into(), shards, replication)
+                    discovery_agreement(cluster, expect.into(), shards, replication)
                 })
             } else {
                 agreement(cluster, &self.founders(), shards, self.replicas_under(None))
@@ -437,7 +451,7 @@ impl Node {
         }
     }
 
-    fn judged(&self) -> BTreeMap<MemberId, (String, Option<u64>)> {
+    fn known_members(&self) -> BTreeMap<MemberId, (String, Option<u64>)> {
         let births = self.genesis.as_ref().map(|genesis| &genesis.members);
         let birth = |id: &MemberId| {
             let listed = self.table.as_ref().and_then(|table| table.member(*id));
@@ -458,22 +472,22 @@ impl Node {
                 let all = genesis.members.iter();
                 all.map(|f| (f.id, (f.name.clone(), Some(f.birth)))).collect()
             }
-            None => self.judged(),
+            None => self.known_members(),
         }
     }
 
     /// A step of the founding, as far as this member can go.
-    pub(super) fn advance_founding(&mut self, now: Instant) {
+    pub(super) fn advance_bootstrap(&mut self, now: Instant) {
         if self.me.is_joiner() {
             return;
         }
         let (shards, replication) = (self.shards(), self.config.replication);
         let name = self.config.cluster.clone();
-        let step = self.founding.advance(&name, &self.members, shards, replication);
-        self.on_founding_step(now, step);
+        let step = self.bootstrap.advance(&name, &self.members, shards, replication);
+        self.on_bootstrap_step(now, step);
     }
 
-    pub(super) fn on_founding_step(&mut self, now: Instant, step: Step) {
+    pub(super) fn on_bootstrap_step(&mut self, now: Instant, step: Step) {
         match step {
             Step::Wait => {}
             Step::Hold(genesis) => {
@@ -489,7 +503,7 @@ impl Node {
             }
             Step::Founded => {
                 self.records.push(Record::Founded);
-                self.found_groups(now);
+                self.bootstrap_groups(now);
                 self.come_up();
             }
             Step::Split(theirs) => self.halt(Halt::Contradiction {
@@ -502,10 +516,10 @@ impl Node {
     }
 
     /// What this member knows of the founding, to all: with each tick until everyone is done.
-    pub(super) fn say_founding(&mut self) {
-        let said = self.founding.say();
+    pub(super) fn send_bootstrap_report(&mut self) {
+        let report = self.bootstrap.report();
         for member in self.connected_members() {
-            self.send(member, Message::Founding(said.clone()));
+            self.send(member, Message::Founding(report.clone()));
         }
     }
 
@@ -513,18 +527,23 @@ impl Node {
         self.links.connected().filter(|member| !member.is_client()).collect()
     }
 
-    pub(super) fn on_founding(&mut self, now: Instant, from: MemberId, said: &Said) {
+    pub(super) fn on_bootstrap_report(
+        &mut self,
+        now: Instant,
+        from: MemberId,
+        report: &BootstrapReport,
+    ) {
         if self.me.is_joiner() {
             return;
         }
-        let step = self.founding.on_said(from, said);
-        let was_told = said.founded;
-        self.on_founding_step(now, step);
-        self.advance_founding(now);
+        let step = self.bootstrap.on_report(from, report);
+        let peer_is_bootstrapped = report.founded;
+        self.on_bootstrap_step(now, step);
+        self.advance_bootstrap(now);
         // Who is not done yet hears from those who are.
-        if !was_told && self.founding.is_founded() {
-            let said = self.founding.say();
-            self.send(from, Message::Founding(said));
+        if !peer_is_bootstrapped && self.bootstrap.is_bootstrapped() {
+            let report = self.bootstrap.report();
+            self.send(from, Message::Founding(report));
         }
     }
 

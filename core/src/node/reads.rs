@@ -84,7 +84,7 @@ impl Node {
         if is_local {
             self.read_local(now, read, pending, query);
         } else if linearizable && !continues {
-            pending.stage = ReadStage::Asked(query);
+            pending.stage = ReadStage::AwaitingIndex(query);
             self.reads.insert(read, pending);
             self.with_group(now, id, |group, fx| group.raft.read_index(read.0, fx));
         } else {
@@ -105,7 +105,7 @@ impl Node {
         }
         let Some(pending) = self.reads.get_mut(read) else { return };
         // A repeated answer: the read is on its way.
-        if !matches!(pending.stage, ReadStage::Asked(_)) {
+        if !matches!(pending.stage, ReadStage::AwaitingIndex(_)) {
             return;
         }
         let Some(index) = index else {
@@ -116,7 +116,7 @@ impl Node {
         };
         let id = pending.group;
         let asked = mem::replace(&mut pending.stage, ReadStage::Waiting(index));
-        let ReadStage::Asked(query) = asked else { return };
+        let ReadStage::AwaitingIndex(query) = asked else { return };
         let group = self.groups.get_mut(&id).expect("asked of a group");
         group.wait_to_read(index, read, query);
         self.dirty.insert(id);
@@ -130,14 +130,15 @@ impl Node {
     }
 
     /// The connection to this member is lost, and with it what was asked there: the askers try elsewhere.
-    pub(super) fn give_up_reads_asked_of(&mut self, member: MemberId) {
+    pub(super) fn cancel_reads_sent_to(&mut self, member: MemberId) {
         let is_leader = |id: &GroupId| {
             let group = self.groups.get(id);
             group
                 .and_then(|group| group.raft.leader())
                 .is_some_and(|leader| leader.member == member)
         };
-        let asked = self.reads.iter().filter(|(_, read)| matches!(read.stage, ReadStage::Asked(_)));
+        let asked =
+            self.reads.iter().filter(|(_, read)| matches!(read.stage, ReadStage::AwaitingIndex(_)));
         let lost: Vec<(GroupId, ReadId)> = asked
             .filter(|(_, read)| is_leader(&read.group))
             .map(|(&id, read)| (read.group, id))
@@ -148,7 +149,7 @@ impl Node {
     }
 
     /// Reads whose leader fell silent: the asker tries elsewhere.
-    pub(super) fn give_up_old_reads(&mut self, now: Instant) {
+    pub(super) fn time_out_old_reads(&mut self, now: Instant) {
         let patience = self.config.timers.election_max * 4;
         let old: Vec<ReadId> = self
             .reads
@@ -222,7 +223,7 @@ impl Node {
 
     /// A local read takes the value from before the lock after two beats. Any other is asked
     /// again by its router, and must not keep its place here for as long as a part is stuck.
-    pub(super) fn give_up_locked_reads(&mut self, now: Instant) {
+    pub(super) fn time_out_locked_reads(&mut self, now: Instant) {
         let short = self.config.timers.heartbeat * 2;
         let long = short + self.config.timers.retry;
         let mut over = Vec::new();
@@ -327,7 +328,7 @@ impl PendingRead {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum ReadStage {
     /// The leader has yet to tell which index to wait for.
-    Asked(Query),
+    AwaitingIndex(Query),
     /// A local read: whether the replica is fresh is asked first, for a moment.
     Confirming(Query),
     /// The index is yet to be handed to the store.

@@ -36,7 +36,7 @@ const KEY: &[u8] = b"table";
 impl Node {
     /// With each tick: what was asked for and is not in the table yet is asked for again, and the groups that this
     /// member leads go on with their orders.
-    pub(super) fn directory_tick(&mut self, now: Instant) {
+    pub(super) fn registry_tick(&mut self, now: Instant) {
         if self.config.client {
             return;
         }
@@ -44,12 +44,12 @@ impl Node {
         self.ask_to_be_registered(now);
         self.follow_orders(now);
         self.consider_version();
-        self.directory_due = true;
+        self.registry_due = true;
     }
 
     /// Now and then one peer is told which table this node has, so that a table that was lost on its way is noticed.
     pub(super) fn compare_tables(&mut self) {
-        self.forget_guests();
+        self.forget_connected_peers();
         let peers = self.connected_members();
         let len = crate::ids::len_u64(peers.len());
         if len > 0 {
@@ -60,10 +60,10 @@ impl Node {
 
     /// What is known of members that are neither registered nor connected is forgotten: whoever comes on ever new
     /// directories must not fill the memory and the log's checkpoints. They have promised nothing that counts.
-    fn forget_guests(&mut self) {
+    fn forget_connected_peers(&mut self) {
         let (links, table, former) = (&self.links, &self.table, &self.former);
         let is_listed = |id: MemberId| table.as_ref().is_some_and(|t| t.member(id).is_some());
-        self.guests.retain(|&id, _| links.has_conn(id));
+        self.connected_peers.retain(|&id, _| links.has_conn(id));
         if table.is_some() {
             let genesis = self.genesis.as_ref();
             let is_founder = |id| genesis.is_some_and(|genesis| genesis.founder(id).is_some());
@@ -82,45 +82,45 @@ impl Node {
     /// for so long that it is replaced is of no use. Where only these two cannot reach each other that moves more than it had
     /// to, and loses nothing.
     fn note_presence(&mut self, now: Instant) {
-        self.director.on_lead(self.directory_term());
-        let Some(table) = self.table.as_ref().filter(|_| self.director.leads()) else { return };
+        self.controller.on_lead(self.registry_term());
+        let Some(table) = self.table.as_ref().filter(|_| self.controller.leads()) else { return };
         for member in &table.members {
             let is_here = member.id == self.me || self.links.conn_of(member.id).is_some();
-            self.director.on_presence(now, member.id, is_here);
+            self.controller.on_presence(now, member.id, is_here);
         }
     }
 
     /// The term in which this node leads the directory's group, if it does.
-    fn directory_term(&self) -> Option<Term> {
+    fn registry_term(&self) -> Option<Term> {
         let raft = self.groups.get(&GroupId::DIRECTORY).map(|group| &group.raft);
         raft.filter(|raft| raft.is_leader()).map(|raft| raft.term())
     }
 
     /// A step of the director, if this node leads the directory's group. What it asks is asked like any call.
-    pub(super) fn drive_director(&mut self, now: Instant) {
-        self.directory_due = false;
+    pub(super) fn drive_controller(&mut self, now: Instant) {
+        self.registry_due = false;
         // Who is there is known before anything is judged by it.
         self.note_presence(now);
-        if !self.director.leads() {
+        if !self.controller.leads() {
             return;
         }
         let Some(genesis) = &self.genesis else { return };
-        let replicas = self.replicas_under(self.director.replication());
-        self.director.drive(now, |table| placed(table, genesis, replicas));
-        for (member, reason) in self.director.take_refused() {
+        let replicas = self.replicas_under(self.controller.replication());
+        self.controller.drive(now, |table| placed(table, genesis, replicas));
+        for (member, reason) in self.controller.take_refused() {
             self.send(member, Message::ChangeRefused(reason));
         }
-        let Some(ask) = self.director.take_ask() else { return };
+        let Some(ask) = self.controller.take_ask() else { return };
         let deadline = now + self.config.timers.retry * 10;
         let group = GroupId::DIRECTORY;
         // What it asked before it ceased to lead and leads again may be answered only now, and says nothing about what
         // it has asked since: taken for that, an earlier write would pass off a table that was never written as the
         // directory.
-        self.own.asked.retain(|_, purpose| !purpose.is_directors());
+        self.own.asked.retain(|_, purpose| !purpose.is_for_controller());
         match ask {
             Ask::Read => {
                 let request = self.own_call(Purpose::ReadTable);
-                self.read_directory(now, request, deadline);
+                self.read_registry(now, request, deadline);
             }
             Ask::Write { value, on } => {
                 let request = self.own_call(Purpose::WriteTable);
@@ -133,7 +133,7 @@ impl Node {
     }
 
     /// Reads the directory's value, linearizably; the answer is for [`Node::take_stored`].
-    pub(super) fn read_directory(&mut self, now: Instant, request: RequestId, deadline: Instant) {
+    pub(super) fn read_registry(&mut self, now: Instant, request: RequestId, deadline: Instant) {
         let query = Query::Get { partition: PARTITION.into(), key: KEY.into() };
         self.router.query(now, request, deadline, GroupId::DIRECTORY, query, true);
     }
@@ -189,9 +189,9 @@ impl Node {
 
     fn on_table_read(&mut self, now: Instant, result: Result<Reply, Failure>) {
         let read = self.take_stored(now, result).ok();
-        self.director.on_read_with(read);
-        self.director.on_version(self.table_version());
-        self.directory_due = true;
+        self.controller.on_read_with(read);
+        self.controller.on_version(self.table_version());
+        self.registry_due = true;
     }
 
     fn on_table_written(&mut self, now: Instant, result: &Result<Reply, Failure>) {
@@ -199,15 +199,15 @@ impl Node {
             Ok(Reply::Compared { swapped: true, revision }) => Some(*revision),
             Ok(_) | Err(_) => None,
         };
-        if let Some(table) = self.director.on_written(revision) {
-            self.take_replication(now, self.director.replication());
+        if let Some(table) = self.controller.on_written(revision) {
+            self.take_replication(now, self.controller.replication());
             self.take_table(now, table);
         }
-        self.directory_due = true;
+        self.registry_due = true;
     }
 
     /// What peers say about the directory. To any other message it does nothing.
-    pub(super) fn on_directory_message(&mut self, now: Instant, from: MemberId, message: Message) {
+    pub(super) fn on_registry_message(&mut self, now: Instant, from: MemberId, message: Message) {
         if let Message::Table(table) = message {
             self.on_table(now, from, table);
         } else if let Message::TableVersion(version) = message {
@@ -243,9 +243,9 @@ impl Node {
 
     /// A member asks the director for something.
     fn on_change(&mut self, from: MemberId, change: Change) {
-        if self.director.leads() {
-            self.director.ask(change);
-            self.directory_due = true;
+        if self.controller.leads() {
+            self.controller.ask(change);
+            self.registry_due = true;
         } else if matches!(change, Change::Settle { .. }) {
             // It is repeated, to whoever leads then.
         } else {
@@ -273,13 +273,13 @@ impl Node {
     }
 
     /// True when others believe what this node says of the directory.
-    pub(super) fn may_tell(&self) -> bool {
+    pub(super) fn may_send_table(&self) -> bool {
         let is_listed = self.table.as_ref().is_some_and(|table| table.member(self.me).is_some());
-        is_listed || self.has_founded(self.me)
+        is_listed || self.is_initial_member(self.me)
     }
 
     /// True for those whom the cluster's genesis names.
-    pub(super) fn has_founded(&self, id: MemberId) -> bool {
+    pub(super) fn is_initial_member(&self, id: MemberId) -> bool {
         self.genesis.as_ref().is_some_and(|genesis| genesis.founder(id).is_some())
     }
 
@@ -288,7 +288,7 @@ impl Node {
         // First, so that the peer judges a table by the number that goes with it.
         self.send_replication(from);
         match &self.table {
-            Some(table) if table.version > version && self.may_tell() => {
+            Some(table) if table.version > version && self.may_send_table() => {
                 let table = table.clone();
                 self.send(from, Message::Table(table));
             }
@@ -304,7 +304,7 @@ impl Node {
         if table.version <= self.table_version() || !table.is_sound() {
             return;
         }
-        if self.director.leads() {
+        if self.controller.leads() {
             let peers: Vec<MemberId> = self.links.connected().collect();
             for peer in peers {
                 self.send(peer, Message::Table(table.clone()));
@@ -316,8 +316,8 @@ impl Node {
             // replica under an id that it had and dropped.
             self.record_table(&table);
         }
-        self.director.on_version(table.version);
-        self.directory_due = true;
+        self.controller.on_version(table.version);
+        self.registry_due = true;
         self.ring_due = true;
         self.ready_due = true;
         let before = self.table.replace(table);
@@ -359,7 +359,7 @@ impl Node {
         for member in before.iter().flat_map(|table| &table.members) {
             // Founders are dialled on: they cannot ask to be let in again, or hear that they have left, where the
             // other side dials. What is known of them stands in the genesis.
-            if table.member(member.id).is_none() && !self.has_founded(member.id) {
+            if table.member(member.id).is_none() && !self.is_initial_member(member.id) {
                 self.members.remove(&member.id);
                 self.links.readdress(now, member.id, None);
             }
@@ -403,7 +403,7 @@ impl Node {
 
     /// Makes and drops replicas as the table says.
     pub(super) fn do_duties(&mut self, now: Instant) {
-        if !self.founding.is_founded() || self.awake_at.is_some() {
+        if !self.bootstrap.is_bootstrapped() || self.awake_at.is_some() {
             return;
         }
         let Some(table) = self.table.clone() else { return };
@@ -471,7 +471,7 @@ impl Node {
         for snapshot in self.transfers.end_group(id) {
             self.outputs.0.push(Output::Store(StoreTask::CloseSnapshot { id: snapshot }));
         }
-        self.beats_forget(id);
+        self.forget_heartbeats(id);
         self.store.remove(&id);
         self.dropping.insert(id);
         self.drops.push_back((self.log.next_seq(), id));
@@ -505,16 +505,16 @@ impl Node {
         let leaves = matches!(self.departure, Departure::Leaves { .. });
         if leaves && !self.config.client && is_gone && !holds {
             self.departure = Departure::Left;
-            self.tell_directory(Message::Leave { force: false });
+            self.send_to_registry(Message::Leave { force: false });
             self.event(Event::Left);
         }
     }
 
-    fn beats_forget(&mut self, id: GroupId) {
-        for beats in self.beats.values_mut() {
-            beats.retain(|beat| beat.group != id);
+    fn forget_heartbeats(&mut self, id: GroupId) {
+        for heartbeats in self.heartbeats.values_mut() {
+            heartbeats.retain(|beat| beat.group != id);
         }
-        for answers in self.beat_answers.values_mut() {
+        for answers in self.heartbeat_responses.values_mut() {
             answers.retain(|answer| answer.group != id);
         }
     }
@@ -559,19 +559,19 @@ impl Node {
             });
         }
         for (group, order) in settled {
-            self.tell_directory(Message::Settled { group, order });
+            self.send_to_registry(Message::Settled { group, order });
         }
     }
 
     /// To every member that may lead the directory: the one that does takes it up.
-    fn tell_directory(&mut self, message: Message) {
-        for member in self.directory_members() {
+    fn send_to_registry(&mut self, message: Message) {
+        for member in self.registry_members() {
             self.send(member, message.clone());
         }
     }
 
     /// The members that may lead the directory.
-    pub(super) fn directory_members(&self) -> Vec<MemberId> {
+    pub(super) fn registry_members(&self) -> Vec<MemberId> {
         let assigned = self.table.as_ref().and_then(|table| table.group(GroupId::DIRECTORY));
         let voters: Vec<MemberId> =
             assigned.iter().flat_map(|a| a.replicas()).map(|replica| replica.member).collect();
@@ -580,7 +580,7 @@ impl Node {
 
     /// A member that is not in the table as it would be says so; one that goes says that.
     fn ask_to_be_registered(&mut self, now: Instant) {
-        if !self.founding.is_founded() {
+        if !self.bootstrap.is_bootstrapped() {
             return;
         }
         let listed = self.table.as_ref().and_then(|table| table.member(self.me));
@@ -593,7 +593,7 @@ impl Node {
         if let Some(force) = leaves {
             let is_asking = listed.is_some_and(|listed| listed.standing != Standing::Leaving);
             // Founders are members before they know of a table.
-            if (is_asking || (self.table.is_none() && self.has_founded(self.me)))
+            if (is_asking || (self.table.is_none() && self.is_initial_member(self.me)))
                 && self.is_unheard(now)
             {
                 let reason = ChangeRefused::NoMajority;
@@ -601,22 +601,22 @@ impl Node {
                 return self.event(Event::ChangeRefused { reason });
             }
             if is_asking {
-                self.tell_directory(Message::Leave { force });
+                self.send_to_registry(Message::Leave { force });
             }
             return self.note_departure();
         }
         // Without a table nobody knows yet whom to ask, unless this member is none of the founders.
-        if self.table.is_none() && self.has_founded(self.me) {
+        if self.table.is_none() && self.is_initial_member(self.me) {
             return;
         }
         let (address, weight) = (self.own_address(), self.config.weight);
-        let as_wished = |listed: &crate::registry::Registered| {
+        let is_as_configured = |listed: &crate::registry::Registered| {
             listed.standing == Standing::Active
                 && listed.weight == weight
                 && (address.is_empty() || listed.address == address)
         };
-        if !listed.is_some_and(as_wished) {
-            self.tell_directory(Message::Register { address, weight });
+        if !listed.is_some_and(is_as_configured) {
+            self.send_to_registry(Message::Register { address, weight });
         }
     }
 
@@ -653,8 +653,11 @@ impl Node {
         address: String,
         weight: u16,
     ) -> Option<Registration> {
-        let guest = self.guests.get(&id).map(|guest| (guest.name.clone(), guest.birth));
-        let (name, birth) = guest.or_else(|| {
+        let connected_peer = self
+            .connected_peers
+            .get(&id)
+            .map(|connected_peer| (connected_peer.name.clone(), connected_peer.birth));
+        let (name, birth) = connected_peer.or_else(|| {
             let listed = self.table.as_ref().and_then(|table| table.member(id));
             let listed = listed.map(|listed| (listed.name.clone(), listed.birth));
             // A founder that was forgotten while it was away.

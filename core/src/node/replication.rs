@@ -37,7 +37,7 @@ enum Call {
     /// The directory is being read; the router watches the deadline.
     Reads { deadline: Instant, set: Option<u32> },
     /// The wish was sent, and is sent `again` at that time.
-    Wishes { deadline: Instant, wish: Replication, again: Instant },
+    Sets { deadline: Instant, requested: Replication, again: Instant },
 }
 
 impl Replicating {
@@ -50,7 +50,7 @@ impl Replicating {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let due = self.calls.values().filter_map(|call| match *call {
             Call::Reads { .. } => None,
-            Call::Wishes { deadline, again, .. } => Some(deadline.min(again)),
+            Call::Sets { deadline, again, .. } => Some(deadline.min(again)),
         });
         due.min()
     }
@@ -67,7 +67,7 @@ impl Node {
     ) {
         self.replicating.calls.insert(request, Call::Reads { deadline, set });
         let read = self.own_call(Purpose::Replication(request));
-        self.read_directory(now, read, deadline);
+        self.read_registry(now, read, deadline);
     }
 
     pub(super) fn on_replication_read(
@@ -85,8 +85,8 @@ impl Node {
                 self.end_replication(request, Ok(self.replicas_under(stored)));
             }
             (Ok(_), Some(replicas)) => {
-                let wish = Replication::after(self.replicating.known, replicas);
-                self.send_wish(now, request, deadline, wish);
+                let requested = Replication::after(self.replicating.known, replicas);
+                self.send_set_replication(now, request, deadline, requested);
             }
         }
     }
@@ -98,31 +98,36 @@ impl Node {
     }
 
     /// Ends the wishes that are decided or overdue, and repeats those whose time has come.
-    pub(super) fn drive_wishes(&mut self, now: Instant) {
+    pub(super) fn drive_replication_calls(&mut self, now: Instant) {
         for (request, call) in self.replicating.calls.clone() {
-            let Call::Wishes { deadline, wish, again } = call else { continue };
-            let decided = self.replicating.known.filter(|known| known.serial >= wish.serial);
-            if decided.is_some_and(|known| known == wish || known.serial > wish.serial) {
-                self.end_replication(request, Ok(wish.replicas));
+            let Call::Sets { deadline, requested, again } = call else { continue };
+            let decided = self.replicating.known.filter(|known| known.serial >= requested.serial);
+            if decided.is_some_and(|known| known == requested || known.serial > requested.serial) {
+                self.end_replication(request, Ok(requested.replicas));
             } else if deadline <= now {
                 self.end_replication(request, Err(Failure::OutcomeUnknown));
             } else if decided.is_some() {
-                self.send_wish(now, request, deadline, Replication::after(decided, wish.replicas));
+                self.send_set_replication(
+                    now,
+                    request,
+                    deadline,
+                    Replication::after(decided, requested.replicas),
+                );
             } else if again <= now {
-                self.send_wish(now, request, deadline, wish);
+                self.send_set_replication(now, request, deadline, requested);
             }
         }
     }
 
     /// A node asks for another number.
-    pub(super) fn on_wish(&mut self, from: MemberId, wish: Replication) {
-        if !wish.is_sound() {
+    pub(super) fn on_set_replication(&mut self, from: MemberId, requested: Replication) {
+        if !requested.is_sound() {
             return self.peer_fault(Some(from), UNSOUND);
         }
         // An older member could not read what the director would store.
         if self.versions.cluster >= SINCE {
-            self.director.wish(wish);
-            self.directory_due = true;
+            self.controller.request_replication(requested);
+            self.registry_due = true;
         }
         // The asker may have missed the outcome.
         self.send_replication(from);
@@ -145,17 +150,17 @@ impl Node {
         if self.genesis.is_none() || replicas != self.replicas_under(known) {
             self.event(Event::ReplicationChanged { replicas });
         }
-        if self.director.leads() {
+        if self.controller.leads() {
             for peer in self.links.connected().collect::<Vec<_>>() {
                 self.send_replication(peer);
             }
         }
-        self.drive_wishes(now);
+        self.drive_replication_calls(now);
     }
 
     pub(super) fn send_replication(&mut self, to: MemberId) {
         if let Some(known) = self.replicating.known
-            && self.may_tell()
+            && self.may_send_table()
             && self.version_of(to) >= SINCE
         {
             self.send(to, Message::Replication(known));
@@ -165,23 +170,23 @@ impl Node {
     /// The node has halted: every call ends.
     pub(super) fn close_replication(&mut self) {
         for (request, call) in mem::take(&mut self.replicating.calls) {
-            let maybe = matches!(call, Call::Wishes { .. });
+            let maybe = matches!(call, Call::Sets { .. });
             self.end_replication(request, Err(Failure::Closed { maybe }));
         }
     }
 
-    fn send_wish(
+    fn send_set_replication(
         &mut self,
         now: Instant,
         request: RequestId,
         deadline: Instant,
-        wish: Replication,
+        requested: Replication,
     ) {
         let again = now + self.config.timers.retry;
-        self.replicating.calls.insert(request, Call::Wishes { deadline, wish, again });
-        for member in self.directory_members() {
+        self.replicating.calls.insert(request, Call::Sets { deadline, requested, again });
+        for member in self.registry_members() {
             if self.version_of(member) >= SINCE {
-                self.send(member, Message::SetReplication(wish));
+                self.send(member, Message::SetReplication(requested));
             }
         }
     }

@@ -68,12 +68,12 @@ impl Node {
         self.ring_due = true;
         self.is_up = true;
         self.ready_due = true;
-        self.tell_ring();
+        self.emit_ring_events();
         self.event(Event::Up { genesis });
     }
 
     /// At the end of a turn: what has changed is told to those who asked for it.
-    pub(super) fn tell_ring(&mut self) {
+    pub(super) fn emit_ring_events(&mut self) {
         if self.config.watch_ring || self.ring.tracked() > 0 {
             self.refresh_ring();
         }

@@ -14,7 +14,7 @@ use crate::error::Refused;
 use crate::event::Event;
 use crate::ids::{GroupId, RequestId};
 use crate::io::Output;
-use crate::semaphore::{Asked, LivingKey, Step, Undo, Wish};
+use crate::semaphore::{AcquireRequest, CallPurpose, EphemeralKey, Step, Undo};
 use crate::shard::command::{Command, Query};
 use crate::shard::semaphore::command::{
     HOLDER_BYTES_MAX, HOLDER_VALUE_MAX, LEASE_MAX, LEASE_MIN, SemaphoreCommand, SemaphoreOutcome,
@@ -55,8 +55,9 @@ impl Node {
                     6.. => Undo::Withdraw(self.rng.next()),
                 };
                 let lease = nanos(lease);
-                let wish = Wish { name, holder, want, lease, value, wait, keep, undo };
-                self.leases.acquire(now, Some(request), deadline, group, wish);
+                let acquire_request =
+                    AcquireRequest { name, holder, want, lease, value, wait, keep, undo };
+                self.leases.acquire(now, Some(request), deadline, group, acquire_request);
             }
             SemaphoreAction::Renew { holder, token, lease } => {
                 let what = (name, holder, token, nanos(lease));
@@ -79,16 +80,16 @@ impl Node {
     }
 
     /// A key that ends.
-    pub(super) fn route_living(
+    pub(super) fn route_expiring_put(
         &mut self,
         now: Instant,
         (request, deadline, group): (RequestId, Instant, GroupId),
-        key: LivingKey,
+        key: EphemeralKey,
         life: KeyLife,
     ) {
         match life {
             KeyLife::For(time) => {
-                let LivingKey { partition, key, value } = key;
+                let EphemeralKey { partition, key, value } = key;
                 let life = Life::For(nanos(time));
                 let command = Command::PutLiving { partition, key, value, life };
                 self.router.write(now, request, deadline, group, &command);
@@ -138,8 +139,9 @@ impl Node {
     /// The node has halted: whoever waits for a lease is told, and what it holds ends by itself.
     pub(super) fn close_leases(&mut self) {
         for (request, result) in self.router.take_own() {
-            if let Some(Purpose::Lease(Asked::Renew { request, .. } | Asked::Release(request))) =
-                self.own.asked.remove(&request)
+            if let Some(Purpose::Lease(
+                CallPurpose::Renew { request, .. } | CallPurpose::Release(request),
+            )) = self.own.asked.remove(&request)
             {
                 self.outputs.0.push(Output::Reply { request, result });
             }

@@ -11,7 +11,7 @@
 //!    the number, so founders may confirm a genesis only over links that agreed on it.
 
 use super::Node;
-use crate::bootstrap::discovery::Gathering;
+use crate::bootstrap::discovery::Discovery;
 use crate::config::{Config, SHARDS_DEFAULT};
 use crate::ids::ConnId;
 use crate::io::{Dial, Output};
@@ -33,7 +33,7 @@ pub(super) fn at_start(config: &Config, recovered: &Recovered) -> u32 {
 impl Node {
     /// How many shards the cluster has, or would have if this member founded it now.
     pub(super) fn shards(&self) -> u32 {
-        self.genesis.as_ref().map_or(self.founding_shards, |genesis| genesis.shards)
+        self.genesis.as_ref().map_or(self.bootstrap_shards, |genesis| genesis.shards)
     }
 
     /// Whether [`Self::shards`] is final.
@@ -43,11 +43,11 @@ impl Node {
 
     /// Whether this member is a founder that can still adopt 0.1.0's number.
     pub(super) fn may_adopt_shards(&self) -> bool {
-        let is_unbound = match self.gathering.as_ref().map(Gathering::written) {
+        let is_unbound = match self.discovery.as_ref().map(Discovery::written) {
             Some(held) => held.is_none(),
             None => self.me.is_founder() && self.genesis.is_none(),
         };
-        is_unbound && self.config.shards == 0 && self.founding_shards != SHARDS_0_1
+        is_unbound && self.config.shards == 0 && self.bootstrap_shards != SHARDS_0_1
     }
 
     /// The number for the hello of a dial (rule 2).
@@ -73,9 +73,9 @@ impl Node {
         {
             return;
         }
-        self.founding_shards = SHARDS_0_1;
-        if let Some(gathering) = &mut self.gathering {
-            gathering.set_shards(SHARDS_0_1);
+        self.bootstrap_shards = SHARDS_0_1;
+        if let Some(discovery) = &mut self.discovery {
+            discovery.set_shards(SHARDS_0_1);
         }
         for conn in self.links.conns_except(conn) {
             self.on_disconnected(now, conn);

@@ -27,12 +27,12 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 pub(crate) struct Freshness {
     /// Every write that was acknowledged before this moment has been handed to the store.
     known: Option<Instant>,
-    asked: Option<Question>,
+    asked: Option<ReadIndexRequest>,
 }
 
 /// A question to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Question {
+struct ReadIndexRequest {
     read: ReadId,
     at: Instant,
     /// Its answer, which the store has yet to be handed.
@@ -49,7 +49,7 @@ impl Freshness {
     }
 
     fn ask(&mut self, read: ReadId, at: Instant) {
-        self.asked = Some(Question { read, at, index: None });
+        self.asked = Some(ReadIndexRequest { read, at, index: None });
     }
 
     /// The leader's answer, or word that there is none. False if it answers no question that is open.
@@ -67,7 +67,7 @@ impl Freshness {
 
     /// Everything up to this index was handed to the store.
     pub(crate) fn on_handed(&mut self, handed: LogIndex) {
-        if let Some(Question { at, index: Some(index), .. }) = self.asked
+        if let Some(ReadIndexRequest { at, index: Some(index), .. }) = self.asked
             && index <= handed
         {
             self.known = self.known.max(Some(at));

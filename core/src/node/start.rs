@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::bootstrap::{self, Gathered};
+use super::bootstrap::{self, DiscoveryState};
 use super::data_loss::Losses;
 use super::group_set::GroupSet;
 use super::link::{Links, flap};
@@ -17,8 +17,8 @@ use super::rounds::Rounds;
 use super::transfer::Transfers;
 use super::version::Versions;
 use super::{Departure, Node, OwnCalls, Pending, Persist, groups, registry, shards};
-use crate::bootstrap::discovery::Gathering;
-use crate::bootstrap::fixed::Founding;
+use crate::bootstrap::discovery::Discovery;
+use crate::bootstrap::fixed::Bootstrap;
 use crate::config::{Config, ConfigError, validate};
 use crate::event::Halt;
 use crate::ids::{GroupId, LogSeq, MemberId, ReadId};
@@ -89,10 +89,10 @@ impl Node {
         check(&config).map_err(StartError::Config)?;
         let mut rng = Rng::new(seed);
         let birth = if recovered.birth == 0 { rng.next().max(1) } else { recovered.birth };
-        let (me, mut members) = whoami(&config, &recovered, birth, &mut rng);
-        let gathering = bootstrap::begin(&config, &recovered, me, birth, &rng);
+        let (me, mut members) = initial_identity(&config, &recovered, birth, &mut rng);
+        let discovery = bootstrap::begin(&config, &recovered, me, birth, &rng);
         // What is only held while members gather is no cluster yet.
-        let genesis = recovered.genesis.clone().filter(|_| gathering.is_none());
+        let genesis = recovered.genesis.clone().filter(|_| discovery.is_none());
         members.extend(listed(&recovered, me));
         check_identity(&config, &recovered, me).map_err(StartError::Config)?;
         let router = Router::new(config.timers.clone(), &config.limits, rng.fork(1));
@@ -107,11 +107,11 @@ impl Node {
             boots: recovered.peers.clone(),
             boots_at: LogSeq(0),
             former: registry::former(&recovered),
-            founding: Founding::new(me, birth, genesis.clone(), recovered.founded),
+            bootstrap: Bootstrap::new(me, birth, genesis.clone(), recovered.founded),
             genesis_at: None,
-            gathering,
-            gathered: Gathered::default(),
-            founding_shards: shards::at_start(&config, &recovered),
+            discovery,
+            discovery_state: DiscoveryState::default(),
+            bootstrap_shards: shards::at_start(&config, &recovered),
             genesis,
             log: Log::new(&recovered.tail, config.limits.segment_bytes),
             awake_at: None,
@@ -128,10 +128,10 @@ impl Node {
             held: BTreeMap::new(),
             unstored: BTreeMap::new(),
             local: VecDeque::new(),
-            beats: BTreeMap::new(),
-            beat_answers: BTreeMap::new(),
+            heartbeats: BTreeMap::new(),
+            heartbeat_responses: BTreeMap::new(),
             outputs: Pending::default(),
-            next_beat: now.instant,
+            next_heartbeat: now.instant,
             next_hand_over: now.instant + config.timers.election_max,
             reads: Reads::default(),
             responses: Responses::default(),
@@ -147,9 +147,9 @@ impl Node {
             peer_faults: 0,
             halted: false,
             table: recovered.table.clone().map(|table| *table),
-            director: director(&config),
+            controller: controller(&config),
             replicating: Replicating::default(),
-            directory_due: false,
+            registry_due: false,
             leases: Leases::default(),
             consumer: Consumer::new(rng.fork(8)),
             subscriptions: Subscriptions::default(),
@@ -158,7 +158,7 @@ impl Node {
             resolver: Resolver::default(),
             versions: Versions::of(&store),
             own: OwnCalls { next: rng.next() >> 8, asked: BTreeMap::new() },
-            guests: BTreeMap::new(),
+            connected_peers: BTreeMap::new(),
             dropping: BTreeSet::new(),
             drops: VecDeque::new(),
             departure: Departure::Stays,
@@ -202,7 +202,7 @@ impl Node {
             }
             return Ok(());
         }
-        if let Some(held) = self.gathering.as_ref().and_then(Gathering::written) {
+        if let Some(held) = self.discovery.as_ref().and_then(Discovery::written) {
             for founder in held.members.clone() {
                 self.introduce(now, founder.address);
             }
@@ -217,10 +217,10 @@ impl Node {
             self.restore_groups(now, recovered)?;
         }
         if !closed {
-            self.doubt_own_logs(now);
+            self.suspect_own_data_loss(now);
         }
         for (id, loss) in forgotten {
-            self.rest(now, id, loss);
+            self.quarantine(now, id, loss);
         }
         Ok(())
     }
@@ -253,7 +253,7 @@ fn check(config: &Config) -> Result<(), ConfigError> {
     if config.client { Ok(()) } else { membership::validate(config) }
 }
 
-fn director(config: &Config) -> Director {
+fn controller(config: &Config) -> Director {
     Director::new(DirectorSettings {
         replace_after: config.timers.replace_after,
         name_after: flap(&config.timers),
@@ -275,7 +275,7 @@ fn listed(
 
 /// This node's id, and the members that it knows of from the start. A founder is known by the birth that stands in the
 /// genesis; whoever has another directory joined later. Founders that found each other have ids as if they joined.
-fn whoami(
+fn initial_identity(
     config: &Config,
     recovered: &Recovered,
     birth: u64,

@@ -19,7 +19,7 @@ use crate::shard::topic::command::{
 use crate::shard::topic::id::{is_proc, is_subscription, is_topic};
 use crate::shard::topic::query::TopicQuery;
 use crate::time::Instant;
-use crate::topic::consumer::{Asked, Step, ops_of};
+use crate::topic::consumer::{CallPurpose, Step, ops_of};
 use crate::transaction::coordinator::STEP_TIME;
 
 impl Node {
@@ -89,7 +89,8 @@ impl Node {
         let holds = |purpose: &Purpose| {
             matches!(
                 purpose,
-                Purpose::Subscription | Purpose::Claim(Asked::Claim { .. } | Asked::Return(..))
+                Purpose::Subscription
+                    | Purpose::Claim(CallPurpose::Claim { .. } | CallPurpose::Return(..))
             )
         };
         self.consumer.end_closing(now, || self.own.asked.values().any(holds));
@@ -142,13 +143,13 @@ impl Node {
 /// Checks what is asked of a topic.
 pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Result<(), Refused> {
     match action {
-        TopicAction::Claim(wish) => return check_wish(wish),
+        TopicAction::Claim(wish) => return check_claim(wish),
         TopicAction::ClaimWith { wish, given } => {
             demand(given.len() == wish.procs.len(), "a claim without options for each proc")?;
             for (source, given) in wish.procs.iter().zip(given) {
                 check_rules(&source.topic, &given.over(&ProcRules::default()))?;
             }
-            return check_wish(wish);
+            return check_claim(wish);
         }
         TopicAction::Ask { query: TopicQuery::Find, .. } => return check_name(topic),
         TopicAction::Ask { query, shard: Some(_) } => {
@@ -185,7 +186,7 @@ pub(super) fn check_op(topic: &[u8], op: &TopicOp<Bytes>, limits: &Limits) -> Re
     check_name(name)
 }
 
-fn check_wish(wish: &ClaimWish) -> Result<(), Refused> {
+fn check_claim(wish: &ClaimWish) -> Result<(), Refused> {
     demand(wish.count > 0, "a claim of no logs: ask for one at least")?;
     demand(!wish.procs.is_empty(), "an empty list of procs")?;
     within("list of procs", wish.procs.len(), SOURCES_MAX)?;

@@ -67,7 +67,7 @@ impl Node {
         for resolver::Step { group, command, what } in chores {
             if !(1..=self.shards()).contains(&group.0) {
                 self.peer_fault(None, "a transaction that names a shard which does not exist");
-                let is_inquiry = matches!(what, resolver::Asked::Inquire(..));
+                let is_inquiry = matches!(what, resolver::CallPurpose::Inquire(..));
                 let outcome =
                     if is_inquiry { TransactionOutcome::Aborted } else { TransactionOutcome::Done };
                 self.resolver.on_answer(now, what, &Ok(outcome));

@@ -52,7 +52,7 @@ pub(super) struct Transfers {
 /// A member is at rest when nobody has called it for so long.
 const CALLED: Duration = Duration::from_millis(100);
 /// So many times the rate is sent then.
-const AT_REST: usize = 8;
+const IDLE_RATE_FACTOR: usize = 8;
 /// Most snapshots sent at once. The store keeps sixteen open: one more, and each would push another out.
 const SENDING_MAX: usize = 8;
 
@@ -76,7 +76,7 @@ impl Transfers {
 
     fn spend(&mut self, now: Instant, bytes: usize) {
         let is_called = now.since(self.called) < CALLED;
-        let counted = if is_called { bytes } else { bytes.div_ceil(AT_REST) };
+        let counted = if is_called { bytes } else { bytes.div_ceil(IDLE_RATE_FACTOR) };
         self.budget.spend(now, counted);
     }
 
@@ -196,7 +196,7 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn nobody(_: GroupId) -> bool {
+    fn no_group(_: GroupId) -> bool {
         false
     }
 
@@ -210,15 +210,15 @@ mod tests {
         transfers.want_chunk(GroupId(2), SnapshotId(3), 0);
         assert!(transfers.deadline().is_some_and(|at| at <= now));
 
-        assert_eq!(transfers.next_chunk(now, nobody), Some((SnapshotId(7), GroupId(1), 0)));
-        assert_eq!(transfers.next_chunk(now, nobody), None, "the store reads one");
+        assert_eq!(transfers.next_chunk(now, no_group), Some((SnapshotId(7), GroupId(1), 0)));
+        assert_eq!(transfers.next_chunk(now, no_group), None, "the store reads one");
         assert_eq!(transfers.deadline(), None);
         transfers.on_loaded(now, 520);
         let paid = now + Duration::from_millis(500);
-        assert_eq!(transfers.next_chunk(now, nobody), None);
+        assert_eq!(transfers.next_chunk(now, no_group), None);
         assert_eq!(transfers.deadline(), Some(paid), "20 ms were saved up");
         transfers.want_chunk(GroupId(1), SnapshotId(7), 1);
-        assert_eq!(transfers.next_chunk(paid, nobody), Some((SnapshotId(7), GroupId(1), 1)));
+        assert_eq!(transfers.next_chunk(paid, no_group), Some((SnapshotId(7), GroupId(1), 1)));
     }
 
     /// The snapshot that began first comes first, unless the log of another one presses; that one waits for nothing.
@@ -257,7 +257,7 @@ mod tests {
                 transfers.on_call(called);
             }
             transfers.want_chunk(GroupId(1), SnapshotId(7), 0);
-            assert!(transfers.next_chunk(now, nobody).is_some());
+            assert!(transfers.next_chunk(now, no_group).is_some());
             transfers.on_loaded(now, if millis == 80 { 800 } else { 1000 });
             transfers.want_chunk(GroupId(1), SnapshotId(7), 1);
             assert_eq!(transfers.deadline(), Some(now + Duration::from_millis(millis)));
@@ -275,7 +275,7 @@ mod tests {
         assert!(transfers.end(SnapshotId(1)) && !transfers.end(SnapshotId(1)));
         assert_eq!(transfers.group_of(SnapshotId(9)), Some(GroupId(1)));
         let mut read = Vec::new();
-        while let Some((snapshot, _, 0)) = transfers.next_chunk(Instant(0), nobody) {
+        while let Some((snapshot, _, 0)) = transfers.next_chunk(Instant(0), no_group) {
             read.push(snapshot.0);
             transfers.on_loaded(Instant(0), 1);
         }

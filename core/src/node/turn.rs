@@ -57,15 +57,15 @@ impl Node {
         self.touched.clear();
         if !self.halted && self.awake_at.is_none() {
             self.on_timers(now);
-            self.drive_wishes(now);
+            self.drive_replication_calls(now);
             self.expire_early(now);
             self.drive_rounds(now);
             self.settle(now);
             self.load_next_chunk(now);
             self.drive_alive(now);
             self.drive_requests(now);
-            self.tell_ring();
-            self.tell_ready();
+            self.emit_ring_events();
+            self.emit_ready();
         } else {
             self.router.expire(now, &mut self.outputs.0);
             if !self.halted {
@@ -80,7 +80,7 @@ impl Node {
         if !self.halted && !self.config.client {
             self.maybe_persist();
             self.seal();
-            self.send_beats();
+            self.send_heartbeats();
         }
         if out.outputs.is_empty() {
             core::mem::swap(&mut out.outputs, &mut self.outputs.0);
@@ -97,19 +97,19 @@ impl Node {
             }
             self.with_group(now, id, |group, fx| group.raft.on_wakeup(now, fx));
         }
-        if now < self.next_beat {
+        if now < self.next_heartbeat {
             return;
         }
         self.keep_alive(now);
         if self.config.client {
-            self.next_beat = now + self.config.timers.election_max / 2;
+            self.next_heartbeat = now + self.config.timers.election_max / 2;
             if now >= self.next_hand_over {
                 self.next_hand_over = now + self.config.timers.election_max * 2;
                 self.compare_tables();
             }
             return;
         }
-        self.next_beat = now + self.config.timers.heartbeat;
+        self.next_heartbeat = now + self.config.timers.heartbeat;
         for id in self.group_ids() {
             if self.groups.get(&id).is_some_and(|group| group.raft.is_leader()) {
                 let version = self.version_for(id);
@@ -121,16 +121,16 @@ impl Node {
                 });
             }
         }
-        self.tell_losses(now);
-        self.drive_gathering(now);
-        if !self.founding.is_founded() && self.me.is_founder() {
-            self.advance_founding(now);
-            self.say_founding();
+        self.emit_losses(now);
+        self.drive_discovery(now);
+        if !self.bootstrap.is_bootstrapped() && self.me.is_founder() {
+            self.advance_bootstrap(now);
+            self.send_bootstrap_report();
         }
-        self.directory_tick(now);
+        self.registry_tick(now);
         self.drive_local_reads(now);
-        self.give_up_old_reads(now);
-        self.give_up_locked_reads(now);
+        self.time_out_old_reads(now);
+        self.time_out_locked_reads(now);
         self.drive_responses(now);
         self.let_blocked_writes_go(now);
         self.close_idle_cursors(now);
@@ -168,8 +168,8 @@ impl Node {
             if self.drive_leases(now) | self.drive_topics(now) | self.drive_transactions(now) {
                 continue;
             }
-            if self.directory_due {
-                self.drive_director(now);
+            if self.registry_due {
+                self.drive_controller(now);
                 continue;
             }
             if self.local.is_empty() && self.dirty.is_empty() {
@@ -211,11 +211,11 @@ impl Node {
         self.outputs.0.splice(0..0, batches);
     }
 
-    fn send_beats(&mut self) {
-        for (to, beats) in mem::take(&mut self.beats) {
-            self.send(to, Message::Beats(beats));
+    fn send_heartbeats(&mut self) {
+        for (to, heartbeats) in mem::take(&mut self.heartbeats) {
+            self.send(to, Message::Beats(heartbeats));
         }
-        for (to, answers) in mem::take(&mut self.beat_answers) {
+        for (to, answers) in mem::take(&mut self.heartbeat_responses) {
             self.send(to, Message::BeatAnswers(answers));
         }
     }
@@ -237,11 +237,11 @@ impl Node {
         }
         if self.genesis_at.is_some_and(|at| at <= upto) {
             self.genesis_at = None;
-            self.founding.on_held();
-            self.advance_founding(now);
-            self.say_founding();
+            self.bootstrap.on_held();
+            self.advance_bootstrap(now);
+            self.send_bootstrap_report();
         }
-        self.on_gathering_stored(upto);
+        self.on_discovery_stored(upto);
         while let Some(first) = self.held.first_entry() {
             if *first.key() > upto {
                 break;
@@ -268,8 +268,8 @@ impl Node {
 
     /// This start's counter is durable: the member may speak.
     fn wake(&mut self, now: Instant) {
-        self.next_beat = now;
-        if self.founding.is_founded() {
+        self.next_heartbeat = now;
+        if self.bootstrap.is_bootstrapped() {
             self.come_up();
         }
         if let Some(table) = &self.table {
@@ -277,7 +277,7 @@ impl Node {
         }
         self.keep_links(now);
         self.do_duties(now);
-        self.advance_founding(now);
+        self.advance_bootstrap(now);
     }
 
     /// Of two members the one with the lower id dials, and the other a little later if it has not: the first may not know

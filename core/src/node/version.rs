@@ -61,7 +61,7 @@ impl Node {
         if self.versions.cluster >= PAYLOAD_VERSION || !self.is_up {
             return;
         }
-        let Some(table) = self.director.settled_table() else { return };
+        let Some(table) = self.controller.settled_table() else { return };
         let replicas = table.groups.iter().flat_map(|assignment| assignment.replicas());
         let registered = table.members.iter().map(|member| member.id);
         let all = registered.chain(replicas.map(|replica| replica.member));
@@ -71,8 +71,9 @@ impl Node {
     /// Rule 4. This member is about to store the genesis, so no other member has joined yet.
     pub(super) fn learn_initial_version(&mut self, now: Instant, genesis: &Genesis) {
         let others = genesis.members.iter().filter(|founder| founder.id != self.me);
-        let spoken =
-            others.map(|other| self.guests.get(&other.id).map_or(1, |guest| guest.version));
+        let spoken = others.map(|other| {
+            self.connected_peers.get(&other.id).map_or(1, |connected_peer| connected_peer.version)
+        });
         let common = spoken.min().and_then(|version| u8::try_from(version).ok());
         self.learn_version(now, common.unwrap_or(PAYLOAD_VERSION).min(PAYLOAD_VERSION));
     }

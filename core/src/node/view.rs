@@ -42,10 +42,14 @@ impl<'a> View<'a> {
     /// The cluster, once it exists and is known here.
     #[must_use]
     pub fn genesis(&self) -> Option<&'a Genesis> {
-        self.0.genesis.as_ref().filter(|_| self.0.config.client || self.0.founding.is_founded())
+        self.0
+            .genesis
+            .as_ref()
+            .filter(|_| self.0.config.client || self.0.bootstrap.is_bootstrapped())
     }
 
     /// The directory, as far as this node knows it.
+    #[doc(alias = "registry")]
     #[must_use]
     pub fn directory(&self) -> Option<&'a Table> {
         self.0.table.as_ref()

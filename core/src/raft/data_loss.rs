@@ -63,7 +63,7 @@ pub enum Loss {
 
 /// What a replica remembers for these rules. Nothing of it is durable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Doubts {
+pub(super) struct DataLossState {
     /// Rule 3: an index beyond the own commit index that is committed, and the leader that said so.
     ahead: Option<(LogIndex, Replica)>,
     /// Rule 2: the greatest index that beats of the present term take for durable here...
@@ -85,7 +85,7 @@ pub(super) struct Doubts {
 /// A replica that lost the end of its log may have stood in this many terms that it does not know of.
 const TERMS_LOST_MAX: u64 = 16;
 
-impl Doubts {
+impl DataLossState {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             ahead: None,
@@ -108,16 +108,18 @@ impl Doubts {
 
 impl Raft {
     /// Rule 4: this replica is rebuilt after an end that was not clean.
+    #[doc(alias = "suspect_own_data_loss")]
     pub fn doubt_own_log(&mut self, now: Instant) {
         let is_alone = self.membership().has_quorum(|id| id == self.id);
         if is_alone || self.log.last_index() == LogIndex(0) {
             return;
         }
         let patience = self.settings.election_max;
-        self.doubts.quiet_until = now + patience;
-        self.doubts.choosy_until = now + patience * 4;
-        self.doubts.first_term = Term(self.term.0 + TERMS_LOST_MAX);
-        self.deadline = self.doubts.quiet_until + self.rng.duration(patience / 4, patience * 3 / 4);
+        self.data_loss.quiet_until = now + patience;
+        self.data_loss.choosy_until = now + patience * 4;
+        self.data_loss.first_term = Term(self.term.0 + TERMS_LOST_MAX);
+        self.deadline =
+            self.data_loss.quiet_until + self.rng.duration(patience / 4, patience * 3 / 4);
     }
 
     /// Rule 1: the connection to this member has ended. A snapshot on its way goes on where it broke off.
@@ -147,61 +149,63 @@ impl Raft {
     /// True when the group has forgotten what was committed here: see rule 5.
     #[must_use]
     pub fn is_cast_off(&self) -> bool {
-        self.doubts.is_cast_off
+        self.data_loss.is_cast_off
     }
 
     /// A leader says what is committed.
     pub(super) fn hear_commit(&mut self, leader: Replica, commit: LogIndex) {
-        let known = self.doubts.ahead.map_or(LogIndex(0), |(index, _)| index);
+        let known = self.data_loss.ahead.map_or(LogIndex(0), |(index, _)| index);
         if commit > known {
-            self.doubts.ahead = Some((commit, leader));
+            self.data_loss.ahead = Some((commit, leader));
         }
         self.forget_ahead();
     }
 
     /// What is committed here needs no second memory.
     pub(super) fn forget_ahead(&mut self) {
-        self.doubts.ahead = self.doubts.ahead.filter(|&(index, _)| index > self.commit);
+        self.data_loss.ahead = self.data_loss.ahead.filter(|&(index, _)| index > self.commit);
     }
 
     /// Rule 3: whether a log that ends here lacks what is known to be committed.
     fn lacks_committed(&self, last_index: LogIndex) -> bool {
-        last_index < self.doubts.ahead.map_or(self.commit, |(index, _)| index)
+        last_index < self.data_loss.ahead.map_or(self.commit, |(index, _)| index)
     }
 
     /// Rules 3 and 4, for a vote or the promise of one.
     pub(super) fn may_elect(&mut self, now: Instant, last: (Term, LogIndex)) -> bool {
-        self.doubts.shown = match now < self.doubts.choosy_until {
-            true => self.doubts.shown.max(last),
+        self.data_loss.shown = match now < self.data_loss.choosy_until {
+            true => self.data_loss.shown.max(last),
             false => (Term(0), LogIndex(0)),
         };
-        now >= self.doubts.quiet_until && last >= self.doubts.shown && !self.lacks_committed(last.1)
+        now >= self.data_loss.quiet_until
+            && last >= self.data_loss.shown
+            && !self.lacks_committed(last.1)
     }
 
     /// Rules 3 and 4, for a candidacy.
     pub(super) fn may_stand(&self, now: Instant, fx: &mut Effects) -> bool {
         if self.lacks_committed(self.log.last_index())
-            && let Some((_, leader)) = self.doubts.ahead
+            && let Some((_, leader)) = self.data_loss.ahead
         {
             fx.losses.push(Loss::Waits { holder: leader.member });
             return false;
         }
-        now >= self.doubts.quiet_until
+        now >= self.data_loss.quiet_until
     }
 
     /// Rule 4: until then the others elect.
     pub(super) fn quiet_until(&self) -> Instant {
-        self.doubts.quiet_until
+        self.data_loss.quiet_until
     }
 
     /// Rule 4: the term in which this replica would stand.
     pub(super) fn term_to_stand(&self) -> Term {
-        self.term.next().max(self.doubts.first_term)
+        self.term.next().max(self.data_loss.first_term)
     }
 
     /// Rule 2: whether the present leader gets no word.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
-        now < self.doubts.silent_until
+        now < self.data_loss.silent_until
     }
 
     /// Rule 2, for a beat: it claims that this replica has everything up to `claimed`.
@@ -209,21 +213,21 @@ impl Raft {
         if claimed > self.log.last_index() {
             self.fall_silent(now);
         } else {
-            self.doubts.claimed = self.doubts.claimed.max(claimed);
+            self.data_loss.claimed = self.data_loss.claimed.max(claimed);
         }
     }
 
     /// Rule 2, for an append: its leader takes this replica for one that has what comes before, and it does not.
     pub(super) fn on_missing(&mut self, now: Instant, prev_index: LogIndex) {
-        if prev_index <= self.doubts.claimed {
+        if prev_index <= self.data_loss.claimed {
             self.fall_silent(now);
         }
     }
 
     /// The cause is forgotten, so that the silence ends.
     fn fall_silent(&mut self, now: Instant) {
-        self.doubts.claimed = LogIndex(0);
-        self.doubts.silent_until = now + self.settings.election_max * 2;
+        self.data_loss.claimed = LogIndex(0);
+        self.data_loss.silent_until = now + self.settings.election_max * 2;
     }
 
     /// Rule 5: true when a leader's entries contradict what is committed here. This replica then rests for good.
@@ -258,8 +262,9 @@ impl Raft {
     }
 
     /// Rule 5: this replica takes part in nothing from now on, and says again why.
+    #[doc(alias = "quarantine")]
     pub fn rest(&mut self, why: Loss, fx: &mut Effects) {
-        self.doubts.is_cast_off = true;
+        self.data_loss.is_cast_off = true;
         self.state = State::Follower;
         self.leader = None;
         self.heard = None;
@@ -273,7 +278,7 @@ impl Raft {
     #[must_use]
     pub fn is_sure(&self, now: Instant) -> bool {
         let is_led = self.leader.is_some() || self.is_leader();
-        self.doubts.first_term == Term(0) || (is_led && now >= self.doubts.choosy_until)
+        self.data_loss.first_term == Term(0) || (is_led && now >= self.data_loss.choosy_until)
     }
 }
 

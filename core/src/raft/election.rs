@@ -66,11 +66,11 @@ impl Raft {
             fx.leader_changed = true;
         }
         self.heard = None;
-        self.succession = None;
+        self.failover = None;
         self.term = self.term_to_stand();
         self.vote = Some(self.id);
         self.record_vote(fx);
-        self.doubts.on_term(now);
+        self.data_loss.on_term(now);
         self.state = State::Candidate { grants: BTreeSet::new() };
         let body = Body::Vote {
             last_index: self.log.last_index(),
@@ -78,7 +78,7 @@ impl Raft {
             transfer,
         };
         for voter in self.other_voters() {
-            self.promise(voter, body.clone(), fx);
+            self.send_when_durable(voter, body.clone(), fx);
         }
     }
 
@@ -148,7 +148,7 @@ impl Raft {
         }
         self.state = State::Follower;
         self.reset_election_deadline(now);
-        self.promise(sender, Body::VoteAnswer { granted: true }, fx);
+        self.send_when_durable(sender, Body::VoteAnswer { granted: true }, fx);
     }
 
     pub(super) fn on_vote_answer(
@@ -228,7 +228,7 @@ impl Raft {
         if !voter {
             return Err(Refused::BadMembership);
         }
-        leader.transfer = Some(super::Transfer { to, until, told: false });
+        leader.transfer = Some(super::Transfer { to, until, notified: false });
         self.drive_transfer(fx);
         Ok(())
     }
@@ -273,8 +273,8 @@ impl Raft {
         let Some(progress) = leader.progress.get(&transfer.to) else {
             return;
         };
-        if !transfer.told && progress.matched == last {
-            transfer.told = true;
+        if !transfer.notified && progress.matched == last {
+            transfer.notified = true;
             let to = progress.replica;
             self.send(to, Body::TimeoutNow, fx);
         }

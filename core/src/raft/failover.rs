@@ -25,7 +25,7 @@ use crate::time::Instant;
 
 /// An early election under way. It ends with the next leader or term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Succession {
+pub(super) struct Failover {
     /// The voters without the lost leader, in the order in which they stand.
     line: Vec<ReplicaId>,
     until: Instant,
@@ -48,20 +48,20 @@ impl Raft {
         line.rotate_left(first);
         let Some(place) = line.iter().position(|&id| id == self.id) else { return };
         self.deadline = self.deadline.min(now + self.slots(REDIAL_SLOTS + place));
-        self.succession = Some(Succession { line, until: now + self.settings.election_max });
+        self.failover = Some(Failover { line, until: now + self.settings.election_max });
     }
 
     /// Rule 3: this replica's turn has come, and its next one is a round later.
     pub(super) fn schedule_next_turn(&mut self, now: Instant) {
-        self.succession.take_if(|succession| now >= succession.until);
-        if let Some(succession) = &self.succession {
-            self.deadline = self.deadline.min(now + self.slots(succession.line.len()));
+        self.failover.take_if(|failover| now >= failover.until);
+        if let Some(failover) = &self.failover {
+            self.deadline = self.deadline.min(now + self.slots(failover.line.len()));
         }
     }
 
     /// Rule 4: this replica has granted a pre-vote to `rival`.
     pub(super) fn give_way(&mut self, rival: ReplicaId) {
-        let Some(Succession { line, .. }) = &self.succession else { return };
+        let Some(Failover { line, .. }) = &self.failover else { return };
         let is_earlier = line.iter().take_while(|&&id| id != self.id).any(|&id| id == rival);
         if is_earlier && matches!(self.state, State::PreCandidate { .. }) {
             self.state = State::Follower;

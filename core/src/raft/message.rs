@@ -160,6 +160,7 @@ pub enum Body {
     },
     /// Sent at once, outside the tick, when reads wait for the leader to prove itself (section 6.4) or a
     /// follower should learn of a commit.
+    #[doc(alias = "Heartbeat")]
     Beat(Beat),
     /// Answer to `Beat`.
     BeatAnswer(BeatAnswer),
@@ -231,7 +232,11 @@ pub struct Beat {
     pub round: u64,
 }
 
+/// A leader's heartbeat to one follower: the standard name of [`Beat`].
+pub type Heartbeat = Beat;
+
 /// A follower's answer to a beat.
+#[doc(alias = "HeartbeatResponse")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BeatAnswer {
     /// The round answered.

@@ -47,9 +47,9 @@ use crate::rng::Rng;
 use crate::store::StoreState;
 use crate::time::Instant;
 use crate::wal::record::Record;
-use data_loss::Doubts;
+use data_loss::DataLossState;
 pub use data_loss::Loss;
-use failover::Succession;
+use failover::Failover;
 use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
 use snapshot::{Installing, Receiving, Sending};
@@ -120,8 +120,8 @@ pub struct Raft {
     unstored: VecDeque<(Option<LogSeq>, Waiting)>,
     receiving: Option<Receiving>,
     installing: Installing,
-    doubts: Doubts,
-    succession: Option<Succession>,
+    data_loss: DataLossState,
+    failover: Option<Failover>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -151,7 +151,7 @@ struct Transfer {
     to: ReplicaId,
     until: Instant,
     /// Whether the target was told to stand.
-    told: bool,
+    notified: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -218,6 +218,7 @@ pub struct Effects {
     /// To be sent now.
     pub sends: Vec<(MemberId, Message)>,
     /// To be sent when every record that this replica has made so far is durable.
+    #[doc(alias = "acknowledgements")]
     pub promises: Vec<(MemberId, Message)>,
     /// Reads of this member that may be answered once the index is applied; none: ask again, elsewhere.
     pub reads: Vec<(u64, Option<LogIndex>)>,
@@ -308,15 +309,15 @@ impl Raft {
             unstored: VecDeque::new(),
             receiving: None,
             installing: Installing::default(),
-            doubts: Doubts::new(now),
-            succession: None,
+            data_loss: DataLossState::new(now),
+            failover: None,
         };
         raft.reset_election_deadline(now);
         if raft.term > term {
             raft.record_vote(fx);
         }
         if ahead {
-            fx.records.push(raft.cut_record());
+            fx.records.push(raft.compaction_record());
             raft.unstored.push_back((None, Waiting::Cut));
         }
         raft
@@ -376,8 +377,8 @@ impl Raft {
             Body::Rejected { prev_index, hint_index, hint_term } => {
                 self.on_rejected(now, sender, prev_index, (hint_index, hint_term), fx);
             }
-            Body::Beat(beat) => self.on_beat(now, sender, beat, fx),
-            Body::BeatAnswer(answer) => self.on_beat_answer(now, sender, answer, fx),
+            Body::Beat(beat) => self.on_heartbeat(now, sender, beat, fx),
+            Body::BeatAnswer(answer) => self.on_heartbeat_response(now, sender, answer, fx),
             Body::Snapshot { id, index, last_term, chunk, data, last } => {
                 let install = Install { id, chunk, data, last };
                 self.on_snapshot(sender, (index, last_term), install, fx);
@@ -465,7 +466,7 @@ impl Raft {
             return;
         }
         self.log.cut(index);
-        fx.records.push(self.cut_record());
+        fx.records.push(self.compaction_record());
         self.unstored.push_back((None, Waiting::Cut));
     }
 
@@ -586,7 +587,7 @@ impl Raft {
         fx.sends.push(self.message(to, self.term, body));
     }
 
-    fn promise(&self, to: Replica, body: Body, fx: &mut Effects) {
+    fn send_when_durable(&self, to: Replica, body: Body, fx: &mut Effects) {
         fx.promises.push(self.message(to, self.term, body));
     }
 
@@ -681,14 +682,14 @@ impl Raft {
             self.term = term;
             self.vote = None;
             self.record_vote(fx);
-            self.doubts.on_term(now);
+            self.data_loss.on_term(now);
         }
         if self.leader != leader {
             self.leader = leader;
             fx.leader_changed = true;
         }
         self.heard = leader.map(|_| now);
-        self.succession = None;
+        self.failover = None;
         self.reset_election_deadline(now);
     }
 
@@ -723,7 +724,7 @@ impl Raft {
         self.unstored.push_back((None, Waiting::Vote(self.term)));
     }
 
-    fn cut_record(&self) -> Record {
+    fn compaction_record(&self) -> Record {
         Record::Cut {
             group: self.group,
             replica: self.id,
@@ -748,7 +749,7 @@ impl Raft {
         self.log.reset(state.index, state.term, state.membership.clone());
         self.commit = self.commit.max(state.index);
         self.handed = state.index;
-        fx.records.push(self.cut_record());
+        fx.records.push(self.compaction_record());
         self.unstored.push_back((None, Waiting::Cut));
     }
 }

@@ -106,14 +106,14 @@ impl Raft {
         };
         leader.round += 1;
         let round = leader.round;
-        let beats: Vec<(Replica, Beat)> = leader
+        let heartbeats: Vec<(Replica, Beat)> = leader
             .progress
             .values()
             .map(|progress| {
                 (progress.replica, Beat { commit: commit.min(progress.matched), round })
             })
             .collect();
-        for (to, beat) in beats {
+        for (to, beat) in heartbeats {
             self.send(to, Body::Beat(beat), fx);
         }
     }
@@ -178,10 +178,16 @@ impl Raft {
         }
         self.commit = self.commit.max(commit.min(last_new));
         self.forget_ahead();
-        self.promise(sender, Body::Accepted { index: last_new }, fx);
+        self.send_when_durable(sender, Body::Accepted { index: last_new }, fx);
     }
 
-    pub(super) fn on_beat(&mut self, now: Instant, sender: Replica, beat: Beat, fx: &mut Effects) {
+    pub(super) fn on_heartbeat(
+        &mut self,
+        now: Instant,
+        sender: Replica,
+        beat: Beat,
+        fx: &mut Effects,
+    ) {
         self.hear_commit(sender, beat.commit);
         self.on_claim(now, beat.commit);
         if self.is_silent(now) {
@@ -196,7 +202,7 @@ impl Raft {
         self.send(sender, Body::BeatAnswer(answer), fx);
     }
 
-    pub(super) fn on_beat_answer(
+    pub(super) fn on_heartbeat_response(
         &mut self,
         now: Instant,
         sender: Replica,
@@ -351,7 +357,7 @@ impl Raft {
             return;
         };
         let round = leader.round;
-        let mut behind_cut = Vec::new();
+        let mut behind_compaction = Vec::new();
         // Taken out for the loop, so that the log can be read while followers' progress is written.
         let mut all = mem::take(&mut leader.progress);
         for progress in all.values_mut() {
@@ -371,7 +377,7 @@ impl Raft {
                 }
                 let prev_index = progress.next.prev();
                 let Some(prev_term) = self.log.term_at(prev_index) else {
-                    behind_cut.push(progress.replica.id);
+                    behind_compaction.push(progress.replica.id);
                     break;
                 };
                 let entries = self.log.slice(
@@ -399,7 +405,7 @@ impl Raft {
         if let State::Leader(leader) = &mut self.state {
             leader.progress = all;
         }
-        for replica in behind_cut {
+        for replica in behind_compaction {
             self.begin_snapshot(replica, fx);
         }
     }
@@ -457,13 +463,13 @@ impl Raft {
         let State::Leader(leader) = &self.state else {
             return;
         };
-        let heir = membership
+        let successor = membership
             .voters
             .iter()
             .find(|v| leader.progress.get(&v.id).is_some_and(|p| p.matched == last))
             .copied();
-        if let Some(heir) = heir {
-            self.send(heir, Body::TimeoutNow, fx);
+        if let Some(successor) = successor {
+            self.send(successor, Body::TimeoutNow, fx);
         }
         self.become_follower(now, self.term, None, fx);
     }

@@ -199,7 +199,7 @@ impl Raft {
         }
         if index <= self.commit {
             // An old snapshot must not replace a log that holds more (planted bug R19).
-            self.promise(sender, Body::Accepted { index: self.commit }, fx);
+            self.send_when_durable(sender, Body::Accepted { index: self.commit }, fx);
             return;
         }
         if self.installing.closing {
@@ -240,7 +240,7 @@ impl Raft {
         let from = self.receiving.take().map(|receiving| receiving.from);
         self.adopt(state, fx);
         if let Some(leader) = self.leader.or(from) {
-            self.promise(leader, Body::Accepted { index: state.index }, fx);
+            self.send_when_durable(leader, Body::Accepted { index: state.index }, fx);
         }
     }
 

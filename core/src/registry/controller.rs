@@ -14,6 +14,7 @@ use crate::time::Instant;
 ///
 /// It reads the table when it begins to lead and after each write whose outcome is not certain, and writes one
 /// table at a time, on the revision it has read. A director that has been deposed meanwhile fails at that.
+#[doc(alias = "Controller")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Director {
     settings: Settings,
@@ -23,7 +24,7 @@ pub struct Director {
     /// The number of replicas that goes with the stage's table, if it was ever set.
     replication: Option<Replication>,
     /// The wish for another number that is judged next.
-    wish: Option<Replication>,
+    requested: Option<Replication>,
     /// What was asked for and is not in the table yet, each once.
     changes: VecDeque<Change>,
     /// Refusals for those who asked.
@@ -39,6 +40,7 @@ pub struct Director {
 }
 
 /// Bounds of a director's patience and haste.
+#[doc(alias = "ControllerSettings")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
     /// A member that is away for longer is given up, and an order that is under way for longer is not waited for.
@@ -63,7 +65,7 @@ enum Stage {
         table: Table,
         revision: Revision,
         /// The table is where the placement wants it: only a change asks for another one.
-        at_rest: bool,
+        is_idle: bool,
     },
     /// This table replaces that of the revision; whether the write is under way.
     Writing { next: Table, on: Revision, asked: bool },
@@ -95,7 +97,7 @@ impl Director {
             term: None,
             stage: Stage::Idle,
             replication: None,
-            wish: None,
+            requested: None,
             changes: VecDeque::new(),
             refused: Vec::new(),
             presence: BTreeMap::new(),
@@ -117,7 +119,7 @@ impl Director {
         };
         // Who asked asks again, the next leader.
         self.changes.clear();
-        self.wish = None;
+        self.requested = None;
         self.refused.clear();
         self.presence.clear();
         self.under_way.clear();
@@ -146,9 +148,9 @@ impl Director {
     }
 
     /// Another number of replicas is asked for. Only the wish with the highest serial is kept.
-    pub(crate) fn wish(&mut self, wish: Replication) {
-        if self.leads() && self.wish.is_none_or(|kept| kept.serial < wish.serial) {
-            self.wish = Some(wish);
+    pub(crate) fn request_replication(&mut self, requested: Replication) {
+        if self.leads() && self.requested.is_none_or(|kept| kept.serial < requested.serial) {
+            self.requested = Some(requested);
         }
     }
 
@@ -165,9 +167,9 @@ impl Director {
         // A shard may have waited for this member to shed replicas.
         if is_here
             && self.presence.get(&member) != Some(&None)
-            && let Stage::Ready { at_rest, .. } = &mut self.stage
+            && let Stage::Ready { is_idle, .. } = &mut self.stage
         {
-            *at_rest = false;
+            *is_idle = false;
         }
         let since = self.presence.entry(member).or_default();
         *since = if is_here { None } else { since.or(Some(now)) };
@@ -195,7 +197,7 @@ impl Director {
             match answer {
                 Some((table, replication, revision)) => {
                     self.replication = replication;
-                    self.stage = Stage::Ready { table, revision, at_rest: false };
+                    self.stage = Stage::Ready { table, revision, is_idle: false };
                 }
                 None => *asked = false,
             }
@@ -209,7 +211,7 @@ impl Director {
         let next = next.clone();
         match revision {
             Some(revision) => {
-                self.stage = Stage::Ready { table: next.clone(), revision, at_rest: false };
+                self.stage = Stage::Ready { table: next.clone(), revision, is_idle: false };
                 Some(next)
             }
             None => {
@@ -222,22 +224,22 @@ impl Director {
     /// Works out the next table from what was asked, who is away and where the shards belong. Called as often as one
     /// likes; between two calls at most one question comes of it, from [`Director::take_ask`].
     pub fn drive<P: Placement>(&mut self, now: Instant, placement: impl Fn(&Table) -> P) {
-        self.take_wish();
-        self.note_who_is_away(now);
-        self.note_who_is_stalled(now);
-        let Stage::Ready { table, revision, at_rest } = &mut self.stage else { return };
+        self.apply_requested_replication();
+        self.note_absent_members(now);
+        self.note_stalled_members(now);
+        let Stage::Ready { table, revision, is_idle } = &mut self.stage else { return };
         // The next table follows from this one and the changes alone.
-        if *at_rest && self.changes.is_empty() {
+        if *is_idle && self.changes.is_empty() {
             return;
         }
         let mut next = table.clone();
         let (presence, name_after) = (&self.presence, self.settings.name_after);
         // A link that broke may belong to a member that is well. Where its namesake listens it is not any more; else
         // it has the time to come back.
-        let is_gone = |known: &Registered, who: &Registration| {
+        let is_gone = |known: &Registered, registration: &Registration| {
             let Some(Some(since)) = presence.get(&known.id) else { return false };
             let is_lost = known.standing == Standing::Lost;
-            is_lost || known.address == who.address || now.since(*since) >= name_after
+            is_lost || known.address == registration.address || now.since(*since) >= name_after
         };
         let members_max = self.settings.members_max;
         while let Some(change) = self.changes.pop_front() {
@@ -282,25 +284,25 @@ impl Director {
         if next != *table || *revision == Revision(0) {
             self.stage = Stage::Writing { next, on: *revision, asked: false };
         } else {
-            *at_rest = true;
+            *is_idle = true;
         }
     }
 
     /// Writes the wished number if its serial is the next. The table's version rises with it, so
     /// that a director which has read too early notices (see [`Director::on_version`]).
-    fn take_wish(&mut self) {
+    fn apply_requested_replication(&mut self) {
         if let Stage::Ready { table, revision, .. } = &self.stage
-            && let Some(wish) = self.wish.take()
-            && wish == Replication::after(self.replication, wish.replicas)
+            && let Some(requested) = self.requested.take()
+            && requested == Replication::after(self.replication, requested.replicas)
         {
             let next = Table { version: table.version + 1, ..table.clone() };
             self.stage = Stage::Writing { next, on: *revision, asked: false };
-            self.replication = Some(wish);
+            self.replication = Some(requested);
         }
     }
 
     /// Members that were away for too long are lost, and those that are back return.
-    fn note_who_is_away(&mut self, now: Instant) {
+    fn note_absent_members(&mut self, now: Instant) {
         let Stage::Ready { table, .. } = &self.stage else { return };
         self.presence.retain(|&member, _| table.member(member).is_some());
         for member in &table.members {
@@ -318,8 +320,8 @@ impl Director {
 
     /// Orders that are not settled for long may never be: their groups may have lost a majority meanwhile. Others do not
     /// wait for them for ever.
-    fn note_who_is_stalled(&mut self, now: Instant) {
-        let Stage::Ready { table, at_rest, .. } = &mut self.stage else { return };
+    fn note_stalled_members(&mut self, now: Instant) {
+        let Stage::Ready { table, is_idle, .. } = &mut self.stage else { return };
         if self.tracked != table.version {
             self.tracked = table.version;
             let before = core::mem::take(&mut self.under_way);
@@ -336,7 +338,7 @@ impl Director {
         let stalled: BTreeSet<GroupId> = stalled.collect();
         if stalled != self.stalled {
             self.stalled = stalled;
-            *at_rest = false;
+            *is_idle = false;
         }
     }
 
@@ -415,18 +417,18 @@ mod tests {
     /// The write of the director before it came in after the reading: a table that others have tells so.
     #[test]
     fn a_director_that_has_read_too_early_reads_again() {
-        let mut director = Director::new(settings());
-        director.on_lead(Some(crate::ids::Term(1)));
-        assert_eq!(director.take_ask(), Some(Ask::Read));
-        director.on_read(Some((table(), Revision(4))));
-        director.drive(Instant(0), nowhere);
-        director.on_version(table().version);
-        assert_eq!(director.take_ask(), None, "it has the newest");
+        let mut controller = Director::new(settings());
+        controller.on_lead(Some(crate::ids::Term(1)));
+        assert_eq!(controller.take_ask(), Some(Ask::Read));
+        controller.on_read(Some((table(), Revision(4))));
+        controller.drive(Instant(0), nowhere);
+        controller.on_version(table().version);
+        assert_eq!(controller.take_ask(), None, "it has the newest");
 
-        director.on_version(table().version + 1);
-        assert_eq!(director.take_ask(), Some(Ask::Read));
-        director.on_read(Some((Table { version: 2, ..table() }, Revision(5))));
-        director.on_version(2);
-        assert_eq!(director.take_ask(), None);
+        controller.on_version(table().version + 1);
+        assert_eq!(controller.take_ask(), Some(Ask::Read));
+        controller.on_read(Some((Table { version: 2, ..table() }, Revision(5))));
+        controller.on_version(2);
+        assert_eq!(controller.take_ask(), None);
     }
 }

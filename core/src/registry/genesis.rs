@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use crate::bounded::{self, MEMBERS_MAX};
 use crate::ids::{ClusterId, GroupId, MemberId, ReplicaId, len_u64};
 use crate::raft::message::{Membership, Replica};
-use crate::registry::directory_voters;
+use crate::registry::registry_voters;
 use crate::ring::ShardPlacement;
 
 /// What the founders of a cluster agreed on. Never changes afterwards.
+#[doc(alias = "bootstrap")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Genesis {
     /// The cluster, drawn by all founders together.
@@ -29,6 +30,7 @@ pub struct Genesis {
 }
 
 /// One founder of a cluster.
+#[doc(alias = "InitialMember")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Founder {
     /// Its id: its place in the list of founders sorted by name, counted from 1; where the founders found each other, that
@@ -107,7 +109,7 @@ impl Layout<'_> {
     pub fn membership(&self, group: GroupId) -> Membership {
         let mut voters = self.replicas(group);
         let learners = match group {
-            GroupId::DIRECTORY => voters.split_off(directory_voters(self.genesis.members.len())),
+            GroupId::DIRECTORY => voters.split_off(registry_voters(self.genesis.members.len())),
             _ => Vec::new(),
         };
         voters.sort_unstable();
@@ -138,7 +140,7 @@ impl Layout<'_> {
         let members: Vec<MemberId> = match group {
             // With two members the second learns.
             GroupId::DIRECTORY if founders.len() == 2 => ids.collect(),
-            GroupId::DIRECTORY => ids.take(directory_voters(founders.len())).collect(),
+            GroupId::DIRECTORY => ids.take(registry_voters(founders.len())).collect(),
             _ => self.shards.replicas(group).to_vec(),
         };
         let first = u64::from(group.0) * u64::from(self.genesis.replication) + 1;
@@ -165,7 +167,7 @@ pub(crate) fn agreement(
 }
 
 /// The same for those who find each other: how many they are, the numbers of shards and replicas. Never 0.
-pub(crate) fn agreement_to_gather(
+pub(crate) fn discovery_agreement(
     cluster: &str,
     expect: usize,
     shards: u32,

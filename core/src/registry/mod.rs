@@ -46,7 +46,7 @@ mod tests;
 
 pub use controller::{Ask, Director, Settings as DirectorSettings};
 pub use follow::{Duty, Step};
-pub(crate) use plan::directory_voters;
+pub(crate) use plan::registry_voters;
 pub use plan::{Change, ChangeRefused, Placement, Registration};
 pub(crate) use replication::Limited;
 pub use replication::Replication;

@@ -13,7 +13,7 @@ use crate::raft::message::Replica;
 
 /// How many of so many members vote in the directory's own group: an odd number, since one of two would be no
 /// majority without the other, and at most five.
-pub(crate) fn directory_voters(members: usize) -> usize {
+pub(crate) fn registry_voters(members: usize) -> usize {
     match members {
         0..=2 => members.min(1),
         3 | 4 => 3,
@@ -67,7 +67,7 @@ impl Change {
     #[must_use]
     pub fn asker(&self) -> Option<MemberId> {
         match self {
-            Self::Register(who) => Some(who.id),
+            Self::Register(registration) => Some(registration.id),
             Self::Leave { member, .. } => Some(*member),
             Self::Lose(_) | Self::Return(_) | Self::Settle { .. } => None,
         }
@@ -144,7 +144,7 @@ impl Table {
     ) -> Result<Option<Self>, ChangeRefused> {
         let mut next = self.clone();
         match change {
-            Change::Register(who) => next.register(who, members_max, is_gone)?,
+            Change::Register(registration) => next.register(registration, members_max, is_gone)?,
             Change::Leave { member, force: _ } => {
                 let stays = |(id, weight): &(MemberId, u16)| id != member && *weight > 0;
                 if self.member(*member).is_some() && !self.active().any(|one| stays(&one)) {
@@ -152,7 +152,7 @@ impl Table {
                 }
                 next.set_standing(*member, |_| Standing::Leaving);
             }
-            Change::Lose(member) => next.give_up(*member),
+            Change::Lose(member) => next.declare_lost(*member),
             Change::Return(member) => {
                 // Another member has its name by now, and gets what it holds, with its help.
                 let is_former = self.member(*member).is_some_and(Registered::is_former);
@@ -181,36 +181,37 @@ impl Table {
 
     fn register(
         &mut self,
-        who: &Registration,
+        registration: &Registration,
         members_max: usize,
         is_gone: impl Fn(&Registered, &Registration) -> bool,
     ) -> Result<(), ChangeRefused> {
-        if let Some(known) = self.members.iter_mut().find(|member| member.id == who.id) {
-            if known.birth != who.birth || !is_called(&known.name, &who.name) {
+        if let Some(known) = self.members.iter_mut().find(|member| member.id == registration.id) {
+            if known.birth != registration.birth || !is_called(&known.name, &registration.name) {
                 return Err(ChangeRefused::IdTaken);
             }
-            if known.name != who.name {
+            if known.name != registration.name {
                 return Err(ChangeRefused::NameTaken);
             }
-            known.address.clone_from(&who.address);
-            known.weight = who.weight;
+            known.address.clone_from(&registration.address);
+            known.weight = registration.weight;
             // It is here and wants to be: also when it had been given up, or was about to go and started anew.
             known.standing = Standing::Active;
             return Ok(());
         }
-        if let Some(place) = self.members.iter().position(|member| member.name == who.name) {
-            if !is_gone(&self.members[place], who) {
+        if let Some(place) = self.members.iter().position(|member| member.name == registration.name)
+        {
+            if !is_gone(&self.members[place], registration) {
                 return Err(ChangeRefused::NameTaken);
             }
             // The directory that had the name is gone: its member is on a new one. What it held moves, and until it
             // has, the old id stays on under a name that says so.
-            self.members[place].name = self.former_name(&who.name);
+            self.members[place].name = self.former_name(&registration.name);
             self.members[place].standing = Standing::Lost;
         }
         if self.members.len() >= members_max {
             return Err(ChangeRefused::Full);
         }
-        let Registration { id, name, address, birth, weight } = who.clone();
+        let Registration { id, name, address, birth, weight } = registration.clone();
         let standing = Standing::Active;
         self.members.push(Registered { id, name, address, birth, weight, standing });
         self.members.sort_unstable_by_key(|member| member.id);
@@ -228,11 +229,11 @@ impl Table {
     /// The table in which these are given up.
     pub(super) fn without(&self, away: impl Iterator<Item = MemberId>) -> Self {
         let mut next = self.clone();
-        away.for_each(|member| next.give_up(member));
+        away.for_each(|member| next.declare_lost(member));
         next
     }
 
-    fn give_up(&mut self, member: MemberId) {
+    fn declare_lost(&mut self, member: MemberId) {
         self.set_standing(member, |standing| match standing {
             Standing::Active | Standing::Lost => Standing::Lost,
             Standing::Leaving => Standing::Leaving,
@@ -287,7 +288,7 @@ impl Table {
         stalled: &BTreeSet<GroupId>,
     ) -> Option<Self> {
         let mut next = self.clone();
-        next.forget_who_is_gone();
+        next.forget_departed();
         let order = self.version + 1;
         let waits_for_lost = |assignment: &Assignment| {
             assignment.target().any(|replica| !self.is_active(replica.member))
@@ -322,7 +323,7 @@ impl Table {
         Some(next)
     }
 
-    fn forget_who_is_gone(&mut self) {
+    fn forget_departed(&mut self) {
         let gone: BTreeSet<MemberId> = self
             .members
             .iter()
@@ -350,7 +351,7 @@ impl Table {
     fn wanted(&self, place: usize, placement: &impl Placement) -> Wanted {
         let assignment = &self.groups[place];
         if assignment.group == GroupId::DIRECTORY {
-            return self.wanted_of_directory(assignment);
+            return self.wanted_for_registry(assignment);
         }
         let mut voters = placement.members_of(assignment.group);
         voters.retain(|&member| self.is_active(member));
@@ -374,17 +375,17 @@ impl Table {
             self.is_active(replica.member) || self.is_lost(replica.member)
         };
         let room = assignment.voters.iter().filter(stays).count().saturating_sub(voters.len());
-        let somebody_leaves = !assignment.voters.iter().all(|replica| stays(&replica));
+        let any_leaves = !assignment.voters.iter().all(|replica| stays(&replica));
         let voting = assignment.voters.iter().map(|voter| voter.member);
         let lost: Vec<MemberId> = voting.filter(|&member| self.is_lost(member)).collect();
         // Who leaves takes its vote along.
-        let must_decide = self.can_decide(assignment) || somebody_leaves;
+        let must_decide = self.can_decide(assignment) || any_leaves;
         let most = if must_decide { voters.len() - 1 } else { lost.len() };
         voters.extend(lost.into_iter().take(room.min(most)));
     }
 
     /// An odd number of voters, those that are there first; the second member of a cluster of two learns.
-    fn wanted_of_directory(&self, assignment: &Assignment) -> Wanted {
+    fn wanted_for_registry(&self, assignment: &Assignment) -> Wanted {
         let place = |member: &MemberId| assignment.voters.iter().position(|v| v.member == *member);
         let mut there: Vec<MemberId> = self.active().map(|(member, _)| member).collect();
         // Who votes stays, in the order in which they stand; the sort is stable, so that the rest come by id.
@@ -394,7 +395,7 @@ impl Table {
         // Fewer than those who are there, who must be able to decide without them.
         let most = there.len().saturating_sub(1).max(usize::from(there.len() == 1));
         there.extend(lost.take(most).collect::<Vec<_>>());
-        let count = directory_voters(there.len());
+        let count = registry_voters(there.len());
         let learners = if there.len() == 2 { alloc::vec![there[1]] } else { Vec::new() };
         there.truncate(count);
         Wanted { voters: there, learners }

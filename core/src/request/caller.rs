@@ -22,7 +22,7 @@ use crate::wire::request::{Ask, Part, SKIPPED_MAX, StreamOf, headers_bytes, stre
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Callers {
     /// Boxed: to insert and to remove moves the neighbours.
-    requests: BTreeMap<RequestId, Box<Asked>>,
+    requests: BTreeMap<RequestId, Box<OutgoingRequest>>,
     deadlines: BTreeSet<(Instant, RequestId)>,
     due: BTreeSet<(Instant, RequestId)>,
     /// Requests that are to be answered and are not.
@@ -33,7 +33,7 @@ pub(super) struct Callers {
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Asked {
+struct OutgoingRequest {
     request: Request,
     bytes: usize,
     at: At,
@@ -62,7 +62,7 @@ enum Choice {
     /// The one may be connected soon.
     Wait,
     /// Everybody in line was tried.
-    Nobody,
+    Exhausted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -196,7 +196,7 @@ impl Callers {
     }
 }
 
-impl Asked {
+impl OutgoingRequest {
     /// True when it may have been handled, or may still be.
     fn is_perhaps_handled(&self) -> bool {
         self.maybe || matches!(self.at, At::Sent(..))
@@ -224,7 +224,7 @@ impl Asked {
         loop {
             let tried = self.tried();
             if tried >= LINE_MAX {
-                return Choice::Nobody;
+                return Choice::Exhausted;
             }
             let line = match &self.request.target {
                 Target::Key(key) => reach.owners(key, tried + 1),
@@ -235,7 +235,7 @@ impl Asked {
                 self.waited = Waited::Owner;
             }
             let is_new = |m: &&MemberId| !self.skipped.contains(m) && !self.refused.contains(m);
-            let Some(&next) = line.iter().find(is_new) else { return Choice::Nobody };
+            let Some(&next) = line.iter().find(is_new) else { return Choice::Exhausted };
             if let Some(via) = reach.via(next) {
                 return Choice::Ask(next, via);
             }
@@ -309,7 +309,7 @@ impl Requests {
             // The handler's word that it takes them opens those that go to it.
             self.streams.open(Side::Caller(request), index, way, Way::Up, 0);
         }
-        let asked = Asked {
+        let asked = OutgoingRequest {
             request: what,
             bytes,
             at: At::Due(now),
@@ -479,7 +479,7 @@ impl Requests {
                 }
                 self.end_answered(request, response);
                 let first = u16::try_from(first).expect("at most 64");
-                self.tell_credit(Side::Caller(request), first);
+                self.emit_credit(Side::Caller(request), first);
             }
             Err(Fault::Handler { code, text }) => {
                 self.fail(request, Failure::Handler { code, text }, Broken::Request);

@@ -41,7 +41,7 @@ struct Lane {
     /// Weight of everything taken...
     taken: u64,
     /// ... and how much of it the other end knows of.
-    told: u64,
+    reported: u64,
 }
 
 /// A window that is full.
@@ -75,7 +75,7 @@ impl Waiting {
 }
 
 /// The other end is told when it knows of so much less than was taken.
-const TELL_EVERY: u64 = WINDOW / 8;
+const REPORT_AFTER_BYTES: u64 = WINDOW / 8;
 /// The other end of a full window is asked after this long, and again: a connection may have lost its word.
 const ASK_AFTER: Duration = Duration::from_millis(500);
 /// A connection whose other end takes nothing for this long, and has been asked all the while, is given up: requests would
@@ -146,7 +146,7 @@ impl Lanes {
             return false;
         }
         lane.taken = at.saturating_add(weight);
-        if lane.taken - lane.told >= TELL_EVERY {
+        if lane.taken - lane.reported >= REPORT_AFTER_BYTES {
             self.untold.insert(conn);
         }
         true
@@ -180,7 +180,7 @@ impl Lanes {
     pub(super) fn report(&mut self, now: Instant, sends: &mut Vec<(ConnId, Message)>) {
         while let Some(conn) = self.untold.pop_first() {
             let lane = self.lanes.get_mut(&conn).expect("what was taken has a lane");
-            lane.told = lane.taken;
+            lane.reported = lane.taken;
             sends.push((conn, Message::RequestsTaken { upto: lane.taken }));
         }
         for (conn, full) in &mut self.full {
@@ -223,7 +223,7 @@ impl Lanes {
 
     pub(super) fn check(&self) {
         for (conn, lane) in &self.lanes {
-            assert!(lane.acked <= lane.sent && lane.told <= lane.taken, "places do not fall");
+            assert!(lane.acked <= lane.sent && lane.reported <= lane.taken, "places do not fall");
             let replies = lane.waiting.iter().filter(|w| matches!(w, Waiting::Reply(..))).count();
             assert_eq!(len_u64(replies), lane.replies, "1: answers that wait add up");
             let is_full = self.full.contains_key(conn);

@@ -504,11 +504,11 @@ impl Requests {
             }
             Part::Data { of, offset, data, last } => self.on_data(via, of, offset, data, last),
             Part::Abort { of } => {
-                self.on_given_up(via, of, Half::Read);
+                self.on_cancelled(via, of, Half::Read);
                 Ok(())
             }
             Part::Stop { of } => {
-                self.on_given_up(via, of, Half::Write);
+                self.on_cancelled(via, of, Half::Write);
                 Ok(())
             }
         }

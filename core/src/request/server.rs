@@ -219,7 +219,7 @@ impl Requests {
             streams: ask.streams,
             deadline,
         })));
-        self.tell_credit(Side::Handler(handle), 0);
+        self.emit_credit(Side::Handler(handle), 0);
         self.announce_credit(Side::Handler(handle));
     }
 
@@ -258,7 +258,7 @@ impl Requests {
             self.streams.open(Side::Handler(handle), index, way, Way::Down, STREAM_WINDOW);
         }
         let first = u16::try_from(first).expect("at most 64");
-        self.tell_credit(Side::Handler(handle), first);
+        self.emit_credit(Side::Handler(handle), first);
         let server = &mut self.server;
         let handling = server.handled.get_mut(&handle).expect("looked at just now");
         let held = core::mem::take(&mut handling.bytes);

@@ -53,7 +53,7 @@ struct Reading {
 }
 
 /// The writer is told when it may write so much more than it knows of.
-const TELL_EVERY: u64 = STREAM_WINDOW / 4;
+const REPORT_AFTER_BYTES: u64 = STREAM_WINDOW / 4;
 
 impl Streams {
     /// Opens this node's end. `writes` is the way in which this side writes, and `credit` what it may write now.
@@ -170,7 +170,7 @@ impl Requests {
         let Some(reading) = self.streams.reading(stream) else { return };
         reading.taken = reading.came.min(reading.taken.saturating_add(bytes));
         let upto = reading.taken + STREAM_WINDOW;
-        if upto - reading.credit < TELL_EVERY {
+        if upto - reading.credit < REPORT_AFTER_BYTES {
             return;
         }
         reading.credit = upto;
@@ -235,7 +235,7 @@ impl Requests {
     }
 
     /// The other end gave a direction up. `half` is how this end sees it.
-    pub(super) fn on_given_up(&mut self, via: Via, of: StreamOf, half: Half) {
+    pub(super) fn on_cancelled(&mut self, via: Via, of: StreamOf, half: Half) {
         let Some(stream) = self.stream_of(via, of) else { return };
         if self.streams.close(stream, half) {
             self.effects.push(Effect::Broken { stream, half, why: Broken::GivenUp });
@@ -268,7 +268,7 @@ impl Requests {
     }
 
     /// Tells the world what it may write to the streams of a side from an index on.
-    pub(super) fn tell_credit(&mut self, side: Side, first: u16) {
+    pub(super) fn emit_credit(&mut self, side: Side, first: u16) {
         for (stream, open) in self.streams.of(side, first) {
             if let Some(upto) = open.write.map(|writing| writing.credit).filter(|&upto| upto > 0) {
                 self.effects.push(Effect::Credit { stream, upto });

@@ -63,9 +63,9 @@ pub(crate) struct Leases {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
     /// A call of its own.
-    Write { group: GroupId, command: Command<Bytes>, deadline: Instant, what: Asked },
+    Write { group: GroupId, command: Command<Bytes>, deadline: Instant, what: CallPurpose },
     /// Asks whether a place has become a holding.
-    Await { group: GroupId, token: Token, deadline: Instant, what: Asked },
+    Await { group: GroupId, token: Token, deadline: Instant, what: CallPurpose },
     /// A caller's write, which needed a lease first.
     Put { request: RequestId, group: GroupId, command: Command<Bytes>, deadline: Instant },
     /// A caller's call has ended.
@@ -78,7 +78,7 @@ pub(crate) enum Step {
 
 /// What a call of the node's own is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Asked {
+pub(crate) enum CallPurpose {
     Acquire(u64),
     Turn(u64),
     Keep(GroupId),
@@ -90,7 +90,7 @@ pub(crate) enum Asked {
 
 /// What an application asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Wish {
+pub(crate) struct AcquireRequest {
     pub(crate) name: Bytes,
     pub(crate) holder: Bytes,
     pub(crate) want: Want,
@@ -106,7 +106,7 @@ pub(crate) struct Wish {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Lease {
     group: GroupId,
-    wish: Wish,
+    acquire_request: AcquireRequest,
     /// Who waits for it.
     request: Option<RequestId>,
     /// The call by which it can be cancelled, also after the reply.
@@ -152,18 +152,18 @@ struct Lives {
 struct Early {
     request: RequestId,
     deadline: Instant,
-    key: LivingKey,
+    key: EphemeralKey,
 }
 
 /// A key that lives as long as its writer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct LivingKey {
+pub(crate) struct EphemeralKey {
     pub(crate) partition: Bytes,
     pub(crate) key: Bytes,
     pub(crate) value: Bytes,
 }
 
-impl LivingKey {
+impl EphemeralKey {
     fn put(self, token: Token) -> Command<Bytes> {
         let Self { partition, key, value } = self;
         Command::PutLiving { partition, key, value, life: Life::While(token) }
@@ -178,23 +178,25 @@ impl Leases {
         request: Option<RequestId>,
         deadline: Instant,
         group: GroupId,
-        mut wish: Wish,
+        mut acquire_request: AcquireRequest,
     ) -> u64 {
         let id = self.next;
         self.next += 1;
         // A generated name that is passed in again belongs to two calls.
-        if wish.undo == Undo::Release && !self.generated.insert(wish.holder.clone()) {
-            wish.undo = Undo::LeaveQueue;
+        if acquire_request.undo == Undo::Release
+            && !self.generated.insert(acquire_request.holder.clone())
+        {
+            acquire_request.undo = Undo::LeaveQueue;
         }
-        let last = match wish.undo {
+        let last = match acquire_request.undo {
             // The last try needs time before the deadline: see `give_up`.
             Undo::LeaveQueue => deadline - (deadline.since(now) / 10).min(MARGIN_MAX),
             Undo::Withdraw(_) | Undo::Release => deadline,
         };
         let lease = Lease {
             group,
-            until: last.min(now + wish.wait),
-            wish,
+            until: last.min(now + acquire_request.wait),
+            acquire_request,
             request,
             origin: request,
             may_have_row: false,
@@ -218,8 +220,8 @@ impl Leases {
         let lease = self.all.get_mut(&id).expect("it is asked for one that is there");
         let before = mem::replace(&mut lease.stage, Stage::Asking);
         lease.sent = now;
-        let command = Command::Semaphore(lease.wish.command());
-        let (group, what) = (lease.group, Asked::Acquire(id));
+        let command = Command::Semaphore(lease.acquire_request.command());
+        let (group, what) = (lease.group, CallPurpose::Acquire(id));
         if let Stage::Waiting(token) | Stage::Held(token, _) = before {
             self.forget_token(id, (group, token));
         }
@@ -237,7 +239,7 @@ impl Leases {
         (name, holder, token, lease): (Bytes, Bytes, Token, u64),
     ) {
         let command = Command::Semaphore(SemaphoreCommand::Renew { name, holder, token, lease });
-        let what = Asked::Renew { group, request, sent: now, lease };
+        let what = CallPurpose::Renew { group, request, sent: now, lease };
         self.steps.push(Step::Write { group, command, deadline, what });
     }
 
@@ -252,7 +254,9 @@ impl Leases {
         (name, holder, token): (Bytes, Bytes, Option<Token>),
     ) {
         let is_it = |lease: &Lease| {
-            lease.group == group && lease.wish.name == name && lease.wish.holder == holder
+            lease.group == group
+                && lease.acquire_request.name == name
+                && lease.acquire_request.holder == holder
         };
         let id = match token {
             // Who names another's token gives back nothing.
@@ -263,11 +267,11 @@ impl Leases {
             None => self.all.iter().find(|(_, lease)| is_it(lease)).map(|(&id, _)| id),
         };
         let command = Command::Semaphore(SemaphoreCommand::Release { name, holder, token });
-        let mut what = Asked::Release(request);
+        let mut what = CallPurpose::Release(request);
         // Given up with a short deadline, it would leave the others waiting for a whole lease.
         if deadline < now + RELEASE_MIN {
             self.hurried.insert((deadline, request));
-            what = Asked::HurriedRelease(deadline, request);
+            what = CallPurpose::HurriedRelease(deadline, request);
         }
         let deadline = deadline.max(now + RELEASE_MIN);
         self.steps.push(Step::Write { group, command, deadline, what });
@@ -275,7 +279,9 @@ impl Leases {
         let taken = Ok(Reply::Semaphore(SemaphoreOutcome::Taken));
         match &self.all[&id] {
             Lease { request: None, .. } => drop(self.remove(id)),
-            Lease { wish: Wish { undo: Undo::LeaveQueue, .. }, .. } => self.end(id, taken),
+            Lease { acquire_request: AcquireRequest { undo: Undo::LeaveQueue, .. }, .. } => {
+                self.end(id, taken)
+            }
             // The release may time out, and the acquire must leave nothing even then.
             Lease { .. } => self.abort(now, id, taken),
         }
@@ -288,7 +294,7 @@ impl Leases {
         request: RequestId,
         deadline: Instant,
         group: GroupId,
-        key: LivingKey,
+        key: EphemeralKey,
         holder: impl FnOnce() -> Bytes,
     ) {
         if let Some(lives) = self.lives.get_mut(&group) {
@@ -301,7 +307,7 @@ impl Leases {
             }
             return;
         }
-        let wish = Wish {
+        let acquire_request = AcquireRequest {
             name: Bytes::new(),
             holder: holder(),
             want: Want::Life,
@@ -311,27 +317,32 @@ impl Leases {
             keep: true,
             undo: Undo::Release,
         };
-        let lease = self.acquire(now, None, now + PLACE, group, wish);
+        let lease = self.acquire(now, None, now + PLACE, group, acquire_request);
         let early = Vec::from([Early { request, deadline, key }]);
         self.lives.insert(group, Lives { lease, early });
     }
 
     /// A call of the node's own has ended.
-    pub(crate) fn on_answer(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
+    pub(crate) fn on_answer(
+        &mut self,
+        now: Instant,
+        what: CallPurpose,
+        result: Result<Reply, Failure>,
+    ) {
         match what {
-            Asked::Acquire(id) => self.on_acquired(now, id, result),
-            Asked::Turn(id) => self.on_turn(now, id, result),
-            Asked::Keep(group) => self.on_kept(now, group, result),
-            Asked::Renew { group, request, sent, lease } => {
+            CallPurpose::Acquire(id) => self.on_acquired(now, id, result),
+            CallPurpose::Turn(id) => self.on_turn(now, id, result),
+            CallPurpose::Keep(group) => self.on_kept(now, group, result),
+            CallPurpose::Renew { group, request, sent, lease } => {
                 self.on_renewed(now, group, request, (sent, lease), result);
             }
-            Asked::HurriedRelease(deadline, request) => {
+            CallPurpose::HurriedRelease(deadline, request) => {
                 if self.hurried.remove(&(deadline, request)) {
                     self.steps.push(Step::Reply { request, result });
                 }
             }
-            Asked::Undo(id) => self.on_undone(now, id, &result),
-            Asked::Release(request) => self.steps.push(Step::Reply { request, result }),
+            CallPurpose::Undo(id) => self.on_undone(now, id, &result),
+            CallPurpose::Release(request) => self.steps.push(Step::Reply { request, result }),
         }
     }
 
@@ -372,7 +383,7 @@ impl Leases {
                 self.abort(now, id, Err(Failure::Deadline));
             }
             // A transaction that has locked the row of an earlier try may still abort.
-            Ok(_) if lease.may_have_row && lease.wish.undo != Undo::LeaveQueue => {
+            Ok(_) if lease.may_have_row && lease.acquire_request.undo != Undo::LeaveQueue => {
                 self.abort(now, id, result);
             }
             other => self.end(id, other),
@@ -384,7 +395,7 @@ impl Leases {
         let Stage::Waiting(token) = lease.stage else { return };
         // Asked anew until the lease itself is given up.
         let deadline = lease.until.max(now + Duration::from_millis(1));
-        let (group, what) = (lease.group, Asked::Turn(id));
+        let (group, what) = (lease.group, CallPurpose::Turn(id));
         self.steps.push(Step::Await { group, token, deadline, what });
     }
 
@@ -419,7 +430,9 @@ impl Leases {
             self.merge(other, id);
         }
         self.look_at(id, self.over_at(id));
-        if let Lease { wish: Wish { keep: true, lease, .. }, sent, .. } = self.all[&id] {
+        if let Lease { acquire_request: AcquireRequest { keep: true, lease, .. }, sent, .. } =
+            self.all[&id]
+        {
             self.keep_from(group, sent + Duration::from_nanos(lease / 3));
         }
         if let Some(request) = request {
@@ -440,12 +453,12 @@ impl Leases {
         let new = self.all.get_mut(&later).expect("its caller has it");
         // Cancelling the repeated call must not end what the first one has.
         new.origin = None;
-        if old.wish.undo == Undo::Release {
-            new.wish.undo = Undo::Release;
-            self.generated.insert(old.wish.holder);
+        if old.acquire_request.undo == Undo::Release {
+            new.acquire_request.undo = Undo::Release;
+            self.generated.insert(old.acquire_request.holder);
         }
-        new.wish.keep |= old.wish.keep;
-        new.wish.lease = new.wish.lease.max(old.wish.lease);
+        new.acquire_request.keep |= old.acquire_request.keep;
+        new.acquire_request.lease = new.acquire_request.lease.max(old.acquire_request.lease);
         if let (Stage::Held(_, until), Stage::Held(_, before)) = (&mut new.stage, old.stage) {
             *until = before.max(*until);
         }
@@ -457,10 +470,10 @@ impl Leases {
     /// Its place or its lease is over before it was any use.
     fn ask_again(&mut self, now: Instant, id: u64) {
         let lease = self.all.get_mut(&id).expect("its caller has it");
-        lease.wish.want = lease.wish.want.without_creating();
+        lease.acquire_request.want = lease.acquire_request.want.without_creating();
         if now >= lease.until {
             if !self.is_wanted(id) {
-                return self.give_up(now, id);
+                return self.time_out(now, id);
             }
             self.all.get_mut(&id).expect("its caller has it").until = now + PLACE;
         }
@@ -490,8 +503,8 @@ impl Leases {
     fn remove(&mut self, id: u64) -> Option<Lease> {
         self.look_at(id, None);
         let lease = self.all.remove(&id)?;
-        if lease.wish.undo == Undo::Release {
-            self.generated.remove(&lease.wish.holder);
+        if lease.acquire_request.undo == Undo::Release {
+            self.generated.remove(&lease.acquire_request.holder);
         }
         if let Stage::Waiting(token) | Stage::Held(token, _) = lease.stage {
             self.forget_token(id, (lease.group, token));
@@ -510,7 +523,8 @@ impl Leases {
     fn lose(&mut self, id: u64) {
         let Some(lease) = self.all.get(&id) else { return };
         let Stage::Held(token, _) = lease.stage else { return };
-        let (name, holder) = (lease.wish.name.clone(), lease.wish.holder.clone());
+        let (name, holder) =
+            (lease.acquire_request.name.clone(), lease.acquire_request.holder.clone());
         self.steps.push(Step::Lost { name, holder, token });
         self.end(id, Ok(Reply::Semaphore(SemaphoreOutcome::NotHeld)));
     }
@@ -532,7 +546,7 @@ impl Leases {
                 {
                     until = until.max(before);
                     lease.stage = Stage::Held(token, until);
-                    (lease.sent, lease.at, lease.wish.lease) = (sent, at, nanos);
+                    (lease.sent, lease.at, lease.acquire_request.lease) = (sent, at, nanos);
                     self.look_at(id, self.over_at(id));
                 }
                 match until > now {
@@ -558,8 +572,8 @@ impl Leases {
             let lease = &self.all[id];
             match lease.stage {
                 Stage::Waiting(_) => Some((token, lease, PLACE / 3)),
-                Stage::Held(..) if lease.wish.keep => {
-                    Some((token, lease, Duration::from_nanos(lease.wish.lease / 3)))
+                Stage::Held(..) if lease.acquire_request.keep => {
+                    Some((token, lease, Duration::from_nanos(lease.acquire_request.lease / 3)))
                 }
                 Stage::Held(..) | Stage::Asking => None,
             }
@@ -579,7 +593,7 @@ impl Leases {
         let command = Command::Semaphore(SemaphoreCommand::Keep { tokens });
         // One that comes late is worth little: the next one says the same from a later moment.
         let deadline = now + every.max(KEEP_MIN);
-        self.steps.push(Step::Write { group, command, deadline, what: Asked::Keep(group) });
+        self.steps.push(Step::Write { group, command, deadline, what: CallPurpose::Keep(group) });
     }
 
     fn on_kept(&mut self, now: Instant, group: GroupId, result: Result<Reply, Failure>) {
@@ -601,10 +615,10 @@ impl Leases {
                 }
                 Stage::Held(..) if is_lost => self.lose(id),
                 Stage::Held(_, before) => {
-                    let until = before.max(sent + countable(lease.wish.lease));
+                    let until = before.max(sent + countable(lease.acquire_request.lease));
                     lease.stage = Stage::Held(token, until);
                     (lease.sent, lease.at) = (sent, at);
-                    let holder = lease.wish.holder.clone();
+                    let holder = lease.acquire_request.holder.clone();
                     self.steps.push(Step::Renewed { holder, token, until });
                     self.look_at(id, self.over_at(id));
                 }
@@ -627,8 +641,8 @@ impl Leases {
     fn over_at(&self, id: u64) -> Option<Instant> {
         let lease = &self.all[&id];
         let Stage::Held(_, until) = lease.stage else { return None };
-        let margin = Duration::from_nanos(lease.wish.lease / 10).min(MARGIN_MAX);
-        Some(if lease.wish.keep { until - margin } else { until })
+        let margin = Duration::from_nanos(lease.acquire_request.lease / 10).min(MARGIN_MAX);
+        Some(if lease.acquire_request.keep { until - margin } else { until })
     }
 
     fn look_at(&mut self, id: u64, at: Option<Instant>) {
@@ -660,7 +674,7 @@ impl Leases {
             && at <= now
         {
             match self.all[&id].stage {
-                Stage::Waiting(_) => self.give_up(now, id),
+                Stage::Waiting(_) => self.time_out(now, id),
                 Stage::Held(..) => self.lose(id),
                 Stage::Asking => self.ask_again(now, id),
             }

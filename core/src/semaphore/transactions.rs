@@ -19,7 +19,7 @@ impl Leases {
         let Some(&id) = self.tokens.get(&(group, token)) else { return };
         let lease = &self.all[&id];
         let is_held = matches!(lease.stage, Stage::Held(..));
-        if is_held && lease.wish.name == name && lease.wish.holder == holder {
+        if is_held && lease.acquire_request.name == name && lease.acquire_request.holder == holder {
             self.transacted.insert((request, id));
         }
     }

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Asked, Lease, Leases, RELEASE_MIN, Stage, Step, Wish};
+use super::{AcquireRequest, CallPurpose, Lease, Leases, RELEASE_MIN, Stage, Step};
 use crate::call::{Failure, Reply};
 use crate::ids::{GroupId, RequestId};
 use crate::shard::command::Command;
@@ -46,7 +46,7 @@ impl Undo {
     }
 }
 
-impl Wish {
+impl AcquireRequest {
     /// The command that acquires it.
     pub(super) fn command(&self) -> SemaphoreCommand<Bytes> {
         let Self { name, holder, want, lease, value, wait, keep: _, undo } = self.clone();
@@ -68,14 +68,14 @@ impl Leases {
     }
 
     /// The time to wait is over.
-    pub(super) fn give_up(&mut self, now: Instant, id: u64) {
+    pub(super) fn time_out(&mut self, now: Instant, id: u64) {
         let lease = self.all.get_mut(&id).expect("its caller has it");
-        if lease.wish.undo != Undo::LeaveQueue || lease.wish.wait.is_zero() {
+        if lease.acquire_request.undo != Undo::LeaveQueue || lease.acquire_request.wait.is_zero() {
             return self.abort(now, id, Ok(Reply::Semaphore(SemaphoreOutcome::Taken)));
         }
         // The place may have become a grant, which this call must then report.
-        lease.wish.wait = Duration::ZERO;
-        lease.wish.want = lease.wish.want.without_creating();
+        lease.acquire_request.wait = Duration::ZERO;
+        lease.acquire_request.want = lease.acquire_request.want.without_creating();
         let deadline = lease.deadline;
         self.ask(now, id, deadline);
     }
@@ -83,7 +83,7 @@ impl Leases {
     /// Ends a call without a lease, and undoes what it may have done in the shard.
     pub(super) fn abort(&mut self, now: Instant, id: u64, result: Result<Reply, Failure>) {
         let lease = &self.all[&id];
-        let is_unknown = lease.wish.undo == Undo::LeaveQueue
+        let is_unknown = lease.acquire_request.undo == Undo::LeaveQueue
             && matches!(
                 result,
                 Err(Failure::Deadline) | Ok(Reply::Semaphore(SemaphoreOutcome::Taken))
@@ -104,7 +104,7 @@ impl Leases {
     fn send_undo(&mut self, now: Instant, id: u64) {
         let (group, command) = self.undoing[&id].clone();
         let time = if is_repeatable(&command) { UNDO_TIMEOUT } else { RELEASE_MIN };
-        let (command, what) = (Command::Semaphore(command), Asked::Undo(id));
+        let (command, what) = (Command::Semaphore(command), CallPurpose::Undo(id));
         self.steps.push(Step::Write { group, command, deadline: now + time, what });
     }
 
@@ -128,13 +128,14 @@ impl Leases {
         self.end_release_all();
         self.releasing = Some((request, deadline));
         for id in self.all.keys().copied().collect::<Vec<_>>() {
-            let Lease { group, wish, stage, .. } = &self.all[&id];
-            let closed = Failure::Closed { maybe: wish.undo == Undo::LeaveQueue };
+            let Lease { group, acquire_request, stage, .. } = &self.all[&id];
+            let closed = Failure::Closed { maybe: acquire_request.undo == Undo::LeaveQueue };
             match *stage {
                 // A holder that renews by itself may continue in another process.
-                Stage::Held(..) if !wish.keep => {}
+                Stage::Held(..) if !acquire_request.keep => {}
                 Stage::Held(token, _) => {
-                    let (name, holder) = (wish.name.clone(), wish.holder.clone());
+                    let (name, holder) =
+                        (acquire_request.name.clone(), acquire_request.holder.clone());
                     let release = SemaphoreCommand::Release { name, holder, token: Some(token) };
                     self.begin_undo(now, *group, release);
                     self.end(id, Err(closed));
@@ -156,7 +157,7 @@ impl Leases {
 }
 
 fn undo_command(lease: &Lease) -> Option<SemaphoreCommand<Bytes>> {
-    let Wish { name, holder, want, wait, undo, .. } = lease.wish.clone();
+    let AcquireRequest { name, holder, want, wait, undo, .. } = lease.acquire_request.clone();
     match undo {
         Undo::Withdraw(call) => Some(SemaphoreCommand::Withdraw { name, holder, call }),
         Undo::Release => Some(SemaphoreCommand::Release { name, holder, token: None }),

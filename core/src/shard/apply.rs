@@ -18,7 +18,7 @@ use super::command::{Command, Item, ItemOutcome, Outcome, Payload};
 use super::pending::Pending;
 use super::session::Turn;
 use super::state::State;
-use super::transaction::Passage;
+use super::transaction::LockCheck;
 use super::{key, partition};
 use crate::ids::{SessionId, len_u64};
 use crate::raft::message::{Entry, EntryBody, Membership};
@@ -203,9 +203,9 @@ impl<'a, V: View> Applier<'a, V> {
             return Ok(Some(Outcome::Malformed));
         }
         match self.state.transactions.pass(&command, self.state.meta.stamp) {
-            Passage::Free => {}
-            Passage::Waits => return Ok(None),
-            Passage::Fails => return Ok(Some(Outcome::Skipped)),
+            LockCheck::Free => {}
+            LockCheck::Waits => return Ok(None),
+            LockCheck::Fails => return Ok(Some(Outcome::Skipped)),
         }
         let outcome = match command {
             Command::Skip => Ok(Outcome::Skipped),

@@ -141,6 +141,7 @@ pub enum Command<B> {
     /// Something about a semaphore, a lock or an election. Since version 2.
     Semaphore(SemaphoreCommand<B>),
     /// Sets a key that ends. Since version 2.
+    #[doc(alias("PutWithTtl", "PutEphemeral"))]
     PutLiving {
         /// The partition.
         partition: B,
@@ -399,6 +400,7 @@ pub struct Scan {
 }
 
 /// What a query found.
+#[doc(alias = "Response")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Answer {
     /// The value and when it last changed; none: no such key.

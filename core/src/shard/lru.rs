@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 
 /// At most `max` values, by key.
 #[derive(Clone, Debug)]
-pub(super) struct Kept<K, V> {
+pub(super) struct Lru<K, V> {
     max: usize,
     /// Counts uses.
     clock: u64,
@@ -12,7 +12,7 @@ pub(super) struct Kept<K, V> {
     items: BTreeMap<K, (u64, V)>,
 }
 
-impl<K: Ord + Copy, V> Kept<K, V> {
+impl<K: Ord + Copy, V> Lru<K, V> {
     pub(super) fn new(max: usize) -> Self {
         Self { max, clock: 0, items: BTreeMap::new() }
     }
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn the_one_unused_for_longest_gives_way() {
-        let mut kept = Kept::new(2);
+        let mut kept = Lru::new(2);
         kept.insert(1, "a");
         kept.insert(2, "b");
         kept.get_mut(1);

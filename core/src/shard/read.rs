@@ -14,7 +14,7 @@ use super::admission::{Peer, Read};
 use super::backup::Pinned;
 use super::command::{Answer, Page, PartitionInfo, Query, Scan};
 use super::key;
-use super::lru::Kept;
+use super::lru::Lru;
 use super::partition::damaged;
 use super::pending::Pending;
 use super::semaphore::command::{SemaphoreAnswer, SemaphoreQuery};
@@ -27,7 +27,7 @@ use crate::store::{Store, StoreError, View};
 
 /// Answers questions; keeps the snapshots of scans that go on.
 pub(super) struct Reader<S: Store> {
-    cursors: Kept<CursorId, Cursor<S::Snapshot>>,
+    cursors: Lru<CursorId, Cursor<S::Snapshot>>,
     pub(super) pinned: Pinned<S::Snapshot>,
     page_keys: u32,
     page_bytes: usize,
@@ -86,7 +86,7 @@ struct Range {
 impl<S: Store> Reader<S> {
     pub(super) fn new(limits: &Limits) -> Self {
         Self {
-            cursors: Kept::new(limits.cursors),
+            cursors: Lru::new(limits.cursors),
             pinned: Pinned::new(limits.chunk_bytes),
             page_keys: u32::try_from(limits.scan_keys).unwrap_or(u32::MAX),
             page_bytes: limits.scan_bytes,

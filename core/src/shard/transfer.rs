@@ -17,7 +17,7 @@ use twox_hash::XxHash64;
 
 use super::backup::Backup;
 use super::key;
-use super::lru::Kept;
+use super::lru::Lru;
 use super::partition::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use super::pending::Pending;
 use super::semaphore::{self, Row};
@@ -49,7 +49,7 @@ struct Head {
 
 /// Hands out chunks.
 pub(super) struct Sender<S: Store> {
-    snapshots: Kept<SnapshotId, Sending<S::Snapshot>>,
+    snapshots: Lru<SnapshotId, Sending<S::Snapshot>>,
     chunk_bytes: usize,
     loading: Option<Loading<S::Snapshot>>,
 }
@@ -96,7 +96,7 @@ struct Sending<V> {
 
 impl<S: Store> Sender<S> {
     pub(super) fn new(chunk_bytes: usize) -> Self {
-        Self { snapshots: Kept::new(SNAPSHOTS_MAX), chunk_bytes, loading: None }
+        Self { snapshots: Lru::new(SNAPSHOTS_MAX), chunk_bytes, loading: None }
     }
 
     /// Whether that chunk is read from the snapshot that is open; else it begins anew.

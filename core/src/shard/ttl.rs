@@ -25,6 +25,7 @@ use crate::ids::Token;
 use crate::store::View;
 
 /// How long a key lives.
+#[doc(alias("TTL", "ephemeral"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Life {
     /// So many nanoseconds of shard time.

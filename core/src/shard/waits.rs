@@ -25,11 +25,11 @@ pub(super) struct Waits {
     elections: BTreeMap<(Bytes, ReadId), Option<Token>>,
     topics: BTreeMap<(Bytes, ReadId), Read>,
     /// What each of them waits for.
-    asked: BTreeMap<ReadId, Asked>,
+    asked: BTreeMap<ReadId, WaitKind>,
 }
 
 #[derive(Clone, Debug)]
-enum Asked {
+enum WaitKind {
     Turn(Token),
     Election(Bytes),
     Topic(Bytes),
@@ -43,14 +43,14 @@ impl Waits {
                 if **answer == SemaphoreAnswer::Waiting =>
             {
                 self.turns.insert((*token, read), ());
-                self.asked.insert(read, Asked::Turn(*token));
+                self.asked.insert(read, WaitKind::Turn(*token));
             }
             (
                 Query::Semaphore(SemaphoreQuery::Leader { name, known: Some(known) }),
                 Answer::Semaphore(answer),
             ) if leader_of(answer) == Some(*known) => {
                 self.elections.insert((name.clone(), read), *known);
-                self.asked.insert(read, Asked::Election(name.clone()));
+                self.asked.insert(read, WaitKind::Election(name.clone()));
             }
             _ => return false,
         }
@@ -59,7 +59,7 @@ impl Waits {
 
     /// Keeps a question about a topic that has nothing to tell yet.
     pub(super) fn keep_topic(&mut self, topic: Bytes, read: Read) {
-        self.asked.insert(read.id, Asked::Topic(topic.clone()));
+        self.asked.insert(read.id, WaitKind::Topic(topic.clone()));
         self.topics.insert((topic, read.id), read);
     }
 
@@ -86,33 +86,33 @@ impl Waits {
     }
 
     /// Answers those for whom what a group has just done decides it.
-    pub(super) fn tell(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
+    pub(super) fn notify(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
         let news = state.semaphores.take_news();
         if self.asked.is_empty() {
             return;
         }
         for token in news.decided {
-            self.tell_turn(token, state, answers);
+            self.notify_turn(token, state, answers);
         }
         for name in news.elections {
-            self.tell_election(&name, state, answers);
+            self.notify_election(&name, state, answers);
         }
     }
 
     /// Answers all that a state which came as a whole decides: nobody has told what happened on the
     /// way to it.
-    pub(super) fn tell_all(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
-        self.tell(state, answers);
+    pub(super) fn notify_all(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
+        self.notify(state, answers);
         for asked in self.asked.clone().into_values() {
             match asked {
-                Asked::Turn(token) => self.tell_turn(token, state, answers),
-                Asked::Election(name) => self.tell_election(&name, state, answers),
-                Asked::Topic(_) => {}
+                WaitKind::Turn(token) => self.notify_turn(token, state, answers),
+                WaitKind::Election(name) => self.notify_election(&name, state, answers),
+                WaitKind::Topic(_) => {}
             }
         }
     }
 
-    fn tell_turn(&mut self, token: Token, state: &State, answers: &mut Vec<StoreDone>) {
+    fn notify_turn(&mut self, token: Token, state: &State, answers: &mut Vec<StoreDone>) {
         let answer = state.semaphores.awaited(token);
         if answer == SemaphoreAnswer::Waiting {
             return;
@@ -126,7 +126,7 @@ impl Waits {
         }
     }
 
-    fn tell_election(&mut self, name: &Bytes, state: &State, answers: &mut Vec<StoreDone>) {
+    fn notify_election(&mut self, name: &Bytes, state: &State, answers: &mut Vec<StoreDone>) {
         let leader = state.semaphores.leader(name, state.meta.stamp);
         let token = leader.as_ref().map(|leader| leader.token);
         let all = (name.clone(), ReadId(0))..=(name.clone(), ReadId(u64::MAX));
@@ -143,15 +143,15 @@ impl Waits {
     /// A question has waited for long enough.
     pub(super) fn close(&mut self, read: ReadId, state: Option<&State>) -> Option<Answer> {
         Some(match self.asked.remove(&read)? {
-            Asked::Turn(token) => {
+            WaitKind::Turn(token) => {
                 self.turns.remove(&(token, read));
                 semaphore(SemaphoreAnswer::Waiting)
             }
-            Asked::Topic(topic) => {
+            WaitKind::Topic(topic) => {
                 self.topics.remove(&(topic, read));
                 Answer::Topic(Box::new(TopicAnswer::Again))
             }
-            Asked::Election(name) => {
+            WaitKind::Election(name) => {
                 let leader =
                     state.and_then(|state| state.semaphores.leader(&name, state.meta.stamp));
                 self.elections.remove(&(name, read));

@@ -292,7 +292,7 @@ impl<V: Clone> Node<V> {
                 let inner = Arc::make_mut(inner);
                 let place = inner.child(key);
                 let before = inner.pairs[place].1.remove(key);
-                inner.mend(place);
+                inner.rebalance(place);
                 before
             }
         }
@@ -319,7 +319,7 @@ impl<V: Clone> Node<V> {
 
 impl<V: Clone> Keyed<Node<V>> {
     /// Takes a child out that has become empty; joins one that has become small with a neighbour.
-    fn mend(&mut self, place: usize) {
+    fn rebalance(&mut self, place: usize) {
         let len = self.pairs[place].1.len();
         if len == 0 {
             self.take(place);

@@ -64,9 +64,9 @@ type Place = (RequestId, usize);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
     /// A linearizable question of its own.
-    Ask { topic: Bytes, query: TopicQuery, deadline: Instant, what: Asked },
+    Ask { topic: Bytes, query: TopicQuery, deadline: Instant, what: CallPurpose },
     /// A transaction of its own.
-    Commit { ops: Vec<Op<Bytes>>, deadline: Instant, what: Asked },
+    Commit { ops: Vec<Op<Bytes>>, deadline: Instant, what: CallPurpose },
     /// A call has ended.
     Reply { request: RequestId, result: Result<Reply, Failure> },
     /// Report a disabled proc.
@@ -77,7 +77,7 @@ pub(crate) enum Step {
 
 /// What a call of the node's own is for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Asked {
+pub(crate) enum CallPurpose {
     Look(Place, ProcKey),
     Watch(ProcKey),
     /// A proc is made or takes options, or a log is buried. The call then looks again.
@@ -183,24 +183,29 @@ impl Consumer {
     }
 
     /// A call of the node's own has ended.
-    pub(crate) fn on_answer(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
-        if let Asked::Look(_, proc) | Asked::Watch(proc) = &what
+    pub(crate) fn on_answer(
+        &mut self,
+        now: Instant,
+        what: CallPurpose,
+        result: Result<Reply, Failure>,
+    ) {
+        if let CallPurpose::Look(_, proc) | CallPurpose::Watch(proc) = &what
             && ends_disabling(&result)
         {
             self.disabled.remove(proc);
         }
         match what {
-            Asked::Look(place, proc) => {
+            CallPurpose::Look(place, proc) => {
                 self.on_heard(&proc);
                 // The question that waits should have said so. It may have been lost.
                 let is_overtaken = matches!(&result,
                     Ok(Reply::TopicAnswer(answer)) if matches!(**answer, TopicAnswer::Offer(_)));
                 self.on_looked(now, place, result);
                 if is_overtaken {
-                    self.on_answer(now, Asked::Watch(proc), Err(Failure::Deadline));
+                    self.on_answer(now, CallPurpose::Watch(proc), Err(Failure::Deadline));
                 }
             }
-            Asked::Watch(proc) => {
+            CallPurpose::Watch(proc) => {
                 let offer = result.ok().and_then(offer_in);
                 for place in self.watches.remove(&proc).unwrap_or_default() {
                     match offer.clone() {
@@ -210,7 +215,7 @@ impl Consumer {
                     }
                 }
             }
-            Asked::Repair(place) => {
+            CallPurpose::Repair(place) => {
                 let Some(call) = self.all.get_mut(&place.0) else { return };
                 call.busy.remove(&place.1);
                 match refusal_in(&result) {
@@ -219,18 +224,18 @@ impl Consumer {
                     Some(_) | None => self.look_again(now, place),
                 }
             }
-            Asked::Claim { place, proc, id, holder, is_fresh } => {
+            CallPurpose::Claim { place, proc, id, holder, is_fresh } => {
                 let is_granted = result == Ok(Reply::Committed);
                 let is_wanted = self.all.contains_key(&place.0);
                 if result == Err(Failure::OutcomeUnknown) || (is_granted && !is_wanted) {
-                    self.give_back(now, proc, ProcOp::Return { id, holder: Some(holder) });
+                    self.release_claim(now, proc, ProcOp::Return { id, holder: Some(holder) });
                 }
                 self.on_claimed(now, place, result, is_fresh);
             }
-            Asked::Return(proc, op) => {
+            CallPurpose::Return(proc, op) => {
                 self.on_heard(&proc);
                 if let Err(Failure::Deadline | Failure::OutcomeUnknown | Failure::Locked) = result {
-                    self.give_back(now, proc, op);
+                    self.release_claim(now, proc, op);
                 }
             }
         }
@@ -267,9 +272,9 @@ impl Consumer {
     }
 
     /// A claim is being given back. Its answer is to come with what this returns.
-    pub(crate) fn on_returning(&mut self, proc: ProcKey, op: ProcOp<Bytes>) -> Asked {
+    pub(crate) fn on_returning(&mut self, proc: ProcKey, op: ProcOp<Bytes>) -> CallPurpose {
         *self.looks.entry(proc.clone()).or_default() += 1;
-        Asked::Return(proc, op)
+        CallPurpose::Return(proc, op)
     }
 
     /// The application creates a proc, as a processor does when it starts. If the proc exists and
@@ -279,7 +284,7 @@ impl Consumer {
         self.disabled.remove(proc);
     }
 
-    fn give_back(&mut self, now: Instant, proc: ProcKey, op: ProcOp<Bytes>) {
+    fn release_claim(&mut self, now: Instant, proc: ProcKey, op: ProcOp<Bytes>) {
         let (ops, what) = (ops_of(proc.clone(), op.clone()), self.on_returning(proc, op));
         self.steps.push(Step::Commit { ops, deadline: now + STEP_TIME, what });
     }
@@ -318,7 +323,7 @@ impl Consumer {
                 topic,
                 query,
                 deadline,
-                what: Asked::Look((request, at), proc),
+                what: CallPurpose::Look((request, at), proc),
             });
         }
         let look = Some(call.look_at).filter(|_| is_free && !call.queue.is_empty());
@@ -387,7 +392,7 @@ impl Consumer {
             if !self.watches.contains_key(&proc) {
                 let (topic, name) = proc.clone();
                 let query = TopicQuery::Next { name, count: call.wish.count, known: Some(idle) };
-                let (deadline, what) = (now + STEP_TIME, Asked::Watch(proc.clone()));
+                let (deadline, what) = (now + STEP_TIME, CallPurpose::Watch(proc.clone()));
                 self.steps.push(Step::Ask { topic, query, deadline, what });
             }
             self.watches.entry(proc).or_default().insert(place);
@@ -420,7 +425,7 @@ impl Consumer {
         let until = timeout.map(|timeout| now + countable(timeout));
         call.taking = Some(Box::new(Claimed { token, logs, reclaims, until }));
         let ops = ops_of(proc.clone(), ProcOp::Claim { id, count, holder, timeout });
-        let what = Asked::Claim { place, proc, id, holder, is_fresh };
+        let what = CallPurpose::Claim { place, proc, id, holder, is_fresh };
         let deadline = call.deadline.min(now + call.patience);
         self.steps.push(Step::Commit { ops, deadline, what });
         self.advance(now, place.0);
@@ -430,7 +435,7 @@ impl Consumer {
         let call = self.all.get_mut(&place.0).expect("it is under way");
         call.busy.insert(place.1);
         let deadline = call.deadline.min(now + STEP_TIME);
-        self.steps.push(Step::Commit { ops, deadline, what: Asked::Repair(place) });
+        self.steps.push(Step::Commit { ops, deadline, what: CallPurpose::Repair(place) });
         self.advance(now, place.0);
     }
 

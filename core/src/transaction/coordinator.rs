@@ -43,14 +43,19 @@ pub(crate) struct Coordinator {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
     /// A call of its own.
-    Write { group: GroupId, command: TransactionCommand<Bytes>, deadline: Instant, what: Asked },
+    Write {
+        group: GroupId,
+        command: TransactionCommand<Bytes>,
+        deadline: Instant,
+        what: CallPurpose,
+    },
     /// A transaction has ended.
     Reply { request: RequestId, result: Result<Reply, Failure> },
 }
 
 /// What a call of the node's own is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Asked {
+pub(crate) enum CallPurpose {
     Probe(GroupId),
     Prepare { request: RequestId, number: u64, part: usize },
     Decide(RequestId),
@@ -148,21 +153,26 @@ impl Coordinator {
     }
 
     /// A call of the node's own has ended.
-    pub(crate) fn on_reply(&mut self, now: Instant, what: Asked, result: Result<Reply, Failure>) {
+    pub(crate) fn on_reply(
+        &mut self,
+        now: Instant,
+        what: CallPurpose,
+        result: Result<Reply, Failure>,
+    ) {
         let Ok(Reply::Placed { wall_ms, ids }) = result else {
             return self.on_answer(now, what, outcome_of(result));
         };
-        let (Asked::Prepare { request, .. } | Asked::Decide(request)) = what else {
+        let (CallPurpose::Prepare { request, .. } | CallPurpose::Decide(request)) = what else {
             return self.on_answer(now, what, Err(Failure::Malformed));
         };
         let Some(running) = self.all.get_mut(&request) else { return };
         let (place, outcome) = match (what, running.stage) {
-            (Asked::Prepare { number, part, .. }, Stage::Preparing(txn))
+            (CallPurpose::Prepare { number, part, .. }, Stage::Preparing(txn))
                 if txn.number == number =>
             {
                 (part, TransactionOutcome::Prepared)
             }
-            (Asked::Decide(_), _) => (running.parts.len() - 1, TransactionOutcome::Committed),
+            (CallPurpose::Decide(_), _) => (running.parts.len() - 1, TransactionOutcome::Committed),
             _ => return, // It answers an earlier try.
         };
         running.ms.get_or_insert(wall_ms);
@@ -173,20 +183,20 @@ impl Coordinator {
     fn on_answer(
         &mut self,
         now: Instant,
-        what: Asked,
+        what: CallPurpose,
         result: Result<TransactionOutcome, Failure>,
     ) {
         match what {
-            Asked::Probe(group) => self.on_probed(now, group, &result),
-            Asked::Prepare { request, number, part } => {
+            CallPurpose::Probe(group) => self.on_probed(now, group, &result),
+            CallPurpose::Prepare { request, number, part } => {
                 let stage = self.all.get(&request).map(|running| running.stage);
                 if matches!(stage, Some(Stage::Preparing(txn)) if txn.number == number) {
                     self.on_prepared(now, request, part, &result);
                 }
             }
-            Asked::Decide(request) => self.on_decided(now, request, result),
+            CallPurpose::Decide(request) => self.on_decided(now, request, result),
             // If it was lost the part inquires.
-            Asked::Abort => {}
+            CallPurpose::Abort => {}
         }
     }
 
@@ -268,7 +278,7 @@ impl Coordinator {
                 part.progress = Progress::Sent;
                 let command =
                     TransactionCommand::Prepare { txn, patience, ops: part.ops_at(running.ms) };
-                let what = Asked::Prepare { request, number: txn.number, part: place };
+                let what = CallPurpose::Prepare { request, number: txn.number, part: place };
                 self.steps.push(Step::Write { group: part.group, command, deadline, what });
             }
             awaits_time |= needs_time;
@@ -290,7 +300,7 @@ impl Coordinator {
         contact.waiting.insert(request);
         if contact.probed.is_none() {
             contact.probed = Some(now);
-            let (command, what) = (TransactionCommand::Probe, Asked::Probe(group));
+            let (command, what) = (TransactionCommand::Probe, CallPurpose::Probe(group));
             self.steps.push(Step::Write { group, command, deadline: now + STEP_TIME, what });
         }
     }
@@ -332,7 +342,7 @@ impl Coordinator {
                 part.progress = Progress::Nothing;
                 self.on_refused(now, request, place, outcome);
             }
-            Err(Failure::Malformed) => self.give_up(now, request, Err(Failure::Malformed)),
+            Err(Failure::Malformed) => self.abandon(now, request, Err(Failure::Malformed)),
             Err(_) => self.on_slow(now, request),
         }
     }
@@ -348,7 +358,7 @@ impl Coordinator {
             Some(txn) => TransactionCommand::Decide { txn, others, ops },
             None => TransactionCommand::Transact { ops },
         };
-        let (deadline, what) = (running.deadline, Asked::Decide(request));
+        let (deadline, what) = (running.deadline, CallPurpose::Decide(request));
         self.steps.push(Step::Write { group: last.group, command, deadline, what });
     }
 
@@ -368,7 +378,7 @@ impl Coordinator {
             Ok(TransactionOutcome::Committed) => self.end(request, Ok(running.committed())),
             Ok(outcome) => self.on_refused(now, request, running.parts.len() - 1, outcome),
             Err(failure @ (Failure::Deadline | Failure::Malformed)) => {
-                self.give_up(now, request, Err(failure));
+                self.abandon(now, request, Err(failure));
             }
             // It may have committed: only the deciding shard can end the parts.
             Err(failure) => self.end(request, Err(failure)),
@@ -388,10 +398,10 @@ impl Coordinator {
             TransactionOutcome::Conflict { op } => {
                 let conflict = running.parts[place].conflict(op);
                 let result = conflict.map(|conflict| Reply::Conflict(conflict.into()));
-                self.give_up(now, request, result.ok_or(Failure::Malformed));
+                self.abandon(now, request, result.ok_or(Failure::Malformed));
             }
             TransactionOutcome::Refused(error) => {
-                self.give_up(now, request, Ok(Reply::Topic(TopicOutcome::Refused(error))));
+                self.abandon(now, request, Ok(Reply::Topic(TopicOutcome::Refused(error))));
             }
             TransactionOutcome::Locked => {
                 running.locked += 1;
@@ -429,7 +439,7 @@ impl Coordinator {
         self.look_at(request, Some(next));
     }
 
-    fn give_up(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
+    fn abandon(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
         self.abort(now, request);
         self.end(request, result);
     }
@@ -442,7 +452,7 @@ impl Coordinator {
         for part in &mut running.parts {
             if mem::replace(&mut part.progress, Progress::Nothing) != Progress::Nothing {
                 let command = TransactionCommand::Resolve { txn, commits: false };
-                let (deadline, what) = (now + STEP_TIME, Asked::Abort);
+                let (deadline, what) = (now + STEP_TIME, CallPurpose::Abort);
                 self.steps.push(Step::Write { group: part.group, command, deadline, what });
             }
         }

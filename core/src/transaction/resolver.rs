@@ -37,12 +37,12 @@ pub(crate) struct Resolver {
 pub(crate) struct Step {
     pub(crate) group: GroupId,
     pub(crate) command: TransactionCommand<Bytes>,
-    pub(crate) what: Asked,
+    pub(crate) what: CallPurpose,
 }
 
 /// What such a call is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Asked {
+pub(crate) enum CallPurpose {
     Deliver(TxnId),
     Forget,
     Inquire(GroupId, TxnId),
@@ -58,19 +58,25 @@ struct Delivery {
 
 impl Resolver {
     /// This member's replica of `group` names a chore.
-    pub(crate) fn on_chore(&mut self, now: Instant, group: GroupId, leads: bool, chore: Chore) {
-        match chore {
+    pub(crate) fn on_task(
+        &mut self,
+        now: Instant,
+        group: GroupId,
+        leads: bool,
+        resolver_task: Chore,
+    ) {
+        match resolver_task {
             Chore::Deliver { txn, others } if leads => self.deliver(now, txn, others),
             Chore::Inquire { txn, is_late } if leads || is_late => {
                 if self.inquiries.insert((group, txn)) {
                     let command = TransactionCommand::Inquire { txn };
-                    self.write(txn.group, command, Asked::Inquire(group, txn));
+                    self.write(txn.group, command, CallPurpose::Inquire(group, txn));
                 }
             }
             Chore::Reserve { partition, time } => {
                 if self.reserving.insert(group) {
                     let command = TransactionCommand::Reserve { partition, time };
-                    self.write(group, command, Asked::Reserve(group));
+                    self.write(group, command, CallPurpose::Reserve(group));
                 }
             }
             Chore::Deliver { .. } | Chore::Inquire { .. } => {}
@@ -81,28 +87,28 @@ impl Resolver {
     pub(crate) fn on_answer(
         &mut self,
         now: Instant,
-        what: Asked,
+        what: CallPurpose,
         result: &Result<TransactionOutcome, Failure>,
     ) {
         match what {
-            Asked::Deliver(txn) => {
+            CallPurpose::Deliver(txn) => {
                 let delivery = self.deliveries.get_mut(&txn).expect("it waits for this answer");
                 delivery.unanswered -= 1;
                 delivery.has_failed |= *result != Ok(TransactionOutcome::Done);
                 self.end_delivery(now, txn);
             }
-            Asked::Inquire(group, txn) => {
+            CallPurpose::Inquire(group, txn) => {
                 let commits = *result == Ok(TransactionOutcome::Committed);
                 if commits || *result == Ok(TransactionOutcome::Aborted) {
                     let command = TransactionCommand::Resolve { txn, commits };
-                    self.write(group, command, Asked::Resolve(group, txn));
+                    self.write(group, command, CallPurpose::Resolve(group, txn));
                 } else {
                     self.inquiries.remove(&(group, txn));
                 }
             }
-            Asked::Resolve(group, txn) => drop(self.inquiries.remove(&(group, txn))),
-            Asked::Reserve(group) => drop(self.reserving.remove(&group)),
-            Asked::Forget => {}
+            CallPurpose::Resolve(group, txn) => drop(self.inquiries.remove(&(group, txn))),
+            CallPurpose::Reserve(group) => drop(self.reserving.remove(&group)),
+            CallPurpose::Forget => {}
         }
     }
 
@@ -116,7 +122,7 @@ impl Resolver {
                 self.write(
                     group,
                     TransactionCommand::Forget { txns: txns.to_vec() },
-                    Asked::Forget,
+                    CallPurpose::Forget,
                 );
             }
         }
@@ -138,7 +144,7 @@ impl Resolver {
         self.deliveries.insert(txn, Delivery { unanswered: others.len(), has_failed: false });
         for group in others {
             let command = TransactionCommand::Resolve { txn, commits: true };
-            self.write(group, command, Asked::Deliver(txn));
+            self.write(group, command, CallPurpose::Deliver(txn));
         }
         self.end_delivery(now, txn);
     }
@@ -153,7 +159,7 @@ impl Resolver {
         }
     }
 
-    fn write(&mut self, group: GroupId, command: TransactionCommand<Bytes>, what: Asked) {
+    fn write(&mut self, group: GroupId, command: TransactionCommand<Bytes>, what: CallPurpose) {
         self.steps.push(Step { group, command, what });
     }
 }

@@ -100,7 +100,11 @@ impl Extent {
 
     /// Everything up to `index` is no longer needed. What follows stays if the log has that entry,
     /// or had it in a segment that is gone by now (see [`Change::ambiguous`]).
-    pub(super) fn on_cut(&mut self, index: LogIndex, term: Term) -> Result<Change, &'static str> {
+    pub(super) fn on_compaction(
+        &mut self,
+        index: LogIndex,
+        term: Term,
+    ) -> Result<Change, &'static str> {
         if index < self.cut_index {
             return Ok(Change::default());
         }
@@ -135,7 +139,7 @@ impl Extent {
         if says.last_index < says.cut_index {
             return Err("a checkpoint cuts off more than its log holds");
         }
-        let cut = self.on_cut(says.cut_index, says.cut_term)?;
+        let cut = self.on_compaction(says.cut_index, says.cut_term)?;
         if says.cut_index != self.cut_index {
             return Err("a checkpoint gives entries back that were cut off");
         }

@@ -16,6 +16,7 @@ use crate::wal::record::{Batch, Checkpoint, Opening, Record};
 /// 2. Nothing is ever placed in a segment that recovery found: the first batch opens a new one.
 /// 3. A segment is discarded only when the opening of a later one is durable, and so is every
 ///    record that made its entries needless.
+#[doc(alias = "WAL")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
     segment_bytes: u64,
@@ -106,7 +107,7 @@ impl Log {
             }
             Record::Cut { group, replica, index, term, .. } => {
                 let extent = self.extent(*group, *replica);
-                (Some(*group), extent.on_cut(*index, *term))
+                (Some(*group), extent.on_compaction(*index, *term))
             }
             Record::Dropped { group } => {
                 if let Some(gone) = self.groups.remove(group) {
@@ -168,7 +169,7 @@ impl Log {
                 }
                 None => Extent::new(says.replica),
             };
-            match extent.on_cut(says.cut_index, says.cut_term) {
+            match extent.on_compaction(says.cut_index, says.cut_term) {
                 // The checkpoint itself tells where the log ends: not ambiguous.
                 Ok(change) => self.free(segment, Change { ambiguous: false, ..change }),
                 Err(what) => panic!("{what}: {group}"),

@@ -55,6 +55,7 @@ pub enum Record {
     /// The store holds this group's state up to `index` durably: the log up to there is not needed.
     /// When the log has no entry (`index`, `term`) what follows is void too (a snapshot was
     /// installed over it).
+    #[doc(alias = "Compact")]
     Cut {
         /// The group.
         group: GroupId,

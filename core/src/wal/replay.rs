@@ -44,7 +44,8 @@ impl Replay {
             }
             Record::Cut { group, replica, index, term, membership } => {
                 let held = self.group(group, replica);
-                held.on_cut(index, term, membership).map_err(|what| Conflict::of(group, what))?;
+                held.on_compaction(index, term, membership)
+                    .map_err(|what| Conflict::of(group, what))?;
             }
             Record::Checkpoint(checkpoint) => self.on_checkpoint(checkpoint)?,
             Record::Replica { group, replica } => {
@@ -192,14 +193,14 @@ impl Group {
         Ok(())
     }
 
-    fn on_cut(
+    fn on_compaction(
         &mut self,
         index: LogIndex,
         term: Term,
         membership: Membership,
     ) -> Result<(), &'static str> {
         let before = self.extent.cut_index;
-        self.extent.on_cut(index, term)?;
+        self.extent.on_compaction(index, term)?;
         if index > before {
             self.membership = membership;
             self.commit = self.commit.max(index);

@@ -96,6 +96,7 @@ pub enum Message {
         group: GroupId,
     },
     /// A question to a replica of a group.
+    #[doc(alias = "Query")]
     Ask {
         /// The asker's number of the question.
         call: u64,
@@ -296,6 +297,7 @@ pub enum Refusal {
 }
 
 /// What a founder knows of the founding.
+#[doc(alias = "Bootstrap")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Founding {
     /// Every founder whose birth is known: id and number.
@@ -308,6 +310,7 @@ pub struct Founding {
 }
 
 /// What a member says while it looks for others to found a cluster with: see `expect` of [`Config`](crate::Config).
+#[doc(alias = "PeerDiscovery")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Gather {
     /// Where the sender is reached.

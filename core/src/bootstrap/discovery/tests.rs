@@ -5,7 +5,13 @@ use alloc::string::ToString;
 use super::*;
 
 fn terms(founders: usize) -> Terms {
-    Terms { cluster: "c".to_string(), founders, founders_max: founders, shards: 4, replication: 3 }
+    Terms {
+        cluster: "c".to_string(),
+        founders,
+        initial_members_max: founders,
+        shards: 4,
+        replication: 3,
+    }
 }
 
 fn founder(birth: u64) -> Founder {
@@ -14,33 +20,33 @@ fn founder(birth: u64) -> Founder {
 }
 
 /// One that knows who is at every address that it was told to join.
-fn gathering(birth: u64, founders: usize, join: &[u64]) -> Gathering {
+fn discovery(birth: u64, founders: usize, join: &[u64]) -> Discovery {
     let addresses: Vec<String> = join.iter().map(|birth| format!("a{birth}")).collect();
     let mut made =
-        Gathering::new(terms(founders), founder(birth), &addresses, None, Rng::new(birth));
+        Discovery::new(terms(founders), founder(birth), &addresses, None, Rng::new(birth));
     for &birth in join {
         made.on_found_at(&format!("a{birth}"), founder(birth).id);
     }
     made
 }
 
-fn connect(one: &mut Gathering, birth: u64) -> MemberId {
+fn connect(one: &mut Discovery, birth: u64) -> MemberId {
     let Founder { id, name, birth, .. } = founder(birth);
     one.on_connected(id, name, birth);
     id
 }
 
 /// What a member says that was told to join these.
-fn said(birth: u64, told: &[u64], holds: Option<ClusterId>) -> Gather {
+fn report(birth: u64, told: &[u64], holds: Option<ClusterId>) -> Gather {
     let told = told.iter().map(|&birth| founder(birth).id).collect();
     Gather { address: founder(birth).address, told, is_complete: true, holds, ..Gather::default() }
 }
 
 /// The proposer of two, when it has proposed.
-fn proposer() -> (Gathering, Genesis) {
-    let mut one = gathering(1, 2, &[2]);
+fn proposer() -> (Discovery, Genesis) {
+    let mut one = discovery(1, 2, &[2]);
     let two = connect(&mut one, 2);
-    assert_eq!(one.on_said(two, said(2, &[1], None)), Step::Wait);
+    assert_eq!(one.on_report(two, report(2, &[1], None)), Step::Wait);
     let Step::Hold(genesis) = one.drive() else { panic!("all are there") };
     one.on_stored();
     (one, genesis)
@@ -48,43 +54,43 @@ fn proposer() -> (Gathering, Genesis) {
 
 #[test]
 fn the_lowest_id_proposes_when_all_expected_are_there() {
-    let mut one = gathering(1, 3, &[2]);
+    let mut one = discovery(1, 3, &[2]);
     let two = connect(&mut one, 2);
-    one.on_said(two, said(2, &[1], None));
+    one.on_report(two, report(2, &[1], None));
     assert_eq!(one.drive(), Step::Wait, "one of three is missing");
 
     let three = connect(&mut one, 3);
     assert_eq!(one.drive(), Step::Wait, "it has said nothing");
-    one.on_said(three, said(3, &[1], None));
+    one.on_report(three, report(3, &[1], None));
     let Step::Hold(genesis) = one.drive() else { panic!("all are there") };
     assert_eq!(genesis.members, [founder(1), founder(2), founder(3)]);
-    assert_eq!(one.say(two).unwrap().proposal, None, "it is not durable");
+    assert_eq!(one.report(two).unwrap().proposal, None, "it is not durable");
     one.on_stored();
-    assert_eq!(one.say(two).unwrap().proposal, Some(genesis));
+    assert_eq!(one.report(two).unwrap().proposal, Some(genesis));
 
-    let mut other = gathering(2, 3, &[1]);
+    let mut other = discovery(2, 3, &[1]);
     for birth in [1, 3] {
         let id = connect(&mut other, birth);
-        other.on_said(id, said(birth, &[2], None));
+        other.on_report(id, report(birth, &[2], None));
     }
     assert_eq!(other.drive(), Step::Wait, "it is not the lowest");
 }
 
 #[test]
 fn a_set_is_closed() {
-    let mut one = gathering(1, 2, &[]);
+    let mut one = discovery(1, 2, &[]);
     let two = connect(&mut one, 2);
-    one.on_said(two, said(2, &[3], None));
+    one.on_report(two, report(2, &[3], None));
     assert_eq!(one.drive(), Step::Wait, "the third is not there");
     let three = connect(&mut one, 3);
-    one.on_said(three, said(3, &[], None));
+    one.on_report(three, report(3, &[], None));
     let Step::Hold(genesis) = one.drive() else { panic!("without the second it is closed") };
     assert_eq!(genesis.members, [founder(1), founder(3)]);
 
-    let mut unsure = gathering(1, 2, &[2]);
-    unsure.told.insert("a9".to_string(), None);
+    let mut unsure = discovery(1, 2, &[2]);
+    unsure.seeds.insert("a9".to_string(), None);
     let two = connect(&mut unsure, 2);
-    unsure.on_said(two, said(2, &[1], None));
+    unsure.on_report(two, report(2, &[1], None));
     assert_eq!(unsure.drive(), Step::Wait, "nobody was found at one address");
     unsure.on_found_at("a9", two);
     assert!(matches!(unsure.drive(), Step::Hold(_)));
@@ -96,40 +102,40 @@ fn the_cluster_exists_when_all_hold_it() {
     let (first, two) = (founder(1).id, founder(2).id);
     assert_eq!(one.drive(), Step::Wait, "the second does not hold it");
 
-    let mut other = gathering(2, 2, &[1]);
+    let mut other = discovery(2, 2, &[1]);
     connect(&mut other, 1);
-    let proposal = one.say(two).unwrap();
-    assert_eq!(other.on_said(first, proposal), Step::Hold(genesis.clone()));
-    assert_eq!(other.say(first).unwrap().holds, None, "it is not durable");
+    let proposal = one.report(two).unwrap();
+    assert_eq!(other.on_report(first, proposal), Step::Hold(genesis.clone()));
+    assert_eq!(other.report(first).unwrap().holds, None, "it is not durable");
     other.on_stored();
-    one.on_said(two, other.say(first).unwrap());
+    one.on_report(two, other.report(first).unwrap());
     assert_eq!(one.drive(), Step::Found(genesis.clone()));
 
     let word = Gather { cluster: Some(genesis.clone()), ..Gather::default() };
-    assert_eq!(other.on_said(first, word), Step::Found(genesis));
+    assert_eq!(other.on_report(first, word), Step::Found(genesis));
 }
 
 #[test]
 fn what_is_given_up_is_let_go() {
     let (mut one, genesis) = proposer();
     let (first, two) = (founder(1).id, founder(2).id);
-    let mut other = gathering(2, 2, &[1]);
+    let mut other = discovery(2, 2, &[1]);
     connect(&mut other, 1);
-    other.on_said(first, one.say(two).unwrap());
+    other.on_report(first, one.report(two).unwrap());
     other.on_stored();
 
     one.on_lost(two);
     assert_eq!(one.drive(), Step::Release);
     connect(&mut one, 2);
-    one.on_said(two, other.say(first).unwrap());
-    assert_eq!(one.say(two).unwrap().void, None, "it is not durable");
+    one.on_report(two, other.report(first).unwrap());
+    assert_eq!(one.report(two).unwrap().void, None, "it is not durable");
     one.on_stored();
-    let void = one.say(two).unwrap();
+    let void = one.report(two).unwrap();
     assert_eq!(void.void, Some(genesis.cluster));
 
     let stranger = connect(&mut other, 3);
-    assert_eq!(other.on_said(stranger, void.clone()), Step::Wait, "not its proposer");
-    assert_eq!(other.on_said(first, void), Step::Release);
+    assert_eq!(other.on_report(stranger, void.clone()), Step::Wait, "not its proposer");
+    assert_eq!(other.on_report(first, void), Step::Release);
     assert_eq!(other.written(), None);
     let later = one.draw(&BTreeSet::from([first, two]));
     assert_ne!(later.cluster, genesis.cluster, "another one each time");
@@ -139,19 +145,19 @@ fn what_is_given_up_is_let_go() {
 fn who_holds_a_genesis_takes_no_other() {
     let (_, genesis) = proposer();
     let first = founder(1).id;
-    let mut other = gathering(2, 2, &[1]);
+    let mut other = discovery(2, 2, &[1]);
     connect(&mut other, 1);
     let proposal =
-        Gather { proposal: Some(genesis.clone()), ..said(1, &[2], Some(genesis.cluster)) };
-    assert!(matches!(other.on_said(first, proposal), Step::Hold(_)));
+        Gather { proposal: Some(genesis.clone()), ..report(1, &[2], Some(genesis.cluster)) };
+    assert!(matches!(other.on_report(first, proposal), Step::Hold(_)));
     other.on_stored();
 
     let zero = connect(&mut other, 0);
     let mut another = genesis.clone();
     another.cluster = ClusterId(7);
     another.members[0] = founder(0);
-    let proposal = Gather { proposal: Some(another.clone()), ..said(0, &[], Some(ClusterId(7))) };
-    assert_eq!(other.on_said(zero, proposal), Step::Wait);
+    let proposal = Gather { proposal: Some(another.clone()), ..report(0, &[], Some(ClusterId(7))) };
+    assert_eq!(other.on_report(zero, proposal), Step::Wait);
     assert_eq!(other.on_cluster(zero, another.clone()), Step::Wait, "the first may have founded");
     assert_eq!(other.on_cluster(first, another.clone()), Step::Found(another), "it has not");
 }
@@ -177,15 +183,15 @@ fn a_proposal_must_fit() {
         change(|g| g.members.clear()),
     ];
     for proposal in wrong {
-        let mut other = gathering(2, 2, &[1]);
+        let mut other = discovery(2, 2, &[1]);
         let first = connect(&mut other, 1);
-        let proposal = Gather { proposal: Some(proposal), ..said(1, &[2], None) };
-        assert_eq!(other.on_said(first, proposal.clone()), Step::Wait, "{proposal:?}");
+        let proposal = Gather { proposal: Some(proposal), ..report(1, &[2], None) };
+        assert_eq!(other.on_report(first, proposal.clone()), Step::Wait, "{proposal:?}");
     }
-    let mut other = gathering(2, 2, &[3]);
+    let mut other = discovery(2, 2, &[3]);
     let first = connect(&mut other, 1);
-    let proposal = Gather { proposal: Some(genesis), ..said(1, &[2], None) };
-    assert_eq!(other.on_said(first, proposal), Step::Wait, "without whom it was told to join");
+    let proposal = Gather { proposal: Some(genesis), ..report(1, &[2], None) };
+    assert_eq!(other.on_report(first, proposal), Step::Wait, "without whom it was told to join");
 }
 
 /// A member of the model: what is durable of it, and the machine that is rebuilt from that.
@@ -194,7 +200,7 @@ struct Member {
     join: Vec<String>,
     durable: Durable,
     writes: VecDeque<Durable>,
-    gathering: Option<Gathering>,
+    discovery: Option<Discovery>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -228,7 +234,7 @@ impl Model {
             };
             let join = join.into_iter().map(|place| format!("a{place}")).collect();
             let (durable, writes) = (Durable::default(), VecDeque::new());
-            Member { own, join, durable, writes, gathering: None }
+            Member { own, join, durable, writes, discovery: None }
         });
         let members: Vec<Member> = members.collect();
         let next_birth = rng.next();
@@ -247,8 +253,8 @@ impl Model {
         member.writes.clear();
         let Durable { held, founded } = member.durable.clone();
         let (own, join) = (member.own.clone(), member.join.clone());
-        let made = Gathering::new(terms(self.expect), own, &join, held, rng);
-        member.gathering = (!founded).then_some(made);
+        let made = Discovery::new(terms(self.expect), own, &join, held, rng);
+        member.discovery = (!founded).then_some(made);
     }
 
     /// Some of what was being written has become durable, and all else is lost.
@@ -267,7 +273,7 @@ impl Model {
             let mut held = states.filter(|d| !d.founded).filter_map(|d| d.held.as_ref());
             held.any(|held| held.proposer() == id)
         };
-        let proposed = self.members[place].gathering.as_ref().and_then(Gathering::written);
+        let proposed = self.members[place].discovery.as_ref().and_then(Discovery::written);
         if self.members.iter().any(waits)
             || proposed.is_some_and(|held| held.proposer() == id)
             || !self.is_remembered_without(place)
@@ -292,8 +298,8 @@ impl Model {
         for (from, to) in gone {
             self.links.remove(&(from, to));
             let id = self.members[from].own.id;
-            if let Some(gathering) = &mut self.members[to].gathering {
-                gathering.on_lost(id);
+            if let Some(discovery) = &mut self.members[to].discovery {
+                discovery.on_lost(id);
             }
         }
     }
@@ -305,47 +311,47 @@ impl Model {
         for (from, to) in [(a, b), (b, a)] {
             self.links.insert((from, to), VecDeque::new());
             let Founder { id, name, birth, address } = self.members[from].own.clone();
-            if let Some(gathering) = &mut self.members[to].gathering {
-                gathering.on_found_at(&address, id);
-                gathering.on_connected(id, name, birth);
+            if let Some(discovery) = &mut self.members[to].discovery {
+                discovery.on_found_at(&address, id);
+                discovery.on_connected(id, name, birth);
             }
         }
     }
 
     /// What a member says to all.
-    fn say(&mut self, place: usize) {
+    fn report(&mut self, place: usize) {
         let peers: Vec<usize> =
             self.links.keys().filter(|(from, _)| *from == place).map(|&(_, to)| to).collect();
         for to in peers {
             let id = self.members[to].own.id;
-            let said = self.members[place].gathering.as_mut().and_then(|g| g.say(id));
-            if let Some(said) = said {
-                self.links.get_mut(&(place, to)).unwrap().push_back(said);
+            let report = self.members[place].discovery.as_mut().and_then(|g| g.report(id));
+            if let Some(report) = report {
+                self.links.get_mut(&(place, to)).unwrap().push_back(report);
             }
         }
     }
 
     fn tick(&mut self, place: usize) {
-        if let Some(gathering) = &mut self.members[place].gathering {
-            let step = gathering.drive();
+        if let Some(discovery) = &mut self.members[place].discovery {
+            let step = discovery.drive();
             self.step(place, step);
-            self.say(place);
+            self.report(place);
         }
     }
 
     fn deliver(&mut self, from: usize, to: usize) {
-        let Some(said) = self.links.get_mut(&(from, to)).and_then(VecDeque::pop_front) else {
+        let Some(report) = self.links.get_mut(&(from, to)).and_then(VecDeque::pop_front) else {
             return;
         };
         let id = self.members[from].own.id;
         let member = &mut self.members[to];
-        if let Some(gathering) = &mut member.gathering {
-            let step = gathering.on_said(id, said);
+        if let Some(discovery) = &mut member.discovery {
+            let step = discovery.on_report(id, report);
             self.step(to, step);
         } else if let Durable { held: Some(cluster), founded: true } = &member.durable
-            && said.cluster.is_none()
+            && report.cluster.is_none()
         {
-            let void = said.holds.filter(|&held| held != cluster.cluster);
+            let void = report.holds.filter(|&held| held != cluster.cluster);
             let answer = Gather { void, cluster: Some(cluster.clone()), ..Gather::default() };
             self.links.get_mut(&(to, from)).unwrap().push_back(answer);
         }
@@ -361,7 +367,7 @@ impl Model {
                 if genesis.proposer() == me {
                     self.assert_may_exist(&genesis);
                 }
-                self.members[place].gathering = None;
+                self.members[place].discovery = None;
                 Durable { held: Some(genesis), founded: true }
             }
         };
@@ -381,10 +387,10 @@ impl Model {
 
     fn store(&mut self, place: usize) {
         if self.write(place)
-            && let Some(gathering) = &mut self.members[place].gathering
+            && let Some(discovery) = &mut self.members[place].discovery
         {
-            gathering.on_stored();
-            self.say(place);
+            discovery.on_stored();
+            self.report(place);
         }
     }
 

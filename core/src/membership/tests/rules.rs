@@ -4,7 +4,7 @@ mod bounds;
 
 use super::*;
 use crate::membership::wire::{
-    Body, Claim, Header, SyncMessage, Update, VERSION, Whom, Writer, decode,
+    Body, Claim, Header, Recipient, SyncMessage, Update, VERSION, Writer, decode,
 };
 
 /// A member 1 that runs, and others played by the test.
@@ -317,8 +317,8 @@ fn a_helper_pings_relays_and_says_when_there_was_no_answer() {
     let asked = bench.seq(2) + 1;
     bench.receive(2, life(1), Body::PingFor { target: MemberId(3) }, &[]);
     let said = bench.said();
-    let [(to, ping, Body::Ping { to: whom }, _)] = &said[..] else { panic!("{said:?}") };
-    assert_eq!(*whom, MemberId(3).into());
+    let [(to, ping, Body::Ping { to: recipient }, _)] = &said[..] else { panic!("{said:?}") };
+    assert_eq!(*recipient, MemberId(3).into());
     assert_eq!(*to, address(3));
 
     bench.pass(millis(400));
@@ -472,13 +472,13 @@ fn news_is_told_so_often_and_no_more() {
     bench.machine.news = News::default();
     bench.hear(2, &[dead(9, life(4))]);
     bench.flush();
-    let mut told = 0;
+    let mut reported = 0;
     for _ in 0..50 {
         bench.receive(2, life(1), Body::Ping { to: MemberId(1).into() }, &[]);
         let said = bench.said();
-        told += said[0].3.iter().filter(|update| **update == dead(9, life(4))).count();
+        reported += said[0].3.iter().filter(|update| **update == dead(9, life(4))).count();
     }
-    assert_eq!(told, 3 * 2, "3 * ceil(log2(4))");
+    assert_eq!(reported, 3 * 2, "3 * ceil(log2(4))");
 }
 
 #[test]
@@ -723,6 +723,6 @@ fn a_member_that_is_alone_again_asks_its_seeds() {
 }
 
 /// Tests use few and small ids.
-fn member_of(whom: Whom) -> MemberId {
-    (0..1000).map(MemberId).find(|&id| Whom::from(id) == whom).expect("a small id")
+fn member_of(recipient: Recipient) -> MemberId {
+    (0..1000).map(MemberId).find(|&id| Recipient::from(id) == recipient).expect("a small id")
 }

@@ -13,7 +13,7 @@ use crate::ids::{RequestId, Token};
 use crate::model_check::client::Program;
 use crate::model_check::hashed::Hashed;
 use crate::router::Router;
-use crate::semaphore::{Asked, Leases, Step, Undo, Wish};
+use crate::semaphore::{AcquireRequest, CallPurpose, Leases, Step, Undo};
 use crate::shard::command::Query;
 use crate::shard::semaphore::command::{SemaphoreOutcome, SemaphoreQuery};
 use crate::time::Instant;
@@ -27,7 +27,7 @@ pub(super) struct Callers {
     /// Their unanswered calls, with the deadlines.
     calls: BTreeMap<RequestId, (Instant, usize, Call)>,
     /// Unanswered calls of `leases` to the router.
-    asked: BTreeMap<RequestId, Asked>,
+    asked: BTreeMap<RequestId, CallPurpose>,
     has_failed_release: bool,
 }
 
@@ -68,8 +68,11 @@ impl Callers {
 
     /// Whether the shard has answered each release of this client.
     pub(super) fn has_released(&self) -> bool {
-        let is_release = |what: &Asked| {
-            matches!(what, Asked::Release(_) | Asked::HurriedRelease(..) | Asked::Undo(_))
+        let is_release = |what: &CallPurpose| {
+            matches!(
+                what,
+                CallPurpose::Release(_) | CallPurpose::HurriedRelease(..) | CallPurpose::Undo(_)
+            )
         };
         !self.has_failed_release && !self.asked.values().any(is_release)
     }
@@ -91,8 +94,9 @@ impl Callers {
                 let (request, deadline) = begin(0, now + wait + timeout);
                 let (lease, value) = (lease.as_nanos() as u64, Bytes::new());
                 let undo = Undo::Withdraw(request.0);
-                let wish = Wish { name, holder, want, lease, value, wait, keep, undo };
-                self.leases.acquire(now, Some(request), deadline, GROUP, wish);
+                let acquire_request =
+                    AcquireRequest { name, holder, want, lease, value, wait, keep, undo };
+                self.leases.acquire(now, Some(request), deadline, GROUP, acquire_request);
             }
             Call::Renew(token, lease) => {
                 let (request, deadline) = begin(1, now + timeout);
@@ -129,7 +133,7 @@ impl Callers {
     }
 
     /// A counter would tell states apart by calls that are long answered.
-    fn own_call(&mut self, what: Asked) -> RequestId {
+    fn own_call(&mut self, what: CallPurpose) -> RequestId {
         let last = self.asked.keys().next_back();
         let request = last.map_or(RequestId::internal(0), |last| last.next());
         self.asked.insert(request, what);
@@ -180,9 +184,10 @@ impl Callers {
 impl Program for Callers {
     fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>) {
         let what = self.asked.remove(&request).expect("ONCE: a second answer");
-        self.has_failed_release |=
-            matches!(what, Asked::Release(_) | Asked::HurriedRelease(..) | Asked::Undo(_))
-                && result.is_err();
+        self.has_failed_release |= matches!(
+            what,
+            CallPurpose::Release(_) | CallPurpose::HurriedRelease(..) | CallPurpose::Undo(_)
+        ) && result.is_err();
         self.leases.on_answer(now, what, result);
     }
 

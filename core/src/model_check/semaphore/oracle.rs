@@ -8,7 +8,7 @@ use super::callers::{Callers, Stage};
 use super::{GROUP, NAME};
 use crate::ids::Token;
 use crate::model_check::cluster::Cluster;
-use crate::model_check::{Judge, Situations};
+use crate::model_check::{Oracle, Situations};
 use crate::shard::command::Query;
 use crate::shard::semaphore::command::{Holder, SemaphoreQuery, Want};
 
@@ -22,22 +22,22 @@ pub(super) struct Rows {
     greatest: Token,
 }
 
-impl Judge<Callers> for Rows {
+impl Oracle<Callers> for Rows {
     fn on_state(&mut self, cluster: &Cluster<Callers>, situations: &mut Situations) {
         let group = &cluster.groups[0].actor;
         let holders = group.worker.holders(GROUP, &Bytes::from(NAME));
         let waiters = group.worker.waiters(GROUP);
-        judge_holders(cluster, &holders, situations);
-        judge_leavers(cluster, &holders, situations);
-        self.judge_order(&holders, &waiters, situations);
-        for question in group.questions.values() {
-            if let Query::Semaphore(SemaphoreQuery::Await { token }) = &question.query {
+        check_holders(cluster, &holders, situations);
+        check_leavers(cluster, &holders, situations);
+        self.check_order(&holders, &waiters, situations);
+        for pending_query in group.pending_queries.values() {
+            if let Query::Semaphore(SemaphoreQuery::Await { token }) = &pending_query.query {
                 assert!(waiters.contains(token), "TIMELY: {token} is decided, its question waits");
             }
         }
     }
 
-    fn on_rest(&self, cluster: &Cluster<Callers>) {
+    fn on_idle(&self, cluster: &Cluster<Callers>) {
         assert!(self.held.is_empty() && self.waiting.is_empty(), "REST: a row stays for ever");
         let is_idle = cluster.clients.iter().all(|host| host.actor.program.is_idle());
         assert!(is_idle, "REST: a call or a lease stays for ever");
@@ -45,7 +45,7 @@ impl Judge<Callers> for Rows {
 }
 
 impl Rows {
-    fn judge_order(&mut self, holders: &[Holder], waiters: &[Token], situations: &mut Situations) {
+    fn check_order(&mut self, holders: &[Holder], waiters: &[Token], situations: &mut Situations) {
         let held = holders.iter().map(|holder| holder.token);
         for token in held.clone().filter(|token| !self.held.contains(token)) {
             let mut earlier = self.waiting.iter().take_while(|&&other| other != token);
@@ -67,7 +67,7 @@ impl Rows {
 }
 
 /// The callers that count on a lease, each by its own clock, fit beside each other and have rows.
-fn judge_holders(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
+fn check_holders(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
     let mut counting = Vec::new();
     for host in &cluster.clients {
         for caller in &host.actor.program.all {
@@ -92,7 +92,7 @@ fn judge_holders(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mu
 }
 
 /// A caller that has left is a holder only while its release is unanswered.
-fn judge_leavers(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
+fn check_leavers(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
     for callers in cluster.clients.iter().map(|host| &host.actor.program) {
         for caller in &callers.all {
             let name = caller.plan.holder;

@@ -53,8 +53,8 @@ pub(super) struct Caller {
 enum Purpose {
     WarmUp,
     Script,
-    Claim(consumer::Asked),
-    Transaction(coordinator::Asked),
+    Claim(consumer::CallPurpose),
+    Transaction(coordinator::CallPurpose),
 }
 
 impl Caller {

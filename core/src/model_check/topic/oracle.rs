@@ -8,7 +8,7 @@ use super::{IN, OUT, PATIENT, PROC, home};
 use crate::call::Reply;
 use crate::model_check::cluster::Cluster;
 use crate::model_check::hashed::Hashed;
-use crate::model_check::{Judge, Situations};
+use crate::model_check::{Oracle, Situations};
 use crate::shard::topic::command::{TopicError, TopicOutcome};
 use crate::shard::topic::id::LogId;
 use crate::shard::topic::query::{Log, ProcInfo, TopicAnswer, TopicQuery};
@@ -35,18 +35,18 @@ struct Shown {
     is_name_locked: bool,
 }
 
-impl Judge<Caller> for Rules {
+impl Oracle<Caller> for Rules {
     fn on_state(&mut self, cluster: &Cluster<Caller>, situations: &mut Situations) {
         let [input, output] = [0, 1].map(|place| self.look(cluster, place));
-        self.judge_name(&input, &output, situations);
-        judge_logs(&input, &output, situations);
-        judge_claims(cluster, &input, &output, situations);
+        self.check_name(&input, &output, situations);
+        check_records(&input, &output, situations);
+        check_claims(cluster, &input, &output, situations);
         for caller in cluster.clients.iter().map(|host| &host.actor.program) {
-            self.judge_replies(caller, &input, &output, situations);
+            self.check_replies(caller, &input, &output, situations);
         }
     }
 
-    fn on_rest(&self, cluster: &Cluster<Caller>) {
+    fn on_idle(&self, cluster: &Cluster<Caller>) {
         for shown in self.shown.iter().flatten() {
             let is_locked = shown.is_end_locked || shown.is_proc_locked || shown.is_name_locked;
             assert!(!is_locked, "REST: a lock stays");
@@ -86,7 +86,7 @@ impl Rules {
         self.shown[place].insert(Hashed::new(shown)).clone()
     }
 
-    fn judge_name(&self, input: &Shown, output: &Shown, situations: &mut Situations) {
+    fn check_name(&self, input: &Shown, output: &Shown, situations: &mut Situations) {
         let expected = match (&input.proc, &output.proc) {
             (Some(_), Some(_)) => panic!("NAME: two procs share it"),
             (Some(proc), None) | (None, Some(proc)) => TopicAnswer::Found(proc.topic.clone()),
@@ -99,7 +99,7 @@ impl Rules {
         situations.extend((self.made.len() > 1).then_some(MADE_AGAIN));
     }
 
-    fn judge_replies(
+    fn check_replies(
         &self,
         caller: &Caller,
         input: &Shown,
@@ -159,7 +159,7 @@ impl Shown {
 }
 
 /// The bodies `a` and `c` go to both topics, and `b` to one.
-fn judge_logs(input: &Shown, output: &Shown, situations: &mut Situations) {
+fn check_records(input: &Shown, output: &Shown, situations: &mut Situations) {
     let [here, there] = [input, output].map(|shown| ["a", "c"].map(|body| shown.id_of(body)));
     let is_whole = here.map(|id| id.is_some()) == there.map(|id| id.is_some());
     assert!(is_whole || input.is_end_locked, "ATOM: a commit is in one topic only");
@@ -168,7 +168,7 @@ fn judge_logs(input: &Shown, output: &Shown, situations: &mut Situations) {
     situations.extend(is_between.then_some(BETWEEN));
 }
 
-fn judge_claims(
+fn check_claims(
     cluster: &Cluster<Caller>,
     input: &Shown,
     output: &Shown,

@@ -14,7 +14,7 @@ use crate::time::Instant;
 
 /// How a newcomer stands to the link that its member has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contest {
+pub(crate) enum DuplicateCheck {
     /// No other start of this member is connected.
     Free,
     /// Another one is. Whether it lives is open: the newcomer may come again, and this connection is to be asked for
@@ -28,34 +28,39 @@ pub(crate) enum Contest {
 
 impl Links {
     /// A start of this member wants to be let in.
-    pub(crate) fn contest(&mut self, now: Instant, who: MemberId, boot: Boot) -> Contest {
+    pub(crate) fn check_duplicate(
+        &mut self,
+        now: Instant,
+        peer: MemberId,
+        boot: Boot,
+    ) -> DuplicateCheck {
         let patience = self.timers.election_max;
-        let link = self.up.get(&who).copied().filter(|_| !who.is_client());
+        let link = self.up.get(&peer).copied().filter(|_| !peer.is_client());
         let Some((link, state)) = link.and_then(|link| Some((link, self.conns.get_mut(&link)?)))
         else {
-            return Contest::Free;
+            return DuplicateCheck::Free;
         };
         if state.boot == boot {
-            return Contest::Free;
+            return DuplicateCheck::Free;
         }
         match state.asked {
             Some((_, pings)) if state.pongs >= pings => {
                 // The next newcomer may come much later: then its word is old.
                 state.asked = None;
-                Contest::Lost
+                DuplicateCheck::Lost
             }
-            Some((asked, _)) if now.since(asked) >= patience => Contest::Won(link),
-            Some(_) => Contest::Open(None),
+            Some((asked, _)) if now.since(asked) >= patience => DuplicateCheck::Won(link),
+            Some(_) => DuplicateCheck::Open(None),
             None => {
                 state.asked = Some((now, state.pings + 1));
-                Contest::Open(Some(link))
+                DuplicateCheck::Open(Some(link))
             }
         }
     }
 
     /// Whether another start of this member is connected: one that came while this one waited to be believed.
-    pub(super) fn has_rival(&self, conn: ConnId, who: MemberId) -> bool {
-        let link = self.up.get(&who).and_then(|link| self.conns.get(link));
-        link.is_some_and(|link| link.stage == Stage::Up(who) && link.boot != self.boot_of(conn))
+    pub(super) fn has_rival(&self, conn: ConnId, peer: MemberId) -> bool {
+        let link = self.up.get(&peer).and_then(|link| self.conns.get(link));
+        link.is_some_and(|link| link.stage == Stage::Up(peer) && link.boot != self.boot_of(conn))
     }
 }

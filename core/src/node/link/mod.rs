@@ -27,7 +27,7 @@ use crate::request::WINDOW;
 use crate::time::Instant;
 use crate::wire::message::{Hello, Identity, Message, Refusal, VERSION_MAX, VERSION_MIN, Welcome};
 use crate::wire::request::Part;
-pub(crate) use duplicate::Contest;
+pub(crate) use duplicate::DuplicateCheck;
 
 /// All connections of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -36,7 +36,7 @@ pub(crate) struct Links {
     strangers_max: usize,
     clients_max: usize,
     /// As many members that are not registered are let in as connections that have not shaken hands.
-    guests_max: usize,
+    unregistered_max: usize,
     conns: BTreeMap<ConnId, Conn>,
     up: BTreeMap<MemberId, ConnId>,
     /// Members that were connected once.
@@ -78,7 +78,7 @@ enum Stage {
     },
     /// Checked; up when this batch is durable.
     Pending {
-        who: MemberId,
+        peer: MemberId,
         seq: LogSeq,
         welcome: Option<Box<Welcome>>,
     },
@@ -117,7 +117,7 @@ enum TargetState {
 
 impl Target {
     /// Who is there, as far as is known.
-    fn who(&self) -> Option<MemberId> {
+    fn peer(&self) -> Option<MemberId> {
         self.member.or(self.found)
     }
 
@@ -145,13 +145,13 @@ pub(crate) enum Handshake {
     /// The peer may talk.
     Accepted(Box<Accepted>),
     /// It may not.
-    Refused { who: Option<MemberId>, reason: Refusal },
+    Refused { peer: Option<MemberId>, reason: Refusal },
 }
 
 /// A peer that may talk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Accepted {
-    pub(crate) who: Identity,
+    pub(crate) peer: Identity,
     /// Its start counter, if it is new and must be durable first.
     pub(crate) new_boot: Option<Boot>,
     /// What the dialled side said.
@@ -159,7 +159,7 @@ pub(crate) struct Accepted {
 }
 
 /// What this node knows when it judges a peer.
-pub(crate) struct Judge<'a> {
+pub(crate) struct Admission<'a> {
     /// What it would say of itself.
     pub(crate) me: &'a Identity,
     /// Members by id with name, and birth where it is agreed on.
@@ -174,55 +174,55 @@ pub(crate) struct Judge<'a> {
     pub(crate) held: Option<&'a Genesis>,
 }
 
-impl Judge<'_> {
+impl Admission<'_> {
     /// True for a member that is not registered: it may talk, to ask for that.
-    fn is_guest(&self, who: MemberId) -> bool {
-        who.is_joiner() && !self.members.contains_key(&who)
+    fn is_unregistered(&self, peer: MemberId) -> bool {
+        peer.is_joiner() && !self.members.contains_key(&peer)
     }
 
-    fn is_held(&self, who: MemberId) -> bool {
-        self.held.is_some_and(|held| held.founder(who).is_some())
+    fn is_held(&self, peer: MemberId) -> bool {
+        self.held.is_some_and(|held| held.founder(peer).is_some())
     }
 
-    fn judge(&self, who: &Identity, is_full: bool) -> Result<(), Refusal> {
-        if who.cluster_name != self.me.cluster_name {
+    fn check(&self, peer: &Identity, is_full: bool) -> Result<(), Refusal> {
+        if peer.cluster_name != self.me.cluster_name {
             return Err(Refusal::ClusterName { expected: self.me.cluster_name.clone() });
         }
-        if let (Some(mine), Some(theirs)) = (self.me.cluster, who.cluster)
+        if let (Some(mine), Some(theirs)) = (self.me.cluster, peer.cluster)
             && mine != theirs
         {
             return Err(Refusal::Cluster { expected: mine });
         }
-        if who.ring != self.me.ring {
+        if peer.ring != self.me.ring {
             return Err(Refusal::Ring);
         }
-        if who.member == self.me.member {
-            let is_me = (who.birth, who.boot) == (self.me.birth, self.me.boot);
+        if peer.member == self.me.member {
+            let is_me = (peer.birth, peer.boot) == (self.me.birth, self.me.boot);
             return Err(if is_me { Refusal::Itself } else { Refusal::Twin });
         }
-        if who.member.is_client() {
+        if peer.member.is_client() {
             return if is_full { Err(Refusal::Full) } else { Ok(()) };
         }
         if self.me.member.is_client() {
             return Ok(());
         }
         let joins = |member: MemberId| member.is_joiner();
-        let gathers =
+        let is_discovering =
             |one: &Identity| one.cluster.is_none() && joins(one.member) && one.agreement != 0;
-        if gathers(who) && gathers(self.me) && who.agreement != self.me.agreement {
+        if is_discovering(peer) && is_discovering(self.me) && peer.agreement != self.me.agreement {
             return Err(Refusal::Agreement);
         }
-        if !joins(who.member) && !joins(self.me.member) && who.agreement != self.me.agreement {
+        if !joins(peer.member) && !joins(self.me.member) && peer.agreement != self.me.agreement {
             return Err(Refusal::Agreement);
         }
-        let Some((name, birth)) = self.members.get(&who.member) else {
+        let Some((name, birth)) = self.members.get(&peer.member) else {
             // A former member on a copy of its directory is not who has left: what it did since then is lost. So is what
             // one has promised that founds a cluster.
-            if self.former.contains(&who.member) || self.is_held(who.member) {
-                self.judge_start(who)?;
+            if self.former.contains(&peer.member) || self.is_held(peer.member) {
+                self.check_start(peer)?;
             }
             // Who is not registered yet may ask for it, once there is a cluster; whom a joiner finds it believes.
-            let may_join = joins(who.member) && self.me.cluster.is_some();
+            let may_join = joins(peer.member) && self.me.cluster.is_some();
             return match may_join || joins(self.me.member) {
                 true if is_full => Err(Refusal::Full),
                 true => Ok(()),
@@ -230,21 +230,21 @@ impl Judge<'_> {
             };
         };
         // Also of one whose name another member has taken: what it holds may be needed.
-        if !is_called(name, &who.name) {
+        if !is_called(name, &peer.name) {
             return Err(Refusal::Stranger);
         }
         // Until the founders have agreed nobody has promised anything, and a directory may be made anew.
         let Some(birth) = birth else { return Ok(()) };
         // Another birth than the founders agreed on: the directory is not the one that made promises.
-        if *birth != who.birth {
+        if *birth != peer.birth {
             return Err(Refusal::Wiped);
         }
-        self.judge_start(who)
+        self.check_start(peer)
     }
 
-    fn judge_start(&self, who: &Identity) -> Result<(), Refusal> {
-        match self.boots.get(&who.member) {
-            Some(&seen) if who.boot.is_rolled_back_from(seen, &who.earlier) => {
+    fn check_start(&self, peer: &Identity) -> Result<(), Refusal> {
+        match self.boots.get(&peer.member) {
+            Some(&seen) if peer.boot.is_rolled_back_from(seen, &peer.earlier) => {
                 Err(Refusal::RolledBack { seen })
             }
             Some(_) | None => Ok(()),
@@ -258,7 +258,7 @@ impl Links {
             timers,
             strangers_max,
             clients_max,
-            guests_max: strangers_max,
+            unregistered_max: strangers_max,
             conns: BTreeMap::new(),
             up: BTreeMap::new(),
             reached: BTreeSet::new(),
@@ -319,7 +319,7 @@ impl Links {
 
     /// Whether a dial would reach nobody new: a second connection would only take the place of the one that is in use.
     fn is_needless(&self, number: u64, target: &Target) -> bool {
-        let is_up = |who: Option<MemberId>| who.is_some_and(|who| self.up.contains_key(&who));
+        let is_up = |peer: Option<MemberId>| peer.is_some_and(|peer| self.up.contains_key(&peer));
         if is_up(target.member) || is_up(target.found) {
             return true;
         }
@@ -341,7 +341,7 @@ impl Links {
         };
         is_listed(&target.address)
             || others().any(|(&other_number, other)| {
-                let is_same = target.found.is_some() && other.who() == target.found;
+                let is_same = target.found.is_some() && other.peer() == target.found;
                 let is_tried = match other.member {
                     Some(_) => other.fruitless < FRUITLESS && !is_up(other.found),
                     None => other_number < number && !is_listed(&other.address),
@@ -366,7 +366,7 @@ impl Links {
             self.next_dial += 1;
             target.state = TargetState::Dialling(dial);
             if mem::take(&mut target.was_lost)
-                && let Some(member) = target.who()
+                && let Some(member) = target.peer()
             {
                 let address = target.address.clone();
                 out.push(Output::Event(Event::PeerReconnecting { member, address }));
@@ -482,7 +482,7 @@ impl Links {
         target.wait(now, redial_max);
         target.failures = target.failures.saturating_add(1);
         target.fruitless = target.fruitless.saturating_add(1);
-        let (member, address) = (target.who(), target.address.clone());
+        let (member, address) = (target.peer(), target.address.clone());
         target.found = None;
         target.has_disagreed = false;
         (target.failures == 1).then_some(Event::PeerFailed { member, address })
@@ -493,12 +493,12 @@ impl Links {
         &mut self,
         conn: ConnId,
         message: &Message,
-        judge: &Judge<'_>,
+        admission: &Admission<'_>,
     ) -> Option<Handshake> {
         let state = self.conns.get(&conn)?;
         let Stage::Handshake { .. } = state.stage else { return None };
         let accepted = state.target.is_none();
-        let (who, versions, welcome) = if let Message::Hello(hello) = message
+        let (peer, versions, welcome) = if let Message::Hello(hello) = message
             && accepted
         {
             (&hello.who, (hello.version_min, hello.version_max), None)
@@ -509,40 +509,42 @@ impl Links {
         } else if let Message::Refuse(reason) = message
             && !accepted
         {
-            let who = state.target.and_then(|number| self.targets.get(&number)?.who());
-            return Some(Handshake::Refused { who, reason: reason.clone() });
+            let peer = state.target.and_then(|number| self.targets.get(&number)?.peer());
+            return Some(Handshake::Refused { peer, reason: reason.clone() });
         } else {
             // No other message is allowed before the handshake is over.
-            return Some(Handshake::Refused { who: None, reason: Refusal::Stranger });
+            return Some(Handshake::Refused { peer: None, reason: Refusal::Stranger });
         };
         // Between members the cluster's version counts: an older one would not understand what the others write.
-        let is_client = who.member.is_client() || judge.me.member.is_client();
-        let min = if is_client { VERSION_MIN } else { judge.version.max(VERSION_MIN) };
+        let is_client = peer.member.is_client() || admission.me.member.is_client();
+        let min = if is_client { VERSION_MIN } else { admission.version.max(VERSION_MIN) };
         if versions.0 > VERSION_MAX || versions.1 < min {
             let reason = Refusal::Version { min, max: VERSION_MAX };
-            return Some(Handshake::Refused { who: Some(who.member), reason });
+            return Some(Handshake::Refused { peer: Some(peer.member), reason });
         }
-        let is_full = accepted && self.is_full_for(who.member, judge);
-        if let Err(reason) = judge.judge(who, is_full) {
-            return Some(Handshake::Refused { who: Some(who.member), reason });
+        let is_full = accepted && self.is_full_for(peer.member, admission);
+        if let Err(reason) = admission.check(peer, is_full) {
+            return Some(Handshake::Refused { peer: Some(peer.member), reason });
         }
-        let seen = judge.boots.get(&who.member).copied().unwrap_or_default();
-        let founded = judge.members.get(&who.member).is_some_and(|(_, birth)| birth.is_some());
-        let is_kept = founded || judge.is_held(who.member);
-        let new_boot = (is_kept && who.boot != seen).then_some(who.boot);
-        Some(Handshake::Accepted(Box::new(Accepted { who: who.clone(), new_boot, welcome })))
+        let seen = admission.boots.get(&peer.member).copied().unwrap_or_default();
+        let founded = admission.members.get(&peer.member).is_some_and(|(_, birth)| birth.is_some());
+        let is_kept = founded || admission.is_held(peer.member);
+        let new_boot = (is_kept && peer.boot != seen).then_some(peer.boot);
+        Some(Handshake::Accepted(Box::new(Accepted { peer: peer.clone(), new_boot, welcome })))
     }
 
     /// True when there is no room for one more like this one. What it has itself is given up for the new connection.
-    fn is_full_for(&self, member: MemberId, judge: &Judge<'_>) -> bool {
+    fn is_full_for(&self, member: MemberId, admission: &Admission<'_>) -> bool {
         if member.is_client() {
             return self.clients >= self.clients_max;
         }
-        let guests = self.conns.values().filter(|conn| match conn.stage {
-            Stage::Pending { who, .. } | Stage::Up(who) => who != member && judge.is_guest(who),
+        let unregistered = self.conns.values().filter(|conn| match conn.stage {
+            Stage::Pending { peer, .. } | Stage::Up(peer) => {
+                peer != member && admission.is_unregistered(peer)
+            }
             Stage::Handshake { .. } => false,
         });
-        judge.is_guest(member) && guests.count() >= self.guests_max
+        admission.is_unregistered(member) && unregistered.count() >= self.unregistered_max
     }
 
     /// At the address that was dialled there is this node itself. An address that is a member's is dialled on: the
@@ -588,14 +590,14 @@ impl Links {
     }
 
     /// Who answers at the address that was dialled.
-    pub(crate) fn identify(&mut self, now: Instant, conn: ConnId, who: MemberId) {
+    pub(crate) fn identify(&mut self, now: Instant, conn: ConnId, peer: MemberId) {
         let Some(number) = self.conns.get(&conn).and_then(|conn| conn.target) else { return };
         let Some(target) = self.targets.get_mut(&number) else { return };
         if target.state != TargetState::Connected(conn) {
             return; // it is dialled elsewhere by now
         }
-        target.found = Some(who).filter(|_| target.member != Some(who));
-        if target.member.is_some_and(|member| member != who) {
+        target.found = Some(peer).filter(|_| target.member != Some(peer));
+        if target.member.is_some_and(|member| member != peer) {
             // It is another one's connection: this member may come back while that stays.
             target.state = TargetState::Idle { dial_at: now + self.timers.redial_max };
         }
@@ -605,14 +607,14 @@ impl Links {
     pub(crate) fn hold(
         &mut self,
         conn: ConnId,
-        (who, boot, version): (MemberId, Boot, u16),
+        (peer, boot, version): (MemberId, Boot, u16),
         seq: LogSeq,
         welcome: Option<Welcome>,
     ) {
         if let Some(state) = self.conns.get_mut(&conn) {
             (state.boot, state.version) = (boot, version);
             let welcome = welcome.map(Box::new);
-            state.stage = Stage::Pending { who, seq, welcome };
+            state.stage = Stage::Pending { peer, seq, welcome };
         }
     }
 
@@ -622,8 +624,8 @@ impl Links {
     }
 
     pub(crate) fn pending_peer(&self, conn: ConnId) -> Option<MemberId> {
-        let Stage::Pending { who, .. } = self.conns.get(&conn)?.stage else { return None };
-        Some(who)
+        let Stage::Pending { peer, .. } = self.conns.get(&conn)?.stage else { return None };
+        Some(peer)
     }
 
     /// Keeps a part of a request that came on a connection which is pending: its peer takes it for up, and would send the part
@@ -647,10 +649,10 @@ impl Links {
     pub(crate) fn ready(&mut self, stored: LogSeq) -> Vec<(ConnId, MemberId, Option<Welcome>)> {
         let mut ready = Vec::new();
         for (&id, conn) in &self.conns {
-            if let Stage::Pending { who, seq, welcome } = &conn.stage
+            if let Stage::Pending { peer, seq, welcome } = &conn.stage
                 && *seq <= stored
             {
-                ready.push((id, *who, welcome.as_deref().cloned()));
+                ready.push((id, *peer, welcome.as_deref().cloned()));
             }
         }
         ready
@@ -661,27 +663,27 @@ impl Links {
     ///
     /// Of two that the same starts of both have, that of the lower id's dialling stays: each side for itself would
     /// otherwise keep the later one, which is another for each, and both would end, again and again.
-    pub(crate) fn set_up(&mut self, me: MemberId, conn: ConnId, who: MemberId) -> Option<ConnId> {
-        let dialled = |conn: &Conn| if conn.target.is_some() { me } else { who };
-        let before = self.up.get(&who).and_then(|before| self.conns.get(before));
+    pub(crate) fn set_up(&mut self, me: MemberId, conn: ConnId, peer: MemberId) -> Option<ConnId> {
+        let dialled = |conn: &Conn| if conn.target.is_some() { me } else { peer };
+        let before = self.up.get(&peer).and_then(|before| self.conns.get(before));
         let this = self.conns.get(&conn).expect("a ready connection exists");
         let is_better = before.is_some_and(|b| dialled(b) < dialled(this));
-        if is_better || self.has_rival(conn, who) {
+        if is_better || self.has_rival(conn, peer) {
             return Some(conn);
         }
         let state = self.conns.get_mut(&conn).expect("a ready connection exists");
-        state.stage = Stage::Up(who);
+        state.stage = Stage::Up(peer);
         if let Some(target) = state.target.and_then(|number| self.targets.get_mut(&number)) {
             target.backoff = self.timers.redial_min;
             (target.failures, target.fruitless) = (0, 0);
         }
-        if who.is_client() {
+        if peer.is_client() {
             self.clients += 1;
         }
-        if !who.is_client() {
-            self.reached.insert(who);
+        if !peer.is_client() {
+            self.reached.insert(peer);
         }
-        self.up.insert(who, conn)
+        self.up.insert(peer, conn)
     }
 
     /// Forgets a connection. Returns the member to which it was the link.
@@ -703,18 +705,18 @@ impl Links {
                 target.next_quick_dial = now + self.timers.redial_max;
             }
         }
-        let Stage::Up(who) = state.stage else { return None };
-        if who.is_client() {
+        let Stage::Up(peer) = state.stage else { return None };
+        if peer.is_client() {
             self.clients -= 1;
         }
         // A newer connection of the same peer stays.
-        if self.up.get(&who) == Some(&conn) {
-            self.up.remove(&who);
+        if self.up.get(&peer) == Some(&conn) {
+            self.up.remove(&peer);
             for target in self.targets.values_mut() {
-                if target.member.is_some() && target.found == Some(who) {
+                if target.member.is_some() && target.found == Some(peer) {
                     target.found = None; // where it comes back is to be seen
                 }
-                if target.who() != Some(who) {
+                if target.peer() != Some(peer) {
                     continue;
                 }
                 target.was_lost = true;
@@ -725,7 +727,7 @@ impl Links {
                     *dial_at = (*dial_at).min(now + target.backoff);
                 }
             }
-            return Some(who);
+            return Some(peer);
         }
         None
     }
@@ -752,7 +754,7 @@ impl Links {
     /// True when a connection to this member is up, or about to be.
     pub(crate) fn has_conn(&self, member: MemberId) -> bool {
         self.conns.values().any(|conn| match conn.stage {
-            Stage::Pending { who, .. } | Stage::Up(who) => who == member,
+            Stage::Pending { peer, .. } | Stage::Up(peer) => peer == member,
             Stage::Handshake { .. } => false,
         })
     }
@@ -760,7 +762,7 @@ impl Links {
     /// Who speaks on a connection that is up.
     pub(crate) fn member_of(&self, conn: ConnId) -> Option<MemberId> {
         match self.conns.get(&conn)?.stage {
-            Stage::Up(who) => Some(who),
+            Stage::Up(peer) => Some(peer),
             Stage::Handshake { .. } | Stage::Pending { .. } => None,
         }
     }

@@ -434,7 +434,7 @@ impl Group {
     }
 
     /// Up to where the log may be cut: what the store holds, less a tail for followers that lag.
-    pub(crate) fn cut_target(&self, tail_bytes: usize) -> LogIndex {
+    pub(crate) fn compaction_target(&self, tail_bytes: usize) -> LogIndex {
         let log = self.raft.log();
         let mut index = self.persisted.min(self.raft.handed());
         let mut bytes = 0;

@@ -47,8 +47,8 @@ impl Cluster {
 
     /// The genesis that a member holds, or is to.
     fn held(&self, place: usize) -> Option<Genesis> {
-        let gathering = self.members[place].node.gathering.as_ref();
-        gathering.and_then(Gathering::written).cloned()
+        let discovery = self.members[place].node.discovery.as_ref();
+        discovery.and_then(Discovery::written).cloned()
     }
 
     /// What the log of a member says to its next start, as long as it has no cluster.
@@ -174,7 +174,7 @@ fn a_start_of_who_is_gone_is_not_held_against_it() {
     node.on_disconnected(now, conn);
     let stray = Boot(7 << 32);
     node.boots.extend([(ids[1], stray), (ids[2], stray)]);
-    node.on_gathering_step(now, Step::Hold(genesis));
+    node.on_discovery_step(now, Step::Hold(genesis));
     let seen = node.links.boot_of(node.links.conn_of(ids[2]).expect("they are connected"));
     assert_eq!((node.boots.get(&ids[1]), node.boots.get(&ids[2])), (None, Some(&seen)));
 }
@@ -333,15 +333,15 @@ fn introductions_are_bounded() {
     let from = cluster.members[1].node.view().me();
     let node = &mut cluster.members[0].node;
     let conn = node.links.conn_of(from).unwrap();
-    let before = node.gathered.introduced.len();
+    let before = node.discovery_state.introduced.len();
     for address in ["x\n".to_string(), "x".repeat(256)] {
         let others = alloc::vec![(MemberId(9), address)];
         let message = Message::Gather(Box::new(Gather { others, ..Gather::default() }));
         node.handle(cluster.now, Input::Message { conn, message });
     }
-    assert_eq!((node.gathered.introduced.len(), node.peer_faults), (before, 2));
+    assert_eq!((node.discovery_state.introduced.len(), node.peer_faults), (before, 2));
     let others = (0..2000).map(|k| (MemberId(k), alloc::format!("x{k}"))).collect();
     let message = Message::Gather(Box::new(Gather { others, ..Gather::default() }));
     node.handle(cluster.now, Input::Message { conn, message });
-    assert_eq!(node.gathered.introduced.len(), crate::bounded::MEMBERS_MAX);
+    assert_eq!(node.discovery_state.introduced.len(), crate::bounded::MEMBERS_MAX);
 }

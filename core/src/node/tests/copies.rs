@@ -100,12 +100,12 @@ fn only_who_is_turned_away_for_long_halts() {
     let (other, me) = (cluster.members[1].node.me, cluster.members[0].node.me);
     let node = &mut cluster.members[0].node;
     let at = |seconds: u64| Instant(seconds * 1_000_000_000);
-    assert!(!node.is_turned_away(at(10), Some(other)));
-    assert!(!node.is_turned_away(at(19), Some(other)));
-    assert!(node.is_turned_away(at(20), Some(other)));
-    assert!(!node.is_turned_away(at(90), Some(other)), "that was another time");
-    assert!(!node.is_turned_away(at(100), None), "it may be its own copy that refuses");
-    assert!(!node.is_turned_away(at(100), Some(me)));
+    assert!(!node.is_rejected_for_too_long(at(10), Some(other)));
+    assert!(!node.is_rejected_for_too_long(at(19), Some(other)));
+    assert!(node.is_rejected_for_too_long(at(20), Some(other)));
+    assert!(!node.is_rejected_for_too_long(at(90), Some(other)), "that was another time");
+    assert!(!node.is_rejected_for_too_long(at(100), None), "it may be its own copy that refuses");
+    assert!(!node.is_rejected_for_too_long(at(100), Some(me)));
 }
 
 /// On the machine of a member that is dead a copy of this one answers: it halts nobody who is connected to others. Before
@@ -116,7 +116,7 @@ fn who_answers_in_the_place_of_the_dead_halts_nobody() {
     let refused_for_long = |cluster: &mut Cluster, by| {
         let node = &mut cluster.members[0].node;
         let at = |seconds: u64| Instant((1_000 + seconds) * 1_000_000_000);
-        (0..20).any(|second| node.is_turned_away(at(second), Some(by)))
+        (0..20).any(|second| node.is_rejected_for_too_long(at(second), Some(by)))
     };
     let dead = cluster.members[1].node.me;
     assert!(!refused_for_long(&mut cluster, dead), "there is no cluster yet");
@@ -152,7 +152,7 @@ fn a_lost_end_is_told_once() {
     cluster.run(Duration::from_secs(3));
     let member = cluster.members[1].node.me;
     let loss = Loss::End { member, had: LogIndex(9), has: LogIndex(7) };
-    let told = |cluster: &mut Cluster| {
+    let reported = |cluster: &mut Cluster| {
         cluster.run(Duration::from_secs(2));
         let events = core::mem::take(&mut cluster.members[0].events).into_iter();
         let lost = events.filter_map(|event| match event {
@@ -168,12 +168,12 @@ fn a_lost_end_is_told_once() {
             node.note_loss(now, GroupId(group), loss);
         }
         let expected = alloc::vec![(loss, alloc::vec![GroupId(2), GroupId(1)])];
-        assert_eq!(told(&mut cluster), if round == 0 { expected } else { Vec::new() });
+        assert_eq!(reported(&mut cluster), if round == 0 { expected } else { Vec::new() });
     }
     let now = cluster.now.instant;
-    cluster.members[0].node.doubt_peer(now, member);
+    cluster.members[0].node.suspect_peer_data_loss(now, member);
     cluster.members[0].node.note_loss(now, GroupId(1), loss);
-    assert_eq!(told(&mut cluster).len(), 1, "its next start has lost something, too");
+    assert_eq!(reported(&mut cluster).len(), 1, "its next start has lost something, too");
 }
 
 /// A replica that misses the last writes says who is waited for once nobody can be elected; not while others elect, or
@@ -183,7 +183,7 @@ fn who_is_waited_for_is_told_when_nobody_can_be_elected() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(5));
     let holder = cluster.members[1].node.me;
-    let told = |cluster: &mut Cluster| {
+    let reported = |cluster: &mut Cluster| {
         let now = cluster.now.instant;
         let node = &mut cluster.members[0].node;
         let groups = node.group_ids();
@@ -194,7 +194,7 @@ fn who_is_waited_for_is_told_when_nobody_can_be_elected() {
         let events = core::mem::take(&mut cluster.members[0].events);
         events.iter().any(|event| matches!(event, Event::PromiseLost { .. }))
     };
-    assert!(!told(&mut cluster), "there are leaders");
+    assert!(!reported(&mut cluster), "there are leaders");
 
     // The third does not take part: the two that are connected cannot elect.
     cluster.net.isolated.insert(1);
@@ -207,9 +207,9 @@ fn who_is_waited_for_is_told_when_nobody_can_be_elected() {
         });
     }
     cluster.run(Duration::from_secs(5));
-    assert!(told(&mut cluster));
+    assert!(reported(&mut cluster));
     cluster.net.cut = true;
-    assert!(!told(&mut cluster), "it cannot know");
+    assert!(!reported(&mut cluster), "it cannot know");
 }
 
 /// What the group has forgotten is still on one member's disk: reads there are answered by the others.

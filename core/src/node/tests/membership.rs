@@ -20,16 +20,16 @@ impl Cluster {
     }
 
     /// What the application of a member was told of another since it was asked last.
-    fn told(&mut self, member: usize, of: MemberId) -> Vec<MemberChange> {
-        let mut told = Vec::new();
+    fn reported(&mut self, member: usize, of: MemberId) -> Vec<MemberChange> {
+        let mut reported = Vec::new();
         self.members[member].events.retain(|event| match event {
             Event::Member { peer, change } if peer.id == of => {
-                told.push(*change);
+                reported.push(*change);
                 false
             }
             _ => true,
         });
-        told
+        reported
     }
 
     fn incarnation(&self, member: usize, of: MemberId) -> Incarnation {
@@ -71,13 +71,13 @@ fn members_find_each_other_over_their_links() {
         assert_eq!(gossip.present_len(), 3, "and by gossip, not only by their links");
         assert_eq!(gossip.digest(), cluster.members[0].node.view().gossip().unwrap().digest());
         for other in ALL.into_iter().filter(|other| *other != me) {
-            assert_eq!(cluster.told(member, other)[0], MemberChange::Joined);
+            assert_eq!(cluster.reported(member, other)[0], MemberChange::Joined);
         }
     }
     cluster.run(SECOND * 60);
     for member in 0..3 {
         for other in ALL {
-            assert_eq!(cluster.told(member, other), [], "and nobody is suspected");
+            assert_eq!(cluster.reported(member, other), [], "and nobody is suspected");
         }
     }
 }
@@ -93,7 +93,7 @@ fn a_member_that_is_cut_off_fails_and_returns() {
     let version = cluster.members[0].node.view().alive_version();
     cluster.net.isolated.insert(2);
     cluster.run(SECOND * 4);
-    assert_eq!(cluster.told(0, MemberId(3)), [MemberChange::Suspect]);
+    assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Suspect]);
     assert_eq!(cluster.alive(0), ALL, "a suspect keeps its slots");
     assert_eq!(cluster.members[0].node.view().alive_version(), version);
 
@@ -101,9 +101,9 @@ fn a_member_that_is_cut_off_fails_and_returns() {
     for member in [0, 1] {
         assert_eq!(cluster.alive(member), ALL[..2]);
         assert_eq!(cluster.state(member, MemberId(3)), Some(State::Dead));
-        assert_eq!(cluster.told(member, MemberId(3)).last(), Some(&MemberChange::Failed));
+        assert_eq!(cluster.reported(member, MemberId(3)).last(), Some(&MemberChange::Failed));
         let other = MemberId(2 - crate::ids::len_u64(member));
-        assert_eq!(cluster.told(member, other), []);
+        assert_eq!(cluster.reported(member, other), []);
     }
     assert_eq!(cluster.alive(2), [MemberId(3)]);
     assert!(cluster.members[0].node.view().alive_version() > version);
@@ -113,7 +113,7 @@ fn a_member_that_is_cut_off_fails_and_returns() {
     for member in 0..3 {
         assert_eq!(cluster.alive(member), ALL);
     }
-    assert_eq!(cluster.told(0, MemberId(3)).first(), Some(&MemberChange::Joined));
+    assert_eq!(cluster.reported(0, MemberId(3)).first(), Some(&MemberChange::Joined));
     assert_eq!(cluster.state(0, MemberId(3)), Some(State::Alive));
 }
 
@@ -166,14 +166,14 @@ fn who_joins_and_leaves_is_told() {
     let id = cluster.me(place);
     assert_eq!(cluster.alive(0), [ALL[0], ALL[1], ALL[2], id]);
     assert_eq!(cluster.alive(place), cluster.alive(0));
-    assert_eq!(cluster.told(0, id), [MemberChange::Joined]);
+    assert_eq!(cluster.reported(0, id), [MemberChange::Joined]);
 
     cluster.members[place].node.leave(false);
     cluster.run(SECOND * 20);
     assert!(cluster.members[place].events.contains(&Event::Left));
     for member in 0..3 {
         assert_eq!(cluster.alive(member), ALL);
-        assert_eq!(cluster.told(member, id).last(), Some(&MemberChange::Left));
+        assert_eq!(cluster.reported(member, id).last(), Some(&MemberChange::Left));
         let gossip = cluster.members[member].node.view().gossip().unwrap();
         assert_eq!(gossip.state(id), Some(State::Left), "it said so itself");
     }
@@ -185,21 +185,21 @@ fn who_stops_in_good_order_says_so() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 10);
     let id = cluster.me(2);
-    cluster.told(0, id);
+    cluster.reported(0, id);
     let now = cluster.now;
     cluster.members[2].node.stop(now);
     cluster.turn();
     cluster.net.isolated.insert(2);
     cluster.run(SECOND);
     for member in [0, 1] {
-        assert_eq!(cluster.told(member, id).last(), Some(&MemberChange::Left));
+        assert_eq!(cluster.reported(member, id).last(), Some(&MemberChange::Left));
         assert_eq!(cluster.alive(member), ALL[..2]);
     }
     let log = cluster.log_of(2);
     cluster.restart(2, log);
     cluster.net.isolated.clear();
     cluster.run(SECOND * 5);
-    assert_eq!(cluster.told(0, id), [MemberChange::Joined]);
+    assert_eq!(cluster.reported(0, id), [MemberChange::Joined]);
     assert_eq!(cluster.alive(0), ALL);
 }
 
@@ -259,7 +259,7 @@ fn a_former_member_does_not_count() {
     let gossip = cluster.members[0].node.view().gossip().unwrap();
     assert_eq!(gossip.state(gone), Some(State::Alive), "it answers every probe");
     assert_eq!(cluster.alive(0), ALL);
-    assert_eq!(cluster.told(0, gone).last(), Some(&MemberChange::Left));
+    assert_eq!(cluster.reported(0, gone).last(), Some(&MemberChange::Left));
 }
 
 /// Links that are lost while datagrams pass say nothing about who is alive.
@@ -267,12 +267,12 @@ fn a_former_member_does_not_count() {
 fn gossip_outlives_links() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 10);
-    let events = cluster.told(0, MemberId(3));
+    let events = cluster.reported(0, MemberId(3));
     assert_eq!(events, [MemberChange::Joined]);
     cluster.net.unlinked.insert(2);
     cluster.run(SECOND * 60);
     assert_eq!(cluster.alive(0), ALL);
-    assert_eq!(cluster.told(0, MemberId(3)), []);
+    assert_eq!(cluster.reported(0, MemberId(3)), []);
 }
 
 /// Where datagrams are not let through, links say who answers: nobody is suspected, and who is silent on both fails.
@@ -288,7 +288,7 @@ fn links_vouch_where_datagrams_do_not_pass() {
     for member in 0..3 {
         assert_eq!(cluster.alive(member), ALL);
         for other in ALL {
-            assert_eq!(cluster.told(member, other), []);
+            assert_eq!(cluster.reported(member, other), []);
         }
     }
     // Away for a moment: it hears of the suspicion when it is back, and refutes.
@@ -296,15 +296,15 @@ fn links_vouch_where_datagrams_do_not_pass() {
     cluster.run(SECOND * 4);
     cluster.net.isolated.clear();
     cluster.run(SECOND * 60);
-    let told = cluster.told(0, MemberId(3));
-    assert_eq!(told, [MemberChange::Suspect, MemberChange::Recovered]);
-    assert!(!cluster.told(1, MemberId(3)).contains(&MemberChange::Failed));
+    let reported = cluster.reported(0, MemberId(3));
+    assert_eq!(reported, [MemberChange::Suspect, MemberChange::Recovered]);
+    assert!(!cluster.reported(1, MemberId(3)).contains(&MemberChange::Failed));
 
     cluster.net.isolated.insert(2);
     cluster.run(SECOND * 40);
     assert_eq!(cluster.alive(0), ALL[..2]);
-    assert_eq!(cluster.told(0, MemberId(3)), [MemberChange::Suspect, MemberChange::Failed]);
-    assert_eq!(cluster.told(0, MemberId(2)), []);
+    assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Suspect, MemberChange::Failed]);
+    assert_eq!(cluster.reported(0, MemberId(2)), []);
 }
 
 /// Where a member does not gossip its link says whether it is alive; others go by gossip.
@@ -319,13 +319,13 @@ fn links_tell_of_members_that_do_not_gossip() {
     cluster.net.isolated.insert(2);
     cluster.run(SECOND * 10);
     assert_eq!(cluster.alive(0), ALL[..2]);
-    assert_eq!(cluster.told(0, MemberId(3)), [MemberChange::Joined, MemberChange::Failed]);
+    assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Joined, MemberChange::Failed]);
     assert_eq!(cluster.alive(2), ALL[2..]);
     cluster.net.isolated.clear();
     cluster.run(SECOND * 10);
     assert_eq!(cluster.alive(0), ALL);
     assert_eq!(cluster.alive(2), ALL);
-    assert_eq!(cluster.told(0, MemberId(3)), [MemberChange::Joined]);
+    assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Joined]);
 }
 
 /// A member that is known by its link alone is not dead when that is lost for a moment: it has as long as a suspect.
@@ -333,7 +333,7 @@ fn links_tell_of_members_that_do_not_gossip() {
 fn a_link_that_comes_back_was_no_death() {
     let mut cluster = Cluster::some_gossip(&[true, true, false]);
     cluster.run(SECOND * 10);
-    cluster.told(0, MemberId(3));
+    cluster.reported(0, MemberId(3));
     let version = cluster.members[0].node.alive.version();
     let link = |cluster: &Cluster| cluster.members[0].node.links.conn_of(MemberId(3));
     let first = link(&cluster);
@@ -341,7 +341,7 @@ fn a_link_that_comes_back_was_no_death() {
     cluster.break_links(|one, other| (one, other) == (0, 2));
     cluster.run(SECOND * 4);
     assert!(link(&cluster).is_some() && link(&cluster) != first, "it was lost, and is back");
-    assert_eq!((cluster.alive(0), cluster.told(0, MemberId(3))), (ALL.to_vec(), Vec::new()));
+    assert_eq!((cluster.alive(0), cluster.reported(0, MemberId(3))), (ALL.to_vec(), Vec::new()));
     assert_eq!(cluster.members[0].node.alive.version(), version, "no slot has moved");
 
     cluster.net.isolated.insert(2);
@@ -349,9 +349,9 @@ fn a_link_that_comes_back_was_no_death() {
         cluster.run(Duration::from_millis(10));
     }
     cluster.run(SECOND * 5 - Duration::from_millis(20));
-    assert_eq!(cluster.told(0, MemberId(3)), []);
+    assert_eq!(cluster.reported(0, MemberId(3)), []);
     cluster.run(Duration::from_millis(20));
-    assert_eq!(cluster.told(0, MemberId(3)), [MemberChange::Failed]);
+    assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Failed]);
 }
 
 /// What a member says of itself reaches the others, and a change of it does, with the next start.
@@ -362,7 +362,7 @@ fn tags_reach_the_others() {
     let log = cluster.log_of(2);
     let mut config = cluster.members[2].node.config.clone();
     config.tags = alloc::vec![("zone".to_string(), "b".to_string())];
-    cluster.told(0, MemberId(3));
+    cluster.reported(0, MemberId(3));
     cluster.restart(2, log.clone());
     let store = Vec::new();
     let node =
@@ -373,8 +373,8 @@ fn tags_reach_the_others() {
     let expected =
         Peer { id: MemberId(3), name: "m2".to_string(), state: State::Alive, tags: config.tags };
     assert_eq!(cluster.members[0].node.view().peer(MemberId(3)), Some(&expected));
-    let told = Event::Member { peer: Box::new(expected), change: MemberChange::Updated };
-    assert!(cluster.members[0].events.contains(&told), "{:?}", cluster.members[0].events);
+    let reported = Event::Member { peer: Box::new(expected), change: MemberChange::Updated };
+    assert!(cluster.members[0].events.contains(&reported), "{:?}", cluster.members[0].events);
 }
 
 /// Tags that nobody could be sent are refused before anything happens.

@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// Everything is where the table wants it, and the table wants nothing else.
-    fn is_at_rest(&self) -> bool {
+    fn is_idle(&self) -> bool {
         let newest =
             (0..self.members.len()).filter_map(|m| self.members[m].node.view().directory());
         newest.max_by_key(|table| table.version).is_some_and(|table| table.moving() == 0)
@@ -124,7 +124,7 @@ fn a_new_member_leads_only_when_it_has_all_its_replicas() {
 
     cluster.net.loses = None;
     cluster.run(Duration::from_secs(4));
-    assert!(cluster.is_at_rest() && leads(&cluster));
+    assert!(cluster.is_idle() && leads(&cluster));
 }
 
 /// From one to three to five: every group follows, and what was written stays.
@@ -143,7 +143,7 @@ fn a_cluster_grows() {
     let third = cluster.join("m2");
     cluster.run(Duration::from_secs(10));
     cluster.assert_voters(&[0, second, third]);
-    assert!(cluster.is_at_rest());
+    assert!(cluster.is_idle());
     for member in [0, second, third] {
         cluster.assert_reads(member, "v");
     }
@@ -151,7 +151,7 @@ fn a_cluster_grows() {
     cluster.join("m3");
     cluster.join("m4");
     cluster.run(Duration::from_secs(30));
-    assert!(cluster.is_at_rest());
+    assert!(cluster.is_idle());
     assert_eq!(cluster.membership(GroupId::DIRECTORY).voters.len(), 5);
     for group in &GROUPS[1..] {
         assert_eq!(cluster.voters(*group).len(), 3, "{group}");
@@ -218,7 +218,7 @@ fn a_member_that_is_away_is_replaced_and_may_return() {
 
     cluster.net.isolated.remove(&1);
     cluster.run(Duration::from_secs(60));
-    assert!(cluster.is_at_rest());
+    assert!(cluster.is_idle());
     let id = cluster.id(1);
     assert_eq!(cluster.table(0).member(id).unwrap().standing, Standing::Active);
     let mut held = 0;
@@ -285,7 +285,7 @@ fn a_client_follows_a_member_to_its_new_directory() {
     let id = wiped.node.view().me();
     cluster.replace(1, wiped);
     cluster.run(Duration::from_secs(20));
-    assert!(cluster.is_at_rest());
+    assert!(cluster.is_idle());
     assert!(cluster.members[3].node.links.conn_of(id).is_some());
     cluster.assert_voters(&[0, 1, 2]);
 }
@@ -380,7 +380,7 @@ fn a_request_to_be_registered_is_taken_back() {
     cluster.run(Duration::from_secs(5));
     assert_eq!(cluster.table(0).member(cluster.id(last)), None);
     assert!(cluster.table(0).member(id).is_some());
-    assert!(cluster.is_at_rest());
+    assert!(cluster.is_idle());
 }
 
 impl Cluster {
@@ -394,7 +394,7 @@ impl Cluster {
 
         self.net.isolated.remove(&1);
         self.run(Duration::from_secs(30));
-        assert!(self.is_at_rest());
+        assert!(self.is_idle());
         for group in &GROUPS[1..] {
             assert_eq!(self.voters(*group), self.ids(&[0, 1]), "{group}");
         }
@@ -506,7 +506,7 @@ fn a_member_joins_during_a_split() {
 
         cluster.net.aside.clear();
         cluster.run(Duration::from_secs(60));
-        assert!(cluster.is_at_rest());
+        assert!(cluster.is_idle());
         for member in 0..4 {
             assert!(cluster.table(member).member(id).is_some(), "m{member}");
             assert_eq!(cluster.members[member].halt, None);
@@ -534,7 +534,7 @@ fn a_founder_that_was_replaced_returns() {
         cluster.run(Duration::from_secs(60));
         let listed = cluster.table(somebody).member(id).expect("it is one of the cluster's again");
         assert_eq!(listed.standing, Standing::Active);
-        assert!(cluster.is_at_rest());
+        assert!(cluster.is_idle());
         assert_eq!(cluster.table(gone), cluster.table(somebody));
         let value = cluster.call(gone, put("k", "v"));
         assert!(value.is_ok(), "{value:?}");

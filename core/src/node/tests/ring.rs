@@ -93,17 +93,17 @@ fn a_tracked_key_tells_once_when_it_leaves_and_one_awaited_when_it_comes() {
     let coming = node.track(key.as_bytes(), Awaited::Coming).unwrap();
     let leaving = cluster.members[2].node.track(key.as_bytes(), Awaited::LeavingOrNext).unwrap();
     cluster.settle();
-    let told = ring_events(&mut cluster, 2);
+    let reported = ring_events(&mut cluster, 2);
     let next = RingEvent::NextChanged { track: leaving, new: first, old: None };
-    assert!(told.contains(&next), "{told:?}");
+    assert!(reported.contains(&next), "{reported:?}");
     ring_events(&mut cluster, 0);
 
     // The others lose it, and it loses the others: its own keys stay its own.
     cluster.net.isolated.insert(2);
     cluster.run(LOST);
     assert!(ring_events(&mut cluster, 0).contains(&RingEvent::Came { track: coming }));
-    let told = ring_events(&mut cluster, 2);
-    assert!(!told.iter().any(|event| matches!(event, RingEvent::Left { .. })), "{told:?}");
+    let reported = ring_events(&mut cluster, 2);
+    assert!(!reported.iter().any(|event| matches!(event, RingEvent::Left { .. })), "{reported:?}");
 
     // Now the first owner says what becomes of it.
     let again = cluster.members[0].node.track(key.as_bytes(), Awaited::Leaving).unwrap();

@@ -124,7 +124,7 @@ impl Cluster {
     }
 
     /// Whether shard 1 writes no entry for this time.
-    fn rests_for(&mut self, time: Duration) -> bool {
+    fn is_idle_for(&mut self, time: Duration) -> bool {
         let applied = |it: &Self| it.members[0].node.view().group(GroupId(1)).unwrap().applied();
         self.run(SECOND * 3);
         let before = applied(self);
@@ -139,7 +139,7 @@ fn a_waiting_claim_writes_nothing_and_is_woken_by_the_commit_without_any_time() 
     for (member, idle) in (0..=CALLER).flat_map(|member| [(member, MOMENT), (member, SECOND * 9)]) {
         let mut cluster = Cluster::with_procs();
         let request = cluster.claim(member, &[1], SECOND * 60);
-        assert!(cluster.rests_for(idle));
+        assert!(cluster.is_idle_for(idle));
 
         let leader = cluster.leaders(GroupId(1))[0];
         cluster.submit(leader, &topic(1), Action::Topic(logs(&["a"])));
@@ -441,7 +441,7 @@ fn a_subscription_lasts_as_long_as_its_node() {
     cluster.net.isolated.clear();
     cluster.run(SECOND * 30);
     assert_eq!(alive(&mut cluster), [false, false]);
-    assert!(cluster.rests_for(SECOND * 25), "neither node renews");
+    assert!(cluster.is_idle_for(SECOND * 25), "neither node renews");
 }
 
 #[test]
@@ -456,7 +456,7 @@ fn a_leader_applies_a_retention_by_itself_and_then_rests() {
         cluster.run(SECOND * 3);
         assert_eq!(cluster.logs_in(1).len(), left);
     }
-    assert!(cluster.rests_for(SECOND * 25));
+    assert!(cluster.is_idle_for(SECOND * 25));
 }
 
 #[test]

@@ -36,11 +36,11 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     cluster.members[1].events.clear();
     cluster.run(SECOND * 10);
     let reason = Refusal::Version { min: 6, max: 6 };
-    let told = cluster.members[1].events.iter().any(|event| match event {
-        Event::PeerRefused { reason: told, .. } => *told == reason,
+    let reported = cluster.members[1].events.iter().any(|event| match event {
+        Event::PeerRefused { reason: reported, .. } => *reported == reason,
         _ => false,
     });
-    assert!(told, "{:?}", cluster.members[1].events);
+    assert!(reported, "{:?}", cluster.members[1].events);
     assert!(cluster.members[0].node.links.conn_of(MemberId(2)).is_none());
     assert!(matches!(cluster.call(0, put("a", "2")), Ok(Reply::Written { .. })));
 }

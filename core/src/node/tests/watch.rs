@@ -30,8 +30,8 @@ fn a_watch_is_told_at_once_and_ends_empty_when_nothing_happens() {
         cluster.run(Duration::from_secs(1));
         assert_eq!(answer(&mut cluster, member, waiting), None, "it waits");
         cluster.run(Duration::from_secs(5));
-        let told = answer(&mut cluster, member, waiting);
-        assert_eq!(told, Some((Vec::new(), Revision(1))), "asked again, it is told anew");
+        let reported = answer(&mut cluster, member, waiting);
+        assert_eq!(reported, Some((Vec::new(), Revision(1))), "asked again, it is told anew");
     }
     let waiting = cluster.submit(2, "p", watch(1));
     cluster.run(Duration::from_secs(1));

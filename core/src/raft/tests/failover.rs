@@ -49,7 +49,7 @@ fn a_leader_that_is_heard_again_has_the_whole_time_out() {
     step(&mut raft, at(160), from(2, 1, append((1, 1), 0, vec![])));
     step(&mut raft, at(160), from(3, 2, GRANT));
     assert_eq!((raft.leader(), raft.term()), (Some(replica(2)), Term(1)));
-    assert!(raft.deadline() >= at(660) && raft.succession.is_none());
+    assert!(raft.deadline() >= at(660) && raft.failover.is_none());
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_vote_has_the_whole_time_out() {
     wake(&mut raft);
     step(&mut raft, at(150), from(3, 2, GRANT));
     assert_eq!(raft.role(), Role::Candidate);
-    assert!(raft.deadline() >= at(650) && raft.succession.is_none());
+    assert!(raft.deadline() >= at(650) && raft.failover.is_none());
 }
 
 #[test]

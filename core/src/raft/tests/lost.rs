@@ -204,15 +204,15 @@ impl Cluster {
     fn stop(&mut self, member: usize) {
         self.members[member].start = 0;
         self.members[member].batches.clear();
-        self.tell_others(member, Raft::on_peer_lost);
+        self.notify_others(member, Raft::on_peer_lost);
     }
 
     /// The connections of a member have ended, or are up again.
-    fn tell_others(&mut self, member: usize, told: fn(&mut Raft, MemberId)) {
+    fn notify_others(&mut self, member: usize, reported: fn(&mut Raft, MemberId)) {
         let id = MemberId(crate::ids::len_u64(member) + 1);
         for other in 0..MEMBERS {
             if other != member && self.is_up(other) && !self.members[other].is_released {
-                self.act(other, |raft, _, _| told(raft, id));
+                self.act(other, |raft, _, _| reported(raft, id));
             }
         }
     }
@@ -226,7 +226,7 @@ impl Cluster {
         let this = &mut self.members[member];
         this.raft = rebuilt(member, &disk, self.now);
         (this.disk, this.start, this.stored) = (disk, self.starts, 0);
-        self.tell_others(member, Raft::on_peer_linked);
+        self.notify_others(member, Raft::on_peer_linked);
     }
 
     fn restart(&mut self, member: usize) {
@@ -264,7 +264,7 @@ impl Cluster {
         if self.is_busy && self.now > WARM && self.now.is_multiple_of(37) {
             self.propose(b"real");
         }
-        self.judge_leaders();
+        self.check_leaders();
         self.collect();
     }
 
@@ -278,7 +278,7 @@ impl Cluster {
         self.open.extend(made);
     }
 
-    fn judge_leaders(&mut self) {
+    fn check_leaders(&mut self) {
         for member in &self.members {
             let raft = &member.raft;
             if member.start > 0 && raft.is_leader() {
@@ -312,7 +312,7 @@ impl Cluster {
     /// What is wrong at the end, if anything is.
     fn verdict(&self) -> Verdict {
         let losses = self.members.iter().flat_map(|member| &member.losses);
-        let is_told = losses
+        let is_reported = losses
             .into_iter()
             .any(|loss| matches!(loss, Loss::Forgotten { .. } | Loss::Waits { .. }));
         let differ = (0..MEMBERS).flat_map(|one| (0..one).map(move |other| (one, other))).any(
@@ -321,8 +321,8 @@ impl Cluster {
                 applied(one).zip(applied(other)).any(|(one, other)| one != other)
             },
         );
-        let of = |what: &str| match is_told {
-            true => Verdict::Told,
+        let of = |what: &str| match is_reported {
+            true => Verdict::Reported,
             false => Verdict::Silent(String::from(what)),
         };
         if differ {
@@ -352,7 +352,7 @@ impl Cluster {
 enum Verdict {
     Fine,
     /// Something is lost, or waits for a member, and a replica said so.
-    Told,
+    Reported,
     Silent(String),
 }
 
@@ -462,7 +462,10 @@ fn what_the_group_forgets_is_told() {
     };
     let tally = tally(RUNS, run);
     assert!(tally.keys().all(|end| !matches!(end, Verdict::Silent(_))), "{tally:?}");
-    assert!(tally.contains_key(&Verdict::Fine) && tally.contains_key(&Verdict::Told), "{tally:?}");
+    assert!(
+        tally.contains_key(&Verdict::Fine) && tally.contains_key(&Verdict::Reported),
+        "{tally:?}"
+    );
 }
 
 /// The leader's own disk is slow, so that it commits with the words of others.

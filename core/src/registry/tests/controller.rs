@@ -11,7 +11,7 @@ use crate::registry::genesis::{Founder, Genesis};
 use crate::time::Instant;
 
 const EVERYONE: usize = 255;
-const NOBODY: BTreeSet<GroupId> = BTreeSet::new();
+const NO_GROUPS: BTreeSet<GroupId> = BTreeSet::new();
 
 pub(super) fn genesis(members: u64, shards: u32) -> Genesis {
     let founder = |id: u64| Founder {
@@ -65,7 +65,7 @@ fn everywhere(table: &Table) -> Vec<MemberId> {
 fn settled(mut table: Table, moving_max: u64) -> Table {
     for _ in 0..100 {
         let everywhere = everywhere(&table);
-        let next = table.advanced(&|_| everywhere.clone(), moving_max, &NOBODY);
+        let next = table.advanced(&|_| everywhere.clone(), moving_max, &NO_GROUPS);
         let unsettled: Vec<Change> = next
             .iter()
             .flat_map(|next| &next.groups)
@@ -81,7 +81,7 @@ fn settled(mut table: Table, moving_max: u64) -> Table {
     panic!("it never comes to rest");
 }
 
-fn director() -> Director {
+fn controller() -> Director {
     Director::new(DirectorSettings {
         replace_after: Duration::from_secs(10),
         name_after: Duration::from_secs(2),
@@ -100,15 +100,15 @@ fn a_new_director_takes_nobody_for_returned() {
         move |_: GroupId| everywhere.clone()
     };
     let written = |is_seen: bool| {
-        let mut director = director();
-        director.on_lead(Some(Term(1)));
-        assert_eq!(director.take_ask(), Some(Ask::Read));
-        director.on_read(Some((table.clone(), Revision(7))));
+        let mut controller = controller();
+        controller.on_lead(Some(Term(1)));
+        assert_eq!(controller.take_ask(), Some(Ask::Read));
+        controller.on_read(Some((table.clone(), Revision(7))));
         if is_seen {
-            director.on_presence(Instant(1), MemberId(3), true);
+            controller.on_presence(Instant(1), MemberId(3), true);
         }
-        director.drive(Instant(1), place);
-        match director.take_ask() {
+        controller.drive(Instant(1), place);
+        match controller.take_ask() {
             Some(Ask::Write { value, .. }) => Table::decode(&value).unwrap(),
             _ => table.clone(),
         }
@@ -122,17 +122,17 @@ fn a_new_director_takes_nobody_for_returned() {
 fn who_stays_can_decide_without_who_is_away() {
     let lost = with(&Table::of_genesis(&genesis(3, 2)), &[Change::Lose(MemberId(3))]);
     let leaving = with(&lost, &[leave(1)]);
-    let next = leaving.advanced(&|_| ids(&[2]), 100, &NOBODY).unwrap();
+    let next = leaving.advanced(&|_| ids(&[2]), 100, &NO_GROUPS).unwrap();
     assert_eq!(voters(&next, 1), ids(&[2]));
     // The same when a member is drained by its weight.
     let drained = with(&lost, &[registration(1, 0)]);
-    let next = drained.advanced(&|_| ids(&[2]), 100, &NOBODY).unwrap();
+    let next = drained.advanced(&|_| ids(&[2]), 100, &NO_GROUPS).unwrap();
     assert_eq!(voters(&next, 1), ids(&[2]));
 
     // Two of the directory's five are away when two more go.
     let five = Table::of_genesis(&genesis(5, 1));
     let changes = [Change::Lose(MemberId(4)), Change::Lose(MemberId(5)), leave(1), leave(2)];
-    let next = with(&five, &changes).advanced(&|_| ids(&[3]), 100, &NOBODY).unwrap();
+    let next = with(&five, &changes).advanced(&|_| ids(&[3]), 100, &NO_GROUPS).unwrap();
     assert_eq!(voters(&next, 0), ids(&[3]));
 }
 
@@ -155,23 +155,23 @@ fn the_last_member_with_a_weight_stays() {
 
 /// What becomes of a leave of the first of three members, of whom these are there: the next table, or the refusal.
 fn leave_of_the_first(here: &[u64], force: bool) -> Result<Table, ChangeRefused> {
-    let mut director = director();
-    director.on_lead(Some(Term(1)));
-    assert_eq!(director.take_ask(), Some(Ask::Read));
-    director.on_read(Some((Table::of_genesis(&genesis(3, 2)), Revision(7))));
+    let mut controller = controller();
+    controller.on_lead(Some(Term(1)));
+    assert_eq!(controller.take_ask(), Some(Ask::Read));
+    controller.on_read(Some((Table::of_genesis(&genesis(3, 2)), Revision(7))));
     for member in 1..=3 {
-        director.on_presence(Instant(1), MemberId(member), here.contains(&member));
+        controller.on_presence(Instant(1), MemberId(member), here.contains(&member));
     }
-    director.ask(Change::Leave { member: MemberId(1), force });
-    director.drive(Instant(1), |table| {
+    controller.ask(Change::Leave { member: MemberId(1), force });
+    controller.drive(Instant(1), |table| {
         let everywhere = everywhere(table);
         move |_: GroupId| everywhere.clone()
     });
-    if let Some((asker, reason)) = director.take_refused().pop() {
+    if let Some((asker, reason)) = controller.take_refused().pop() {
         assert_eq!(asker, MemberId(1));
         return Err(reason);
     }
-    let Some(Ask::Write { value, .. }) = director.take_ask() else { panic!("a new table") };
+    let Some(Ask::Write { value, .. }) = controller.take_ask() else { panic!("a new table") };
     Ok(Table::decode(&value).unwrap())
 }
 
@@ -202,12 +202,12 @@ fn a_forced_leave_gives_up_who_is_away() {
 fn orders_that_wait_for_the_lost_hold_up_nobody() {
     // Two members hold everything; two more join, and one of them is lost before it has caught up.
     let table = with(&Table::of_genesis(&genesis(2, 2)), &[registration(3, 1), registration(4, 1)]);
-    let mut table = table.advanced(&|_| ids(&[1, 3, 4]), 1, &NOBODY).unwrap();
+    let mut table = table.advanced(&|_| ids(&[1, 3, 4]), 1, &NO_GROUPS).unwrap();
     let moving: Vec<GroupId> =
         table.groups.iter().filter(|group| !group.settled).map(|group| group.group).collect();
     assert_eq!(moving, [GroupId(0)], "the directory comes first");
     table = with(&table, &[Change::Settle { group: GroupId(0), order: table.version }]);
-    table = table.advanced(&|_| ids(&[1, 3, 4]), 1, &NOBODY).unwrap();
+    table = table.advanced(&|_| ids(&[1, 3, 4]), 1, &NO_GROUPS).unwrap();
     assert!(!table.group(GroupId(1)).unwrap().settled);
     table = with(&table, &[Change::Lose(MemberId(4)), leave(2)]);
     for _ in 0..10 {
@@ -217,7 +217,7 @@ fn orders_that_wait_for_the_lost_hold_up_nobody() {
             .map(|group| Change::Settle { group: group.group, order: group.order })
             .collect();
         table = with(&table, &can_settle);
-        table = table.advanced(&|_| ids(&[1, 3]), 1, &NOBODY).unwrap_or(table);
+        table = table.advanced(&|_| ids(&[1, 3]), 1, &NO_GROUPS).unwrap_or(table);
     }
     assert_eq!(voters(&table, 2), ids(&[1, 3]), "who leaves is drained");
 }
@@ -225,14 +225,14 @@ fn orders_that_wait_for_the_lost_hold_up_nobody() {
 /// Between two terms of one leader another may have led and written: what was read before counts no longer.
 #[test]
 fn a_director_reads_in_every_term() {
-    let mut director = director();
-    director.on_lead(Some(Term(1)));
-    assert_eq!(director.take_ask(), Some(Ask::Read));
-    director.on_read(Some((Table::of_genesis(&genesis(3, 1)), Revision(1))));
-    director.on_lead(Some(Term(1)));
-    assert_eq!(director.take_ask(), None);
-    director.on_lead(Some(Term(3)));
-    assert_eq!(director.take_ask(), Some(Ask::Read));
+    let mut controller = controller();
+    controller.on_lead(Some(Term(1)));
+    assert_eq!(controller.take_ask(), Some(Ask::Read));
+    controller.on_read(Some((Table::of_genesis(&genesis(3, 1)), Revision(1))));
+    controller.on_lead(Some(Term(1)));
+    assert_eq!(controller.take_ask(), None);
+    controller.on_lead(Some(Term(3)));
+    assert_eq!(controller.take_ask(), Some(Ask::Read));
 }
 
 /// Groups that have lost their majority get no order and keep no place; those that lose it under way are not waited
@@ -261,11 +261,11 @@ fn groups_without_a_majority_hold_up_nobody() {
     }
 
     // An order that is under way keeps its place, unless it is taken for stalled.
-    let first = table.advanced(&place, 1, &NOBODY).unwrap();
+    let first = table.advanced(&place, 1, &NO_GROUPS).unwrap();
     let moving: BTreeSet<GroupId> =
         first.groups.iter().filter(|group| !group.settled).map(|group| group.group).collect();
     assert_eq!(moving.len(), 1);
-    assert_eq!(first.advanced(&place, 1, &NOBODY), None);
+    assert_eq!(first.advanced(&place, 1, &NO_GROUPS), None);
     let second = first.advanced(&place, 1, &moving).unwrap();
     assert_eq!(second.moving(), 2);
 }
@@ -281,18 +281,18 @@ fn an_order_is_not_waited_for_for_ever() {
         moving_max: 1,
         members_max: EVERYONE,
     };
-    let mut director = Director::new(settings);
-    director.on_lead(Some(Term(1)));
-    director.take_ask();
-    director.on_read(Some((table, Revision(1))));
+    let mut controller = Director::new(settings);
+    controller.on_lead(Some(Term(1)));
+    controller.take_ask();
+    controller.on_read(Some((table, Revision(1))));
     let second = 1_000_000_000;
     let mut orders = Vec::new();
     for time in 0..25 {
-        director.drive(Instant(time * second), place);
-        while let Some(Ask::Write { value, .. }) = director.take_ask() {
+        controller.drive(Instant(time * second), place);
+        while let Some(Ask::Write { value, .. }) = controller.take_ask() {
             orders.push((time, Table::decode(&value).unwrap().moving()));
-            director.on_written(Some(Revision(time + 2)));
-            director.drive(Instant(time * second), place);
+            controller.on_written(Some(Revision(time + 2)));
+            controller.drive(Instant(time * second), place);
         }
     }
     assert_eq!(orders, [(0, 1), (10, 2), (20, 3)]);
@@ -311,15 +311,15 @@ fn a_name_outlives_a_broken_link() {
         })
     };
     let answer = |seconds: u64, twin: &Change| {
-        let mut director = director();
+        let mut controller = controller();
         let nowhere = |_: &Table| |_: GroupId| Vec::new();
-        director.on_lead(Some(Term(1)));
-        director.take_ask();
-        director.on_read(Some((Table::of_genesis(&genesis(3, 1)), Revision(1))));
-        director.on_presence(Instant(0), MemberId(2), false);
-        director.ask(twin.clone());
-        director.drive(Instant(seconds * 1_000_000_000), nowhere);
-        director.take_refused().pop().map(|(_, reason)| reason)
+        controller.on_lead(Some(Term(1)));
+        controller.take_ask();
+        controller.on_read(Some((Table::of_genesis(&genesis(3, 1)), Revision(1))));
+        controller.on_presence(Instant(0), MemberId(2), false);
+        controller.ask(twin.clone());
+        controller.drive(Instant(seconds * 1_000_000_000), nowhere);
+        controller.take_refused().pop().map(|(_, reason)| reason)
     };
     let elsewhere = twin(9, "m9");
     assert_eq!(answer(1, &elsewhere), Some(ChangeRefused::NameTaken));
@@ -370,16 +370,16 @@ fn a_member_that_cannot_be_drained_stays() {
         (third, true, Some(ChangeRefused::LastMember)),
         (free.expect("and a member with none of these"), true, None),
     ] {
-        let mut director = director();
-        director.on_lead(Some(Term(1)));
-        director.take_ask();
-        director.on_read(Some((table.clone(), Revision(7))));
+        let mut controller = controller();
+        controller.on_lead(Some(Term(1)));
+        controller.take_ask();
+        controller.on_read(Some((table.clone(), Revision(7))));
         for (one, _) in table.active() {
-            director.on_presence(Instant(1), one, !away.contains(&one));
+            controller.on_presence(Instant(1), one, !away.contains(&one));
         }
-        director.ask(Change::Leave { member, force });
-        director.drive(Instant(1), |_| |_: GroupId| ids(&[1, 2, 3, 4, 5]));
-        let answer = director.take_refused().pop().map(|(_, reason)| reason);
+        controller.ask(Change::Leave { member, force });
+        controller.drive(Instant(1), |_| |_: GroupId| ids(&[1, 2, 3, 4, 5]));
+        let answer = controller.take_refused().pop().map(|(_, reason)| reason);
         assert_eq!(answer, refused, "{member}, force: {force}");
     }
 }

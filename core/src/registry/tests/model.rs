@@ -22,32 +22,32 @@ const GROUPS: u32 = SHARDS + 1;
 enum Event {
     /// A director works out a table and asks for what it needs; whether the answer reaches it.
     Direct {
-        director: usize,
+        controller: usize,
         is_answered: bool,
     },
     /// A director is deposed and leads again, without knowing more than that.
     Depose {
-        director: usize,
+        controller: usize,
     },
     /// A director sees a member, or does not.
     See {
-        director: usize,
+        controller: usize,
         member: u64,
         is_here: bool,
     },
     Register {
-        director: usize,
+        controller: usize,
         member: u64,
         weight: u16,
     },
     Leave {
-        director: usize,
+        controller: usize,
         member: u64,
         force: bool,
     },
     /// A wish for a number of replicas that was made under some table, however late.
     Wish {
-        director: usize,
+        controller: usize,
         table: usize,
         replicas: u32,
     },
@@ -64,7 +64,7 @@ enum Event {
     },
     /// Some leader's word of a membership that is committed, however late.
     Settle {
-        director: usize,
+        controller: usize,
         group: u32,
         back: usize,
     },
@@ -114,7 +114,7 @@ struct Cluster {
     tables: Vec<Table>,
     /// What is stored with each of them.
     settings: Vec<Option<Replication>>,
-    directors: Vec<Director>,
+    controllers: Vec<Director>,
     term: Term,
     groups: Vec<Group>,
     /// What each member has heard of, and its replicas.
@@ -145,8 +145,8 @@ impl Cluster {
             moving_max: 2,
             members_max: 5,
         };
-        let mut directors = [Director::new(settings.clone()), Director::new(settings)];
-        directors.iter_mut().for_each(|director| director.on_lead(Some(Term(1))));
+        let mut controllers = [Director::new(settings.clone()), Director::new(settings)];
+        controllers.iter_mut().for_each(|controller| controller.on_lead(Some(Term(1))));
         let group = |group| Group {
             committed: [genesis.membership(GroupId(group))].into(),
             appended: None,
@@ -164,7 +164,7 @@ impl Cluster {
         Self {
             tables: [table].into(),
             settings: [None].into(),
-            directors: directors.into(),
+            controllers: controllers.into(),
             term: Term(1),
             groups: (0..GROUPS).map(group).collect(),
             members,
@@ -184,16 +184,16 @@ impl Cluster {
         *self.settings.last().unwrap()
     }
 
-    fn direct(&mut self, director: usize, is_answered: bool) {
-        let director = director % 2;
-        let setting = self.directors[director].replication();
-        self.directors[director].drive(Instant(1), |table| placed(table, setting));
-        self.directors[director].take_refused();
-        match self.directors[director].take_ask() {
+    fn direct(&mut self, controller: usize, is_answered: bool) {
+        let controller = controller % 2;
+        let setting = self.controllers[controller].replication();
+        self.controllers[controller].drive(Instant(1), |table| placed(table, setting));
+        self.controllers[controller].take_refused();
+        match self.controllers[controller].take_ask() {
             None => {}
             Some(Ask::Read) => {
                 let answer = (self.newest().clone(), self.setting(), self.revision());
-                self.directors[director].on_read_with(is_answered.then_some(answer));
+                self.controllers[controller].on_read_with(is_answered.then_some(answer));
             }
             Some(Ask::Write { value, on }) => {
                 let counts = on == self.revision();
@@ -206,7 +206,8 @@ impl Cluster {
                     self.settings.push(set);
                 }
                 let revision = self.revision();
-                self.directors[director].on_written((counts && is_answered).then_some(revision));
+                self.controllers[controller]
+                    .on_written((counts && is_answered).then_some(revision));
             }
         }
     }
@@ -259,36 +260,37 @@ impl Cluster {
         }
     }
 
-    fn settle(&mut self, director: usize, group: u32, back: usize) {
+    fn settle(&mut self, controller: usize, group: u32, back: usize) {
         let group = GroupId(group % GROUPS);
         let committed = &self.groups[usize::try_from(group.0).unwrap()].committed;
         let membership = &committed[committed.len() - 1 - back % committed.len()];
         if !membership.is_joint() {
             let change = Change::Settle { group, order: membership.order };
-            self.directors[director % 2].ask(change);
+            self.controllers[controller % 2].ask(change);
         }
     }
 
     fn on(&mut self, event: &Event) {
         match *event {
-            Event::Direct { director, is_answered } => self.direct(director, is_answered),
-            Event::Depose { director } => {
+            Event::Direct { controller, is_answered } => self.direct(controller, is_answered),
+            Event::Depose { controller } => {
                 self.term = self.term.next();
-                self.directors[director % 2].on_lead(Some(self.term));
+                self.controllers[controller % 2].on_lead(Some(self.term));
             }
-            Event::See { director, member, is_here } => {
-                self.directors[director % 2].on_presence(Instant(1), MemberId(member), is_here);
+            Event::See { controller, member, is_here } => {
+                self.controllers[controller % 2].on_presence(Instant(1), MemberId(member), is_here);
             }
-            Event::Register { director, member, weight } => {
-                self.directors[director % 2].ask(registration(member, weight));
+            Event::Register { controller, member, weight } => {
+                self.controllers[controller % 2].ask(registration(member, weight));
             }
-            Event::Leave { director, member, force } => {
+            Event::Leave { controller, member, force } => {
                 let member = MemberId(member);
-                self.directors[director % 2].ask(Change::Leave { member, force });
+                self.controllers[controller % 2].ask(Change::Leave { member, force });
             }
-            Event::Wish { director, table, replicas } => {
-                let wish = Replication::after(self.settings[table % self.tables.len()], replicas);
-                self.directors[director % 2].wish(wish);
+            Event::Wish { controller, table, replicas } => {
+                let requested =
+                    Replication::after(self.settings[table % self.tables.len()], replicas);
+                self.controllers[controller % 2].request_replication(requested);
             }
             Event::Step { group, table, is_ready } => {
                 self.step(group, table % self.tables.len(), is_ready);
@@ -299,7 +301,7 @@ impl Cluster {
                 // Whoever leads next leaves a joint membership that is committed, too.
                 if commits || leaves_joint { group.commit() } else { group.appended = None }
             }
-            Event::Settle { director, group, back } => self.settle(director, group, back),
+            Event::Settle { controller, group, back } => self.settle(controller, group, back),
             Event::Hear { member, table } => {
                 self.hear(MemberId(member), table % self.tables.len());
             }
@@ -323,12 +325,12 @@ impl Cluster {
     }
 
     /// Everyone is here and every message arrives: everything comes to where it belongs.
-    fn come_to_rest(&mut self) {
-        self.directors[1].on_lead(None);
-        self.on(&Event::Depose { director: 0 });
+    fn run_until_idle(&mut self) {
+        self.controllers[1].on_lead(None);
+        self.on(&Event::Depose { controller: 0 });
         for _ in 0..200 {
             for member in 1..=MEMBERS {
-                self.directors[0].on_presence(Instant(1), MemberId(member), true);
+                self.controllers[0].on_presence(Instant(1), MemberId(member), true);
                 self.hear(MemberId(member), self.tables.len() - 1);
             }
             self.direct(0, true);
@@ -357,28 +359,28 @@ impl Cluster {
 }
 
 fn events() -> impl Strategy<Value = Vec<Event>> {
-    let director = 0..2_usize;
+    let controller = 0..2_usize;
     let member = 1..=MEMBERS;
     let group = 0..GROUPS;
     let table = 0..1000_usize;
     let event = prop_oneof![
-        6 => (director.clone(), prop::bool::weighted(0.8))
-            .prop_map(|(director, is_answered)| Event::Direct { director, is_answered }),
-        1 => director.clone().prop_map(|director| Event::Depose { director }),
-        2 => (director.clone(), member.clone(), any::<bool>())
-            .prop_map(|(director, member, is_here)| Event::See { director, member, is_here }),
-        2 => (director.clone(), member.clone(), 0..3_u16)
-            .prop_map(|(director, member, weight)| Event::Register { director, member, weight }),
-        1 => (director.clone(), member.clone(), any::<bool>())
-            .prop_map(|(director, member, force)| Event::Leave { director, member, force }),
-        1 => (director.clone(), table.clone(), 1..=5_u32)
-            .prop_map(|(director, table, replicas)| Event::Wish { director, table, replicas }),
+        6 => (controller.clone(), prop::bool::weighted(0.8))
+            .prop_map(|(controller, is_answered)| Event::Direct { controller, is_answered }),
+        1 => controller.clone().prop_map(|controller| Event::Depose { controller }),
+        2 => (controller.clone(), member.clone(), any::<bool>())
+            .prop_map(|(controller, member, is_here)| Event::See { controller, member, is_here }),
+        2 => (controller.clone(), member.clone(), 0..3_u16)
+            .prop_map(|(controller, member, weight)| Event::Register { controller, member, weight }),
+        1 => (controller.clone(), member.clone(), any::<bool>())
+            .prop_map(|(controller, member, force)| Event::Leave { controller, member, force }),
+        1 => (controller.clone(), table.clone(), 1..=5_u32)
+            .prop_map(|(controller, table, replicas)| Event::Wish { controller, table, replicas }),
         6 => (group.clone(), table.clone(), any::<bool>())
             .prop_map(|(group, table, is_ready)| Event::Step { group, table, is_ready }),
         6 => (group.clone(), prop::bool::weighted(0.8))
             .prop_map(|(group, commits)| Event::Decide { group, commits }),
-        4 => (director, group, 0..4_usize)
-            .prop_map(|(director, group, back)| Event::Settle { director, group, back }),
+        4 => (controller, group, 0..4_usize)
+            .prop_map(|(controller, group, back)| Event::Settle { controller, group, back }),
         6 => (member, table).prop_map(|(member, table)| Event::Hear { member, table }),
     ];
     prop::collection::vec(event, 0..300)
@@ -392,6 +394,6 @@ proptest! {
             cluster.on(event);
             cluster.check();
         }
-        cluster.come_to_rest();
+        cluster.run_until_idle();
     }
 }

@@ -165,18 +165,18 @@ fn a_connection_carries_no_more_than_its_window() {
 #[test]
 fn what_is_taken_is_told_now_and_then() {
     let mut one = One::new(&[ME, A]);
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for number in 0..8 {
         let large =
             Ask { kind: Kind::OneWay, body: Bytes::from(vec![0; 300 << 10]), ..ask(number) };
         one.comes(A, Part::Ask(Box::new(large))).unwrap();
         for (_, message) in one.sent.drain(..) {
             let Message::RequestsTaken { upto } = message else { panic!("{message:?}") };
-            told.push(upto);
+            reported.push(upto);
         }
     }
-    assert_eq!(told.len(), 4, "{told:?}");
-    assert_eq!(told.last(), Some(&one.places[&ConnId(2)]));
+    assert_eq!(reported.len(), 4, "{reported:?}");
+    assert_eq!(reported.last(), Some(&one.places[&ConnId(2)]));
 }
 
 /// A connection that lost parts, or the word that they were taken, does not stand still for ever.

@@ -28,7 +28,7 @@ type Moves = BTreeSet<(MemberId, Option<MemberId>, u32)>;
 type Steals = BTreeSet<(Option<MemberId>, MemberId, u32)>;
 
 /// Slot by slot: who gave it to whom, as the two say it.
-fn told(me: MemberId, events: &[RingEvent]) -> (Moves, Steals) {
+fn reported(me: MemberId, events: &[RingEvent]) -> (Moves, Steals) {
     let (mut moves, mut steals) = (BTreeSet::new(), BTreeSet::new());
     let each = |slots: &[Range<u32>]| slots.iter().cloned().flatten().collect::<Vec<_>>();
     for event in events {
@@ -189,7 +189,7 @@ proptest! {
             let events = view.set_members(new.iter().copied());
             let mut shuffled_view = self::view(me, &shuffled(&old, 1));
             prop_assert_eq!(&events, &shuffled_view.set_members(shuffled(&new, 2)));
-            let (moved, stolen) = told(me, &events);
+            let (moved, stolen) = reported(me, &events);
             moves.extend(moved);
             steals.extend(stolen);
         }

@@ -26,7 +26,7 @@ pub use restore::Settled;
 pub(crate) use piece::{Intake, read_pairs, stored_state};
 pub(super) use pinned::Pinned;
 pub(super) use restore::first_number;
-pub(crate) use restore::refound;
+pub(crate) use restore::restore_shards;
 
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -29,7 +29,7 @@ pub struct Settled {
 
 /// The store has the pieces of the shards. Applies the entries that follow them, and ends all that
 /// was under way. A shard without pieces begins empty.
-pub(crate) fn refound<S: Store>(
+pub(crate) fn restore_shards<S: Store>(
     store: &mut S,
     genesis: &Genesis,
     mut tails: BTreeMap<GroupId, Vec<Entry>>,

@@ -27,7 +27,7 @@ fn gets(reads: core::ops::Range<u64>, key: &str) -> Vec<StoreTask> {
 }
 
 fn answered(done: &[StoreDone]) -> Vec<u64> {
-    told(done).into_iter().map(|(read, _)| read).collect()
+    reported(done).into_iter().map(|(read, _)| read).collect()
 }
 
 #[test]
@@ -112,12 +112,13 @@ fn a_change_reaches_many_watches_within_the_budget() {
         StoreTask::Read { read: ReadId(read), group: GROUP, peer: Some(PEER), query }
     };
     assert_eq!(run(&mut shard.worker, (0..50).map(watch)), []);
-    let mut count = told(&shard.done(0, vec![item(1, 1, 1, &put("k", &"x".repeat(LARGE)))])).len();
+    let mut count =
+        reported(&shard.done(0, vec![item(1, 1, 1, &put("k", &"x".repeat(LARGE)))])).len();
     shard.command(2, &put("elsewhere", "y"));
     for _ in 0..24 {
-        let told = told(&run(&mut shard.worker, [StoreTask::Sent { peer: PEER }]));
-        assert!(told.len() == 2 && told.iter().all(|(_, answer)| answer.size() > LARGE));
-        count += told.len();
+        let reported = reported(&run(&mut shard.worker, [StoreTask::Sent { peer: PEER }]));
+        assert!(reported.len() == 2 && reported.iter().all(|(_, answer)| answer.size() > LARGE));
+        count += reported.len();
     }
     assert_eq!(count, 50);
 }

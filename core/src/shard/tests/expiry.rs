@@ -25,7 +25,7 @@ fn expiring(version: u8) -> Shard {
 fn tick(shard: &mut Shard) -> (bool, Vec<(u64, Answer)>) {
     let done = shard.done(SECOND, Vec::new());
     let StoreDone::Applied { news, .. } = &done[0] else { panic!("{done:?}") };
-    (news.is_expiring, told(&done))
+    (news.is_expiring, reported(&done))
 }
 
 fn commands(shard: &mut Shard, commands: &[Command<Bytes>]) -> Vec<Outcome> {
@@ -68,7 +68,10 @@ fn a_transaction_neither_revives_nor_relies_on_a_hidden_key() {
 
     let get = Query::Get { partition: bytes("p"), key: bytes("4999") };
     let stale = StoreTask::CloseLocked { read: ReadId(1), group: GROUP, answers: true };
-    assert_eq!(told(&run(&mut shard.worker, [read(1, get), stale])), [(1, Answer::Value(None))]);
+    assert_eq!(
+        reported(&run(&mut shard.worker, [read(1, get), stale])),
+        [(1, Answer::Value(None))]
+    );
 }
 
 #[test]
@@ -78,7 +81,7 @@ fn scans_and_counts_wait_for_the_removal() {
     let reads = [read(1, scan_of("", None, true, 9, 1)), read(2, info("p")), read(3, info("q"))];
     let done = run(&mut shard.worker, reads);
     assert_eq!(done[..2], [1, 2].map(|read| StoreDone::Locked { read: ReadId(read) }));
-    assert_eq!(told(&done).len(), 1, "another partition does not wait");
+    assert_eq!(reported(&done).len(), 1, "another partition does not wait");
     let local = StoreTask::CloseLocked { read: ReadId(1), group: GROUP, answers: true };
     assert_eq!(run(&mut shard.worker, [local]), [], "a local scan goes on waiting");
 

@@ -160,8 +160,8 @@ fn version_2_is_frozen() {
     assert_eq!(outcome(Told::Taken), [5, 4]);
     assert_eq!(outcome(Told::Kept { at: 1, lost: vec![token] }), [5, 5, 1, 1, 0xac, 2]);
     let rest = [Told::Released, Told::NotHeld, Told::Fenced, Told::NotFound, Told::Destroyed];
-    for (number, told) in (6..).zip(rest) {
-        assert_eq!(outcome(told), [5, number]);
+    for (number, reported) in (6..).zip(rest) {
+        assert_eq!(outcome(reported), [5, number]);
     }
     for (number, kind) in (0..).zip([Kind::Semaphore, Kind::Lock, Kind::Election, Kind::Life]) {
         assert_eq!(outcome(Told::OtherKind(kind)), [5, 11, number]);

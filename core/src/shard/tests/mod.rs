@@ -108,7 +108,7 @@ fn read(read: u64, query: Query) -> StoreTask {
     StoreTask::Read { read: ReadId(read), group: GROUP, peer: None, query }
 }
 
-fn told(done: &[StoreDone]) -> Vec<(u64, Answer)> {
+fn reported(done: &[StoreDone]) -> Vec<(u64, Answer)> {
     let answer = |done: &StoreDone| match done {
         StoreDone::Read { read, answer } => Some((read.0, answer.clone())),
         _ => None,

@@ -254,8 +254,8 @@ fn a_part_inquires_until_it_is_resolved_and_is_resolved_once() {
     for is_late in [None, Some(false), Some(false), Some(true)] {
         bench.now += SECOND;
         bench.all(&[]);
-        let chore = is_late.map(|is_late| Chore::Inquire { txn: foreign(1), is_late });
-        assert_eq!(bench.chores, Vec::from_iter(chore));
+        let resolver_task = is_late.map(|is_late| Chore::Inquire { txn: foreign(1), is_late });
+        assert_eq!(bench.chores, Vec::from_iter(resolver_task));
     }
     assert_eq!(bench.step(Resolve { txn: foreign(1), commits: false }), Done);
     assert_eq!(bench.step(resolve(1)), Done);

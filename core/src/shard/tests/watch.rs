@@ -55,14 +55,14 @@ fn a_question_waits_for_its_change() {
         run(&mut shard.worker, [apply(&[entry(shard.last, data(0, items))])])
     };
     let done = apply_at(&mut shard, 2, &put("elsewhere", "x"));
-    assert_eq!(told(&done), [], "not in its range");
-    assert_eq!(told(&run(&mut shard.worker, [close(8)])), [(8, changes(&[], 2))]);
+    assert_eq!(reported(&done), [], "not in its range");
+    assert_eq!(reported(&run(&mut shard.worker, [close(8)])), [(8, changes(&[], 2))]);
     assert_eq!(run(&mut shard.worker, [close(8)]), [], "once");
 
     let done = apply_at(&mut shard, 3, &put("k2", "b"));
     assert!(matches!(done[0], StoreDone::Applied { .. }), "what is told is written");
-    assert_eq!(told(&done), [(7, changes(&[(3, "k2", Some("b"))], 3))]);
-    assert_eq!(told(&apply_at(&mut shard, 4, &put("k3", "c"))), []);
+    assert_eq!(reported(&done), [(7, changes(&[(3, "k2", Some("b"))], 3))]);
+    assert_eq!(reported(&apply_at(&mut shard, 4, &put("k3", "c"))), []);
 }
 
 /// A replica that is started anew, or gets a snapshot, does not remember what was before.
@@ -87,7 +87,7 @@ fn what_is_not_remembered_is_said() {
     }
     let number = u64::try_from(last).unwrap();
     let done = run(&mut behind.worker, [install(1, number, &chunks[last], true)]);
-    assert_eq!(told(&done), [(7, forgotten)], "it has jumped over what was waited for");
+    assert_eq!(reported(&done), [(7, forgotten)], "it has jumped over what was waited for");
 }
 
 /// Who waits for a group that is dropped is answered, and asks elsewhere.
@@ -96,12 +96,12 @@ fn a_dropped_group_lets_nobody_wait() {
     let mut shard = Shard::with_session();
     run(&mut shard.worker, [read(7, watch(Some(0), true))]);
     let done = run(&mut shard.worker, [StoreTask::Drop { group: GROUP }]);
-    assert_eq!(told(&done), [(7, changes(&[], 0))]);
+    assert_eq!(reported(&done), [(7, changes(&[], 0))]);
 }
 
 /// The changes after a revision, or the first revision of the history if some are forgotten.
 fn revisions(shard: &mut Shard, id: u64, after: Option<u64>) -> Result<Vec<u64>, u64> {
-    match told(&run(&mut shard.worker, [read(id, watch(after, false))])).remove(0).1 {
+    match reported(&run(&mut shard.worker, [read(id, watch(after, false))])).remove(0).1 {
         Answer::Changes { changes, .. } => Ok(changes.iter().map(|c| c.revision.0).collect()),
         Answer::Compacted { first } => Err(first.0),
         other => panic!("{other:?}"),
@@ -151,7 +151,7 @@ fn the_watch_that_is_furthest_behind_gives_way() {
     }
     assert_eq!(revisions(&mut shard, 40, Some(1)), Err(29));
     let done = run(&mut shard.worker, [read(41, quiet)]);
-    assert_eq!(told(&done), [(41, changes(&[(1, "a", Some("1"))], 29))]);
+    assert_eq!(reported(&done), [(41, changes(&[(1, "a", Some("1"))], 29))]);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_closed_watch_is_forgotten_and_a_waiting_one_is_not() {
     }
     assert_eq!(revisions(&mut shard, 3, Some(0)), Err(2));
     let done = shard.done(4 * SECOND, vec![item(1, 2, 1, &put("k", "2"))]);
-    assert_eq!(told(&done), [(2, changes(&[(2, "k", Some("2"))], 2))]);
+    assert_eq!(reported(&done), [(2, changes(&[(2, "k", Some("2"))], 2))]);
 }
 
 /// Neither the first query of a watch nor one of another node continues the watch that reads late.

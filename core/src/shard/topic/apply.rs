@@ -79,7 +79,7 @@ impl<V: View> Applier<'_, V> {
         let ahead = id.ms.saturating_sub(self.wall_ms);
         if ahead >= AHEAD_MS && stamp >= topics.quiet_until {
             topics.ahead = Some((Bytes::copy_from_slice(topic), ahead));
-            topics.quiet_until = stamp.saturating_add(AHEAD_TOLD_EVERY);
+            topics.quiet_until = stamp.saturating_add(AHEAD_EVENT_INTERVAL);
         }
         id
     }
@@ -150,4 +150,4 @@ const COLLECTIONS_MAX: usize = 64;
 /// A topic that is this many milliseconds ahead of its leader's clock is worth an event.
 const AHEAD_MS: u64 = 60_000;
 /// Nanoseconds between two such events of a shard.
-const AHEAD_TOLD_EVERY: u64 = 600_000_000_000;
+const AHEAD_EVENT_INTERVAL: u64 = 600_000_000_000;

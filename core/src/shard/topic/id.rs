@@ -14,6 +14,7 @@ use crate::shard::transaction::is_name;
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
+#[doc(alias = "RecordId")]
 pub struct LogId {
     /// Milliseconds since 1970, by the clock of a shard's leader. Never falls along a topic.
     pub ms: u64,

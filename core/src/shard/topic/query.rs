@@ -96,6 +96,7 @@ pub enum TopicAnswer {
 }
 
 /// One entry of a topic.
+#[doc(alias = "Record")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Log {
     /// Its place.

@@ -22,7 +22,7 @@ use crate::store::View;
 
 /// What locks do to a plain write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::shard) enum Passage {
+pub(in crate::shard) enum LockCheck {
     /// None is in its way.
     Free,
     /// It keeps its number, and comes again when the lock is freed.
@@ -328,32 +328,32 @@ impl<V: View> Applier<'_, V> {
 impl Transactions {
     /// Whether a command may be applied now. A write that waits reserves the keys that are in its
     /// way, or each of its tries could meet the next transaction's lock.
-    pub(in crate::shard) fn pass(&mut self, command: &Command<&[u8]>, now: u64) -> Passage {
+    pub(in crate::shard) fn pass(&mut self, command: &Command<&[u8]>, now: u64) -> LockCheck {
         if self.parts.is_empty() && self.reserved_keys.is_empty() {
-            return Passage::Free;
+            return LockCheck::Free;
         }
         let names = written_by(command);
-        let mut passage = Passage::Free;
+        let mut lock_check = LockCheck::Free;
         for name in &names {
             let oldest = self.locks.holders(name).min_by_key(|txn| self.parts[txn].since);
             let Some(txn) = oldest else { continue };
             self.turn_away(txn, name.clone());
             if self.is_stuck(txn, now) {
-                passage = Passage::Fails;
+                lock_check = LockCheck::Fails;
                 break;
             }
-            passage = Passage::Waits;
+            lock_check = LockCheck::Waits;
             if self.reserved_keys.len() < RESERVATIONS_MAX {
                 self.reserved_keys.insert(cut(name).to_vec(), now.saturating_add(RESERVED_MAX));
             }
         }
-        if passage != Passage::Waits {
+        if lock_check != LockCheck::Waits {
             for mut name in names {
                 name.truncate(RESERVED_BYTES);
                 self.reserved_keys.remove(&name);
             }
         }
-        passage
+        lock_check
     }
 
     /// Whether a lock stands against any claim of a part. Keys that it would write and that only

@@ -16,7 +16,7 @@ mod apply;
 mod locks;
 mod records;
 
-pub(super) use apply::{Passage, is_within_limits};
+pub(super) use apply::{LockCheck, is_within_limits};
 pub(super) use locks::{Span, is_name};
 pub(super) use records::Record;
 
@@ -86,6 +86,7 @@ pub struct TransactionCounts {
 }
 
 /// A step that no caller takes. It is repeated for as long as it is needed, so one may be dropped.
+#[doc(alias = "ResolverTask")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Chore {
     /// The leader brings a decision to the other shards.

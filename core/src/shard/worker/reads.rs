@@ -176,8 +176,8 @@ impl<S: Store> Worker<S> {
         let state = state_of(&mut self.groups, group);
         match self.waits.get_mut(&group) {
             None => drop(state.semaphores.take_news()),
-            Some(waits) if as_whole => waits.tell_all(state, &mut self.answers),
-            Some(waits) => waits.tell(state, &mut self.answers),
+            Some(waits) if as_whole => waits.notify_all(state, &mut self.answers),
+            Some(waits) => waits.notify(state, &mut self.answers),
         }
         if !self.locked.is_empty() {
             for read in self.locked.take_free(state_of(&mut self.groups, group)) {

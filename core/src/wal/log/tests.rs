@@ -278,11 +278,11 @@ fn terms_are_known_for_what_is_held() {
     assert_eq!(held(&extent), [0, 1, 1, 1, 1, 2, 2, 2, 2, 2, -1, -1]);
     write(&mut extent, entries(G, 7..=8, 3));
     assert_eq!(held(&extent), [0, 1, 1, 1, 1, 2, 2, 3, 3, -1, -1, -1]);
-    extent.on_cut(LogIndex(5), Term(2)).unwrap();
+    extent.on_compaction(LogIndex(5), Term(2)).unwrap();
     assert_eq!(held(&extent), [-1, -1, -1, -1, -1, 2, 2, 3, 3, -1, -1, -1]);
     assert_eq!(extent.terms, [(LogIndex(6), Term(2)), (LogIndex(7), Term(3))]);
-    extent.on_cut(LogIndex(7), Term(4)).unwrap();
+    extent.on_compaction(LogIndex(7), Term(4)).unwrap();
     assert_eq!(held(&extent), [-1, -1, -1, -1, -1, -1, -1, 4, -1, -1, -1, -1]);
-    assert_eq!(extent.on_cut(LogIndex(7), Term(5)), Err("one index was cut with two terms"));
-    assert_eq!(extent.on_cut(LogIndex(6), Term(5)), Ok(Change::default()));
+    assert_eq!(extent.on_compaction(LogIndex(7), Term(5)), Err("one index was cut with two terms"));
+    assert_eq!(extent.on_compaction(LogIndex(6), Term(5)), Ok(Change::default()));
 }

@@ -513,7 +513,7 @@ fn intact_batches_that_contradict_one_another_are_told() {
         opens: None,
         records: vec![Record::Founded],
     };
-    let told = |batch: Batch| {
+    let reported = |batch: Batch| {
         let mut files = writer.files.clone();
         let records: u64 = batch.records.iter().map(crate::wal::codec::record_len).sum();
         let len = crate::wal::codec::batch_len(records);
@@ -530,24 +530,24 @@ fn intact_batches_that_contradict_one_another_are_told() {
         }
     };
     let with = |record| Batch { records: vec![record], ..good.clone() };
-    assert_eq!(told(good.clone()), "");
+    assert_eq!(reported(good.clone()), "");
     let skips = Batch { seq: LogSeq(4), ..good.clone() };
-    assert_eq!(told(skips), "a batch does not follow the one before it");
-    assert_eq!(told(with(entries(5..=5, 1))), "entries begin behind the end of their log");
+    assert_eq!(reported(skips), "a batch does not follow the one before it");
+    assert_eq!(reported(with(entries(5..=5, 1))), "entries begin behind the end of their log");
     let jumps = Record::Entries {
         group: G,
         replica: ReplicaId(1),
         entries: vec![entry(4, 1), entry(6, 1)],
     };
-    assert_eq!(told(with(jumps)), "entries do not follow one another");
+    assert_eq!(reported(with(jumps)), "entries do not follow one another");
     let ends = Record::Entries { group: G, replica: ReplicaId(1), entries: vec![] };
-    assert_eq!(told(with(ends)), "no entries in a record of entries");
+    assert_eq!(reported(with(ends)), "no entries in a record of entries");
     assert_eq!(
-        told(with(Record::Checkpoint(checkpoint(0, 3)))),
+        reported(with(Record::Checkpoint(checkpoint(0, 3)))),
         "a segment begins with its checkpoint, and has no other"
     );
     assert_eq!(
-        told(with(entries(u64::MAX..=u64::MAX, 1))),
+        reported(with(entries(u64::MAX..=u64::MAX, 1))),
         "entries begin behind the end of their log"
     );
 }

@@ -220,7 +220,7 @@ fn log_body() -> impl Strategy<Value = Body> {
     ]
 }
 
-fn beats<T: core::fmt::Debug>(
+fn heartbeats<T: core::fmt::Debug>(
     beat: impl Strategy<Value = T>,
 ) -> impl Strategy<Value = Vec<BeatOf<T>>> {
     vec(
@@ -238,8 +238,8 @@ fn raft() -> impl Strategy<Value = Message> {
                 group, from, to, term, body
             })
         ),
-        1 => beats(beat()).prop_map(Message::Beats),
-        1 => beats(beat_answer()).prop_map(Message::BeatAnswers),
+        1 => heartbeats(beat()).prop_map(Message::Beats),
+        1 => heartbeats(beat_answer()).prop_map(Message::BeatAnswers),
     ]
 }
 

@@ -608,9 +608,9 @@ fn chunks_have_their_bytes() {
             "99110000691e8a34010101000000000001000000010101010101"
         ]
     );
-    let beats = vec![beat_of(Beat { commit: LogIndex(8), round: 4 }); 9_000];
+    let heartbeats = vec![beat_of(Beat { commit: LogIndex(8), round: 4 }); 9_000];
     assert_eq!(
-        heads(&Message::Beats(beats)),
+        heads(&Message::Beats(heartbeats)),
         ["1bf600005289f1f60100000005a846030a0bc8010804030a0bc8"]
     );
 }

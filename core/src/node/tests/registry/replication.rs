@@ -24,7 +24,7 @@ impl Cluster {
 
     #[track_caller]
     fn assert_replicas(&self, replicas: usize) {
-        assert!(self.is_at_rest());
+        assert!(self.is_idle());
         for group in &GROUPS[1..] {
             assert_eq!(self.voters(*group).len(), replicas, "{group}");
         }
@@ -39,15 +39,15 @@ impl Cluster {
         self.members[node].events.iter().filter_map(number).collect()
     }
 
-    fn director(&self) -> usize {
+    fn controller(&self) -> usize {
         self.leaders(GroupId::DIRECTORY)[0]
     }
 
     /// A wish that was on its way for long reaches the director.
     fn wish_late(&mut self, serial: u64, replicas: u32) {
-        let (director, from) = (self.director(), self.id(1));
+        let (controller, from) = (self.controller(), self.id(1));
         let wish = Message::SetReplication(Replication { serial, replicas });
-        self.members[director].node.on_peer_message(self.now.instant, from, wish);
+        self.members[controller].node.on_peer_message(self.now.instant, from, wish);
         self.run(SECOND);
     }
 }
@@ -71,7 +71,7 @@ fn three_become_five_and_three_again() {
     cluster.assert_replicas(5);
     assert_eq!(cluster.call(2, Action::Replication), Ok(Reply::Replication(5)));
 
-    cluster.set_replicas(cluster.director(), 3);
+    cluster.set_replicas(cluster.controller(), 3);
     cluster.assert_replicas(3);
     cluster.assert_reads(client, "v");
     assert!((0..=client).all(|node| cluster.heard(node) == [5, 3]));
@@ -85,7 +85,7 @@ fn the_next_director_and_later_members_go_by_the_number() {
 
     // It can only have the number from the store.
     cluster.members.iter_mut().for_each(|member| member.node.replicating = Replicating::default());
-    cluster.cut_off(cluster.director());
+    cluster.cut_off(cluster.controller());
     cluster.run(SECOND * 5);
     cluster.net.isolated.clear();
     let late = cluster.join("m5");
@@ -97,7 +97,7 @@ fn the_next_director_and_later_members_go_by_the_number() {
 #[test]
 fn a_late_or_repeated_wish_undoes_nothing() {
     let mut cluster = Cluster::of_five();
-    let caller = (cluster.director() + 1) % 5;
+    let caller = (cluster.controller() + 1) % 5;
     cluster.net.loses = Some(is_wish);
     assert_eq!(cluster.call(caller, set(1)), Err(Failure::OutcomeUnknown));
     cluster.net.loses = None;
@@ -113,7 +113,7 @@ fn a_late_or_repeated_wish_undoes_nothing() {
 #[test]
 fn a_call_that_a_late_wish_overtakes_has_the_last_word() {
     let mut cluster = Cluster::of_five();
-    let caller = (cluster.director() + 1) % 5;
+    let caller = (cluster.controller() + 1) % 5;
     cluster.net.loses = Some(is_wish);
     let request = cluster.submit(caller, "", set(5));
     cluster.run(SECOND);
@@ -128,7 +128,7 @@ fn a_call_that_a_late_wish_overtakes_has_the_last_word() {
 #[test]
 fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
     let mut cluster = Cluster::of_five();
-    let caller = (cluster.director() + 1) % 5;
+    let caller = (cluster.controller() + 1) % 5;
     cluster.net.loses = Some(|message| matches!(message, Message::Replication(_)));
     let request = cluster.submit(caller, "", set(5));
     cluster.run(SECOND);
@@ -137,7 +137,7 @@ fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
     cluster.net.loses = None;
     cluster.run(SECOND * 5);
     assert_eq!(cluster.members[caller].replies[&request], Ok(Reply::Replication(5)));
-    assert_eq!(cluster.heard(cluster.director()), [5, 4]);
+    assert_eq!(cluster.heard(cluster.controller()), [5, 4]);
 }
 
 /// Two of the three members that are to keep a shard die in the moment before the call.
@@ -145,22 +145,22 @@ fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
 fn lowering_waits_for_members_that_are_away_until_they_are_back_or_lost() {
     for comes_back in [true, false] {
         let mut cluster = Cluster::of_five();
-        let (director, keepers) = (cluster.director(), cluster.voters(GroupId(1)));
-        cluster.set_replicas(director, 5);
-        let away = (0..5).filter(|&m| m != director && keepers.contains(&cluster.id(m)));
+        let (controller, keepers) = (cluster.controller(), cluster.voters(GroupId(1)));
+        cluster.set_replicas(controller, 5);
+        let away = (0..5).filter(|&m| m != controller && keepers.contains(&cluster.id(m)));
         for member in away.take(2).collect::<Vec<_>>() {
             cluster.cut_off(member);
         }
 
-        cluster.set_replicas(director, 3);
-        assert!(cluster.is_at_rest());
+        cluster.set_replicas(controller, 3);
+        assert!(cluster.is_idle());
         assert_eq!(cluster.voters(GroupId(1)).len(), 5);
         assert!(GROUPS.iter().all(|&group| cluster.leaders(group).len() == 1));
 
         cluster.net.isolated.retain(|_| !comes_back);
         cluster.run(SECOND * 20);
         cluster.assert_replicas(3);
-        cluster.assert_reads(director, "v");
+        cluster.assert_reads(controller, "v");
     }
 }
 
@@ -174,14 +174,14 @@ fn bad_numbers_are_refused() {
         assert!(matches!(refused, Err(Refused::Invalid { .. })), "{refused:?}");
         cluster.wish_late(1, replicas);
     }
-    assert_eq!(cluster.members[cluster.director()].node.view().peer_faults(), 3);
+    assert_eq!(cluster.members[cluster.controller()].node.view().peer_faults(), 3);
     cluster.assert_replicas(3);
 }
 
 #[test]
 fn calls_end_without_a_majority_and_with_their_node() {
     let mut cluster = Cluster::of_five();
-    let caller = (cluster.director() + 1) % 5;
+    let caller = (cluster.controller() + 1) % 5;
     cluster.net.loses = Some(is_wish);
     let sent = cluster.submit(caller, "", set(5));
     cluster.run(SECOND);

@@ -17,12 +17,12 @@ fn an_answer_belongs_to_its_question() {
     let leaves = |cluster: &mut Cluster, who: usize| {
         let change = Change::Leave { member: cluster.id(who), force: false };
         let node = &mut cluster.members[leader].node;
-        node.director.ask(change);
-        node.directory_due = true;
+        node.controller.ask(change);
+        node.registry_due = true;
         cluster.settle();
     };
     leaves(&mut cluster, others[0]);
-    cluster.members[leader].node.director.on_lead(None);
+    cluster.members[leader].node.controller.on_lead(None);
     cluster.run(Duration::from_millis(150));
     leaves(&mut cluster, others[1]);
     for &other in &others {
@@ -95,13 +95,13 @@ fn names_and_addresses_are_bounded() {
 fn the_latest_start_of_a_guest_counts() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
-    let guest = cluster.join("m1");
+    let connected_peer = cluster.join("m1");
     cluster.run(Duration::from_secs(5));
-    let node = &cluster.members[guest].node;
+    let node = &cluster.members[connected_peer].node;
     let log = Recovered { birth: node.birth, boot: node.boot, ..Recovered::default() };
-    cluster.rejoin(guest, "m1", log);
+    cluster.rejoin(connected_peer, "m1", log);
     cluster.run(Duration::from_secs(5));
-    let (id, boot) = (cluster.id(guest), cluster.members[guest].node.boot);
+    let (id, boot) = (cluster.id(connected_peer), cluster.members[connected_peer].node.boot);
     assert_eq!(boot.count(), 2);
     assert_eq!(cluster.members[0].node.boots.get(&id), Some(&boot));
 }
@@ -172,8 +172,10 @@ fn starts_on_another_directory_do_not_count() {
         let (now, founder) = (cluster.now.instant, &genesis.members[0]);
         let node = &mut cluster.members[newcomer].node;
         let (name, boot) = (founder.name.clone(), Boot(7 << 32));
-        node.guests
-            .insert(founder.id, Guest { name, birth: founder.birth ^ birth, boot, version: 1 });
+        node.connected_peers.insert(
+            founder.id,
+            ConnectedPeer { name, birth: founder.birth ^ birth, boot, version: 1 },
+        );
         node.join_cluster(now, founder.id, Some(genesis.clone()));
         assert_eq!(node.boots.get(&founder.id), counts.then_some(&boot));
     }
@@ -215,12 +217,13 @@ fn a_member_that_dials_itself_is_no_twin() {
 fn a_table_is_believed_from_members() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
-    let guest = cluster.join("m1");
+    let connected_peer = cluster.join("m1");
     cluster.run(Duration::from_secs(10));
-    let (now, me, guest) = (cluster.now.instant, cluster.id(1), cluster.id(guest));
+    let (now, me, connected_peer) =
+        (cluster.now.instant, cluster.id(1), cluster.id(connected_peer));
     let node = &mut cluster.members[1].node;
     let table = node.table.clone().unwrap();
-    assert_eq!(table.member(guest), None);
+    assert_eq!(table.member(connected_peer), None);
     let later = |by: u64| Table { version: table.version + by, ..table.clone() };
     let mut tells = |from: MemberId, table: &Table| {
         let faults = node.peer_faults;
@@ -230,11 +233,11 @@ fn a_table_is_believed_from_members() {
         is_taken
     };
 
-    assert!(!tells(guest, &later(1)), "a member that is in neither table");
+    assert!(!tells(connected_peer, &later(1)), "a member that is in neither table");
     assert!(tells(MemberId(1), &later(1)), "a founder");
     let listed = later(1).with(
         &Change::Register(Registration {
-            id: guest,
+            id: connected_peer,
             name: "m2".to_string(),
             address: "m2".to_string(),
             birth: 1,
@@ -244,10 +247,10 @@ fn a_table_is_believed_from_members() {
         |_, _| false,
     );
     let listed = listed.unwrap().unwrap();
-    assert!(tells(guest, &listed), "a member that this table registers");
+    assert!(tells(connected_peer, &listed), "a member that this table registers");
     let without = Table { version: listed.version + 1, ..table.clone() };
-    assert!(tells(guest, &without), "a member that was registered until now");
-    assert!(!tells(guest, &later(9)));
+    assert!(tells(connected_peer, &without), "a member that was registered until now");
+    assert!(!tells(connected_peer, &later(9)));
 
     let lacks_a_group = Table { groups: table.groups[1..].to_vec(), ..later(10) };
     assert!(!tells(MemberId(1), &lacks_a_group));
@@ -278,8 +281,8 @@ fn who_asks_the_wrong_one_hears_of_the_version() {
     let mut out = Outbox::new();
     node.flush(now, &mut out);
     let (conn, version) = (node.links.conn_of(from).unwrap(), node.table_version());
-    let told = Output::Send { conn, message: Message::TableVersion(version) };
-    assert!(out.outputs().contains(&told));
+    let reported = Output::Send { conn, message: Message::TableVersion(version) };
+    assert!(out.outputs().contains(&reported));
     let is_table =
         |output: &&Output| matches!(output, Output::Send { message: Message::Table(_), .. });
     assert_eq!(out.outputs().iter().filter(is_table).count(), 0);
@@ -375,7 +378,8 @@ fn guests_are_bounded() {
     let connected = |cluster: &Cluster, place: usize| {
         cluster.members[0].node.links.conn_of(cluster.id(place)).is_some()
     };
-    let let_in: Vec<bool> = (2..6).map(|guest| connected(&cluster, guest)).collect();
+    let let_in: Vec<bool> =
+        (2..6).map(|connected_peer| connected(&cluster, connected_peer)).collect();
     assert_eq!(let_in, [true, true, false, false]);
     let is_refused = |event: &Event| {
         matches!(event, Event::PeerRefused { reason: Refusal::Full, by_us: false, .. })
@@ -386,7 +390,7 @@ fn guests_are_bounded() {
     // One of them goes: there is room for another one.
     cluster.net.isolated.insert(2);
     cluster.run(Duration::from_secs(20));
-    assert_eq!((2..6).filter(|&guest| connected(&cluster, guest)).count(), 2);
+    assert_eq!((2..6).filter(|&connected_peer| connected(&cluster, connected_peer)).count(), 2);
 }
 
 /// Planted bug R22: a replica that was removed and comes back with what it knew before gets no vote and deposes nobody, and a
@@ -448,13 +452,13 @@ fn guests_are_forgotten() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
     cluster.run(Duration::from_secs(5));
-    let guest = cluster.join("m1");
+    let connected_peer = cluster.join("m1");
     for _ in 0..5 {
-        cluster.rejoin(guest, "m1", Recovered::default());
+        cluster.rejoin(connected_peer, "m1", Recovered::default());
         cluster.run(Duration::from_secs(10));
     }
     let node = &cluster.members[0].node;
-    assert!(node.guests.len() <= 2, "{:?}", node.guests);
+    assert!(node.connected_peers.len() <= 2, "{:?}", node.connected_peers);
     assert!(node.boots.len() <= 3, "{:?}", node.boots);
 }
 

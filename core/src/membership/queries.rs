@@ -8,7 +8,7 @@ use crate::time::Instant;
 
 /// A datagram that may be answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Question {
+pub(super) struct Query {
     /// Who may answer; none: whoever is at the address.
     pub(super) to: Option<MemberId>,
     pub(super) why: Why,
@@ -32,37 +32,37 @@ pub(super) enum Why {
 /// Questions by the number of their datagram. Numbers rise, so the list is sorted; there are few, and the latest
 /// are answered first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Questions {
-    list: VecDeque<(u64, Question)>,
+pub(super) struct Queries {
+    list: VecDeque<(u64, Query)>,
 }
 
-impl Questions {
+impl Queries {
     pub(super) fn len(&self) -> usize {
         self.list.len()
     }
 
-    pub(super) fn oldest(&self) -> Option<&(u64, Question)> {
+    pub(super) fn oldest(&self) -> Option<&(u64, Query)> {
         self.list.front()
     }
 
-    pub(super) fn get(&self, seq: u64) -> Option<&Question> {
+    pub(super) fn get(&self, seq: u64) -> Option<&Query> {
         self.place(seq).map(|place| &self.list[place].1)
     }
 
-    pub(super) fn get_mut(&mut self, seq: u64) -> Option<&mut Question> {
+    pub(super) fn get_mut(&mut self, seq: u64) -> Option<&mut Query> {
         self.place(seq).map(|place| &mut self.list[place].1)
     }
 
-    pub(super) fn remove(&mut self, seq: u64) -> Option<Question> {
+    pub(super) fn remove(&mut self, seq: u64) -> Option<Query> {
         let place = self.place(seq)?;
-        self.list.remove(place).map(|(_, question)| question)
+        self.list.remove(place).map(|(_, query)| query)
     }
 
     /// Adds the question of the last datagram.
-    pub(super) fn push(&mut self, seq: u64, question: Question) {
+    pub(super) fn push(&mut self, seq: u64, query: Query) {
         let last = self.list.back().map(|(last, _)| *last);
         assert!(last.is_none_or(|last| last < seq), "numbers rise");
-        self.list.push_back((seq, question));
+        self.list.push_back((seq, query));
     }
 
     fn place(&self, seq: u64) -> Option<usize> {
