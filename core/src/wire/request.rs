@@ -204,8 +204,7 @@ impl Large {
 
     /// The same, given the limit that was exceeded: headers have one for their number, too.
     pub(crate) fn what_at(self, limit: u64) -> &'static str {
-        let is_number =
-            self == Self::Headers && limit == crate::ids::len_u64(crate::request::HEADERS_MAX);
+        let is_number = self == Self::Headers && limit == len_u64(HEADERS_MAX);
         if is_number { "number of headers" } else { self.what() }
     }
 }
