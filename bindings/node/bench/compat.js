@@ -57,6 +57,7 @@ function median(values) {
 async function compare(name, measured) {
   const [module, native] = [await measured.module(), await measured.native()];
   const count = Math.max(await calibrate(module), await calibrate(native));
+  /** @type {number[][]} */
   const rounds = [];
   for (let round = 0; round < ROUNDS; round++)
     rounds.push([await rate(module, count), await rate(native, count)]);
