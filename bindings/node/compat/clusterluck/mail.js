@@ -34,6 +34,22 @@ const ROUTE = 'clusterluck/message';
 const NO_SERVER = 1;
 /** Milliseconds for which a message waits for its node to appear: views differ for a moment. */
 const GRACE = 1000;
+/** The field of a Buffer's bytes in a long message. As an array they take four times the room. */
+const BASE64 = 'libring.base64';
+const SHORT_MAX = 4096;
+
+/**
+ * @param {unknown} value
+ * @returns {string} nothing for `undefined`
+ */
+function encode(value) {
+  const text = JSON.stringify(value) ?? '';
+  if (text.length <= SHORT_MAX || !text.includes('"Buffer"')) return text;
+  return JSON.stringify(value, (key, part) => {
+    const bytes = reviveBuffer(key, part);
+    return Buffer.isBuffer(bytes) ? { type: 'Buffer', [BASE64]: bytes.toString('base64') } : part;
+  });
+}
 
 /**
  * @param {string} text JSON, or nothing for `undefined`
@@ -46,11 +62,13 @@ function decode(text) {
 
 /**
  * @param {string} _key
- * @param {{ type?: unknown, data?: unknown } | null} value
+ * @param {{ [field: string]: unknown } | null} value
  */
 function reviveBuffer(_key, value) {
-  if (value?.type !== 'Buffer' || !Array.isArray(value.data)) return value;
-  return Object.keys(value).length === 2 ? Buffer.from(value.data) : value;
+  if (value?.type !== 'Buffer' || Object.keys(value).length !== 2) return value;
+  const { data, [BASE64]: text } = value;
+  if (typeof text === 'string') return Buffer.from(text, 'base64');
+  return Array.isArray(data) ? Buffer.from(data) : value;
 }
 
 /**
@@ -170,7 +188,7 @@ class Mail {
    */
   reply(from, data) {
     if (!from?.tag) throw failure('RING_MISUSE', 'Cannot reply to message with no callback tag.');
-    const body = JSON.stringify(data) ?? '';
+    const body = encode(data);
     this.#unanswered.get(from.tag)?.end(body);
     this.#unanswered.delete(from.tag);
   }
@@ -208,7 +226,7 @@ class Mail {
       throw failure('RING_INVALID', 'a message needs a name or { id, node }, and a string event');
     return {
       node: node instanceof Node ? node : Node.from(node),
-      body: JSON.stringify({ id, event, data, from: [from.id(), from.host(), from.port()] }),
+      body: encode({ id, event, data, from: [from.id(), from.host(), from.port()] }),
       deadline: Infinity,
       stage: 'queued',
       resolve: undefined,

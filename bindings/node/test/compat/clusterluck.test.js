@@ -241,6 +241,11 @@ describe('GenServer', { concurrency: 3 }, () => {
     }
     assert.deepEqual(seen, { a: numbers, b: numbers });
 
+    const large = { bytes: Buffer.alloc(3 << 20, 255) };
+    const remote = { id: 'server', node: b.self };
+    const { bytes } = await outcome((done) => a.server.call(remote, 'echo', large, done));
+    assert.ok(large.bytes.equals(bytes));
+
     const nodes = [b.self, a.self];
     const answers = await outcome((done) => a.server.multicall(nodes, 'server', 'who', 0, done));
     assert.deepEqual(
