@@ -14,6 +14,7 @@ const { failure, toError } = require('../shared/callbacks.js');
  * @property {string} [imported] the cluster to which the database has added its own keys
  * @property {import('./bootstrap.js').Plan & { name: string, isOpened?: boolean }} [member]
  * @property {string} [inode] of the directory: a copy has another one, and is another member
+ * @property {string} [location] of the database
  * @property {number} [created] when the database was created
  * @property {number} [manifest] the number of its manifest, which each open increases
  */
@@ -27,6 +28,8 @@ class Directory {
   /** Whether `state` was written in another directory and copied here. */
   isCopy = false;
   #store;
+  /** Whether the member is. A database on disk still needs `imported` there. */
+  #isInMemory;
 
   /**
    * @param {import('./store.js').Store} store
@@ -35,8 +38,8 @@ class Directory {
   constructor(store, ring) {
     this.#store = store;
     const root = ring.data ?? (store.location && path.join(store.location, 'libring'));
-    /** Undefined: in memory. */
-    this.root = root && !ring.memory ? path.resolve(root) : undefined;
+    this.root = root ? path.resolve(root) : undefined;
+    this.#isInMemory = !root || ring.memory === true;
   }
 
   /** @returns {Promise<void>} */
@@ -51,10 +54,12 @@ class Directory {
       const remedy = 'restore it, or delete the database and let the node catch up';
       throw failure('RING_IO', `${file}: ${toError(error).message}; ${remedy}`, error);
     }
-    const { inode, created, manifest } = this.#identity(this.root);
+    if (this.#isInMemory) this.state.member = undefined;
+    const { inode, location, created, manifest } = this.#identity(this.root);
     this.isCopy = inode !== this.state.inode;
-    const isInside = path.dirname(this.root) === this.#store.location;
-    if ((isInside && this.isCopy) || (created && created === this.state.created)) return;
+    const isInside = path.dirname(this.root) === location;
+    const isSame = created && created === this.state.created;
+    if (isInside ? this.isCopy || isSame : isSame && location === this.state.location) return;
     // The state may be that of another database, so this one has yet to add its keys.
     this.state.imported = markers.get(this.#store.db);
     // LevelDB's `destroy` leaves unknown files behind, which would bring the data back.
@@ -70,6 +75,7 @@ class Directory {
   /** Changes the state durably and atomically. @param {State} fields @returns {Promise<void>} */
   async save(fields) {
     const state = { ...this.state, ...fields };
+    if (this.#isInMemory) state.member = undefined;
     if (this.root) {
       await mkdir(this.root, { recursive: true });
       const file = path.join(this.root, 'state.json');
@@ -85,7 +91,7 @@ class Directory {
 
   /** @param {string} name @returns {{ data: string } | { memory: true }} */
   optionsOf(name) {
-    if (!this.root) return { memory: true };
+    if (!this.root || this.#isInMemory) return { memory: true };
     const hash = createHash('sha256').update(name).digest('hex').slice(0, 8);
     return { data: path.join(this.root, `${name.replace(/\W/g, '-').slice(0, 64)}-${hash}`) };
   }
@@ -97,9 +103,8 @@ class Directory {
    */
   async forgetMember(imported = this.state.imported) {
     const { member } = this.state;
-    if (!member) return;
-    const options = this.optionsOf(member.name);
-    if ('data' in options && fs.existsSync(options.data)) {
+    const options = member && this.optionsOf(member.name);
+    if (options && 'data' in options && fs.existsSync(options.data)) {
       // A crash must not leave half a directory under the member's name.
       await rm(`${options.data}.old`, { recursive: true, force: true });
       await rename(options.data, `${options.data}.old`);
@@ -112,11 +117,11 @@ class Directory {
   #identity(root) {
     const inode = String(fs.statSync(root, { bigint: true }).ino);
     const { location } = this.#store;
-    if (!location) return { inode, created: undefined, manifest: undefined };
+    if (!location) return { inode, location, created: undefined, manifest: undefined };
     // LevelDB creates this file with the database, and never writes to it.
     const created = fs.statSync(path.join(location, 'LOCK'), { throwIfNoEntry: false })?.mtimeMs;
     const current = fs.readFileSync(path.join(location, 'CURRENT'), 'utf8');
-    return { inode, created, manifest: Number(/\d+/.exec(current)) };
+    return { inode, location, created, manifest: Number(/\d+/.exec(current)) };
   }
 }
 

@@ -4,7 +4,6 @@
 
 const { open } = require('../../index.js');
 const { toError } = require('../shared/callbacks.js');
-const { earlierClosed } = require('../shared/directory.js');
 const { choosePlan, joining } = require('./bootstrap.js');
 const { pause, scope } = require('./condition.js');
 const { apart, moveData, mustMove } = require('./merge.js');
@@ -17,7 +16,7 @@ const { Session } = require('./session.js');
 const RETRY = 250;
 const RETRY_MAX = 8000;
 const REFRESH = 250;
-const BATCH_OPS_MAX = 32768;
+const ROLLED_BACK = /older than what a peer has seen/;
 
 class Membership {
   /** @type {Session | undefined} */
@@ -39,7 +38,6 @@ class Membership {
   /** Resolves when the node has closed for good. @returns {Promise<void>} */
   async run() {
     const { directory, report } = this.#context;
-    if (directory.root) await earlierClosed(directory.root);
     for (let delay = RETRY; !this.#signal.aborted;) {
       const life = scope(this.#signal);
       try {
@@ -47,6 +45,8 @@ class Membership {
         await this.#runNode(life);
       } catch (error) {
         if (!this.#signal.aborted) report(toError(error));
+        // An old copy of the member can never run again. A new member gets all data from its peers.
+        if (ROLLED_BACK.test(toError(error).message)) await directory.forgetMember().catch(report);
         await pause(delay, this.#signal);
         delay = Math.min(2 * delay, RETRY_MAX);
       }
@@ -101,8 +101,8 @@ class Membership {
 
   /** @param {string | undefined} name */
   #saved(name) {
-    const { root, state } = this.#context.directory;
-    return root && state.member?.isOpened && state.member.name === name ? state.member : undefined;
+    const { member } = this.#context.directory.state;
+    return member?.isOpened && member.name === name ? member : undefined;
   }
 
   /** @returns {Plan | undefined} */
@@ -159,7 +159,7 @@ class Membership {
         cluster: 'level-2pc',
         ...ring,
         ...(own || { client: true }),
-        limits: { batchOps: BATCH_OPS_MAX, ...ring.limits },
+        limits: { ...ring.limits, batchOps: settings.batchOps },
         gossip: false,
         join,
         transport,

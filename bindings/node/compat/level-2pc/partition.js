@@ -10,6 +10,8 @@
 // Every write ends with a put of the head. So the head's revision is the partition's, and a
 // follower knows where a batch ends.
 
+const { failure } = require('../shared/callbacks.js');
+
 /** @typedef {import('../../index.js').RingNode} RingNode */
 /** @typedef {import('./store.js').Entry} Entry */
 
@@ -17,6 +19,7 @@ const PARTITION = 'level-2pc';
 const DATA = Buffer.from('d');
 const STARTED = 'f';
 const HEAD = Buffer.from('h');
+const KEY_BYTES = 65535;
 const CHUNK_KEYS = 256;
 const CHUNK_BYTES = 1 << 20;
 
@@ -50,11 +53,25 @@ async function addMissing(node, store, { signal, dryRun = false }) {
       }
       return chunk.filter(({ value }, at) => found[at]?.equals(value) === false);
     };
-    const different = await node.transact(add, { signal });
+    const different = await node.transact(add, { signal }).catch((error) => {
+      throw error.code === 'RING_INVALID' ? tooLarge(chunk, error) : error;
+    });
     conflicts.count += different.length;
     conflicts.first ??= different[0]?.key;
   }
   return conflicts;
+}
+
+/** @param {Entry[]} chunk @param {Error} cause @returns {Error} */
+function tooLarge(chunk, cause) {
+  const size = (/** @type {Entry} */ { key, value }) => key.length + value.length;
+  const { key } =
+    chunk.find((entry) => entry.key.length > KEY_BYTES) ??
+    chunk.reduce((a, b) => (size(a) < size(b) ? b : a));
+  const name = JSON.stringify(key.toString('utf8', 0, 100));
+  const remedy = 'delete it without a replicator, or raise ring.limits.valueBytes';
+  const text = `the existing key ${name} cannot be replicated: ${remedy} (${cause.message})`;
+  return failure('RING_INVALID', text, cause);
 }
 
 /**

@@ -3,7 +3,7 @@
 // One replicator: it connects the database, the links and the native node, and decides on `ready`.
 
 const { failure } = require('../shared/callbacks.js');
-const { markClosing } = require('../shared/directory.js');
+const { earlierClosed, markClosing } = require('../shared/directory.js');
 const { closureOf } = require('./bootstrap.js');
 const { Calls } = require('./calls.js');
 const { Condition, scope } = require('./condition.js');
@@ -50,6 +50,8 @@ class Replication {
     this.#calls = new Calls(gate, settings.timeout);
     this.#changed.watch(() => {
       this.#setReady(this.#hasEnoughPeers());
+      const refusal = this.#run?.membership.session?.refusal;
+      if (refusal) this.#calls.endAll(refusal, true);
       this.#calls.drive();
     });
   }
@@ -57,7 +59,10 @@ class Replication {
   /** @param {import('./store.js').Change[]} changes @param {Done} done @returns {void} */
   write(changes, done) {
     if (this.isClosed) process.nextTick(done, closed());
-    else this.#calls.write(changes, done);
+    else if (changes.length >= this.#settings.batchOps) {
+      const text = `a batch has at most ${this.#settings.batchOps - 1} changes: split it`;
+      process.nextTick(done, failure('RING_INVALID', text));
+    } else this.#calls.write(changes, done);
   }
 
   /** @param {Done} done @returns {void} */
@@ -80,8 +85,10 @@ class Replication {
       report: (/** @type {Error} */ error) => this.#report(error),
     };
     const membership = new Membership(context, life.signal);
+    // Taken now: later it could include this run's own close.
+    const earlier = Promise.all([this.#stopped, directory.root && earlierClosed(directory.root)]);
     // After the constructor's tick, in which the program may still add peers.
-    const ended = this.#stopped.then(() => new Promise(setImmediate)).then(() => membership.run());
+    const ended = earlier.then(() => new Promise(setImmediate)).then(() => membership.run());
     const stop = () => {
       life.abort(closed());
       this.#changed.notify();
@@ -153,6 +160,8 @@ class Replication {
     if (!this.#run) reasons.push('the database is not open');
     else if (!mesh.own.cluster)
       reasons.push('the first start needs all peers, with the same secret or keys');
+    else if (!this.#run.membership.session?.isServing)
+      reasons.push('the start needs a majority, and the existing keys of all initial nodes');
     else if (!this.#isReady) reasons.push('too few peers are connected');
     else reasons.push('a majority, or a database that must confirm a write, does not respond');
     if (missing.length > 0) reasons.push(`no connection to ${missing.join(', ')}`);

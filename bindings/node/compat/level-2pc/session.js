@@ -27,6 +27,8 @@ class Session {
   isServing = false;
   /** Writes and reads that have begun and not ended. */
   busy = 0;
+  /** Why the start cannot complete: a key breaks a limit. @type {Error | undefined} */
+  refusal;
   #context;
   #partition;
   #follower;
@@ -161,6 +163,10 @@ class Session {
         this.signal.throwIfAborted();
         const isOutage = ['RING_TIMEOUT', 'RING_OUTCOME_UNKNOWN'].includes(Object(error).code);
         if (!isOutage) this.#context.report(toError(error));
+        if (Object(error).code === 'RING_INVALID') {
+          this.refusal = toError(error);
+          await this.#context.changed.until(() => false, this.signal);
+        }
         await pause(RETRY, this.signal);
       }
     }

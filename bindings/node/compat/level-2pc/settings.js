@@ -13,6 +13,7 @@ const { formatAddress, withSecurity } = require('../shared/network.js');
 
 /** Hosts that a server listens at, but that lead no peer to it. */
 const WILDCARDS = ['0.0.0.0', '::'];
+const BATCH_OPS_MAX = 32768;
 const DELAY_MAX = 2 ** 31 - 1;
 
 /** @param {import('./index.js').Options} options */
@@ -32,6 +33,7 @@ function settingsOf({ host, port, peers, transport, ring, ...numbers }) {
     initialDelay: count('initialDelay', numbers.initialDelay) || 100,
     maxDelay: Math.min(count('maxDelay', numbers.maxDelay) || 10_000, DELAY_MAX),
     timeout: count('ring.timeout', ring?.timeout) || 10_000,
+    batchOps: ring?.limits?.batchOps ?? BATCH_OPS_MAX,
     ring: withSecurity(ring ?? {}),
   };
 }

@@ -37,7 +37,8 @@ const writable = (peer) =>
     ),
   );
 
-describe('level-2pc: peers', { concurrency: 6 }, () => {
+// Heartbeats pass through the event loop, so too many clusters at once lose their leaders.
+describe('level-2pc: peers', { concurrency: 3 }, () => {
   /** @type {{ [name: string]: number[][] }} */
   const LISTS = {
     circular: [[1], [2], [3], [0]],
@@ -362,6 +363,42 @@ describe('level-2pc: peers', { concurrency: 6 }, () => {
     a.replicator.close();
     assert.deepEqual(await b.start([], options).contents(), { a: '.', b: '.' });
     assert.equal(fs.existsSync(path.join(b.location, 'libring')), false);
+  });
+
+  test('a replicator can be closed in the tick of its start', async (t) => {
+    const [a] = await peers(t, 1, 'level 6');
+    await a.db.put('k', 'v');
+    await a.start([]).stop();
+    assert.equal(await a.reopen().start([]).db.get('k'), 'v');
+  });
+
+  test('a member in memory revives no key of its database on disk', async (t) => {
+    const options = { ring: { memory: true } };
+    const [a, b, c] = await connect(await peers(t, 3, 'level 6'), options);
+    await a.db.put('deleted', '.');
+    await c.stop();
+    await a.db.del('deleted');
+    assert.deepEqual(await c.reopen().start([a, b], options).contents(), {});
+  });
+
+  test('databases in memory that are all closed and reopened start a new cluster', async (t) => {
+    const all = await connect(await peers(t, 2));
+    await Promise.all(all.map(({ db }) => db.close()));
+    await Promise.all(all.map(({ db }) => db.open()));
+    await assertOneCluster(all);
+  });
+
+  test('an old copy that is put back joins as a new member', async (t) => {
+    const [a, b, c] = await connect(await peers(t, 3, 'level 6'));
+    await a.db.put('deleted', '.');
+    await c.stop();
+    fs.cpSync(c.location, `${c.location}-copy`, { recursive: true });
+    await c.reopen().start([a, b]).db.del('deleted');
+    await c.stop();
+    fs.rmSync(c.location, { recursive: true });
+    fs.renameSync(`${c.location}-copy`, c.location);
+    await reported(c.reopen().start([a, b]), /older than what a peer has seen/);
+    assert.deepEqual(await c.contents(), {});
   });
 
   test('closing the database completes the writes under way', async (t) => {

@@ -99,7 +99,8 @@ const CALLS = {
   },
 };
 
-describe('level-2pc: calls', { concurrency: true }, () => {
+// Heartbeats pass through the event loop, so too many clusters at once lose their leaders.
+describe('level-2pc: calls', { concurrency: 3 }, () => {
   for (const kind of Object.keys(DATABASES))
     test(kind, { concurrency: 1 }, async (t) => {
       const [a, b] = await peers(t, 2, kind);
@@ -209,6 +210,19 @@ describe('level-2pc: calls', { concurrency: true }, () => {
     assert.throws(() => a.db.addPeer({ port: 1e6 }), /peer\.port/);
     for (const name of ['quorum', 'commit'])
       assert.throws(() => a.db[name](), { code: 'RING_UNSUPPORTED', message: /use db\.put/ });
+  });
+
+  test('an existing value beyond the limit is named, and so is the limit of a batch', async (t) => {
+    const [a] = await peers(t, 1);
+    await a.db.batch([put('huge', 'x'.repeat(3000)), put('small', '.')]);
+    a.start([], { ring: { limits: { valueBytes: 2048, batchOps: 3 } } });
+    const message = /key "huge" .* ring\.limits\.valueBytes/;
+    await assert.rejects(a.db.get('small'), { code: 'RING_INVALID', message });
+    await assert.rejects(
+      a.db.batch(['1', '2', '3'].map((key) => put(key, '.'))),
+      /at most 2 changes/,
+    );
+    assert.deepEqual(Object.keys(await a.local()), ['huge', 'small']);
   });
 
   test('an object without an encoding is refused', async (t) => {
