@@ -187,7 +187,9 @@ class Host extends EventEmitter {
     if (this.#disk) return this.#disk.opened;
     const name = shorten(querystring.escape(this.self.id()), 'libring-');
     const directory = path.resolve(parent, name);
-    const opened = this.#member?.reopen({ directory }) ?? this.use(() => {});
+    const reopened = this.#member?.reopen({ directory }) ?? this.use(() => {});
+    // A program routes by the ring as soon as `load` calls back.
+    const opened = reopened.then(() => this.peers.gathered());
     opened.catch((error) => this.warn(`cannot keep the data in ${directory}`, error));
     this.#disk = { directory, opened };
     return opened;

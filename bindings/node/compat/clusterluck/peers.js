@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
 
+const { setTimeout: delay } = require('node:timers/promises');
 const { Node } = require('./node.js');
 const { parseAddress } = require('../shared/network.js');
 
@@ -23,6 +24,8 @@ const CHANGES = /** @type {const} */ (['member', 'connect', 'disconnect', 'move'
 const ASK_TIMEOUT = 2000;
 const ASK_AGAIN = 100;
 const KNOWN_MAX = 4096;
+/** Milliseconds for which `gathered` waits for members that may be down. */
+const GATHER_TIME = 1000;
 
 /** @param {Node} self @returns {{ [name: string]: string }} the member's tags */
 function tagsOf(self) {
@@ -94,6 +97,15 @@ class Peers {
   /** @returns {Node[]} */
   ready() {
     return [...this.#byId.values()].flatMap(({ stage, node }) => (stage === 'ready' ? node : []));
+  }
+
+  /** Resolves when every registered member is in the view, or has had time to appear. */
+  async gathered() {
+    for (const end = performance.now() + GATHER_TIME; performance.now() < end; await delay(10)) {
+      const members = this.#host.node?.members().filter(({ standing }) => standing !== 'Lost');
+      if (members && this.ready().length + 1 >= members.length) break;
+    }
+    await delay(0); // the ring follows the view one tick later
   }
 
   /** Whether every live member is in the view. */
