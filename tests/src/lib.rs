@@ -87,3 +87,8 @@ pub struct Transactions;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/topics.md")]
 pub struct Topics;
+
+/// The example of the key-value guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/kv.md")]
+pub struct KeyValue;

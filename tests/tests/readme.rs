@@ -22,6 +22,16 @@ fn what_the_readme_says_to_type_works() {
 }
 
 #[test]
+fn the_tutorial_runs_as_printed() {
+    type_page("docs/tutorial.md");
+}
+
+#[test]
+fn the_commands_of_the_key_value_guide_work() {
+    type_page("docs/guide/kv.md");
+}
+
+#[test]
 fn every_command_of_the_command_line_page_works() {
     type_page("docs/reference/cli.md");
 }
@@ -76,14 +86,15 @@ fn every_block_is_under_test() {
 }
 
 #[test]
-fn the_readme_installs_from_the_repository() {
-    let manifest = read("Cargo.toml");
-    let repository = manifest.lines().find_map(|line| line.strip_prefix("repository = \""));
-    let repository = repository.expect("the workspace has one").trim_end_matches('"');
+fn the_readme_installs_the_packages_of_the_checkout() {
     let readme = read("README.md");
-    let told: Vec<&str> =
-        readme.split("--git ").skip(1).filter_map(|rest| rest.split(' ').next()).collect();
-    assert_eq!(told, [repository; 2]);
+    for (command, folder, package) in [
+        ("cargo install --locked --path ", "cli", "ring-cli"),
+        ("cargo add --path ../libring/", "runtime", "libring"),
+    ] {
+        assert!(readme.contains(&format!("`{command}{folder}`")), "{command}{folder}");
+        assert!(read(&format!("{folder}/Cargo.toml")).contains(&format!("name = \"{package}\"")));
+    }
 }
 
 /// A member that gossips has all metrics but that of its certificate.
@@ -175,16 +186,21 @@ impl User {
     /// How many lines were typed.
     fn type_section(&self, section: &str) -> usize {
         let mut running = Running::new();
+        let mut exported = Vec::new();
         let mut typed = 0;
         for block in blocks(section) {
             match &*block.language {
                 "toml" => self.save(&block),
                 "sh" => {
                     for line in block.text.lines().filter(|line| !line.is_empty()) {
-                        if let Some(name) = line.strip_prefix("# Destroyed: ") {
+                        let killed = ["# Destroyed: ", "# kill -9 the process of member "];
+                        if let Some(name) = killed.iter().find_map(|mark| line.strip_prefix(mark)) {
                             running.retain(|(line, _)| !line.contains(&format!(" --name {name} ")));
+                        } else if let Some(variable) = line.strip_prefix("export ") {
+                            let (name, value) = variable.split_once('=').expect("NAME=VALUE");
+                            exported.push((name.to_owned(), self.own(value)));
                         } else if !line.starts_with('#') {
-                            self.type_line(&self.own(line), &mut running);
+                            self.type_line(&self.own(line), &exported, &mut running);
                             typed += 1;
                         }
                     }
@@ -200,7 +216,7 @@ impl User {
         typed
     }
 
-    fn type_line(&self, line: &str, running: &mut Running) {
+    fn type_line(&self, line: &str, exported: &[(String, String)], running: &mut Running) {
         let (words, expected) = match line.split_once(" # ") {
             Some((words, expected)) => (words.trim_end(), Some(expected.trim())),
             None => (line, None),
@@ -212,6 +228,7 @@ impl User {
             let mut command = ring();
             let home = self.home.path();
             command.args(all.clone()).env("XDG_STATE_HOME", home).current_dir(home);
+            command.envs(exported.iter().cloned());
             command
         };
         let mut command = typed();

@@ -3,7 +3,7 @@
 // The programs of the manual run as they are printed.
 
 const assert = require('node:assert/strict');
-const { spawn } = require('node:child_process');
+const { execFile, spawn } = require('node:child_process');
 const { once } = require('node:events');
 const fs = require('node:fs');
 const net = require('node:net');
@@ -12,6 +12,8 @@ const path = require('node:path');
 const readline = require('node:readline');
 const { text } = require('node:stream/consumers');
 const { test } = require('node:test');
+const { promisify } = require('node:util');
+const { open } = require('../index.js');
 const { findBuilt, makeFolder } = require('./nodes.js');
 
 const ROOT = path.resolve(__dirname, '../../..');
@@ -77,6 +79,41 @@ test('the transfer of the page about transactions prints what it says', async (t
 test('the pipeline of the page about topics prints what it says', async (t) => {
   assert.equal(await run(t, programsOf('docs/guide/topics.md')[0]), 'HELLO\nWORLD\n');
 });
+
+test('the counter of the key-value guide prints what the guide says', async (t) => {
+  assert.equal(await run(t, programsOf('docs/guide/kv.md')[0]), 'visits: 1\n');
+});
+
+test('the web server of the guide responds, and exits on SIGTERM', async (t) => {
+  const member = await open({ memory: true, listen: '127.0.0.1:0' });
+  t.after(() => member.close());
+  await member.partition('pages').put('/', 'hello');
+  const [program] = programsOf('docs/guide/web-servers.md');
+  const server = spawn(process.execPath, ['--input-type=module', '--eval', program], {
+    cwd: path.resolve(__dirname, '..'),
+    env: { ...process.env, RING_CONNECT: member.members()[0].address, PORT: '0' },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  t.after(() => server.kill('SIGKILL'));
+  const [url] = await once(readline.createInterface({ input: server.stdout }), 'line');
+  assert.equal(await (await fetch(`${url}/`)).text(), 'hello');
+  assert.equal(await (await fetch(`${url}/ready`)).text(), 'ready');
+  assert.equal((await fetch(`${url}/missing`)).status, 404);
+  server.kill('SIGTERM');
+  assert.deepEqual(await once(server, 'exit'), [0, null]);
+});
+
+for (const [name, output] of Object.entries({
+  kv: 'ada: programmer\nalan: logician\nthe session has expired\n',
+  lock: 'visits: 3\n',
+  pipeline: 'HELLO WORLD HELLO AGAIN\n',
+})) {
+  test(`the example ${name} prints its results`, async () => {
+    const example = path.resolve(__dirname, `../examples/${name}.js`);
+    const ended = await promisify(execFile)(process.execPath, [example], { timeout: 60_000 });
+    assert.deepEqual([ended.stdout, ended.stderr], [output, '']);
+  });
+}
 
 test('the backup of the manual is restored', async (t) => {
   assert.equal(await run(t, PROGRAMS[4]), 'countess\n');

@@ -62,6 +62,26 @@ def test_the_pipeline_of_the_page_about_topics() -> None:
     assert (ended.stdout, ended.stderr) == ("HELLO\nWORLD\n", "")
 
 
+def test_the_counter_of_the_key_value_guide() -> None:
+    page = (CHECKOUT / "docs/guide/kv.md").read_text()
+    [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+    ended = run_python(program)
+    assert (ended.stdout, ended.stderr) == ("visits: 1\n", "")
+
+
+@pytest.mark.parametrize(
+    ("name", "output"),
+    [
+        ("kv", "ada: programmer\nalan: logician\nthe session has expired\n"),
+        ("lock", "visits: 3\n"),
+        ("pipeline", "HELLO WORLD HELLO AGAIN\n"),
+    ],
+)
+def test_the_examples(name: str, output: str) -> None:
+    ended = run_python((CHECKOUT / f"bindings/python/examples/{name}.py").read_text())
+    assert (ended.stdout, ended.stderr) == (output, "")
+
+
 @pytest.fixture
 def port(tmp_path: Path) -> Iterator[int]:
     """The first port of a cluster that `ring dev` runs."""
@@ -89,6 +109,22 @@ def test_the_quick_start_of_a_client(port: int) -> None:
     assert "4701" in program
     ended = run_python(program.replace("4701", str(port)))
     assert (ended.stdout, ended.stderr) == ("apple is red\npear is green\n", "")
+
+
+def test_the_wsgi_application_works_on_both_sides_of_a_fork(
+    port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    page = (CHECKOUT / "docs/guide/web-servers.md").read_text()
+    [program] = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+    monkeypatch.setenv("RING_CONNECT", f"127.0.0.1:{port}")
+    server = """
+        get_node().partition("pages").put("/", "hello")
+        if os.fork():
+            os.wait()
+        print(*application({"PATH_INFO": "/"}, lambda status, _: print(status)))
+    """
+    ended = run_python(program + textwrap.dedent(server), warnings="ignore::DeprecationWarning")
+    assert (ended.stdout, ended.stderr) == ("200 OK\nb'hello'\n" * 2, "")
 
 
 async def run_part(text: str, node: libring.Node) -> dict[str, object]:

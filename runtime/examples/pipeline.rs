@@ -1,0 +1,51 @@
+//! A pipeline of two stages over three topics: lines, words, and words in upper case.
+//!
+//! Run it with `cargo run -p libring --example pipeline`.
+
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
+
+use std::error::Error;
+use std::time::Duration;
+
+use libring::{Bytes, Claim, Data, Node, Options, ProcessorOptions};
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let node = Node::open(Options { data: Data::Memory, ..Options::default() }).await?;
+
+    // The output of a stage commits atomically with the ack of its input, so it appears once.
+    let split = |claim: Claim| async move {
+        let words = claim.logs.iter().flat_map(|line| line.body.split(|byte| *byte == b' '));
+        Ok(words.map(Bytes::copy_from_slice).collect())
+    };
+    let shout = |claim: Claim| async move {
+        Ok(claim.logs.iter().map(|word| word.body.to_ascii_uppercase().into()).collect())
+    };
+    let first =
+        node.processor("split", ProcessorOptions::new(&["lines"], &["words"]), split).await?;
+    let second =
+        node.processor("shout", ProcessorOptions::new(&["words"], &["loud"]), shout).await?;
+
+    node.topic("lines").commit_all(["hello world", "hello again"]).await?;
+    for stage in ["split", "shout"] {
+        node.wait_for_procs(&[stage], Duration::from_secs(60)).await?;
+    }
+
+    let mut records = node.topic("loud").range(..);
+    let mut words = Vec::new();
+    while let Some(record) = records.next().await? {
+        words.push(str::from_utf8(&record.body)?.to_owned());
+    }
+    assert_eq!(words, ["HELLO", "WORLD", "HELLO", "AGAIN"]);
+    println!("{}", words.join(" "));
+
+    first.stop().await;
+    second.stop().await;
+    node.close().await?;
+    Ok(())
+}
+
+#[test]
+fn runs() -> Result<(), Box<dyn Error>> {
+    main()
+}
