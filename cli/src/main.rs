@@ -17,51 +17,42 @@
 //! An error is one line on stderr that begins with `ring: `. A reader that closes our stdout early
 //! (`ring kv scan | head`) ends a client command quietly, with code 0. `ring lock` and `ring elect`
 //! end as the command that they run.
+//!
+//! A module imports only from its own layer and from lower ones.
+//!
+//! | layer | module | contents |
+//! |---|---|---|
+//! | 0 | `text` | decoding of input files, escaping of output |
+//! | 0 | `exit` | exit codes, and messages on stderr |
+//! | 1 | `flags` | flags that subcommands share, and the parsers of their values |
+//! | 1 | `output` | results, tables and events on stdout; log output |
+//! | 2 | `process` | stop signals, the descriptor limit, keys |
+//! | 2 | `child` | runs a child process while a lease is held |
+//! | 3 | `connect` | finds a cluster and connects to it as a client |
+//! | 4 | `command` | one module per subcommand, with its arguments |
+//! | 5 | `args` | the whole command line, and the configuration file |
 
 mod args;
-mod backup;
-mod bench;
-mod compact;
+mod child;
+mod command;
 mod connect;
-mod countdown;
-mod dev;
-mod dev_state;
-mod disabled;
-mod elect;
-mod file;
-mod file_text;
-mod follow;
-mod fsck;
-mod guard;
-mod health;
-mod in_doubt;
-mod keys;
-mod kv;
-mod limits;
-mod lock;
-mod majority;
-mod members;
-mod out;
-mod owner;
-mod replicas;
-mod report;
-mod request;
-mod script;
-mod secret;
-mod sem;
-mod serve;
-mod status;
-mod stop;
-mod time;
-mod topic;
-mod txn;
-mod under;
+mod exit;
+mod flags;
+mod output;
+mod process;
+mod text;
 
 use std::future::Future;
 use std::process::ExitCode;
 
 use crate::args::{Cli, Command};
-use crate::stop::{Code, Stop};
+use crate::child::guard;
+use crate::command::{
+    backup, bench, compact, dev, elect, fsck, keys, kv, lock, members, owner, replicas, request,
+    sem, serve, status, topic, txn,
+};
+use crate::exit::{Code, Stop};
+use crate::flags::limits;
 
 fn main() -> ExitCode {
     let mut words = std::env::args_os();
@@ -77,7 +68,7 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<(), Stop> {
     let Cli { common, command } = cli;
-    limits::install(&common.limits, &command);
+    limits::install(&common.limits, matches!(command, Command::Serve(_) | Command::Dev(_)));
     match command {
         Command::Dev(args) => on_tokio(dev::run(&common, &args)),
         Command::Serve(args) => on_tokio(serve::run(&common, &args)),

@@ -1,0 +1,292 @@
+//! The process between `ring lock` and its command.
+//!
+//! It leads the command's process group, starts the command, and exits as the command does. It is
+//! there because:
+//!
+//! 1. A process that is killed or suspended cannot stop what it has started. The guard knows when
+//!    the lease ends ([`super::countdown`]), and stops the group before that time.
+//! 2. Only a group that has the terminal can hand it on without being stopped for it. The guard
+//!    gives it back when the command has ended.
+//! 3. The group's number belongs to nobody else while its leader lives.
+//! 4. A shell dies of a signal at once, while its children clean up. The guard adopts them, and
+//!    exits after the last one.
+//!
+//! Limits: only Linux lets a process adopt orphans; elsewhere the guard waits for the command
+//! alone. Jobs of a shell with job control are in groups of their own and are not stopped.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::future::poll_fn;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::task::Poll;
+use std::time::Duration;
+
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, getpgrp, kill_process_group, wait,
+    waitid,
+};
+use rustix::termios::{tcgetpgrp, tcsetpgrp};
+use tokio::signal::unix::{self, SignalKind};
+use tokio::time::{sleep, timeout};
+
+use crate::child::countdown::{Notice, Schedule, ToHolder, now};
+use crate::exit::{Code, Stop};
+
+/// What a guard is called as.
+pub(crate) const NAME: &str = "ring-guard";
+
+/// Starts a guard, and by it a command with these variables. `link` is the guard's end of the
+/// countdown. The guard's process is also the number of its group.
+pub(crate) fn start(
+    command: &[OsString],
+    variables: [(&str, String); 2],
+    link: OwnedFd,
+) -> Result<Pid, Stop> {
+    // While the lock was awaited a new release may have taken the place of this program's file.
+    let own = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut guard = Command::new(own.unwrap_or_else(|| PathBuf::from("/proc/self/exe")));
+    guard.arg0(NAME).arg(getpgrp().as_raw_nonzero().to_string()).args(command).envs(variables);
+    let spawned = guard.stdin(link).process_group(0).spawn();
+    let guard = spawned.map_err(|e| Stop::io("cannot start a process", &e))?;
+    Ok(Pid::from_child(&guard))
+}
+
+/// The guard's part: runs the command, and stops its group before the lease ends.
+pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|e| Stop::io("cannot watch a command", &e))?.block_on(guard(words))
+}
+
+async fn guard(mut words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
+    // None for a group outside of this PID namespace.
+    let job = words.next().and_then(|word| Pid::from_raw(word.to_str()?.parse().ok()?));
+    let (Some(program), Ok((holder, stdin))) = (words.next(), ToHolder::new()) else {
+        return Err(Stop::new(Code::Usage, "this is a part of `ring lock`"));
+    };
+    // They come to the whole group, and are for the command.
+    let signals = Signals::catch()?;
+    let changed = listen(Signal::CHILD)?;
+    #[cfg(target_os = "linux")]
+    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))
+        .map_err(|e| Stop::io("cannot watch the children of a command", &e.into()))?;
+    let mut schedule = Schedule::OVER;
+    if !holder.update(&mut schedule) || now() >= schedule.terminate {
+        holder.notify(Notice::Stopping);
+        return Err(Stop::Silent(Code::Lost));
+    }
+
+    let spawned = Command::new(&program).args(words).stdin(stdin).spawn();
+    let command = spawned.map_err(|error| {
+        let code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+        let program = program.display();
+        Stop::new(Code::Ended(code), format!("cannot run \"{program}\": {error}"))
+    })?;
+    let command = Pid::from_child(&command);
+    let mut guard = Guard { holder, schedule, signals, changed, command, status: None };
+    let Some(status) = guard.watch().await else {
+        guard.stop(job).await;
+        return Err(Stop::Silent(Code::Lost));
+    };
+    job.map(hand_terminal);
+    match exit_code(status) {
+        0 => Ok(()),
+        code => Err(Stop::Silent(Code::Ended(code))),
+    }
+}
+
+/// A running command.
+struct Guard {
+    holder: ToHolder,
+    schedule: Schedule,
+    signals: Signals,
+    changed: unix::Signal,
+    /// The command's process. Also its group if it has made one, as `timeout` and an interactive
+    /// shell do.
+    command: Pid,
+    /// How the command has ended.
+    status: Option<WaitStatus>,
+}
+
+impl Guard {
+    /// Waits for the command and, after a signal, for its group. Returns none if the lease ends
+    /// first.
+    async fn watch(&mut self) -> Option<WaitStatus> {
+        let (mut is_signalled, mut ended_at, mut has_notified) = (false, None, false);
+        loop {
+            if !self.holder.update(&mut self.schedule) || now() >= self.schedule.terminate {
+                return None;
+            }
+            self.reap();
+            if let Some(status) = self.status {
+                if !self.has_processes() {
+                    return Some(status);
+                }
+                // The end of the command can be seen before the signal that has caused it.
+                is_signalled = is_signalled
+                    || status.signaled()
+                    || timeout(SIGNAL_DELAY, self.signals.next()).await.is_ok();
+                if !is_signalled {
+                    return Some(status);
+                }
+                if !has_notified && now() >= *ended_at.get_or_insert_with(now) + NAP {
+                    has_notified = true;
+                    self.holder.notify(Notice::Waiting);
+                }
+            }
+            tokio::select! {
+                signal = self.signals.next() => {
+                    is_signalled = true;
+                    self.send_to_own_group(signal);
+                }
+                _ = self.changed.recv() => {}
+                () = self.holder.changed() => {}
+                () = nap_until(self.schedule.terminate) => {}
+            }
+        }
+    }
+
+    /// Sends SIGTERM, and SIGKILL at the end of the grace period or of the lease. SIGKILL also ends
+    /// this process.
+    async fn stop(&mut self, job: Option<Pid>) {
+        self.holder.notify(Notice::Stopping);
+        let latest = now() + self.schedule.grace;
+        // A suspended command must not resume after its lease.
+        if now() < latest.min(self.schedule.kill) {
+            self.send(Signal::TERM);
+            self.send(Signal::CONT);
+        }
+        loop {
+            self.reap();
+            self.holder.update(&mut self.schedule);
+            let deadline = latest.min(self.schedule.kill);
+            if now() >= deadline || !self.has_processes() {
+                break;
+            }
+            tokio::select! {
+                _ = self.changed.recv() => {}
+                () = nap_until(deadline) => {}
+            }
+        }
+        job.map(hand_terminal);
+        self.send(Signal::KILL);
+    }
+
+    /// Collects the children that have ended: the command, and adopted ones.
+    fn reap(&mut self) {
+        while let Ok(Some((child, status))) = wait(WaitOptions::NOHANG) {
+            if child == self.command {
+                self.status.get_or_insert(status);
+            }
+        }
+    }
+
+    fn has_processes(&self) -> bool {
+        self.status.is_none() || has_children_in(getpgrp()) || has_children_in(self.command)
+    }
+
+    fn send(&self, signal: Signal) {
+        self.send_to_own_group(signal);
+        send(getpgrp(), signal);
+    }
+
+    /// Sends a signal to the group that the command has made, if there is one.
+    fn send_to_own_group(&self, signal: Signal) {
+        // Without a child in it, the number may belong to an unrelated group by now.
+        if has_children_in(self.command) {
+            send(self.command, signal);
+        }
+    }
+}
+
+fn has_children_in(group: Pid) -> bool {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    waitid(WaitId::Pgid(Some(group)), options).is_ok()
+}
+
+async fn nap_until(time: Duration) {
+    sleep(time.saturating_sub(now()).min(NAP)).await;
+}
+
+/// The exit code that a shell reports for a process.
+pub(crate) fn exit_code(status: WaitStatus) -> u8 {
+    let killed = status.terminating_signal().map(|signal| BY_SIGNAL + signal);
+    u8::try_from(killed.or(status.exit_status()).unwrap_or_default()).unwrap_or(u8::MAX)
+}
+
+/// Sends a signal to a process group, which may have ended by now.
+pub(crate) fn send(group: Pid, signal: Signal) {
+    let _: rustix::io::Result<()> = kill_process_group(group, signal);
+}
+
+/// Hands the terminal from this process's group to another one. False: this group does not have it.
+pub(crate) fn hand_terminal(to: Pid) -> bool {
+    let Ok(terminal) = File::open("/dev/tty") else { return false };
+    tcgetpgrp(&terminal) == Ok(getpgrp()) && tcsetpgrp(&terminal, to).is_ok()
+}
+
+/// The signals that a command should get that runs under a lock.
+#[derive(Debug)]
+pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    /// From now on those that end a process do not end this one.
+    pub(crate) fn catch() -> Result<Self, Stop> {
+        let mut signals = Self(Vec::new());
+        let ignored = ignored();
+        for signal in ENDING {
+            // `nohup`, and a shell's `&` in a script: so it stays, for the command too.
+            if ignored & (1 << (signal.as_raw() - 1)) == 0 {
+                signals.add(signal)?;
+            }
+        }
+        Ok(signals)
+    }
+
+    /// Catches another one.
+    pub(crate) fn add(&mut self, signal: Signal) -> Result<(), Stop> {
+        self.0.push((signal, listen(signal)?));
+        Ok(())
+    }
+
+    /// The next one that comes.
+    pub(crate) async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            for (signal, stream) in &mut self.0 {
+                if stream.poll_recv(context).is_ready() {
+                    return Poll::Ready(*signal);
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+/// Tells of a signal, which does nothing else from now on.
+pub(crate) fn listen(signal: Signal) -> Result<unix::Signal, Stop> {
+    let kind = SignalKind::from_raw(signal.as_raw());
+    unix::signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e))
+}
+
+/// Signals that this process was started to ignore, a bit each. None are known where the system
+/// does not say.
+fn ignored() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
+}
+
+/// What a shell adds to the number of a signal that ended a command.
+pub(crate) const BY_SIGNAL: i32 = 128;
+/// The longest sleep. Timers stand still while the machine sleeps, and no signal reports a process
+/// that leaves its group.
+const NAP: Duration = Duration::from_secs(1);
+/// One turn of the runtime, in which it delivers a signal that has arrived.
+const SIGNAL_DELAY: Duration = Duration::from_millis(1);
+/// Signals that end a process which does nothing about them.
+const ENDING: [Signal; 6] =
+    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];

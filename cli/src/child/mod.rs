@@ -1,0 +1,254 @@
+//! Runs a command for as long as this process holds something.
+//!
+//! The command is in a process group of its own, so that all of it can be stopped. A group without
+//! the terminal is stopped when it reads from there, and gets the terminal then. Until that happens
+//! Ctrl-C and Ctrl-Z come to this process, which passes them on.
+
+mod countdown;
+pub(crate) mod guard;
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+
+use clap::Args;
+use libring::{Error, Lease, Node, SemaphoreError};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpgrp, kill_current_process_group, kill_process, waitpid,
+};
+use tokio::signal::unix;
+use tokio::time::{sleep, timeout};
+
+use crate::child::countdown::{Notice, Reserve, Schedule, ToGuard, now};
+use crate::child::guard::{BY_SIGNAL, Signals, exit_code, hand_terminal, listen, send};
+use crate::exit::{Code, Stop, say};
+use crate::flags::time::parse_wait;
+
+/// The flag of the commands that run another one.
+#[derive(Debug, Args)]
+pub(crate) struct Grace {
+    /// Time between SIGTERM and SIGKILL when the lease cannot be renewed, at most half of the
+    /// lease. SIGKILL comes before the lease ends [default: a fifth of the lease, at most 5s]
+    #[arg(long, value_name = "TIME", value_parser = parse_wait, requires = "command")]
+    grace: Option<Duration>,
+}
+
+impl Grace {
+    /// Checks the flag against the lease.
+    pub(crate) fn reserve(&self, lease: Duration) -> Result<Reserve, Stop> {
+        Reserve::new(lease, self.grace).map_err(|problem| Stop::new(Code::Usage, problem))
+    }
+}
+
+/// The flag of the commands that wait for a turn.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Conflict {
+    /// The exit code when others hold it until the wait is over
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
+    conflict_exit_code: u8,
+}
+
+/// What a command waits for.
+pub(crate) struct Wanted<'a> {
+    pub(crate) node: &'a Node,
+    /// `lock`, `semaphore` or `election`.
+    pub(crate) kind: &'static str,
+    pub(crate) name: &'a str,
+    pub(crate) conflict: Conflict,
+}
+
+impl Wanted<'_> {
+    /// Its name in messages.
+    pub(crate) fn what(&self) -> String {
+        format!("{} \"{}\"", self.kind, self.name)
+    }
+}
+
+/// Waits for its turn, runs the command, and gives back what it held.
+pub(crate) async fn run(
+    wanted: &Wanted<'_>,
+    turn: impl Future<Output = Result<Lease, Error>>,
+    reserve: Reserve,
+    command: &[OsString],
+) -> Result<(), Stop> {
+    let mut signals = Signals::catch()?;
+    let lease = take(wanted, turn, &mut signals).await?;
+    let variables = [
+        ("RING_LOCK_NAME", wanted.name.to_owned()),
+        ("RING_LOCK_TOKEN", lease.token().0.to_string()),
+    ];
+    let what = &wanted.what();
+    let mut running = Running { lease: &lease, reserve, what, has_terminal: false, is_lost: false };
+    let ended = running.run(command, variables, &mut signals).await;
+    let has_terminal = running.has_terminal;
+    give_back(lease).await;
+    match ended? {
+        0 => Ok(()),
+        code => Err(exit_as(code, has_terminal)),
+    }
+}
+
+/// Waits for its turn. A signal ends that.
+pub(crate) async fn take<T>(
+    wanted: &Wanted<'_>,
+    turn: impl Future<Output = Result<T, Error>>,
+    signals: &mut Signals,
+) -> Result<T, Stop> {
+    let failure = tokio::select! {
+        biased;
+        held = turn => match held {
+            Ok(held) => return Ok(held),
+            Err(error) => Ok(refusal(wanted, &error)),
+        },
+        signal = signals.next() => Err(signal),
+    };
+    // A place that stays in the queue would be granted, and block the others for a whole lease.
+    let _: Result<(), Error> = wanted.node.clone().close().await;
+    Err(failure.unwrap_or_else(|signal| {
+        exit_as(u8::try_from(BY_SIGNAL + signal.as_raw()).unwrap_or(u8::MAX), false)
+    }))
+}
+
+fn refusal(wanted: &Wanted<'_>, error: &Error) -> Stop {
+    let mut stop = Stop::call(&format!("acquire of {}", wanted.what()), error);
+    if let (Error::Semaphore(SemaphoreError::Taken), Stop::Error { code, .. }) = (error, &mut stop)
+    {
+        *code = Code::Ended(wanted.conflict.conflict_exit_code);
+    }
+    stop
+}
+
+/// Ends this process as a process with this exit code has ended.
+fn exit_as(code: u8, had_terminal: bool) -> Stop {
+    if i32::from(code) == BY_SIGNAL + Signal::INT.as_raw() && hand_terminal(getpgrp()) {
+        end_by_interrupt(had_terminal);
+    }
+    Stop::Silent(Code::Ended(code))
+}
+
+/// Gives a lease back, unless it ends before that has succeeded.
+pub(crate) async fn give_back(lease: Lease) {
+    let _ = timeout(lease.left(), lease.release()).await;
+}
+
+/// A command that runs under a lease.
+struct Running<'a> {
+    lease: &'a Lease,
+    reserve: Reserve,
+    what: &'a str,
+    /// Whether the command was given the terminal.
+    has_terminal: bool,
+    /// Whether the guard has stopped the command.
+    is_lost: bool,
+}
+
+impl Running<'_> {
+    /// Runs it to its end; gives its exit code.
+    async fn run(
+        &mut self,
+        command: &[OsString],
+        variables: [(&str, String); 2],
+        signals: &mut Signals,
+    ) -> Result<u8, Stop> {
+        signals.add(Signal::TSTP)?;
+        let mut changed = listen(Signal::CHILD)?;
+        let mut resumed = listen(Signal::CONT)?;
+        let interval = self.reserve.interval;
+        // A grant that has arrived late leaves the command no time until it is renewed.
+        while self.schedule().terminate <= now() + interval && self.lease.is_held() {
+            sleep(interval).await;
+        }
+        let mut sent = self.schedule();
+        let (mut link, guards_end) =
+            ToGuard::new(sent).map_err(|e| Stop::io("cannot start a process", &e))?;
+        let guard = guard::start(command, variables, guards_end)?;
+        let mut is_renewed = true;
+        let status = loop {
+            let schedule = self.schedule();
+            if schedule.kill > sent.kill + interval {
+                link.send(schedule);
+                sent = schedule;
+            }
+            tokio::select! {
+                () = sleep(interval), if is_renewed => {}
+                () = self.lease.lost(), if is_renewed => {
+                    is_renewed = false;
+                    link.stop();
+                    // The guard decides whether a suspended command resumes.
+                    let _: rustix::io::Result<()> = kill_process(guard, Signal::CONT);
+                }
+                notice = link.notice() => self.on_notice(notice),
+                signal = signals.next() => send(guard, signal),
+                _ = changed.recv() => {
+                    let seen = waitpid(Some(guard), WaitOptions::NOHANG | WaitOptions::UNTRACED);
+                    let seen =
+                        seen.map_err(|e| Stop::io("cannot wait for the command", &e.into()))?;
+                    let Some((_, status)) = seen else { continue };
+                    match status.stopping_signal().and_then(Signal::from_named_raw) {
+                        None => break status,
+                        Some(signal) => self.on_stopped(guard, signal, &mut resumed).await,
+                    }
+                }
+            }
+        };
+        if status.signaled() {
+            send(guard, Signal::KILL); // The guard was killed, and perhaps not what it guarded.
+        }
+        while let Some(notice) = link.try_notice() {
+            self.on_notice(notice);
+        }
+        if self.is_lost { Err(Stop::Silent(Code::Lost)) } else { Ok(exit_code(status)) }
+    }
+
+    fn schedule(&self) -> Schedule {
+        // The clock is read first, so that a pause between the two reads shortens the lease.
+        self.reserve.schedule(now() + self.lease.left())
+    }
+
+    fn on_notice(&mut self, notice: Notice) {
+        let what = self.what;
+        self.is_lost |= notice == Notice::Stopping;
+        say(&match notice {
+            Notice::Stopping => format!("{what} is lost: the command is stopped"),
+            Notice::Waiting => format!("{what} is held until the command's children have ended"),
+        });
+    }
+
+    /// The terminal has stopped the command: because it does not have it, or at a Ctrl-Z.
+    async fn on_stopped(&mut self, guard: Pid, signal: Signal, resumed: &mut unix::Signal) {
+        if ![Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal) {
+            return; // Somebody did it on purpose, and will let it go on.
+        }
+        if signal != Signal::TSTP && hand_terminal(guard) {
+            self.has_terminal = true;
+        } else {
+            // The whole job stops, as it would without a group between, until its shell goes on
+            // with it. SIGTSTP would only be passed on.
+            self.has_terminal = false;
+            let _: rustix::io::Result<()> = kill_current_process_group(Signal::TTOU);
+            // Without such a shell nothing stops.
+            let _ = timeout(STOPPED, resumed.recv()).await;
+        }
+        // While all was stopped nothing was renewed. The guard stops a command that is out of time.
+        if now() < self.schedule().terminate {
+            send(guard, Signal::CONT);
+        } else {
+            let _: rustix::io::Result<()> = kill_process(guard, Signal::CONT);
+        }
+    }
+}
+
+/// Ends this process as Ctrl-C does. A shell ends its loops and scripts only for a process that was
+/// ended by the signal, not for one with its exit code.
+fn end_by_interrupt(had_terminal: bool) {
+    if had_terminal {
+        // The command alone got it; the rest of the job should, too.
+        let _: rustix::io::Result<()> = kill_current_process_group(Signal::INT);
+    }
+    // A new program has no handler for the signal. If there is none, the exit code must do.
+    let _failed = Command::new("sh").args(["-c", "kill -s INT $$"]).exec();
+}
+
+/// Within this time a process stops that a signal stops.
+const STOPPED: Duration = Duration::from_millis(100);

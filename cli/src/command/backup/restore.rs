@@ -1,0 +1,163 @@
+//! `ring restore` and `ring recover`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use libring::Options;
+use libring::backup::{self, Missing, NewMember, PartitionRestore, RecoveredShard};
+use serde_json::json;
+
+use super::{count, date, is_stream, source, watched};
+use crate::connect::connect;
+use crate::exit::{Code, Stop};
+use crate::flags::Common;
+use crate::output;
+use crate::process::raise_descriptor_limit;
+
+/// `ring restore`.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// The backup; `-` reads it from stdin
+    file: PathBuf,
+    /// A new or empty directory for the first member of the new cluster
+    #[arg(long, value_name = "DIR", required_unless_present = "partition")]
+    data: Option<PathBuf>,
+    #[command(flatten)]
+    first: First,
+    /// Number of shards of the new cluster, 1 to 65536 [default: as in the old cluster]
+    #[arg(long, value_name = "S", conflicts_with = "partition")]
+    shards: Option<u32>,
+    /// Restore only this partition, into a running cluster
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "name", "replication"])]
+    partition: Option<String>,
+    /// Give the partition another name
+    #[arg(long, value_name = "NAME", conflicts_with = "data")]
+    into: Option<String>,
+    /// Replace the keys that the partition holds
+    #[arg(long, conflicts_with = "data")]
+    replace: bool,
+}
+
+/// `ring recover`.
+#[derive(Debug, Args)]
+pub(crate) struct Recover {
+    /// The data directories that are left; their members must be stopped
+    #[arg(required = true, value_name = "DIR")]
+    dirs: Vec<PathBuf>,
+    /// A new or empty directory for the first member of the new cluster
+    #[arg(long, value_name = "NEW")]
+    data: PathBuf,
+    #[command(flatten)]
+    first: First,
+}
+
+#[derive(Debug, Args)]
+struct First {
+    /// The first member's name [default: one]. The cluster keeps its name unless --cluster is given
+    #[arg(long)]
+    name: Option<String>,
+    /// Replicas of each shard [default: as in the old cluster]
+    #[arg(long, value_name = "R")]
+    replication: Option<u32>,
+}
+
+impl First {
+    fn member(&self, common: &Common, data: &Path) -> NewMember {
+        let NewMember { data, name, .. } = NewMember::at(data);
+        let (name, cluster) = (self.name.clone().unwrap_or(name), common.cluster.clone());
+        NewMember { data, name, cluster, replication: self.replication }
+    }
+}
+
+pub(crate) async fn restore(common: &Common, args: &Restore) -> Result<(), Stop> {
+    let Some(data) = &args.data else { return restore_partition(common, args).await };
+    raise_descriptor_limit();
+    let (source, member) = (source(&args.file)?, args.first.member(common, data));
+    let what = format!("restore {}", args.file.display());
+    let restore = async |control| match args.shards {
+        Some(shards) => backup::restore_with_shards(source, member.clone(), shards, control).await,
+        None => backup::restore(source, member.clone(), control).await,
+    };
+    let summary = watched(what, restore).await?;
+    let cluster = member.cluster.as_ref().unwrap_or(&summary.header.cluster);
+    let (old, shards) = (summary.header.shards, args.shards.unwrap_or(summary.header.shards));
+    let moved = match shards == old {
+        true => String::new(),
+        false => format!("the number of shards has changed from {old} to {shards}\n"),
+    };
+    output::tell(
+        common.json,
+        || {
+            format!(
+                "restored: {}\n{moved}{}",
+                super::text(&summary),
+                how_to_start(cluster, &member)
+            )
+        },
+        || json!({ "cluster": cluster, "name": member.name, "shards": shards, "backup": summary }),
+    )
+}
+
+async fn restore_partition(common: &Common, args: &Restore) -> Result<(), Stop> {
+    if is_stream(&args.file) {
+        let why = "--partition checks the whole backup before it writes: name a file, not `-`";
+        return Err(Stop::new(Code::Usage, why));
+    }
+    let into = args.into.as_ref().or(args.partition.as_ref()).expect("clap wants it, or --data");
+    let node = connect(common, common.timeout_or(Options::default().deadline)).await?;
+    let how = PartitionRestore { from: args.partition.clone(), replace: args.replace };
+    let (partition, what) = (node.partition(into), format!("restore {}", args.file.display()));
+    let keys = watched(what, |control| partition.restore(&args.file, how, control)).await?;
+    output::tell(
+        common.json,
+        || format!("restored {} into \"{into}\"", count(keys, "key")),
+        || json!({ "partition": into, "keys": keys }),
+    )
+}
+
+pub(crate) async fn recover(common: &Common, args: &Recover) -> Result<(), Stop> {
+    raise_descriptor_limit();
+    let member = args.first.member(common, &args.data);
+    let found =
+        watched("recover", |control| backup::recover(&args.dirs, member.clone(), control)).await?;
+    if common.json {
+        return output::json(
+            &json!({ "cluster": found.cluster, "name": member.name, "shards": found.shards }),
+        );
+    }
+    let head = ["SHARD", "FROM", "ENTRY", "MAY BE MISSING"];
+    let table = output::table(&head, found.shards.iter().map(shard_row).collect());
+    let with = |missing| found.shards.iter().filter(|shard| shard.missing == missing).count();
+    let (whole, late, empty) =
+        (with(Missing::Nothing), with(Missing::LastWrites), with(Missing::All));
+    let all = output::count(found.shards.len(), "shard");
+    output::line(format!(
+        "{table}recovered {all}: {whole} whole, {late} may lack their last writes, {empty} empty"
+    ))?;
+    if late + empty > 0 {
+        output::line("a transaction over several shards may be there in part")?;
+    }
+    output::line(how_to_start(&found.cluster, &member))
+}
+
+fn shard_row(shard: &RecoveredShard) -> Vec<String> {
+    let mut missing = match (shard.missing, shard.last_ms) {
+        (Missing::Nothing, _) => String::from("nothing"),
+        (Missing::LastWrites, Some(ms)) => format!("writes from about {} on", date(ms)),
+        (Missing::LastWrites, None) => String::from("writes after this entry"),
+        (Missing::All, _) => String::from("everything: no directory has it"),
+    };
+    if !shard.dropped.is_empty() {
+        missing +=
+            &format!("; dropped {}", output::count(shard.dropped.len(), "undecided transaction"));
+    }
+    let from = shard.source.as_deref().unwrap_or(Path::new("-")).display();
+    vec![shard.shard.0.to_string(), from.to_string(), shard.index.0.to_string(), missing]
+}
+
+fn how_to_start(cluster: &str, member: &NewMember) -> String {
+    let data = member.data.to_string_lossy();
+    let words = shlex::try_join(["--cluster", cluster, "--name", &member.name, "--data", &data]);
+    let words = words.unwrap_or_default();
+    format!("start it with `ring serve {words} --listen ADDR`, and let the others --join ADDR")
+}

@@ -1,0 +1,523 @@
+//! `ring keys`: a cluster's authority, and what it gives each member and client.
+//!
+//! ```text
+//! DIR/cluster                     the cluster's name
+//! DIR/ca.pem                      the authority's certificate
+//! DIR/ca.key                      its private key: whoever has it can be anybody; members need it not
+//! DIR/datagram.keys               the keys of datagrams
+//! DIR/issued.pem                  every certificate that was made, the oldest first
+//! DIR/revoked.pem                 the revocation list, once there is one
+//! DIR/members/NAME/               all that one member needs: its --keys
+//! DIR/clients/NAME/               all that one client needs: its --keys
+//! ```
+//!
+//! Files are readable by their owner only. A file that changes is replaced whole or not at all.
+
+mod issued;
+mod revoke;
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::process;
+use std::time::{Duration, SystemTime};
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
+use libring::Options;
+use libring::security::datagram::{self, Step};
+use libring::security::files::{CA_FILE, CERTIFICATE_FILE, DATAGRAM_FILE, KEY_FILE, REVOKED_FILE};
+use libring::security::{Right, Role, Subject};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
+};
+use serde_json::json;
+
+use self::issued::Issued;
+use self::revoke::Revoke;
+use crate::exit::{Code, Stop};
+use crate::flags::Common;
+use crate::output;
+
+/// `ring keys`.
+#[derive(Debug, Args)]
+pub(crate) struct Keys {
+    #[command(subcommand)]
+    pub(crate) verb: KeysVerb,
+}
+
+/// What to do with keys.
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeysVerb {
+    /// Make an authority for a cluster, and the keys of its members and clients
+    New(KeysNew),
+    /// Make keys of further members and clients
+    Add(KeysAdd),
+    /// Replace the certificates of members and clients; running nodes take the new files
+    Renew(KeysAdd),
+    /// Have certificates refused before their time is over, on connections that are up, too
+    Revoke(Revoke),
+    /// Take the next step to another key of datagrams: three make a rotation
+    RotateDatagram {
+        /// The directory that `ring keys new` made
+        #[arg(value_name = "AUTHORITY")]
+        dir: PathBuf,
+    },
+}
+
+/// `ring keys new`.
+#[derive(Debug, Args)]
+pub(crate) struct KeysNew {
+    /// The directory to make
+    #[arg(value_name = "AUTHORITY")]
+    pub(crate) dir: PathBuf,
+    #[command(flatten)]
+    pub(crate) names: Names,
+}
+
+/// `ring keys add` and `ring keys renew`.
+#[derive(Debug, Args)]
+pub(crate) struct KeysAdd {
+    /// The directory that `ring keys new` made
+    #[arg(value_name = "AUTHORITY")]
+    pub(crate) dir: PathBuf,
+    #[command(flatten)]
+    pub(crate) names: Names,
+}
+
+/// Who gets keys, and for how long.
+#[derive(Debug, Args)]
+pub(crate) struct Names {
+    /// A member: its keys are for the member of this name, and nobody else
+    #[arg(long = "member", value_name = "NAME")]
+    pub(crate) members: Vec<String>,
+    /// A client: its keys are for calls from outside, like those of this command line
+    #[arg(long = "client", value_name = "NAME")]
+    pub(crate) clients: Vec<String>,
+    /// How long the certificates are valid
+    #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub(crate) days: u32,
+    /// What the clients may do [default: admin; a known name keeps its right]
+    #[arg(long, requires = "clients", value_parser = right_parser())]
+    pub(crate) right: Option<Right>,
+}
+
+/// Makes, renews or revokes keys.
+pub(crate) fn run(common: &Common, args: &Keys) -> Result<(), Stop> {
+    match &args.verb {
+        KeysVerb::New(args) => new(common, args),
+        KeysVerb::Add(args) => add(common, args),
+        KeysVerb::Renew(args) => renew(common, args),
+        KeysVerb::Revoke(args) => revoke::run(common, args),
+        KeysVerb::RotateDatagram { dir } => rotate(common, dir),
+    }
+}
+
+/// Reads `--right`.
+fn right_parser() -> impl TypedValueParser<Value = Right> {
+    PossibleValuesParser::new(Right::ALL.map(Right::as_str))
+        .map(|text| Right::parse(&text).expect("it is one of the possible values"))
+}
+
+fn new(common: &Common, args: &KeysNew) -> Result<(), Stop> {
+    let cluster = common.cluster.clone().unwrap_or_else(|| Options::default().cluster);
+    if args.names.members.is_empty() {
+        return Err(usage("a cluster has members: name each with --member"));
+    }
+    make(&args.dir, &cluster, &args.names)?;
+    let dir = args.dir.display();
+    tell(
+        common,
+        &args.dir,
+        &args.names,
+        &format!(
+            "keys of cluster \"{cluster}\" are in {dir}\n  \
+             {dir}/ca.key makes further keys: keep it where no member runs\n  \
+             bring each directory below to its machine, and say --keys THERE"
+        ),
+    )
+}
+
+fn add(common: &Common, args: &KeysAdd) -> Result<(), Stop> {
+    if args.names.members.is_empty() && args.names.clients.is_empty() {
+        return Err(usage("nobody to add: name somebody with --member or --client"));
+    }
+    let mut authority = Authority::named(common, &args.dir)?;
+    authority.issue_all(&args.dir, &args.names)?;
+    let text = format!("added to cluster \"{}\"", authority.cluster);
+    tell(common, &args.dir, &args.names, &text)
+}
+
+fn renew(common: &Common, KeysAdd { dir, names }: &KeysAdd) -> Result<(), Stop> {
+    if names.members.is_empty() && names.clients.is_empty() {
+        return Err(usage("nobody to renew: name somebody with --member or --client"));
+    }
+    names.check()?;
+    let mut authority = Authority::named(common, dir)?;
+    // Before anything is written.
+    let mut all = Vec::new();
+    for (role, name) in with_roles(&names.members, &names.clients) {
+        let (newest, _) = authority.issued.of(role, name)?;
+        all.push((role, name, names.right.unwrap_or(newest.right)));
+    }
+    for (role, name, right) in all {
+        authority.issue(dir, role, name, right, names.days)?;
+    }
+    let text = "renewed: bring each directory below to its machine; a running node takes it\n  \
+                the old certificates stay valid: `ring keys revoke --replaced` ends them";
+    tell(common, dir, names, text)
+}
+
+fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
+    let path = dir.join(DATAGRAM_FILE);
+    let text = read(&path)?;
+    let (next, step) = datagram::rotate(&text).map_err(|e| bad(&path, &e.to_string()))?;
+    let mut copies: Vec<PathBuf> = places(dir)?.iter().map(|it| it.join(DATAGRAM_FILE)).collect();
+    copies.retain(|copy| copy.exists());
+    // The own one last: a rotation that was cut short is the same step again.
+    copies.push(path.clone());
+    for copy in copies {
+        replace(&copy, &next)?;
+    }
+    let (did, id, then) = match step {
+        Step::Added { id } => (
+            "added",
+            id,
+            "it opens and does not seal yet; bring it to all members, then rotate again",
+        ),
+        Step::Promoted { id } => (
+            "promoted",
+            id,
+            "it seals, the old one still opens; bring it to all members, then rotate again",
+        ),
+        Step::Dropped { id } => {
+            ("dropped", id, "it opens nothing any more; bring the file to all members")
+        }
+    };
+    if common.json {
+        return output::json(&json!({ "file": path, "step": did, "id": id }));
+    }
+    output::line(format!("{}: key {id} {did}: {then}", path.display()))
+}
+
+/// Says what was made.
+fn tell(common: &Common, dir: &Path, names: &Names, text: &str) -> Result<(), Stop> {
+    let places = |role, names: &[String]| -> Vec<PathBuf> {
+        names.iter().map(|name| place(dir, role, name)).collect()
+    };
+    let members = places(Role::Member, &names.members);
+    let clients = places(Role::Client, &names.clients);
+    if common.json {
+        return output::json(&json!({ "dir": dir, "members": members, "clients": clients }));
+    }
+    let lines = members.iter().chain(&clients).map(|place| format!("\n{}", place.display()));
+    output::line(format!("{text}{}", lines.collect::<String>()))
+}
+
+/// Makes the keys of a new cluster, all or none.
+pub(crate) fn make(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
+    check_name("--cluster", cluster)?;
+    names.check()?;
+    let stop = |e: &io::Error| Stop::io(dir.display().to_string(), e);
+    match fs::read_dir(dir).map(Iterator::count) {
+        Ok(0) => {}
+        Ok(_) => {
+            return Err(usage(&format!(
+                "{} is not empty, and keys are never overwritten: choose a new directory, or \
+                 `ring keys add`",
+                dir.display()
+            )));
+        }
+        Err(e) if e.kind() == ErrorKind::NotFound => {}
+        Err(e) => return Err(stop(&e)),
+    }
+    let mut name = dir.file_name().unwrap_or_default().to_os_string();
+    name.push(format!(".new-{}", process::id()));
+    let aside = dir.with_file_name(name);
+    let made = make_aside(&aside, cluster, names)
+        .and_then(|()| fs::rename(&aside, dir).map_err(|e| stop(&e)));
+    if made.is_err() {
+        // What remains of it is no use to anyone, and holds keys.
+        let _: io::Result<()> = fs::remove_dir_all(&aside);
+    }
+    made
+}
+
+/// What the certificate of the authority with this key says.
+fn authority_params(key: &KeyPair, cluster: &str) -> Result<CertificateParams, Stop> {
+    let mut params = CertificateParams::new(Vec::new()).map_err(|e| failed(&e))?;
+    let tag = params
+        .key_identifier(key)
+        .iter()
+        .take(4)
+        .fold(String::new(), |tag, byte| tag + &format!("{byte:02x}"));
+    // Authorities of two clusters never have one name: a certificate's issuer says which it is of.
+    let title = format!("ring authority {tag} of {cluster}");
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, title);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    (params.not_before, params.not_after) = span(AUTHORITY_DAYS);
+    Ok(params)
+}
+
+fn make_aside(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
+    let key = KeyPair::generate().map_err(|e| failed(&e))?;
+    let params = authority_params(&key, cluster)?;
+    let issuer = CertifiedIssuer::self_signed(params, key).map_err(|e| failed(&e))?;
+    let datagram = datagram::new_file().map_err(|e| failed(&e))?;
+    make_new_dir(dir)?;
+    write(&dir.join(CLUSTER_FILE), cluster)?;
+    write(&dir.join(CA_FILE), &issuer.pem())?;
+    write(&dir.join(CA_KEY_FILE), &issuer.key().serialize_pem())?;
+    write(&dir.join(DATAGRAM_FILE), &datagram)?;
+    Authority::read(dir)?.issue_all(dir, names)
+}
+
+/// Where somebody's keys are.
+pub(crate) fn place(dir: &Path, role: Role, name: &str) -> PathBuf {
+    let role = match role {
+        Role::Member => MEMBERS,
+        Role::Client => CLIENTS,
+    };
+    dir.join(role).join(name)
+}
+
+/// The directories of all members and clients.
+fn places(dir: &Path) -> Result<Vec<PathBuf>, Stop> {
+    let mut all = Vec::new();
+    for parent in [MEMBERS, CLIENTS].map(|role| dir.join(role)).iter().filter(|it| it.exists()) {
+        let stop = |e| Stop::io(parent.display().to_string(), &e);
+        for entry in fs::read_dir(parent).map_err(stop)? {
+            all.push(entry.map_err(stop)?.path());
+        }
+    }
+    all.retain(|place| place.is_dir());
+    Ok(all)
+}
+
+fn with_roles<'a>(members: &'a [String], clients: &'a [String]) -> Vec<(Role, &'a str)> {
+    let members = members.iter().map(|name| (Role::Member, &**name));
+    members.chain(clients.iter().map(|name| (Role::Client, &**name))).collect()
+}
+
+/// Who signs.
+struct Authority {
+    cluster: String,
+    pem: String,
+    issuer: Issuer<'static, KeyPair>,
+    datagram: String,
+    issued: Issued,
+    /// The revocation list.
+    revoked: Option<String>,
+    /// Of two commands at once, one would undo the other's revocations.
+    _lock: File,
+}
+
+impl Authority {
+    /// As `read`, and checks `--cluster`.
+    fn named(common: &Common, dir: &Path) -> Result<Self, Stop> {
+        let authority = Self::read(dir)?;
+        if let Some(named) = &common.cluster
+            && *named != authority.cluster
+        {
+            let text = format!(
+                "--cluster {named}: the keys in {} are for cluster \"{}\"",
+                dir.display(),
+                authority.cluster
+            );
+            return Err(usage(&text));
+        }
+        Ok(authority)
+    }
+
+    fn read(dir: &Path) -> Result<Self, Stop> {
+        let key_path = dir.join(CA_KEY_FILE);
+        let key = KeyPair::from_pem(&read(&key_path)?)
+            // Its error could quote what it read.
+            .map_err(|_| bad(&key_path, "holds no private key in PEM"))?;
+        let lock = File::open(&key_path).and_then(|file| file.lock().map(|()| file));
+        let lock = lock.map_err(|e| bad(&key_path, &format!("cannot lock it: {e}")))?;
+        let ca_path = dir.join(CA_FILE);
+        let pem = read(&ca_path)?;
+        let issuer =
+            Issuer::from_ca_cert_pem(&pem, key).map_err(|e| bad(&ca_path, &e.to_string()))?;
+        let cluster = read(&dir.join(CLUSTER_FILE))?;
+        let datagram = read(&dir.join(DATAGRAM_FILE))?;
+        let (issued, revoked) = (Issued::read(dir)?, read_if_there(&dir.join(REVOKED_FILE))?);
+        Ok(Self { cluster, pem, issuer, datagram, issued, revoked, _lock: lock })
+    }
+
+    fn issue_all(&mut self, dir: &Path, names: &Names) -> Result<(), Stop> {
+        names.check()?;
+        let all = with_roles(&names.members, &names.clients);
+        // Before anything is written.
+        for (role, name) in &all {
+            let place = place(dir, *role, name);
+            if place.exists() {
+                return Err(usage(&format!(
+                    "{} exists, and is not overwritten: `ring keys renew` makes new keys for it",
+                    place.display()
+                )));
+            }
+        }
+        for (role, name) in all {
+            // A name whose directory was moved away keeps its right.
+            let earlier = self.issued.all_of(role, name)?.pop().map(|newest| newest.right);
+            let right = names.right.or(earlier).unwrap_or(Right::Admin);
+            self.issue(dir, role, name, right, names.days)?;
+        }
+        Ok(())
+    }
+
+    fn issue(
+        &mut self,
+        dir: &Path,
+        role: Role,
+        name: &str,
+        right: Right,
+        days: u32,
+    ) -> Result<(), Stop> {
+        let subject = Subject { cluster: self.cluster.clone(), role, name: name.to_owned() };
+        let key = KeyPair::generate().map_err(|e| failed(&e))?;
+        let mut params = CertificateParams::new(Vec::new()).map_err(|e| failed(&e))?;
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, name);
+        let uri = subject.to_uri_with(right).try_into().map_err(|e| failed(&e))?;
+        params.subject_alt_names = vec![SanType::URI(uri)];
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = match role {
+            // Members dial each other.
+            Role::Member => {
+                vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth]
+            }
+            Role::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
+        };
+        (params.not_before, params.not_after) = span(days);
+        let certificate = params.signed_by(&key, &self.issuer).map_err(|e| failed(&e))?;
+        // First of all: a certificate that is not recorded cannot be revoked by its name.
+        self.issued.record(&certificate.pem())?;
+
+        let place = place(dir, role, name);
+        make_dir(&place)?;
+        replace(&place.join(CA_FILE), &self.pem)?;
+        replace(&place.join(CERTIFICATE_FILE), &certificate.pem())?;
+        replace(&place.join(KEY_FILE), &key.serialize_pem())?;
+        if let Some(list) = &self.revoked {
+            replace(&place.join(REVOKED_FILE), list)?;
+        }
+        match role {
+            Role::Member => replace(&place.join(DATAGRAM_FILE), &self.datagram),
+            Role::Client => Ok(()),
+        }
+    }
+}
+
+impl Names {
+    /// Whether each name can be one, and that of a directory.
+    fn check(&self) -> Result<(), Stop> {
+        for (flag, names) in [("--member", &self.members), ("--client", &self.clients)] {
+            for (place, name) in names.iter().enumerate() {
+                check_name(flag, name)?;
+                if name.starts_with('.') || name.contains('/') {
+                    let text = format!("{flag} {name:?}: a name may not begin with . or hold a /");
+                    return Err(usage(&text));
+                }
+                if names[..place].contains(name) {
+                    return Err(usage(&format!("{flag} {name:?}: twice")));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_name(flag: &str, name: &str) -> Result<(), Stop> {
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+        let text = format!("{flag} {name:?}: a name has 1 to {NAME_BYTES_MAX} bytes of plain text");
+        return Err(usage(&text));
+    }
+    Ok(())
+}
+
+/// From an hour ago, as clocks differ, for so many days.
+fn span<T: From<SystemTime>>(days: u32) -> (T, T) {
+    let now = SystemTime::now();
+    let end = now + Duration::from_secs(u64::from(days) * 86_400);
+    ((now - Duration::from_secs(3600)).into(), end.into())
+}
+
+fn make_dir(path: &Path) -> Result<(), Stop> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+        .map_err(|e| Stop::io(path.display().to_string(), &e))
+}
+
+/// As [`make_dir`], but refuses a directory that exists: it may be another user's.
+fn make_new_dir(path: &Path) -> Result<(), Stop> {
+    path.parent().map_or(Ok(()), make_dir)?;
+    let made = DirBuilder::new().mode(0o700).create(path);
+    made.map_err(|e| Stop::io(path.display().to_string(), &e))
+}
+
+/// A new file, for its owner only.
+fn write(path: &Path, text: &str) -> Result<(), Stop> {
+    create(path, text).map_err(|e| Stop::io(path.display().to_string(), &e))
+}
+
+fn create(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+/// Another content, whole or not at all.
+fn replace(path: &Path, text: &str) -> Result<(), Stop> {
+    let aside = path.with_extension(format!("new-{}", process::id()));
+    let replaced = create(&aside, text).and_then(|()| fs::rename(&aside, path));
+    if replaced.is_err() {
+        let _: io::Result<()> = fs::remove_file(&aside);
+    }
+    replaced
+        .and_then(|()| path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all()))
+        .map_err(|e| Stop::io(path.display().to_string(), &e))
+}
+
+fn read_if_there(path: &Path) -> Result<Option<String>, Stop> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(Stop::io(path.display().to_string(), &e)),
+    }
+}
+
+fn read(path: &Path) -> Result<String, Stop> {
+    fs::read_to_string(path).map_err(|e| {
+        let way_out = "`ring keys new` makes it";
+        Stop::new(Code::Io, format!("{}: {e}; {way_out}", path.display()))
+    })
+}
+
+fn usage(text: &str) -> Stop {
+    Stop::new(Code::Usage, text)
+}
+
+fn bad(path: &Path, problem: &str) -> Stop {
+    Stop::new(Code::Io, format!("{}: {problem}", path.display()))
+}
+
+fn failed(error: &dyn std::error::Error) -> Stop {
+    Stop::new(Code::Io, format!("cannot make keys: {error}"))
+}
+
+const CLUSTER_FILE: &str = "cluster";
+const CA_KEY_FILE: &str = "ca.key";
+const MEMBERS: &str = "members";
+const CLIENTS: &str = "clients";
+const NAME_BYTES_MAX: usize = 255;
+/// How long an authority lasts.
+const AUTHORITY_DAYS: u32 = 3650;

@@ -1,0 +1,396 @@
+//! `ring members` and `ring leave`: who is registered, and how to let one go.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use libring::{
+    ChangeRefused, Error, Event, Failure, GroupId, Member, MemberId, MemberState, MemberStatus,
+    Node, Standing, Table,
+};
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use crate::command::majority::await_majority;
+use crate::command::status::health::{self, RECOVER};
+use crate::connect::connect;
+use crate::exit::{Code, Stop, say};
+use crate::flags::Common;
+use crate::output::{self, events};
+
+/// `ring leave`.
+#[derive(Debug, Args)]
+pub(crate) struct Leave {
+    /// Name of the member
+    pub(crate) name: String,
+    /// Leave also when too many other members are away: they are given up at once, and what they and
+    /// this one hold stays on the members that are left, on a single one at worst
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
+/// Shows the registered members, from the directory itself.
+pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
+    let node = connect_and_learn(common).await?;
+    let members = node.members();
+    let (states, tags) = states(&node, &members).await;
+    let state = |member: &Member| states.get(&member.id).map_or("unknown", |s| state(*s));
+    let no_tags = Vec::new();
+    let tags = |member: &Member| tags.get(&member.id).unwrap_or(&no_tags);
+    let held = |member: &Member| {
+        let table = node.directory();
+        table.map_or(0, |table| {
+            let shards = table.groups.iter().filter(|group| group.group != GroupId::DIRECTORY);
+            shards.filter(|group| group.on_member(member.id).is_some()).count()
+        })
+    };
+    if common.json {
+        let members = members.iter().map(|member| {
+            json!({
+                "name": member.name,
+                "id": member.id.0,
+                "address": member.address,
+                "weight": member.weight,
+                "standing": standing(member.standing),
+                "state": state(member),
+                "shards": held(member),
+                "tags": tags(member).iter().cloned().collect::<BTreeMap<String, String>>(),
+            })
+        });
+        return output::json(&json!({ "members": members.collect::<Vec<_>>() }));
+    }
+    let rows = members.iter().map(|member| {
+        vec![
+            member.name.clone(),
+            member.id.to_string(),
+            member.address.clone(),
+            member.weight.to_string(),
+            String::from(standing(member.standing)),
+            String::from(state(member)),
+            held(member).to_string(),
+            show_tags(tags(member)),
+        ]
+    });
+    let head = ["MEMBER", "ID", "ADDRESS", "WEIGHT", "STANDING", "STATE", "SHARDS", "TAGS"];
+    output::write(output::table(&head, rows.collect()).as_bytes())
+}
+
+/// Tells a member to leave, and waits until it has left. It is told at once what cannot be: nobody waits for members that
+/// are away.
+pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
+    let node = connect_and_learn(common).await?;
+    let mut events = node.events();
+    let member = find(&node.members(), &args.name)?;
+    let is_other = |other: &&Member| other.standing == Standing::Active && other.id != member.id;
+    if member.standing == Standing::Active && node.members().iter().filter(is_other).count() == 0 {
+        let why = "it is the only member that holds the data: stop it instead";
+        return Err(Stop::new(Code::Refused, format!("\"{}\" cannot leave: {why}", member.name)));
+    }
+    let what = format!("leave of \"{}\"", member.name);
+    let failed = |error: Error| match error == Error::Failed(Failure::Deadline) {
+        true => silent(&node, &member),
+        false => Stop::call(&what, &error),
+    };
+    if args.force {
+        node.status(member.id).await.map_err(failed)?;
+        await_majority(&node).await.map_err(|problem| {
+            let line = format!("\"{}\" stays, since --force does not help: {problem}", member.name);
+            Stop::new(Code::Refused, line)
+        })?;
+    }
+    let status = node.tell_to_leave(member.id, args.force).await.map_err(failed)?;
+    let gives_up =
+        if args.force && !common.json { away(&node, &here(&node, &status)) } else { Vec::new() };
+    let mut leave = Leaving { node: &node, member, gives_up };
+    let patience = common.timeout_or(Duration::from_secs(10));
+    let mut stuck_since = Instant::now();
+    let mut look = tokio::time::interval(LOOK);
+    while is_listed(&node, &leave.member) {
+        let event = tokio::select! {
+            event = events.next() => event,
+            _ = look.tick() => {
+                if leave.goes_on().await? {
+                    stuck_since = Instant::now();
+                } else if stuck_since.elapsed() >= patience {
+                    return Err(leave.stuck(patience));
+                }
+                continue;
+            }
+        };
+        match event {
+            Some(Event::DirectoryChanged { table }) if !common.json => {
+                leave.tell_given_up()?;
+                output::line(format!(
+                    "directory {}: {} on the move",
+                    table.version,
+                    table.moving()
+                ))?;
+            }
+            Some(_) => {}
+            None => {
+                return Err(Stop::new(Code::Unreachable, format!("{what}: the cluster is lost")));
+            }
+        }
+    }
+    leave.tell_given_up()?;
+    report_left(common, &node, &leave.member.name, args.force).await
+}
+
+/// Reports that a member has left. A forced leave succeeds only if all shards have a majority.
+async fn report_left(common: &Common, node: &Node, name: &str, force: bool) -> Result<(), Stop> {
+    if let Err(problem) = await_majority(node).await {
+        let line = format!("\"{name}\" has left, but {problem}");
+        if force {
+            return Err(Stop::new(Code::Unknown, line));
+        }
+        say(&line);
+    }
+    match common.json {
+        true => output::json(&json!({ "left": name })),
+        false => output::line(format!("{name} has left")),
+    }
+}
+
+/// The member of this name, or of this id.
+pub(crate) fn find(members: &[Member], name: &str) -> Result<Member, Stop> {
+    let by_name = members.iter().find(|member| member.name == name);
+    let found = by_name.or_else(|| members.iter().find(|member| member.id.to_string() == name));
+    found.cloned().ok_or_else(|| {
+        let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+        let line = format!("no member is called \"{name}\"; there are {}", health::all_of(&names));
+        Stop::new(Code::No, line)
+    })
+}
+
+/// A member that was told to leave.
+struct Leaving<'a> {
+    node: &'a Node,
+    member: Member,
+    /// Who was away then, and is given up for it by force; told once that has happened.
+    gives_up: Vec<Member>,
+}
+
+impl Leaving<'_> {
+    /// Whether it is on its way and nothing holds it up.
+    ///
+    /// # Errors
+    /// It stays, and why.
+    async fn goes_on(&self) -> Result<bool, Stop> {
+        let status = self.node.status(self.member.id).await.unwrap_or_default();
+        let here = here(self.node, &status);
+        if let Some(reason) = status.stays {
+            return Err(refused(self.node, &self.member, reason, &here));
+        }
+        let is_free =
+            |table: Arc<Table>| health::holding_up(&table, &here, self.member.id).is_empty();
+        Ok(self.is_taken_up() && self.node.directory().is_some_and(is_free))
+    }
+
+    /// The directory lets it go, or has already.
+    fn is_taken_up(&self) -> bool {
+        let listed = standing_of(self.node, self.member.id);
+        listed.is_none_or(|standing| standing == Standing::Leaving)
+    }
+
+    /// Says who was given up, once that is so.
+    fn tell_given_up(&mut self) -> Result<(), Stop> {
+        if self.gives_up.is_empty() || !self.is_taken_up() {
+            return Ok(());
+        }
+        let mut given_up = std::mem::take(&mut self.gives_up);
+        given_up.retain(|one| standing_of(self.node, one.id) != Some(Standing::Active));
+        if given_up.is_empty() {
+            return Ok(());
+        }
+        let (names, name) = (names(&given_up), &self.member.name);
+        output::line(format!(
+            "given up: {names}; what they and {name} hold is left to the members that are there"
+        ))
+    }
+
+    /// It was told, and for this long nothing has come of it.
+    fn stuck(&self, patience: Duration) -> Stop {
+        let (name, patience) = (&self.member.name, output::span(patience));
+        let here = here(self.node, &MemberStatus::default());
+        let away = away(self.node, &here);
+        let start = match majority_lost(self.node, &self.member, &here) {
+            Some(lost) => lost,
+            None if away.is_empty() => String::from("look at `ring status`"),
+            None => format!("{} cannot be reached: start what is away", names(&away)),
+        };
+        let line = match self.is_taken_up() {
+            true => format!(
+                "\"{name}\" leaves when it can, but nothing has moved for {patience}: {start}"
+            ),
+            false => format!(
+                "\"{name}\" was told to leave, and nobody has decided about it within {patience}: {start}"
+            ),
+        };
+        Stop::new(Code::Unknown, line)
+    }
+}
+
+fn standing_of(node: &Node, id: MemberId) -> Option<Standing> {
+    node.members().into_iter().find(|member| member.id == id).map(|member| member.standing)
+}
+
+/// Who is there, as this client and the member that said this see it together.
+pub(crate) fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
+    let connected = node.members().into_iter().filter(|member| member.connected);
+    let said = status.connected.iter().copied().chain([status.member]);
+    connected.map(|member| member.id).chain(said).collect()
+}
+
+/// The registered members that are not there.
+pub(crate) fn away(node: &Node, here: &BTreeSet<MemberId>) -> Vec<Member> {
+    node.members().into_iter().filter(|member| !here.contains(&member.id)).collect()
+}
+
+pub(crate) fn names(members: &[Member]) -> String {
+    health::all_of(&members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>())
+}
+
+/// What holds a member back where too many others are away: neither force nor time helps.
+fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Option<String> {
+    let away = away(node, here);
+    let lost = match node.directory() {
+        Some(table) => {
+            let groups = health::holding_up(&table, here, member.id);
+            (!groups.is_empty()).then(|| format!("{} have", events::shards(&groups)))
+        }
+        // A cluster that was made a moment ago.
+        None => (away.len() * 2 >= node.members().len()).then(|| String::from("the cluster has")),
+    };
+    let away = names(&away);
+    lost.map(|lost| {
+        format!(
+            "{lost} no majority without {away}, so that nothing can move, and --force does not help: start {away}; {RECOVER}"
+        )
+    })
+}
+
+/// Why a member stays.
+fn refused(node: &Node, member: &Member, reason: ChangeRefused, here: &BTreeSet<MemberId>) -> Stop {
+    let name = &member.name;
+    let why = match (reason, majority_lost(node, member, here)) {
+        (ChangeRefused::NoMajority | ChangeRefused::LastMember, Some(lost)) => lost,
+        (ChangeRefused::NoMajority, None) => {
+            let away = names(&away(node, here));
+            format!(
+                "with {away} away there would be no majority without \"{name}\" for what they hold: start {away} \
+                 first, or use --force, which gives up {away}: what they hold is then left to the members that \
+                 are there, to a single one at worst"
+            )
+        }
+        (
+            ChangeRefused::NameTaken
+            | ChangeRefused::IdTaken
+            | ChangeRefused::Full
+            | ChangeRefused::LastMember,
+            _,
+        ) => reason.to_string(),
+    };
+    Stop::new(Code::Refused, format!("\"{name}\" cannot leave: {why}"))
+}
+
+/// A member that does not answer cannot be told to leave. What becomes of what it holds depends on who is there.
+fn silent(node: &Node, member: &Member) -> Stop {
+    let here = here(node, &MemberStatus::default());
+    let replicas = usize::try_from(node.replication()).unwrap_or(usize::MAX);
+    let others = node.members().into_iter();
+    let others = others.filter(|m| m.standing == Standing::Active && m.id != member.id);
+    let way_out = if let Some(lost) = majority_lost(node, member, &here) {
+        lost
+    } else if others.count() >= replicas {
+        String::from(
+            "start it, or wait: what it holds moves to others by itself, after its --replace-after",
+        )
+    } else {
+        String::from(
+            "start it, or another member in its place, which gets what it holds after its --replace-after",
+        )
+    };
+    let line =
+        format!("\"{}\" does not answer, so it cannot be told to leave: {way_out}", member.name);
+    Stop::new(Code::Unreachable, line)
+}
+
+/// A client that knows the directory, if a member can tell it within its patience.
+pub(crate) async fn connect_and_learn(common: &Common) -> Result<Node, Stop> {
+    let patience = common.timeout_or(Duration::from_secs(3));
+    let node = connect(common, patience).await?;
+    await_directory(&node, patience).await;
+    Ok(node)
+}
+
+/// Waits until this node was told of the directory. Members that have just been started know none before its leader is
+/// elected.
+pub(crate) async fn await_directory(node: &Node, patience: Duration) {
+    let mut events = node.events();
+    let told = async { while node.directory().is_none() && events.next().await.is_some() {} };
+    // Without it the founders are shown, as the genesis names them.
+    let _ = tokio::time::timeout(patience, told).await;
+}
+
+fn is_listed(node: &Node, member: &Member) -> bool {
+    node.members().iter().any(|listed| listed.id == member.id)
+}
+
+/// What the member that answers first thinks of all of them, for a client does not gossip; and what those that are alive
+/// say of themselves.
+pub(crate) async fn states(
+    node: &Node,
+    members: &[Member],
+) -> (BTreeMap<MemberId, MemberState>, BTreeMap<MemberId, Vec<(String, String)>>) {
+    let mut asked = JoinSet::new();
+    for id in members.iter().map(|member| member.id) {
+        let node = node.clone();
+        asked.spawn(async move { node.status(id).await });
+    }
+    let (mut states, mut tags) = (BTreeMap::new(), BTreeMap::new());
+    while let Some(answer) = asked.join_next().await {
+        let Ok(Ok(status)) = answer else { continue };
+        tags.insert(status.member, status.tags);
+        if states.is_empty() {
+            let own = (status.member, MemberState::Alive);
+            states = status.members.into_iter().chain([own]).collect();
+        }
+        // Who is away would only be waited for.
+        let is_owed = |(id, state): (&MemberId, &MemberState)| {
+            *state == MemberState::Alive && !tags.contains_key(id)
+        };
+        if !states.iter().any(is_owed) {
+            break;
+        }
+    }
+    (states, tags)
+}
+
+fn show_tags(tags: &[(String, String)]) -> String {
+    let shown: Vec<String> = tags
+        .iter()
+        .map(|(name, value)| output::show(format!("{name}={value}").as_bytes()))
+        .collect();
+    shown.join(",")
+}
+
+fn state(state: MemberState) -> &'static str {
+    match state {
+        MemberState::Alive => "alive",
+        MemberState::Suspect => "suspect",
+        MemberState::Dead => "failed",
+        MemberState::Left => "left",
+    }
+}
+
+fn standing(standing: Standing) -> &'static str {
+    match standing {
+        Standing::Active => "active",
+        Standing::Leaving => "leaving",
+        Standing::Lost => "lost",
+    }
+}
+
+/// How often a command that waits for replicas to move looks whether they can.
+pub(crate) const LOOK: Duration = Duration::from_millis(200);

@@ -1,0 +1,33 @@
+//! The subcommands. Each module has its argument structs and the function that runs it.
+//!
+//! | module | subcommands of `ring` |
+//! |---|---|
+//! | `dev`, `serve` | `dev`, `serve` |
+//! | `status`, `members` | `status`; `members`, `leave` |
+//! | `replicas`, `compact` | `replicas`, `compact` |
+//! | `majority` | none: the majority check of `leave` and `replicas` |
+//! | `kv`, `txn`, `topic` | `kv`, `txn`, `topic` |
+//! | `sem`, `lock`, `elect` | `sem`; `lock`; `elect`, `leader` |
+//! | `owner`, `request` | `owner`, `request` |
+//! | `backup`, `fsck` | `backup`, `restore`, `recover`; `fsck` |
+//! | `keys`, `bench` | `keys`, `bench` |
+
+pub(crate) mod backup;
+pub(crate) mod bench;
+pub(crate) mod compact;
+pub(crate) mod dev;
+pub(crate) mod elect;
+pub(crate) mod fsck;
+pub(crate) mod keys;
+pub(crate) mod kv;
+pub(crate) mod lock;
+mod majority;
+pub(crate) mod members;
+pub(crate) mod owner;
+pub(crate) mod replicas;
+pub(crate) mod request;
+pub(crate) mod sem;
+pub(crate) mod serve;
+pub(crate) mod status;
+pub(crate) mod topic;
+pub(crate) mod txn;

@@ -1,0 +1,141 @@
+//! `ring replicas`: how many replicas each shard has, and how to change that.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use libring::{Assignment, GroupId, MemberStatus, Node, Standing};
+use ring_core::ids::len_usize;
+use serde_json::json;
+
+use crate::command::majority::await_majority;
+use crate::command::members::{LOOK, await_directory, away, here, names};
+use crate::command::status::health;
+use crate::connect::connect;
+use crate::exit::{Code, Stop};
+use crate::flags::Common;
+use crate::output;
+
+/// `ring replicas`.
+#[derive(Debug, Args)]
+pub(crate) struct Replicas {
+    /// Set the number, 1 to 9, and wait until the replicas have moved
+    #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=9))]
+    number: Option<u32>,
+}
+
+/// Shows the number, after it was set and reached if one is given.
+pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
+    let patience = common.timeout_or(Duration::from_secs(10));
+    let node = connect(common, patience).await?;
+    let asked = match args.number {
+        Some(number) => node.set_replication(number).await.map(|()| number),
+        None => node.read_replication().await,
+    };
+    let replicas = asked.map_err(|error| Stop::call("the number of replicas", &error))?;
+    await_directory(&node, patience).await;
+    let Progress { shards, done, missing, .. } = match args.number {
+        Some(_) => await_moves(common, &node, replicas, patience).await?,
+        None => Progress::of(&node, replicas)?,
+    };
+    if args.number.is_some() {
+        await_majority(&node).await.map_err(|problem| {
+            Stop::new(Code::Unknown, format!("the number is {replicas} now, but {problem}"))
+        })?;
+    }
+    if common.json {
+        return output::json(&json!({
+            "replicas": replicas,
+            "shards": shards,
+            "done": done,
+            "members_missing": missing,
+        }));
+    }
+    let mut line =
+        format!("{} of each shard", output::count(len_usize(replicas.into()), "replica"));
+    if missing > 0 {
+        line += &format!(" once there are enough members: start {missing} more");
+    }
+    if done < shards {
+        line += &format!("; {done} of {shards} shards done");
+    }
+    output::line(line)
+}
+
+/// Waits as long as the data needs, but only for `patience` where members that are away may be the
+/// reason that no shard gets done. It waits for the registry too: until that has moved, the loss of
+/// one member may cost its majority.
+async fn await_moves(
+    common: &Common,
+    node: &Node,
+    replicas: u32,
+    patience: Duration,
+) -> Result<Progress, Stop> {
+    let mut events = node.events();
+    let (mut shown, mut since) = (None, Instant::now());
+    loop {
+        if node.replication() != replicas {
+            let line = format!("another call has set the number to {}", node.replication());
+            return Err(Stop::new(Code::No, line));
+        }
+        let progress @ Progress { shards, done, .. } = Progress::of(node, replicas)?;
+        if done == shards && progress.is_settled {
+            return Ok(progress);
+        }
+        let is_news = shown.replace(done) != Some(done);
+        if is_news && !common.json {
+            output::line(format!("{done} of {shards} shards done"))?;
+        }
+        match awaited(node).filter(|_| !is_news) {
+            None => since = Instant::now(),
+            Some(_) if since.elapsed() < patience => {}
+            Some(_) if done == shards => return Ok(progress),
+            Some(away) => {
+                let line = format!(
+                    "the number is {replicas} now, but only {done} of {shards} shards are done, \
+                     and no more for {}: start {away}; the replicas then move by themselves",
+                    output::span(patience)
+                );
+                return Err(Stop::new(Code::Unknown, line));
+            }
+        }
+        if let Ok(None) = tokio::time::timeout(LOOK, events.next()).await {
+            return Err(Stop::new(Code::Unknown, "the number is set, and the cluster is lost"));
+        }
+    }
+}
+
+/// The names of the members that are away, if moves may wait for them.
+fn awaited(node: &Node) -> Option<String> {
+    let here = here(node, &MemberStatus::default());
+    let away = away(node, &here);
+    let is_stuck = node.directory()?.groups.iter().any(|group| health::cannot_move(group, &here));
+    (is_stuck || away.iter().any(|member| member.standing != Standing::Lost)).then(|| names(&away))
+}
+
+/// How far the shards are on their way to a number of replicas.
+#[derive(Clone, Copy)]
+struct Progress {
+    shards: usize,
+    /// Shards that have the number, or a replica on each member if those are fewer.
+    done: usize,
+    /// Members that the number lacks.
+    missing: usize,
+    /// No replica moves, those of the registry included.
+    is_settled: bool,
+}
+
+impl Progress {
+    fn of(node: &Node, replicas: u32) -> Result<Self, Stop> {
+        let unknown = || Stop::new(Code::Unreachable, "no member has said who holds the shards");
+        let table = node.directory().ok_or_else(unknown)?;
+        let most = len_usize(replicas.into());
+        let least = health::holders(&table).min(most);
+        let shards = table.groups.iter().filter(|group| group.group != GroupId::DIRECTORY);
+        // Where no member has a weight, shards stay as they are.
+        let fits = |voters| least == 0 || (least..=most).contains(&voters);
+        let is_done = |shard: &&Assignment| shard.settled && fits(shard.voters.len());
+        let done = shards.clone().filter(is_done).count();
+        let is_settled = table.groups.iter().all(|group| group.settled);
+        Ok(Self { shards: shards.count(), done, missing: most - least, is_settled })
+    }
+}

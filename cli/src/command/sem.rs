@@ -1,0 +1,250 @@
+//! `ring sem`: semaphores by hand, and what there is to see of them, of locks and of elections.
+
+use std::ffi::OsString;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use libring::{Bytes, Error, Holding, Kind, SemaphoreInfo, Token};
+use serde_json::{Map, Value, json};
+
+use crate::child::guard::Signals;
+use crate::child::{self, Conflict, Wanted};
+use crate::connect::{connect, this_process};
+use crate::exit::{Code, Stop};
+use crate::flags::time::parse_lease;
+use crate::flags::{Common, DEADLINE, Times, parse_permits};
+use crate::output;
+
+/// `ring sem`.
+#[derive(Debug, Args)]
+pub(crate) struct Sem {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+/// What to do with semaphores.
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Make a semaphore, unless it exists with as many permits
+    Create {
+        /// The semaphore
+        name: String,
+        /// How many can hold it at once
+        #[arg(value_parser = parse_permits())]
+        permits: u32,
+    },
+    /// Take a permit by hand, and print its token and holder
+    Acquire(Acquire),
+    /// Make a permit last from now on
+    Renew {
+        #[command(flatten)]
+        held: Held,
+        /// How long it lasts from now on; it is never shortened
+        #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
+        lease: Duration,
+    },
+    /// Give a permit back
+    Release(Held),
+    /// Show who holds a semaphore, a lock or an election, and how many wait
+    Read {
+        /// Its name
+        name: String,
+    },
+    /// Remove a semaphore; permits that are out count until they end
+    Destroy {
+        /// The semaphore
+        name: String,
+    },
+    /// Show the semaphores, locks and elections for which most wait
+    List,
+}
+
+/// `ring sem acquire`.
+#[derive(Debug, Args)]
+struct Acquire {
+    /// The semaphore
+    name: String,
+    /// Make the semaphore with N permits if there is none
+    #[arg(long, value_name = "N", value_parser = parse_permits())]
+    permits: Option<u32>,
+    /// A name that nobody else uses; asked again, it gets the same permit [default: a new one]
+    #[arg(long, value_name = "NAME")]
+    holder: Option<OsString>,
+    #[command(flatten)]
+    times: Times,
+    #[command(flatten)]
+    conflict: Conflict,
+}
+
+/// A permit that somebody has, as `ring sem acquire` prints it.
+#[derive(Debug, Args)]
+struct Held {
+    /// The semaphore
+    name: String,
+    /// The token that `acquire` printed
+    token: u64,
+    /// The holder that `acquire` printed
+    holder: OsString,
+}
+
+/// One call.
+pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
+    let node = connect(common, common.timeout_or(DEADLINE)).await?;
+    let json = common.json;
+    match &args.verb {
+        Verb::Create { name, permits } => {
+            let made = node.semaphore(name, *permits).create().await;
+            made.map_err(|e| failed("create", name, &e))?;
+            let count = if *permits == 1 { "permit" } else { "permits" };
+            output::tell(
+                json,
+                || format!("{}: {permits} {count}", output::show(name.as_bytes())),
+                || json!({ "name": name, "permits": permits }),
+            )
+        }
+        Verb::Acquire(Acquire { name, permits, holder, times, conflict }) => {
+            let holder = holder.as_ref().map_or_else(new_holder, bytes_of);
+            let semaphore = node.semaphore(name, *permits);
+            let semaphore = semaphore.with_lease(times.lease).with_wait(times.wait_or(common));
+            let wanted = Wanted { node: &node, kind: "semaphore", name, conflict: *conflict };
+            let turn = semaphore.acquire_as(holder.clone());
+            tell_holding(json, &holder, child::take(&wanted, turn, &mut Signals::catch()?).await?)
+        }
+        Verb::Renew { held: Held { name, token, holder }, lease } => {
+            let (holder, semaphore) = (bytes_of(holder), node.semaphore(name, None));
+            let renewed = semaphore.with_lease(*lease).renew(holder.clone(), Token(*token)).await;
+            tell_holding(json, &holder, renewed.map_err(|e| failed("renew", name, &e))?)
+        }
+        Verb::Release(Held { name, token, holder }) => {
+            let semaphore = node.semaphore(name, None);
+            let released = semaphore.release(bytes_of(holder), Token(*token)).await;
+            if !released.map_err(|e| failed("release", name, &e))? {
+                let holder = output::show(holder.as_encoded_bytes());
+                let line = format!("semaphore \"{name}\": \"{holder}\" has no permit");
+                return Err(Stop::new(Code::No, line));
+            }
+            output::tell(json, || String::from("released"), || json!({ "released": true }))
+        }
+        Verb::Read { name } => {
+            let info =
+                node.semaphore(name, None).read().await.map_err(|e| failed("read", name, &e))?;
+            output::tell(json, || show(&info), || json_of(&info, true))
+        }
+        Verb::Destroy { name } => {
+            let removed = node.semaphore(name, None).destroy().await;
+            removed.map_err(|e| failed("destroy", name, &e))?;
+            output::tell(json, || String::from("removed"), || json!({ "removed": true }))
+        }
+        Verb::List => {
+            let contended = node.contended().await;
+            let contended = contended.map_err(|e| Stop::call("list of semaphores", &e))?;
+            output::tell(
+                json,
+                || match contended.is_empty() {
+                    true => String::from("nobody waits"),
+                    false => table(&contended).trim_end().to_owned(),
+                },
+                || json!({ "contended": json_of_all(&contended) }),
+            )
+        }
+    }
+}
+
+fn failed(call: &str, name: &str, error: &Error) -> Stop {
+    Stop::call(&format!("{call} of semaphore \"{name}\""), error)
+}
+
+/// The token first, so that what a script keeps of it can be given back as it is.
+fn tell_holding(json: bool, holder: &Bytes, holding: Holding) -> Result<(), Stop> {
+    output::tell(
+        json,
+        || format!("{}\t{}", holding.token.0, output::show(holder)),
+        || {
+            let mut object = Map::new();
+            output::put_bytes(&mut object, "holder", holder);
+            object.insert(String::from("token"), Value::from(holding.token.0));
+            object.insert(String::from("left_ms"), json!(holding.left.as_millis()));
+            Value::from(object)
+        },
+    )
+}
+
+/// A name that no other holder has.
+fn new_holder() -> Bytes {
+    Bytes::from(format!("{}/{:016x}", this_process(), RandomState::new().hash_one("holder")))
+}
+
+fn bytes_of(text: &OsString) -> Bytes {
+    Bytes::copy_from_slice(text.as_encoded_bytes())
+}
+
+/// One name, and who holds it.
+fn show(info: &SemaphoreInfo) -> String {
+    let mut text = table(std::slice::from_ref(info));
+    let rows = info.holders.iter().map(|holder| {
+        vec![
+            output::show(&holder.holder),
+            holder.token.0.to_string(),
+            output::span(Duration::from_nanos(holder.left)),
+            output::show(&holder.value),
+        ]
+    });
+    if !info.holders.is_empty() {
+        text.push('\n');
+        text.push_str(&output::table(&["HOLDER", "TOKEN", "LEASE", "VALUE"], rows.collect()));
+    }
+    text.trim_end().to_owned()
+}
+
+/// A line for each name.
+pub(crate) fn table(all: &[SemaphoreInfo]) -> String {
+    let rows = all.iter().map(|info| {
+        vec![
+            output::show(info.name.as_bytes()),
+            String::from(word(info.kind)),
+            match info.kind {
+                Kind::Semaphore => format!("{} of {}", info.active, info.permits),
+                Kind::Lock | Kind::Election | Kind::Life => info.active.to_string(),
+            },
+            info.waiting.to_string(),
+        ]
+    });
+    output::table(&["NAME", "KIND", "HELD", "WAITING"], rows.collect())
+}
+
+/// The same for programs.
+pub(crate) fn json_of_all(all: &[SemaphoreInfo]) -> Value {
+    all.iter().map(|info| json_of(info, false)).collect()
+}
+
+fn json_of(info: &SemaphoreInfo, with_holders: bool) -> Value {
+    let mut object = json!({
+        "name": info.name,
+        "kind": word(info.kind),
+        "permits": (info.kind == Kind::Semaphore).then_some(info.permits),
+        "held": info.active,
+        "waiting": info.waiting,
+    });
+    if with_holders {
+        let holders = info.holders.iter().map(|holder| {
+            let mut object = Map::new();
+            output::put_bytes(&mut object, "holder", &holder.holder);
+            output::put_bytes(&mut object, "value", &holder.value);
+            object.insert(String::from("token"), Value::from(holder.token.0));
+            object.insert(String::from("left_ms"), Value::from(holder.left / 1_000_000));
+            Value::from(object)
+        });
+        object["holders"] = holders.collect();
+    }
+    object
+}
+
+fn word(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Semaphore => "semaphore",
+        Kind::Lock => "lock",
+        Kind::Election => "election",
+        Kind::Life => "keys",
+    }
+}

@@ -1,0 +1,433 @@
+//! `ring serve`: one member in this process.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use libring::{Data, Detector, Event, Halt, Listening, Node, OpenError, Options};
+use tokio::sync::mpsc;
+
+use crate::exit::{Code, Stop, say};
+use crate::flags::time::parse_duration;
+use crate::flags::{Common, Log, Origins, parse_header, parse_member, secret};
+use crate::output::events::{self, Leaders, Names, Repeats};
+use crate::output::report::Report;
+use crate::output::{self};
+use crate::process::{Signals, raise_descriptor_limit, read_keys};
+
+/// `ring serve`.
+#[derive(Debug, Args)]
+pub(crate) struct Serve {
+    /// A TOML file with the same words as the flags; flags win over it
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// This member's name, one of the members
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// A member of the cluster, itself included; the same list for all members
+    #[arg(long = "member", value_name = "NAME=ADDR", value_parser = parse_member)]
+    pub(crate) members: Vec<(String, String)>,
+    /// Join the cluster of the member at this address; may be given several times
+    #[arg(long, value_name = "ADDR", conflicts_with = "members")]
+    pub(crate) join: Vec<String>,
+    /// Found the cluster with the members at these addresses and as many more, as soon as so many in
+    /// all have found each other; whoever comes later joins. The same for all members
+    #[arg(long, value_name = "N", conflicts_with = "members")]
+    pub(crate) expect: Option<u16>,
+    /// Where the others reach this member [default: where `--member` has it, or where it listens]
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) advertise: Option<String>,
+    /// Share of the shards beside the other members' [default: 1]
+    #[arg(long, value_name = "W")]
+    pub(crate) weight: Option<u16>,
+    /// What a member holds moves elsewhere when it has been away for this long [default: 5m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) replace_after: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) detector: DetectorArgs,
+    /// Address to listen on [default: the own one of the members]
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) listen: Option<String>,
+    /// Where to tell metrics: `GET /metrics` over HTTP, as Prometheus reads it
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) metrics: Option<String>,
+    /// What the other members are to know about this one; may be given several times
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse_header)]
+    pub(crate) tags: Vec<(String, String)>,
+    /// Exchange no datagrams: who is connected is alive. The same for all members
+    #[arg(long)]
+    pub(crate) no_gossip: bool,
+    /// Where this member keeps its data
+    #[arg(long, value_name = "DIR", conflicts_with = "memory")]
+    pub(crate) data: Option<PathBuf>,
+    /// Keep everything in memory; it is gone when the command ends
+    #[arg(long)]
+    pub(crate) memory: bool,
+    /// Allow to listen beyond this machine without keys or a secret: nothing is encrypted then,
+    /// and nobody proves who they are
+    #[arg(long)]
+    pub(crate) insecure: bool,
+    /// Number of shards of a new cluster; `ring restore --shards` changes it later [default: the
+    /// cluster's; 16 if it is new]
+    #[arg(long, value_name = "S")]
+    pub(crate) shards: Option<u32>,
+    /// Replicas of each shard of a new cluster; `ring replicas` changes them later [default: 3]
+    #[arg(long, value_name = "R")]
+    pub(crate) replication: Option<u32>,
+    #[command(flatten)]
+    pub(crate) log: Log,
+    /// What of this stands in the configuration file, and where
+    #[arg(skip)]
+    pub(crate) origins: Origins,
+}
+
+/// How fast gossip finds out who is alive.
+#[derive(Debug, Args)]
+pub(crate) struct DetectorArgs {
+    /// Gossip: probe one other member so often [default: 1s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) probe_interval: Option<Duration>,
+    /// Gossip: who does not answer a probe for this long is a suspect [default: three quarters of
+    /// the probe interval]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) probe_timeout: Option<Duration>,
+    /// Gossip: so many probe intervals a suspect has to answer when others suspect it too [default:
+    /// 5]
+    #[arg(long, value_name = "N")]
+    pub(crate) suspicion_min: Option<u32>,
+    /// Gossip: this times as long if nobody else does [default: 6]
+    #[arg(long, value_name = "N")]
+    pub(crate) suspicion_max: Option<u32>,
+    /// Gossip: compare all that is known of the members with another one so often [default: 30s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) sync_interval: Option<Duration>,
+}
+
+/// Runs a member until it is told to stop or halts.
+pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
+    let mut report = Report::start(&args.log, common.json)?;
+    raise_descriptor_limit();
+    let options = options(common, args)?;
+    let mut signals = Signals::new()?;
+    let who = options.name.clone();
+    // What is wrong with where it listens is told when it is opened.
+    let listening = tokio::select! {
+        listening = await_own_name(&options, common.timeout_or(NAME_TIMEOUT)) => listening,
+        () = signals.stop() => return Ok(()),
+    };
+    report.line("starting", announcement(&options, listening.as_ref()));
+
+    let what = format!("member \"{who}\"");
+    let Some(node) = open(options, &mut signals, &mut report).await else {
+        report.line("stopped", format!("{who} stopped before its cluster came up"));
+        return Ok(());
+    };
+    let node = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
+    report.line(
+        "up",
+        format!(
+            "{who} is up: {} of {}",
+            node.whoami(),
+            output::count(node.members().len(), "member")
+        ),
+    );
+    let chose_port = |at: &Listening| at.addresses.iter().any(|address| address.port() == 0);
+    if let Some(address) = node.address().filter(|_| listening.as_ref().is_some_and(chose_port)) {
+        report.line("listening", format!("{who} has the address {address}"));
+    }
+    if let Some(address) = node.metrics_address() {
+        report.line("metrics", format!("{who} tells its metrics at http://{address}/metrics"));
+    }
+
+    let ended = tokio::select! {
+        ended = follow_one(&node, &who, &mut report) => ended,
+        () = signals.stop() => None,
+    };
+    if let Some(halt) = ended {
+        return Err(Stop::new(Code::Member, format!("{what} has halted: {halt}")));
+    }
+    report.line("stopping", format!("{who} stops"));
+    tokio::select! {
+        closed = node.close() => closed.map_err(|e| Stop::call(&what, &e))?,
+        () = signals.insist() => {
+            return Err(Stop::new(Code::Member, format!("{what} was stopped before it had closed")));
+        }
+    }
+    report.line("stopped", format!("{who} has stopped"));
+    Ok(())
+}
+
+/// Where a member listens. Waits for a name that does not resolve yet: an orchestrator may publish
+/// it only after the process has started.
+async fn await_own_name(options: &Options, timeout: Duration) -> Option<Listening> {
+    let (begin, mut is_said) = (Instant::now(), false);
+    loop {
+        match options.listening().await {
+            Err(OpenError::Listen { address, .. })
+                if begin.elapsed() < timeout && libring::parse_address(&address).is_ok() =>
+            {
+                if !std::mem::replace(&mut is_said, true) {
+                    say(&format!(
+                        "{address} does not resolve; waiting up to {}",
+                        output::span(timeout)
+                    ));
+                }
+                tokio::time::sleep(NAME_RETRY).await;
+            }
+            listening => return listening.ok().flatten(),
+        }
+    }
+}
+
+const NAME_TIMEOUT: Duration = Duration::from_secs(30);
+const NAME_RETRY: Duration = Duration::from_millis(250);
+
+/// Opens a member, and tells meanwhile whom it waits for to found a cluster, and who refuses what; none: it was told to stop.
+async fn open(
+    options: Options,
+    signals: &mut Signals,
+    report: &mut Report,
+) -> Option<Result<Node, OpenError>> {
+    let (tell, mut told) = mpsc::unbounded_channel();
+    let who = options.name.clone();
+    let listener = move |event| {
+        let tells = matches!(
+            event,
+            Event::PeerRefused { .. } | Event::ChangeRefused { .. } | Event::Gathering { .. }
+        );
+        if tells {
+            // When it is up nobody hears it any more.
+            let _: Result<(), mpsc::error::SendError<Event>> = tell.send(event);
+        }
+    };
+    let mut opening = std::pin::pin!(Node::open_listening(options, listener));
+    let mut repeats = Repeats::default();
+    loop {
+        tokio::select! {
+            biased;
+            Some(event) = told.recv() => {
+                if let Some(line) = repeats.line(&who, &event, &Names::default()) {
+                    report.event(&line);
+                }
+            }
+            opened = &mut opening => return Some(opened),
+            () = signals.stop() => return None,
+        }
+    }
+}
+
+/// Tells what happens to a member, until it halts; none when it has left the cluster.
+async fn follow_one(node: &Node, who: &str, report: &mut Report) -> Option<Halt> {
+    let mut names = Names::of(&node.members());
+    let mut events = node.events();
+    let mut leaders = Leaders::default();
+    let mut repeats = Repeats::default();
+    loop {
+        let event = tokio::select! {
+            event = events.next() => event,
+            line = repeats.withheld() => {
+                report.event(&line);
+                continue;
+            }
+            () = tokio::time::sleep(events::GATHER), if leaders.has_news() => {
+                for line in leaders.tell(&names) {
+                    report.line(events::LEADER_CHANGED, line);
+                }
+                continue;
+            }
+        };
+        match event {
+            None => return Some(node.halted().await),
+            Some(Event::LeaderChanged { group, term, leader }) => leaders.note(group, term, leader),
+            // Said already, in more words.
+            Some(Event::Up { .. }) => {}
+            Some(event) => {
+                if let Event::DirectoryChanged { table } = &event {
+                    names = Names::of_table(table);
+                }
+                if let Some(line) = repeats.line(who, &event, &names) {
+                    report.event(&line);
+                }
+                if event == Event::Left {
+                    return None;
+                }
+            }
+        }
+    }
+}
+
+fn options(common: &Common, args: &Serve) -> Result<Options, Stop> {
+    let default = crate::flags::limits::options();
+    let data = match (&args.data, args.memory) {
+        (Some(dir), _) => Data::Dir(dir.clone()),
+        (None, true) => Data::Memory,
+        (None, false) => {
+            return Err(Stop::new(
+                Code::Usage,
+                "configuration: data: missing; give --data DIR, or --memory to keep nothing",
+            ));
+        }
+    };
+    let keys = common.keys.as_deref().map(read_keys).transpose();
+    let mut timers = default.timers;
+    timers.replace_after = args.replace_after.unwrap_or(timers.replace_after);
+    Ok(Options {
+        timers,
+        limits: default.limits,
+        detector: detector(&args.detector),
+        name: args.name.clone().unwrap_or(default.name),
+        cluster: common.cluster.clone().unwrap_or(default.cluster),
+        members: args.members.clone(),
+        join: args.join.clone(),
+        expect: args.expect,
+        metrics: args.metrics.clone(),
+        tags: args.tags.clone(),
+        gossip: !args.no_gossip,
+        advertise: args.advertise.clone(),
+        weight: args.weight.unwrap_or(default.weight),
+        listen: args.listen.clone(),
+        data,
+        keys: keys.map_err(|stop| args.origins.place("keys", stop))?,
+        secret: secret::read(common).map_err(|stop| args.origins.place("secret_file", stop))?,
+        insecure: args.insecure,
+        shards: args.shards.unwrap_or(default.shards),
+        replication: args.replication.unwrap_or(default.replication),
+        ..Options::default()
+    })
+}
+
+fn detector(args: &DetectorArgs) -> Detector {
+    let default = Detector::default();
+    let interval = args.probe_interval.unwrap_or(default.probe_interval);
+    Detector {
+        sync_interval: args.sync_interval.unwrap_or(default.sync_interval),
+        suspicion_min: args.suspicion_min.unwrap_or(default.suspicion_min),
+        suspicion_max: args.suspicion_max.unwrap_or(default.suspicion_max),
+        ..Detector::paced(interval, args.probe_timeout)
+    }
+}
+
+fn announcement(options: &Options, listening: Option<&Listening>) -> String {
+    let mut line =
+        format!("starting member \"{}\" of cluster \"{}\"", options.name, options.cluster);
+    match &options.data {
+        Data::Dir(dir) => line.push_str(&format!(", data in {}", dir.display())),
+        Data::Memory => line.push_str(", data in memory only"),
+    }
+    if options.keys.is_some() {
+        line.push_str(", TLS");
+    } else if options.secret.is_some() {
+        line.push_str(", TLS with a shared secret");
+    }
+    if let Some(listening) = listening {
+        line.push_str(&format!("; it {listening}"));
+    }
+    let others: Vec<String> = options
+        .members
+        .iter()
+        .filter(|(name, _)| *name != options.name)
+        .map(|(name, address)| format!("{name} at {address}"))
+        .collect();
+    if let Some(expect) = options.expect {
+        line.push_str(&format!("; {} found the cluster", output::count(expect.into(), "member")));
+    }
+    if !others.is_empty() {
+        line.push_str(&format!("; the others: {}", others.join(", ")));
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsString;
+    use std::fs;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::args::{self, Command};
+
+    fn options_of(line: &str) -> Result<Options, Stop> {
+        let cli = args::parse(line.split(' ').map(OsString::from))?;
+        let Command::Serve(serve) = cli.command else {
+            panic!("{line}");
+        };
+        options(&cli.common, &serve)
+    }
+
+    fn refusal(line: &str) -> String {
+        match options_of(line).expect_err(line) {
+            Stop::Error { code: Code::Usage, line } => line,
+            other @ (Stop::Unread | Stop::Silent(_) | Stop::Error { .. }) => {
+                panic!("{line}: {other:?}")
+            }
+        }
+    }
+
+    #[test]
+    fn flags_win_over_the_file() {
+        let path = std::env::temp_dir().join(format!("ring-serve-{}.toml", std::process::id()));
+        let text =
+            "name = 'b'\ncluster = 'c'\ndata = 'd'\nshards = 8\n[members]\na = 'h:1'\nb = 'h:2'\n";
+        fs::write(&path, text).expect("the temporary directory is ours");
+        let config = format!("ring serve --config {}", path.display());
+
+        let options = options_of(&config).expect("a good file");
+        assert_eq!((options.name.as_str(), options.shards), ("b", 8));
+        assert_eq!(options.data, Data::Dir("d".into()));
+        let members = [("a", "h:1"), ("b", "h:2")].map(|(n, a)| (n.into(), a.into()));
+        assert_eq!(options.members, members);
+
+        let options =
+            options_of(&format!("{config} --name a --memory --cluster e")).expect("good flags");
+        assert_eq!((options.name.as_str(), options.cluster.as_str()), ("a", "e"));
+        assert_eq!(options.data, Data::Memory);
+
+        fs::write(&path, "name = 'a'\n\nadress = 'x'\n").expect("the temporary directory is ours");
+        let line = refusal(&config);
+        assert!(line.contains(":3: adress: unknown key; did you mean listen?"), "{line}");
+        fs::remove_file(&path).expect("the temporary directory is ours");
+    }
+
+    #[test]
+    fn a_file_says_all_that_flags_say() {
+        let path = std::env::temp_dir().join(format!("ring-serve-all-{}.toml", std::process::id()));
+        let text = "name = 'b'\nmemory = true\njoin = ['h:1', 'h:2']\nexpect = 3\nlisten = 'h:3'\n\
+                    metrics = 'h:4'\nweight = 2\ngossip = false\nreplace_after = '9s'\n\
+                    probe_interval = '200ms'\nsuspicion_min = 2\nsuspicion_max = 3\nsync_interval = '4s'\n\
+                    [tags]\nzone = 'a'\nrack = '7'\n";
+        fs::write(&path, text).expect("the temporary directory is ours");
+        let config = format!("ring serve --config {}", path.display());
+        let flags = "ring serve --name b --memory --join h:1 --join h:2 --expect 3 --listen h:3 \
+                     --metrics h:4 --weight 2 --no-gossip --replace-after 9s --probe-interval 200ms \
+                     --suspicion-min 2 --suspicion-max 3 --sync-interval 4s --tag rack=7 --tag zone=a";
+        for line in [config.as_str(), flags] {
+            let options = options_of(line).expect(line);
+            assert_eq!(options.expect, Some(3), "{line}");
+            assert_eq!(options.metrics.as_deref(), Some("h:4"), "{line}");
+            assert_eq!((options.weight, options.gossip), (2, false), "{line}");
+            assert_eq!(options.timers.replace_after, Duration::from_secs(9), "{line}");
+            let ms = Duration::from_millis;
+            let detector = Detector {
+                suspicion_min: 2,
+                suspicion_max: 3,
+                sync_interval: ms(4000),
+                ..Detector::paced(ms(200), Some(ms(150)))
+            };
+            assert_eq!(options.detector, detector, "{line}");
+            let tags = [("rack", "7"), ("zone", "a")].map(|(k, v)| (k.into(), v.into()));
+            assert_eq!(options.tags, tags, "{line}");
+            assert_eq!(options.join, ["h:1", "h:2"], "{line}");
+        }
+        let options = options_of(&format!("{config} --tag zone=b")).expect("good flags");
+        assert_eq!(options.tags, [("zone".into(), "b".into())]);
+        fs::write(&path, "memory = true\nreplace_after = '3w'\n").expect("the directory is ours");
+        assert!(refusal(&config).contains(":2: replace_after: \"3w\": the unit must be"));
+        fs::remove_file(&path).expect("the temporary directory is ours");
+    }
+
+    #[test]
+    fn a_member_says_where_its_data_is() {
+        assert!(refusal("ring serve --name a").contains("data: missing"));
+        assert!(refusal("ring serve --config /nowhere.toml").contains("/nowhere.toml: "));
+    }
+}

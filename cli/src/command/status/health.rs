@@ -1,0 +1,734 @@
+//! How a cluster does, from what its members say: one sentence, and what is not as it should be.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use libring::{
+    Assignment, Error, Failure, GroupId, GroupStatus, Member, MemberId, MemberState, MemberStatus,
+    Node, OpenTransactions, Placement, Replica, Role, SemaphoreInfo, Standing, Table, Term,
+};
+use tokio::task::JoinSet;
+
+use crate::command::status::disabled::Disabled;
+use crate::exit::{Code, Stop};
+use crate::output;
+use crate::output::events::{self, Names};
+
+/// What the members say.
+#[derive(Debug)]
+pub(crate) struct Report {
+    pub(crate) members: Vec<(Member, Result<MemberStatus, String>)>,
+    pub(crate) directory: Option<Arc<Table>>,
+    /// Who owns which keys, as this client sees it.
+    pub(crate) ring: Arc<Placement>,
+    /// How many replicas a shard is to have.
+    pub(crate) replication: usize,
+    pub(crate) shards: Vec<Shard>,
+    /// Shards in which a member has still not applied what was committed at a first look.
+    pub(crate) behind: BTreeMap<MemberId, Vec<GroupId>>,
+    /// Semaphores, locks and elections that somebody waits for. None: nobody could say in time, as
+    /// without a majority, or among members of an older release.
+    pub(crate) contended: Option<Vec<SemaphoreInfo>>,
+    /// Open transactions of the shards that answer. None among members of an older release.
+    pub(crate) transactions: Option<Vec<OpenTransactions>>,
+    pub(crate) disabled: Option<Disabled>,
+    /// Bytes on disk of the members that report them.
+    pub(crate) disk: BTreeMap<MemberId, libring::DiskUsage>,
+    pub(crate) names: Names,
+}
+
+/// What the members say about one shard, taken together.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Shard {
+    pub(crate) group: GroupId,
+    pub(crate) leader: Option<MemberId>,
+    pub(crate) term: Term,
+    /// The highest commit index that a replica knows.
+    pub(crate) commit: u64,
+    /// Every replica that was reached, with how far what it has applied lies behind `commit`.
+    pub(crate) lag: BTreeMap<MemberId, u64>,
+}
+
+/// How a cluster does, in a word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// Everything is as it should be.
+    Healthy,
+    /// Everything can be read and written, and something is wrong.
+    AtRisk,
+    /// Some of it can be neither read nor written.
+    NotWorking,
+}
+
+impl State {
+    /// The word, for people and programs.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::AtRisk => "at risk",
+            Self::NotWorking => "not working",
+        }
+    }
+}
+
+impl Report {
+    /// Asks all members at once; those that lag are asked again a moment later.
+    pub(crate) async fn of(node: &Node, patience: Duration) -> Self {
+        let asked = node.clone();
+        let contended = tokio::spawn(async move { asked.contended().await });
+        let (asked, time) = (node.clone(), patience / 3);
+        let transactions = tokio::spawn(async move { asked.open_transactions(time).await });
+        let disabled = tokio::spawn(Disabled::of(node.clone(), time));
+        let listed = node.members();
+        let names = Names::of(&listed);
+        let mut answers = ask(node, listed.iter().map(|member| member.id)).await;
+        let answer = |member: Member| {
+            let answer = answers.remove(&member.id);
+            let status = match answer {
+                Some(Ok(status)) => Ok(status),
+                None | Some(Err(Error::Failed(Failure::Deadline))) => {
+                    Err(format!("no answer within {}", output::span(patience)))
+                }
+                Some(Err(error)) => Err(error.to_string()),
+            };
+            (member, status)
+        };
+        let members: Vec<_> = listed.into_iter().map(answer).collect();
+        let mut shards = shards(members.iter().filter_map(|(_, status)| status.as_ref().ok()));
+        shards.retain(|shard| shard.group != GroupId::DIRECTORY);
+        let replication = usize::try_from(node.replication()).unwrap_or(usize::MAX);
+        let (directory, ring) = (node.directory(), node.ring());
+        let apart = members.iter().filter_map(|(_, status)| status.as_ref().ok());
+        let apart = apart.filter(|said| said.groups.iter().any(is_apart)).map(|said| said.member);
+        let behind = behind(node, &shards, apart, directory.as_deref()).await;
+        // It was asked at the same time. All else is there, and does not wait for it.
+        let contended = tokio::time::timeout(EXTRA, contended).await;
+        let contended = contended.ok().and_then(|asked| asked.ok()?.ok());
+        let transactions = transactions.await.ok().and_then(Result::ok);
+        Self {
+            members,
+            shards,
+            behind,
+            contended,
+            transactions,
+            disabled: disabled.await.ok().flatten(),
+            disk: BTreeMap::new(),
+            names,
+            directory,
+            ring,
+            replication,
+        }
+    }
+
+    /// Fails when a shard has no leader or no majority, or no member could say.
+    pub(crate) fn verdict(&self) -> Result<(), Stop> {
+        // A leader without a majority is about to step down.
+        let leaderless: Vec<GroupId> = self.broken().into_iter().collect();
+        if self.shards.is_empty() {
+            return Err(Stop::new(Code::No, "no member could be asked"));
+        }
+        if leaderless.is_empty() {
+            return Ok(());
+        }
+        let shards = events::shards(&leaderless);
+        let mut line = format!("{shards} without a leader: start the members that are missing");
+        if self.answering().count() * 2 <= self.members.len() {
+            line = format!("{line}; {RECOVER}");
+        }
+        Err(Stop::new(Code::No, line))
+    }
+
+    /// How the cluster does.
+    pub(crate) fn state(&self) -> State {
+        if self.shards.is_empty() || !self.broken().is_empty() {
+            State::NotWorking
+        } else if self.problems().is_empty() {
+            State::Healthy
+        } else {
+            State::AtRisk
+        }
+    }
+
+    /// All of it in one sentence: how the cluster does, who is there, what is on the move, the worst that is wrong, and
+    /// what to do.
+    pub(crate) fn summary(&self) -> String {
+        let (all, state) = (self.members.len(), self.state());
+        let answering = self.members.iter().filter(|(_, status)| status.is_ok()).count();
+        let members = match answering {
+            here if here == all => output::count(all, "member"),
+            1 => format!("1 of {all} members answers"),
+            here => format!("{here} of {all} members answer"),
+        };
+        let (shards, broken) = (self.shard_count(), self.broken().len());
+        let shards = match state {
+            State::Healthy => output::count(shards, "shard"),
+            State::AtRisk if shards == 1 => String::from("the only shard works"),
+            State::AtRisk => format!("all {shards} shards work"),
+            State::NotWorking if broken == 0 => String::from("no shard is known to work"),
+            State::NotWorking => format!("{broken} of {shards} shards cannot be used"),
+        };
+        let moves = match self.directory.as_ref().map_or(0, |table| table.moving()) {
+            0 => String::from("nothing on the move"),
+            moving => format!("{moving} on the move"),
+        };
+        let cause = self.cause().map_or_else(String::new, |cause| format!("; {cause}"));
+        format!("{}: {members}, {shards}, {moves}{cause}", state.word())
+    }
+
+    /// The worst that is wrong, and what to do.
+    fn cause(&self) -> Option<String> {
+        let silent = |is_lost: bool| {
+            let members = self.members.iter().filter(|(_, status)| status.is_err());
+            let of = members.filter(|(member, _)| (member.standing == Standing::Lost) == is_lost);
+            of.map(|(member, _)| member.name.as_str()).collect::<Vec<_>>()
+        };
+        let (silent, lost) = (silent(false), silent(true));
+        let cause = match (&silent[..], &lost[..]) {
+            ([], []) if self.shards.iter().any(|shard| shard.leader.is_none()) => {
+                String::from("a leader is being elected: look again in a few seconds")
+            }
+            ([], []) => match (&self.problems()[..], self.missing()) {
+                ([_], missing @ 1..) => format!(
+                    "shards have fewer replicas than the {} asked for: start {}",
+                    self.replication,
+                    output::count(missing, "more member")
+                ),
+                (problems, _) => return problems.first().cloned(),
+            },
+            // Others could take their place only if they could be asked about it.
+            ([], lost) if !self.broken().is_empty() => format!(
+                "nothing can be decided without {}: start on the old data directory what is lost",
+                all_of(lost)
+            ),
+            ([], [one]) => format!("{one} is lost: start it, or another member in its place"),
+            ([], lost) => {
+                format!("{} are lost: start them, or others in their place", all_of(lost))
+            }
+            ([one], _) => format!("{one} does not answer: start it, or look at its network"),
+            (silent, _) => {
+                format!("{} do not answer: start them, or look at their network", all_of(silent))
+            }
+        };
+        Some(cause)
+    }
+
+    fn shard_count(&self) -> usize {
+        let listed =
+            self.directory.as_ref().map_or(0, |table| table.groups.len().saturating_sub(1));
+        listed.max(self.shards.len())
+    }
+
+    /// Shards that can be neither read nor written now: they have no leader, or no majority of their voters can be asked.
+    fn broken(&self) -> BTreeSet<GroupId> {
+        let leaderless = self.shards.iter().filter(|shard| shard.leader.is_none());
+        let here: BTreeSet<MemberId> = self.answering().collect();
+        let stuck = self.directory.iter().flat_map(|table| stuck(table, &here));
+        let all = leaderless.map(|shard| shard.group).chain(stuck);
+        all.filter(|group| *group != GroupId::DIRECTORY).collect()
+    }
+
+    fn answering(&self) -> impl Iterator<Item = MemberId> + '_ {
+        let here = self.members.iter().filter(|(_, status)| status.is_ok());
+        here.map(|(member, _)| member.id)
+    }
+
+    /// What is not as it should be, why, and what to do.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (member, status) in &self.members {
+            let name = &member.name;
+            match (status, member.standing) {
+                (Err(why), Standing::Lost) => problems.push(format!(
+                    "{name} is lost ({why}): what it held moves to others as far as there are any; start it, or \
+                     another member in its place"
+                )),
+                (Err(why), Standing::Active | Standing::Leaving) => {
+                    problems.push(format!("{name} cannot be asked: {why}; start it, or look at its network"));
+                }
+                (Ok(_), Standing::Lost) => {
+                    problems.push(format!("{name} was lost and is back: it gets replicas again"));
+                }
+                (Ok(status), Standing::Active | Standing::Leaving) => {
+                    let missing = self.members.iter().filter(|(other, answer)| {
+                        other.id != member.id
+                            && answer.is_ok()
+                            && !status.connected.contains(&other.id)
+                    });
+                    let missing: Vec<&str> = missing.map(|(other, _)| other.name.as_str()).collect();
+                    if !missing.is_empty() {
+                        let missing = missing.join(", ");
+                        problems.push(format!(
+                            "{name} is not connected to {missing}: look at the network between them"
+                        ));
+                    }
+                }
+            }
+        }
+        problems.extend(self.doubts());
+        problems.extend(self.behind.iter().map(|(member, groups)| {
+            let (name, shards) = (self.names.name(*member), events::shards(groups));
+            format!(
+                "{name} does not keep up in {shards}: look at its load, its disk and what it logs"
+            )
+        }));
+        problems.extend(self.shard_problems());
+        problems.extend(self.disabled.iter().flat_map(Disabled::problems));
+        problems
+    }
+
+    /// Whom others do not take for alive though it answers here.
+    fn doubts(&self) -> Vec<String> {
+        let reached = self.members.iter().filter(|(_, status)| status.is_ok());
+        let doubt = |(member, _): &(Member, Result<MemberStatus, String>)| {
+            let doubts = |said: &MemberStatus| {
+                let thought = said.members.iter().find(|(id, _)| *id == member.id)?;
+                let is_doubted = !matches!(thought.1, MemberState::Alive | MemberState::Left);
+                is_doubted.then(|| self.names.name(said.member))
+            };
+            let said = self.members.iter().filter_map(|(_, status)| status.as_ref().ok());
+            let doubters: Vec<String> = said.filter_map(doubts).collect();
+            (!doubters.is_empty()).then(|| {
+                let (name, doubters) = (&member.name, doubters.join(", "));
+                format!(
+                    "{name} does not answer the gossip of {doubters}: look at its load, and whether UDP gets through \
+                     between them"
+                )
+            })
+        };
+        reached.filter_map(doubt).collect()
+    }
+
+    /// How many members are missing for as many replicas as are asked for.
+    fn missing(&self) -> usize {
+        let groups = self.directory.iter().flat_map(|table| &table.groups);
+        let shards = groups.filter(|group| group.group != GroupId::DIRECTORY);
+        let voters = shards.map(|shard| shard.voters.len()).min().unwrap_or(self.replication);
+        let holders = self.directory.as_deref().map_or(0, holders);
+        self.replication.saturating_sub(voters.max(holders))
+    }
+
+    fn shard_problems(&self) -> Vec<String> {
+        let here: BTreeSet<MemberId> = self.answering().collect();
+        let groups = self.directory.iter().flat_map(|table| &table.groups);
+        let (mut thin, mut few) = (Vec::new(), Vec::new());
+        let stuck: Vec<GroupId> =
+            self.directory.iter().flat_map(|table| stuck(table, &here)).collect();
+        for group in groups.filter(|group| !stuck.contains(&group.group)) {
+            if group.voters.iter().any(|voter| !here.contains(&voter.member)) {
+                thin.push(group.group);
+            } else if group.group != GroupId::DIRECTORY && group.voters.len() < self.replication {
+                few.push(group.group);
+            }
+        }
+        let tell = |groups: &[GroupId], what: &str| {
+            let list = events::shards(groups);
+            (!groups.is_empty()).then(|| format!("{list}: {what}"))
+        };
+        let way_out = match self.missing() {
+            0 => String::from("more are being made"),
+            missing => format!("start {}", output::count(missing, "more member")),
+        };
+        let more = format!("fewer replicas than the {} asked for: {way_out}", self.replication);
+        let back = format!(
+            "no majority of the replicas can be asked: nothing can be written or read until they \
+             are back; {RECOVER}"
+        );
+        [
+            tell(&stuck, &back),
+            tell(&thin, "not all replicas can be asked: the loss of more members may stop it"),
+            tell(&few, &more),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
+    }
+}
+
+/// Groups of which no majority of the voters is here. Of a group that is on the move others may
+/// vote still.
+fn stuck(table: &Table, here: &BTreeSet<MemberId>) -> Vec<GroupId> {
+    let stuck = table.groups.iter().filter(|group| group.settled && cannot_move(group, here));
+    stuck.map(|group| group.group).collect()
+}
+
+/// Groups that a member's leave needs and that lack a majority: its own, and the directory.
+pub(crate) fn holding_up(
+    table: &Table,
+    here: &BTreeSet<MemberId>,
+    member: MemberId,
+) -> Vec<GroupId> {
+    let needed = table.groups.iter().filter(|group| {
+        group.group == GroupId::DIRECTORY || group.replicas().any(|held| held.member == member)
+    });
+    needed.filter(|group| cannot_move(group, here)).map(|group| group.group).collect()
+}
+
+/// Whether a group lacks a majority of its voters, or of those and the replicas that they replace.
+pub(crate) fn cannot_move(group: &Assignment, here: &BTreeSet<MemberId>) -> bool {
+    let present = |of: &[Replica]| of.iter().filter(|held| here.contains(&held.member)).count();
+    let Assignment { voters, retiring, .. } = group;
+    present(voters) * 2 <= voters.len()
+        || (present(voters) + present(retiring)) * 2 <= voters.len() + retiring.len()
+}
+
+/// How many members can be given replicas.
+pub(crate) fn holders(table: &Table) -> usize {
+    table.active().filter(|&(_, weight)| weight > 0).count()
+}
+
+/// Names with their "and".
+pub(crate) fn all_of(names: &[&str]) -> String {
+    match names {
+        [] => String::from("nobody"),
+        [one] => String::from(*one),
+        [first @ .., last] => format!("{} and {last}", first.join(", ")),
+    }
+}
+
+/// What members say of themselves, all asked at once.
+pub(crate) async fn ask(
+    node: &Node,
+    members: impl Iterator<Item = MemberId>,
+) -> BTreeMap<MemberId, Result<MemberStatus, Error>> {
+    let mut asked = JoinSet::new();
+    for id in members {
+        let node = node.clone();
+        asked.spawn(async move { (id, node.status(id).await) });
+    }
+    let mut answers = BTreeMap::new();
+    while let Some(answer) = asked.join_next().await {
+        answers.extend(answer);
+    }
+    answers
+}
+
+/// Who has still not applied, a moment later, what was committed at the first look, or still knows no leader where there is
+/// one. A lag alone says nothing: under load there always is one. Replicas that are on the move have yet to catch up.
+/// `apart` are the members that knew no leader at the first look.
+async fn behind(
+    node: &Node,
+    shards: &[Shard],
+    apart: impl Iterator<Item = MemberId>,
+    table: Option<&Table>,
+) -> BTreeMap<MemberId, Vec<GroupId>> {
+    let is_settled = |group| {
+        let assignment = table.and_then(|table| table.group(group));
+        assignment.is_none_or(|assignment| assignment.settled)
+    };
+    let known: BTreeMap<GroupId, u64> = shards
+        .iter()
+        .filter(|shard| shard.leader.is_some() && is_settled(shard.group))
+        .map(|shard| (shard.group, shard.commit))
+        .collect();
+    let lagging = shards.iter().filter(|shard| known.contains_key(&shard.group));
+    let lagging = lagging.flat_map(|shard| &shard.lag).filter(|(_, lag)| **lag > 0);
+    let lagging: BTreeSet<MemberId> = lagging.map(|(member, _)| *member).chain(apart).collect();
+    let mut behind = BTreeMap::new();
+    if lagging.is_empty() {
+        return behind;
+    }
+    tokio::time::sleep(SECOND_LOOK).await;
+    for (member, status) in ask(node, lagging.into_iter()).await {
+        let Ok(status) = status else { continue };
+        let late = status.groups.iter().filter(|replica| {
+            let is_late = |&commit: &u64| replica.applied.0 < commit || is_apart(replica);
+            known.get(&replica.group).is_some_and(is_late)
+        });
+        let late: Vec<GroupId> = late.map(|replica| replica.group).collect();
+        if !late.is_empty() {
+            behind.insert(member, late);
+        }
+    }
+    behind
+}
+
+/// True for a replica that knows no leader.
+fn is_apart(replica: &GroupStatus) -> bool {
+    replica.leader.is_none() && replica.role != Role::Leader
+}
+
+/// The way out when a majority does not come back.
+pub(crate) const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
+                                  founds a new cluster from the data directories that are left";
+
+/// A replica that has not applied within this what was committed before is behind.
+const SECOND_LOOK: Duration = Duration::from_millis(500);
+
+/// How much longer a report waits for what it can do without.
+const EXTRA: Duration = Duration::from_millis(300);
+
+/// Puts together what members say. A shard's leader is the one that says so in the highest term
+/// that anyone knows: one that is cut off may still think that it leads, in an older term.
+fn shards<'a>(statuses: impl Iterator<Item = &'a MemberStatus>) -> Vec<Shard> {
+    let mut shards: BTreeMap<GroupId, Shard> = BTreeMap::new();
+    let mut applied: BTreeMap<(GroupId, MemberId), u64> = BTreeMap::new();
+    let mut commits: BTreeMap<(GroupId, MemberId), u64> = BTreeMap::new();
+    for status in statuses {
+        for replica in &status.groups {
+            let shard = shards.entry(replica.group).or_insert_with(|| Shard {
+                group: replica.group,
+                leader: None,
+                term: replica.term,
+                commit: 0,
+                lag: BTreeMap::new(),
+            });
+            if replica.term > shard.term {
+                shard.term = replica.term;
+                shard.leader = None;
+            }
+            if replica.role == Role::Leader && replica.term == shard.term {
+                shard.leader = Some(status.member);
+            }
+            commits.insert((replica.group, status.member), replica.commit.0);
+            applied.insert((replica.group, status.member), replica.applied.0);
+        }
+    }
+    // What a leader says counts: a replica may have committed what the others have forgotten.
+    for shard in shards.values_mut() {
+        let said = |(&(group, member), &commit): (&(GroupId, MemberId), &u64)| {
+            let counts = shard.leader.is_none_or(|leader| leader == member);
+            (group == shard.group && counts).then_some(commit)
+        };
+        shard.commit = commits.iter().filter_map(said).max().unwrap_or_default();
+    }
+    for ((group, member), applied) in applied {
+        if let Some(shard) = shards.get_mut(&group) {
+            shard.lag.insert(member, shard.commit.saturating_sub(applied));
+        }
+    }
+    shards.into_values().collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use libring::{LogIndex, Registered, ReplicaId};
+
+    use super::*;
+
+    fn says(member: u64, term: u64, role: Role, commit: u64, applied: u64) -> MemberStatus {
+        MemberStatus {
+            member: MemberId(member),
+            groups: vec![GroupStatus {
+                group: GroupId(1),
+                replica: ReplicaId(member),
+                term: Term(term),
+                role,
+                leader: None,
+                last: LogIndex(commit),
+                commit: LogIndex(commit),
+                applied: LogIndex(applied),
+            }],
+            ..MemberStatus::default()
+        }
+    }
+
+    #[test]
+    fn the_leader_is_that_of_the_highest_term() {
+        let cut_off = says(1, 4, Role::Leader, 7, 7);
+        let leader = says(2, 5, Role::Leader, 9, 8);
+        let follower = says(3, 5, Role::Follower, 8, 5);
+        let expected = Shard {
+            group: GroupId(1),
+            leader: Some(MemberId(2)),
+            term: Term(5),
+            commit: 9,
+            lag: [(MemberId(1), 2), (MemberId(2), 1), (MemberId(3), 4)].into(),
+        };
+        assert_eq!(shards([&cut_off, &leader, &follower].into_iter()), [expected]);
+    }
+
+    #[test]
+    fn a_leader_of_the_past_is_none() {
+        let cut_off = says(1, 4, Role::Leader, 7, 7);
+        let candidate = says(2, 5, Role::Candidate, 7, 7);
+        for order in [[&cut_off, &candidate], [&candidate, &cut_off]] {
+            let shards = shards(order.into_iter());
+            assert_eq!(shards.first().and_then(|shard| shard.leader), None);
+        }
+    }
+
+    /// A cluster of three, of whom these answer; the third has this standing.
+    pub(crate) fn report(reached: &[u64], standing: Standing) -> Report {
+        let member = |id: u64| Member {
+            id: MemberId(id),
+            name: format!("m{id}"),
+            address: String::new(),
+            weight: 1,
+            standing: if id == 3 { standing } else { Standing::Active },
+            state: None,
+            tags: Vec::new(),
+            connected: false,
+        };
+        let listed = |member: &Member| Registered {
+            id: member.id,
+            name: member.name.clone(),
+            address: String::new(),
+            birth: member.id.0,
+            weight: 1,
+            standing: member.standing,
+        };
+        let voters = (1..=3).map(|id| Replica { id: ReplicaId(id), member: MemberId(id) });
+        let assignment = |group| Assignment {
+            group: GroupId(group),
+            order: 0,
+            voters: voters.clone().collect(),
+            learners: Vec::new(),
+            retiring: Vec::new(),
+            settled: true,
+        };
+        let members: Vec<Member> = (1..=3).map(member).collect();
+        let connected: Vec<MemberId> = reached.iter().copied().map(MemberId).collect();
+        let status = |member: &Member| match reached.contains(&member.id.0) {
+            true => Ok(MemberStatus { connected: connected.clone(), ..MemberStatus::default() }),
+            false => Err(String::from("no answer within 3 s")),
+        };
+        let shard = |group| Shard {
+            group: GroupId(group),
+            leader: connected.first().copied().filter(|_| connected.len() > 1),
+            term: Term(1),
+            commit: 5,
+            lag: connected.iter().map(|&member| (member, 0)).collect(),
+        };
+        let placed = members.iter().map(|member| (member.id, 1));
+        Report {
+            ring: Arc::new(Placement::new(placed)),
+            replication: 3,
+            shards: (1..=2).map(shard).filter(|_| !connected.is_empty()).collect(),
+            behind: BTreeMap::new(),
+            contended: None,
+            transactions: None,
+            disabled: None,
+            disk: BTreeMap::new(),
+            names: Names::of(&members),
+            members: members.iter().map(|member| (member.clone(), status(member))).collect(),
+            directory: Some(Arc::new(Table {
+                version: 1,
+                next_replica: ReplicaId(9),
+                groups: vec![assignment(0), assignment(1), assignment(2)],
+                members: members.iter().map(listed).collect(),
+            })),
+        }
+    }
+
+    /// Its leader has not stepped down yet, or none of its replicas can be asked.
+    #[test]
+    fn a_shard_without_a_majority_fails_the_verdict() {
+        let mut report = report(&[1, 2], Standing::Active);
+        assert!(report.verdict().is_ok());
+        if let Some(table) = &mut report.directory {
+            Arc::make_mut(table).groups[2].voters.remove(0);
+        }
+        assert!(report.verdict().is_err());
+        report.shards.pop();
+        assert!(report.verdict().is_err());
+    }
+
+    #[test]
+    fn one_sentence_says_how_it_is_and_what_to_do() {
+        let says = |report: &Report, expected: &str| assert_eq!(report.summary(), expected);
+        let mut whole = report(&[1, 2, 3], Standing::Active);
+        says(&whole, "healthy: 3 members, 2 shards, nothing on the move");
+        if let Some(table) = &mut whole.directory {
+            Arc::make_mut(table).groups[1].settled = false;
+        }
+        says(&whole, "healthy: 3 members, 2 shards, 1 on the move");
+
+        says(
+            &report(&[1, 2], Standing::Active),
+            "at risk: 2 of 3 members answer, all 2 shards work, nothing on the move; m3 does not answer: start it, \
+             or look at its network",
+        );
+        says(
+            &report(&[1, 2], Standing::Lost),
+            "at risk: 2 of 3 members answer, all 2 shards work, nothing on the move; m3 is lost: start it, or \
+             another member in its place",
+        );
+        let mut two = report(&[1, 2], Standing::Lost);
+        if let Some(table) = &mut two.directory {
+            Arc::make_mut(table).groups[1].voters.remove(0);
+        }
+        let summary = two.summary();
+        assert!(
+            summary.contains("; nothing can be decided without m3: start on the old"),
+            "{summary}"
+        );
+        says(
+            &report(&[2], Standing::Active),
+            "not working: 1 of 3 members answers, 2 of 2 shards cannot be used, nothing on the move; m1 and m3 do \
+             not answer: start them, or look at their network",
+        );
+        says(
+            &report(&[], Standing::Active),
+            "not working: 0 of 3 members answer, 2 of 2 shards cannot be used, nothing on the move; m1, m2 and m3 do \
+             not answer: start them, or look at their network",
+        );
+
+        let mut elects = report(&[1, 2, 3], Standing::Active);
+        elects.shards[0].leader = None;
+        assert!(
+            elects.summary().ends_with("a leader is being elected: look again in a few seconds")
+        );
+        assert!(elects.summary().starts_with("not working: 3 members, 1 of 2 shards"));
+
+        let mut few = report(&[1, 2, 3], Standing::Active);
+        few.replication = 5;
+        let summary = few.summary();
+        assert!(summary.ends_with("than the 5 asked for: start 2 more members"), "{summary}");
+
+        let mut late = report(&[1, 2, 3], Standing::Active);
+        late.behind = BTreeMap::from([(MemberId(2), vec![GroupId(1)])]);
+        let summary = late.summary();
+        assert!(summary.starts_with("at risk: 3 members"), "{summary}");
+        assert!(summary.contains("m2 does not keep up in 1 shard (1): look at"), "{summary}");
+    }
+
+    #[test]
+    fn no_member_is_asked_for_while_replicas_are_being_made() {
+        let mut grows = report(&[1, 2, 3], Standing::Active);
+        Arc::make_mut(grows.directory.as_mut().unwrap()).groups[1].voters.truncate(1);
+        assert!(grows.summary().ends_with("than the 3 asked for: more are being made"));
+    }
+
+    /// The majority is lost after the leave was taken up.
+    #[test]
+    fn shards_on_the_move_hold_up_a_leave() {
+        let mut table = Arc::unwrap_or_clone(report(&[], Standing::Leaving).directory.unwrap());
+        let shard = &mut table.groups[1];
+        (shard.retiring, shard.settled) = (shard.voters.split_off(1), false);
+        let holds_up = |here: &[u64]| {
+            let here = here.iter().copied().map(MemberId).collect();
+            holding_up(&table, &here, MemberId(3)).contains(&GroupId(1))
+        };
+        assert_eq!([&[1, 3][..], &[2, 3], &[1]].map(holds_up), [false, true, true]);
+    }
+
+    #[test]
+    fn problems_say_what_and_what_to_do() {
+        assert_eq!(report(&[1, 2, 3], Standing::Active).problems(), [""; 0]);
+        let thin = report(&[1, 2], Standing::Active).problems();
+        assert_eq!(thin.len(), 2, "{thin:?}");
+        assert!(thin[0].starts_with("m3 cannot be asked: no answer"), "{thin:?}");
+        assert!(thin[1].starts_with("3 shards (directory, 1, 2): not all"), "{thin:?}");
+
+        let lost = report(&[1, 2], Standing::Lost).problems();
+        assert!(lost[0].starts_with("m3 is lost (no answer"), "{lost:?}");
+
+        let stuck = report(&[2], Standing::Active).problems();
+        assert!(stuck.last().is_some_and(|last| last.contains("no majority")), "{stuck:?}");
+
+        let mut few = report(&[1, 2, 3], Standing::Active);
+        few.replication = 5;
+        assert_eq!(few.problems().len(), 1);
+        assert!(few.problems()[0].starts_with("2 shards (1, 2): fewer replicas"));
+
+        let mut apart = report(&[1, 2, 3], Standing::Active);
+        if let Ok(status) = &mut apart.members[0].1 {
+            status.connected = vec![MemberId(2)];
+        }
+        assert_eq!(
+            apart.problems(),
+            ["m1 is not connected to m3: look at the network between them"]
+        );
+    }
+}

@@ -1,0 +1,334 @@
+//! `ring status`: one sentence, then what is not as it should be; with `--all` every shard.
+
+mod disabled;
+pub(super) mod health;
+mod in_doubt;
+
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use clap::Args;
+use libring::{Assignment, DiskUsage, GroupId, MemberId, Replica, SLOTS, Standing};
+use serde_json::{Value, json};
+
+use crate::command::members::await_directory;
+use crate::command::status::health::{Report, Shard};
+use crate::command::status::in_doubt::Open;
+use crate::command::{compact, sem};
+use crate::connect::connect;
+use crate::exit::Stop;
+use crate::flags::Common;
+use crate::output::{self, events};
+use crate::text;
+
+/// `ring status`.
+#[derive(Debug, Args)]
+pub(crate) struct Status {
+    /// Show every shard, not only those with a problem
+    #[arg(long)]
+    pub(crate) all: bool,
+    /// Show it again and again until interrupted
+    #[arg(long)]
+    pub(crate) watch: bool,
+}
+
+/// Shows the cluster once, or until interrupted.
+pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
+    let patience = common.timeout_or(Duration::from_secs(3));
+    let node = connect(common, patience).await?;
+    await_directory(&node, patience).await;
+    let mut every = tokio::time::interval(Duration::from_secs(1));
+    every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        let mut report = Report::of(&node, patience).await;
+        let up = report.members.iter().filter(|(_, status)| status.is_ok());
+        report.disk = compact::usage(&node, up.map(|(member, _)| member.id), patience).await;
+        if common.json {
+            output::json(&report.json())?;
+        } else if args.watch && io::stdout().is_terminal() {
+            output::write(
+                format!("{CLEAR}{}", text::escape_lines(&report.text(args.all))).as_bytes(),
+            )?;
+        } else {
+            output::write(text::escape_lines(&report.text(args.all)).as_bytes())?;
+        }
+        if !args.watch {
+            return report.verdict();
+        }
+        if !common.json {
+            output::line("")?;
+        }
+        tokio::select! {
+            _ = every.tick() => {}
+            _ = tokio::signal::ctrl_c() => return Ok(()),
+        }
+    }
+}
+
+impl Report {
+    /// The share of all keys that a member owns, in percent, and how many shards it is to hold.
+    fn share(&self, member: MemberId) -> f64 {
+        f64::from(self.ring.load(member)) * 100.0 / f64::from(SLOTS)
+    }
+
+    fn holds(&self, member: MemberId) -> usize {
+        let groups = self.directory.iter().flat_map(|table| &table.groups);
+        let shards = groups.filter(|group| group.group != GroupId::DIRECTORY);
+        shards.filter(|group| group.on_member(member).is_some()).count()
+    }
+
+    fn leads(&self, member: MemberId) -> usize {
+        self.shards.iter().filter(|shard| shard.leader == Some(member)).count()
+    }
+
+    /// The sentence, what is wrong, the members, and the shards that move or do not work; all of them if that is asked.
+    fn text(&self, all: bool) -> String {
+        let mut text = self.summary();
+        text.push('\n');
+        for problem in self.problems() {
+            text.push_str(&format!("! {problem}\n"));
+        }
+        text.push_str(&self.member_table());
+        text.push_str(&self.moves(all));
+        let is_shown = |shard: &&Shard| all || self.is_odd(shard);
+        let mut shards: Vec<&Shard> = self.shards.iter().filter(is_shown).collect();
+        let hidden = shards.len().saturating_sub(if all { usize::MAX } else { SHOWN });
+        shards.truncate(shards.len() - hidden);
+        if !shards.is_empty() {
+            text.push('\n');
+            text.push_str(&self.shard_table(&shards));
+        }
+        text.push_str(&more(hidden));
+        let open = Open::of(self.transactions.as_deref().unwrap_or_default(), all);
+        let (tables, hidden) = open.text(if all { usize::MAX } else { SHOWN });
+        text.push_str(&(tables + &more(hidden)));
+        text.push_str(&self.contended(all));
+        text
+    }
+
+    /// Semaphores, locks and elections that somebody waits for.
+    fn contended(&self, all: bool) -> String {
+        let contended = self.contended.as_deref().unwrap_or_default();
+        if contended.is_empty() {
+            return String::new();
+        }
+        let shown = if all { contended.len() } else { contended.len().min(SHOWN) };
+        format!("\n{}{}", sem::table(&contended[..shown]), more(contended.len() - shown))
+    }
+
+    /// A shard without a leader, or with a replica that is behind.
+    fn is_odd(&self, shard: &Shard) -> bool {
+        let mut behind = self.behind.values();
+        shard.leader.is_none() || behind.any(|groups| groups.contains(&shard.group))
+    }
+
+    fn member_table(&self) -> String {
+        let members = self.members.iter().map(|(founder, status)| {
+            let mut row =
+                vec![founder.name.clone(), founder.id.to_string(), founder.address.clone()];
+            match status {
+                Ok(status) => row.extend([
+                    String::from(match founder.standing {
+                        Standing::Active | Standing::Lost => "up",
+                        Standing::Leaving => "leaving",
+                    }),
+                    status.boot.count().to_string(),
+                    output::span(Duration::from_nanos(status.uptime)),
+                    self.name_all(&status.connected),
+                    status.clients.to_string(),
+                    output::bytes(status.log_bytes),
+                    self.leads(founder.id).to_string(),
+                ]),
+                Err(_) => {
+                    row.push(String::from("no answer"));
+                    row.extend((0..6).map(|_| String::from("-")));
+                }
+            }
+            row.push(self.holds(founder.id).to_string());
+            row.push(format!("{:.1} %", self.share(founder.id)));
+            let disk = self.disk.get(&founder.id);
+            row.push(disk.map_or_else(|| String::from("-"), |disk| output::bytes(disk.bytes())));
+            row
+        });
+        let head = [
+            "MEMBER",
+            "ID",
+            "ADDRESS",
+            "STATE",
+            "BOOT",
+            "UPTIME",
+            "CONNECTED",
+            "CLIENTS",
+            "LOG",
+            "LEADS",
+            "HOLDS",
+            "KEYS",
+            "DISK",
+        ];
+        output::table(&head, members.collect())
+    }
+
+    /// What is on the move.
+    fn moves(&self, all: bool) -> String {
+        let Some(table) = &self.directory else { return String::new() };
+        let moving: Vec<&Assignment> = table.groups.iter().filter(|group| !group.settled).collect();
+        if moving.is_empty() && !all {
+            return String::new();
+        }
+        let mut text = match moving.len() {
+            0 => format!("directory: version {}, nothing on the move\n", table.version),
+            n => format!("directory: version {}, {n} on the move\n", table.version),
+        };
+        let shown = if all { moving.len() } else { moving.len().min(SHOWN) };
+        for group in &moving[..shown] {
+            text.push_str(&format!("  {}\n", self.describe_move(group)));
+        }
+        text.push_str(&more(moving.len() - shown));
+        text
+    }
+
+    fn shard_table(&self, shards: &[&Shard]) -> String {
+        let rows = shards.iter().map(|shard| {
+            let lag = shard.lag.iter().map(|(member, lag)| match lag {
+                0 => self.names.name(*member),
+                lag => format!("{}(-{lag})", self.names.name(*member)),
+            });
+            vec![
+                shard.group.0.to_string(),
+                self.leader_name(shard).unwrap_or_else(|| String::from("NONE")),
+                shard.term.0.to_string(),
+                shard.commit.to_string(),
+                shard.lag.values().max().map_or_else(String::new, u64::to_string),
+                lag.collect::<Vec<_>>().join(" "),
+            ]
+        });
+        output::table(&["SHARD", "LEADER", "TERM", "COMMIT", "LAG", "REPLICAS"], rows.collect())
+    }
+
+    fn json(&self) -> Value {
+        let members = self.members.iter().map(|(founder, status)| match status {
+            Ok(status) => json!({
+                "name": founder.name,
+                "id": founder.id.0,
+                "address": founder.address,
+                "up": true,
+                "boot": status.boot.count(),
+                "uptime_ms": status.uptime / 1_000_000,
+                "connected": status.connected.iter().map(|m| m.0).collect::<Vec<_>>(),
+                "clients": status.clients,
+                "log_bytes": status.log_bytes,
+                "store_bytes": self.disk.get(&founder.id).map(|disk| disk.store_bytes),
+                "disk_bytes": self.disk.get(&founder.id).map(DiskUsage::bytes),
+                "leads": self.leads(founder.id),
+                "holds": self.holds(founder.id),
+                "slots": self.ring.load(founder.id),
+            }),
+            Err(why) => json!({
+                "name": founder.name,
+                "id": founder.id.0,
+                "address": founder.address,
+                "up": false,
+                "why": why,
+            }),
+        });
+        let shards = self.shards.iter().map(|shard| {
+            let lag =
+                shard.lag.iter().map(|(member, lag)| json!({ "member": member.0, "lag": lag }));
+            json!({
+                "shard": shard.group.0,
+                "leader": shard.leader.map(|leader| leader.0),
+                "term": shard.term.0,
+                "commit": shard.commit,
+                "replicas": lag.collect::<Vec<_>>(),
+            })
+        });
+        let mut report = json!({
+            "members": members.collect::<Vec<_>>(),
+            "shards": shards.collect::<Vec<_>>(),
+            "directory": self.directory.as_ref().map(|table| json!({
+                "version": table.version,
+                "moving": table.moving(),
+            })),
+            "healthy": self.verdict().is_ok(),
+            "state": self.state().word(),
+            "summary": self.summary(),
+            "problems": self.problems(),
+        });
+        if let Some(contended) = &self.contended {
+            report["contended"] = sem::json_of_all(contended);
+        }
+        if let Some(shards) = &self.transactions {
+            report["transactions"] = Open::of(shards, true).json();
+        }
+        if let Some(disabled) = &self.disabled {
+            report["procs"] = disabled.json();
+        }
+        report
+    }
+
+    /// Which replicas a shard is to have, and which it is about to lose.
+    fn describe_move(&self, group: &Assignment) -> String {
+        let name = |replica: Replica| self.names.name(replica.member);
+        let target: Vec<String> = group.target().map(name).collect();
+        let retiring: Vec<String> = group.retiring.iter().copied().map(name).collect();
+        let target = target.join(" ");
+        let of = events::shards(&[group.group]);
+        match retiring.is_empty() {
+            true => format!("{of}: to {target}"),
+            false => format!("{of}: to {target}, away from {}", retiring.join(" ")),
+        }
+    }
+
+    fn leader_name(&self, shard: &Shard) -> Option<String> {
+        shard.leader.map(|leader| self.names.name(leader))
+    }
+
+    fn name_all(&self, members: &[MemberId]) -> String {
+        if members.is_empty() {
+            return String::from("none");
+        }
+        let names: Vec<String> = members.iter().map(|m| self.names.name(*m)).collect();
+        names.join(",")
+    }
+}
+
+/// That there is more to see.
+fn more(hidden: usize) -> String {
+    match hidden {
+        0 => String::new(),
+        hidden => format!("  and {hidden} more: `ring status --all` shows them\n"),
+    }
+}
+
+/// Most lines of a table that are shown unless all are asked for.
+const SHOWN: usize = 8;
+/// Moves a terminal's cursor home and clears what it shows.
+const CLEAR: &str = "\x1b[H\x1b[2J";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::status::health::tests::report;
+
+    #[test]
+    fn members_share_the_keys() {
+        let whole = report(&[1, 2, 3], Standing::Active);
+        let shares: f64 = (1..=3).map(|id| whole.share(MemberId(id))).sum();
+        assert!((shares - 100.0).abs() < 0.1, "{shares}");
+        assert_eq!(whole.holds(MemberId(2)), 2);
+    }
+
+    #[test]
+    fn only_shards_with_a_problem_are_shown() {
+        let mut whole = report(&[1, 2, 3], Standing::Active);
+        assert!(!whole.text(false).contains("LEADER"));
+        assert_eq!(whole.text(false).lines().next(), Some(&*whole.summary()));
+        assert!(whole.text(true).contains("LEADER"));
+
+        whole.shards[1].leader = None;
+        let text = whole.text(false);
+        let rows: Vec<&str> = text.lines().skip_while(|line| !line.starts_with("SHARD")).collect();
+        assert_eq!(rows.len(), 2, "{text}");
+        assert!(rows[1].starts_with("2 ") && rows[1].contains("NONE"), "{text}");
+    }
+}

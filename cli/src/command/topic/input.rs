@@ -1,0 +1,214 @@
+//! Standard input as a source of logs.
+
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::{mem, thread};
+
+use libring::Bytes;
+use tokio::sync::mpsc;
+
+use crate::exit::{self, Code, Stop, say};
+use crate::flags::limits::value_bytes;
+
+/// The bodies of one commit after the other. Lines that have come together share a commit, and none
+/// waits for the next.
+pub(super) fn read_stdin(whole: bool) -> mpsc::Receiver<Result<Vec<Bytes>, Stop>> {
+    let (commits, taken) = mpsc::channel(1);
+    if io::stdin().is_terminal() {
+        exit::aside("Type the logs. Ctrl-D ends them.");
+    }
+    thread::spawn(move || {
+        let give = |bodies| drop(commits.blocking_send(Ok(bodies)));
+        let result = match whole {
+            true => read_whole(io::stdin()).map(|body| give(vec![body])),
+            false => read_lines(io::stdin(), give, |warning| say(&warning)),
+        };
+        if let Err(stop) = result {
+            drop(commits.blocking_send(Err(stop)));
+        }
+    });
+    taken
+}
+
+fn read_whole(input: impl Read) -> Result<Bytes, Stop> {
+    let mut body = Vec::new();
+    input.take(read_max()).read_to_end(&mut body).map_err(|e| Stop::io("stdin", &e))?;
+    checked(&body, "stdin")
+}
+
+/// Each line that is not empty is a log, without its line end and without a UTF-8 byte order mark.
+///
+/// Lines end with LF or CRLF. They end with CR in an input without LF. `warn` is called at most
+/// once, for the first line that suggests that the input does not consist of such lines.
+fn read_lines(
+    input: impl Read,
+    give: impl FnMut(Vec<Bytes>),
+    warn: impl FnOnce(String),
+) -> Result<(), Stop> {
+    let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
+    let first = read_line(&mut input, b'\n')?;
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..] = first[..] {
+        let text = "stdin is UTF-16 or binary: convert it to UTF-8, or use --whole";
+        return Err(Stop::new(Code::Usage, text));
+    }
+    if first.ends_with(b"\n") || !first.contains(&b'\r') {
+        return split(first, input, b'\n', give, warn);
+    }
+    let mut input = BufReader::with_capacity(BUFFER_BYTES, first.as_slice().chain(input));
+    split(read_line(&mut input, b'\r')?, input, b'\r', give, warn)
+}
+
+fn split(
+    mut line: Vec<u8>,
+    mut input: BufReader<impl Read>,
+    end: u8,
+    mut give: impl FnMut(Vec<Bytes>),
+    warn: impl FnOnce(String),
+) -> Result<(), Stop> {
+    let (mut bodies, mut warn, mut has_committed) = (Vec::new(), Some(warn), false);
+    let mut doubt = None;
+    for number in 1_u64.. {
+        if line.is_empty() {
+            break;
+        }
+        let body = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
+        let ([body @ .., b'\r', b'\n'] | [body @ .., b'\n'] | body) = body;
+        let body = body.strip_suffix(&[end]).unwrap_or(body);
+        // Later, a damaged line of a text must not end a pipeline that is under way.
+        if !has_committed && body.contains(&0) && str::from_utf8(body).is_err() {
+            let text =
+                format!("stdin is binary (line {number}): use --whole to commit it as one log");
+            return Err(Stop::new(Code::Usage, text));
+        }
+        doubt = doubt.or_else(|| Some((number, oddity(body)?)));
+        if !body.is_empty() {
+            bodies.push(checked(body, format_args!("line {number} of stdin"))?);
+        }
+        if !bodies.is_empty() && !input.buffer().contains(&end) {
+            if let Some((number, oddity)) = doubt
+                && let Some(warn) = warn.take()
+            {
+                warn(format!(
+                    "warning: line {number} of stdin {oddity}, and is committed as it is; \
+                     --whole commits all of stdin as one log"
+                ));
+            }
+            give(mem::take(&mut bodies));
+            has_committed = true;
+        }
+        line = read_line(&mut input, end)?;
+    }
+    Ok(())
+}
+
+/// The next line with its end. Empty at the end of the input.
+fn read_line(input: &mut impl BufRead, end: u8) -> Result<Vec<u8>, Stop> {
+    let mut line = Vec::new();
+    input.take(read_max()).read_until(end, &mut line).map_err(|e| Stop::io("stdin", &e))?;
+    Ok(line)
+}
+
+/// What a line of text would not have.
+fn oddity(body: &[u8]) -> Option<&'static str> {
+    if body.contains(&0) {
+        Some("has a NUL byte")
+    } else if str::from_utf8(body).is_err() {
+        Some("is not UTF-8")
+    } else if body.contains(&b'\r') || body.contains(&b'\n') {
+        Some("has a line end of another kind")
+    } else {
+        None
+    }
+}
+
+fn checked(body: &[u8], what: impl std::fmt::Display) -> Result<Bytes, Stop> {
+    let most = value_bytes();
+    if body.len() > most {
+        let text = format!(
+            "{what} is longer than a log may be ({most} bytes): split it, or raise \
+             limits.value_bytes with --limits"
+        );
+        return Err(Stop::new(Code::Refused, text));
+    }
+    Ok(Bytes::copy_from_slice(body))
+}
+
+/// Enough to see that a body is too long, also with a mark before it and a line's end behind it.
+fn read_max() -> u64 {
+    u64::try_from(value_bytes()).map_or(u64::MAX, |most| most + 6)
+}
+
+/// The lines in it are too few to pass the limit of a commit.
+const BUFFER_BYTES: usize = 120 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_that_come_together_commit_together_and_none_waits() {
+        let input = "\u{feff}a\r\n\nb\nbeg".as_bytes().chain(&b"un\nlast"[..]);
+        let mut commits = Vec::new();
+        read_lines(input, |bodies| commits.push(bodies), |w| panic!("{w}")).expect("good lines");
+        assert_eq!(commits, [vec!["a", "b"], vec!["begun"], vec!["last"]]);
+    }
+
+    /// The bodies, and the warning or the error.
+    fn read(input: impl Read) -> (Vec<Bytes>, String) {
+        let (mut bodies, mut said) = (Vec::new(), String::new());
+        let result = read_lines(input, |more| bodies.extend(more), |warning| said = warning);
+        if let Err(Stop::Error { line, .. }) = result {
+            said = line;
+        }
+        (bodies, said)
+    }
+
+    #[test]
+    fn all_line_ends_give_the_same_logs() {
+        for text in ["a\rb\r", "a\r\rb", "\u{feff}a\rb", "a\r\nb\r\n", "a\n\u{feff}b\n"] {
+            assert_eq!(read(text.as_bytes()), (vec!["a".into(), "b".into()], String::new()));
+        }
+        let line = format!("{}\r", "x".repeat(99_999));
+        let count = value_bytes() / line.len() + 2;
+        let (bodies, said) = read(line.repeat(count).as_bytes());
+        assert_eq!((bodies.len(), said), (count, String::new()));
+        assert!(bodies.iter().all(|body| body == line.trim_end()));
+    }
+
+    #[test]
+    fn a_binary_file_is_refused_before_any_of_it_is_committed() {
+        for file in [
+            &b"\x1f\x8b\x08\0\0\0\nmore"[..],
+            b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\xff\n",
+            b"%PDF-1.7\n1 0 obj\nstream\nx\x9c\0\nendstream\n",
+            b"\xff\xfea\0\n\0",
+        ] {
+            let (bodies, said) = read(file);
+            assert!(
+                bodies.is_empty() && said.contains("binary") && said.contains("--whole"),
+                "{said}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_doubtful_line_is_committed_with_a_warning() {
+        for (odd, why) in [
+            (&b"one\0two\0"[..], "has a NUL byte"),
+            (b"\xff\0", "has a NUL byte"),
+            (b"K\xe4se", "is not UTF-8"),
+            (b"one\rtwo", "has a line end of another kind"),
+        ] {
+            let (bodies, said) = read(b"a\n".chain(odd).chain(&b"\nb\n"[..]));
+            assert_eq!(bodies, [b"a", odd, b"b"]);
+            assert!(said.contains(&format!("line 2 of stdin {why}")), "{said}");
+        }
+    }
+
+    #[test]
+    fn an_endless_line_is_refused_after_those_before_it() {
+        let mut commits = Vec::new();
+        let stop = read_lines(b"a\n".chain(io::repeat(b'x')), |bodies| commits.push(bodies), drop);
+        assert!(matches!(stop, Err(Stop::Error { line, .. }) if line.starts_with("line 2 ")));
+        assert_eq!(commits, [["a"]]);
+    }
+}

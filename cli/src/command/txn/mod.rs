@@ -1,0 +1,225 @@
+//! `ring txn`: commits the lines of a script as one transaction.
+
+mod script;
+
+use std::io::{self, IsTerminal, Read};
+use std::path::PathBuf;
+
+use clap::Args;
+use libring::{Bytes, ClaimToken, Error, Expect, Revision, Token, Transaction};
+use serde_json::{Map, Value, json};
+
+use crate::command::txn::script::Statement;
+use crate::connect::connect;
+use crate::exit::{self, Code, Stop, say};
+use crate::flags::{Common, DEADLINE};
+use crate::{output, text};
+
+/// `ring txn`.
+#[derive(Debug, Args)]
+#[command(after_help = format!("Lines, with quotes as in a shell:\n  {}", FORMS.join("\n  ")))]
+pub(crate) struct Txn {
+    /// The script [default: stdin]
+    #[arg(conflicts_with = "line")]
+    file: Option<PathBuf>,
+    /// A line of the script, in place of a file; may be given several times
+    #[arg(short = 'e', long)]
+    line: Vec<String>,
+}
+
+/// One line: the partition, semaphore or topic, the key, holder or body, and what to do with them.
+#[derive(Debug, PartialEq, Eq)]
+struct Line {
+    name: String,
+    key: Bytes,
+    verb: Verb,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Verb {
+    Get,
+    Put(Bytes),
+    Delete,
+    Expect(Expect<Bytes>),
+    Release(Token),
+    Append,
+    Ack(ClaimToken),
+}
+
+/// Commits the script, and prints what it has read.
+pub(crate) async fn run(common: &Common, args: &Txn) -> Result<(), Stop> {
+    // Read before connecting: a person who types it may take longer than a call.
+    let lines = parse(&read(args)?)?;
+    let node = connect(common, common.timeout_or(DEADLINE)).await?;
+    let found = node.transact(async |t| carry_out(t, &lines).await).await;
+    // Lets the aborts of a conflict leave, so that nobody waits for their locks.
+    drop(node.close().await);
+    if let (Err(Error::Conflict(conflict)), true) = (&found, common.json) {
+        let conflict = item(&conflict.partition, &conflict.key, None);
+        output::json(&json!({ "committed": false, "conflict": conflict }))?;
+    }
+    let found = found.map_err(|error| Stop::call("txn", &error))?;
+    let reads = lines.iter().filter(|line| line.verb == Verb::Get).zip(found);
+    if common.json {
+        let reads = reads.map(|(line, value)| item(&line.name, &line.key, value.as_deref()));
+        return output::json(&json!({ "committed": true, "reads": reads.collect::<Vec<_>>() }));
+    }
+    for (line, value) in reads {
+        let words = [line.name.as_bytes(), &line.key].into_iter().chain(value.as_deref());
+        output::line(words.map(output::show).collect::<Vec<_>>().join("\t"))?;
+    }
+    output::line("committed")
+}
+
+/// Returns what each `get` has found.
+async fn carry_out(t: &Transaction, lines: &[Line]) -> Result<Vec<Option<Bytes>>, Error> {
+    let mut found = Vec::new();
+    for Line { name, key, verb } in lines {
+        let key = key.clone();
+        match verb {
+            Verb::Get => found.push(t.get(name, key).await?),
+            Verb::Put(value) => t.put(name, key, value.clone()),
+            Verb::Delete => t.delete(name, key),
+            Verb::Expect(expect) => t.expect(name, key, expect.clone()),
+            Verb::Release(token) => t.release_as(name, key, *token),
+            Verb::Append => t.append(name, key),
+            Verb::Ack(token) => t.ack(token),
+        }
+    }
+    Ok(found)
+}
+
+fn item(partition: &str, key: &[u8], value: Option<&[u8]>) -> Value {
+    let mut object = Map::from_iter([(String::from("partition"), Value::from(partition))]);
+    output::put_bytes(&mut object, "key", key);
+    if let Some(value) = value {
+        output::put_bytes(&mut object, "value", value);
+    }
+    Value::from(object)
+}
+
+/// The script: a file, or each `-e`. A quote does not continue from one `-e` to the next.
+fn read(args: &Txn) -> Result<Vec<String>, Stop> {
+    if !args.line.is_empty() {
+        return Ok(args.line.clone());
+    }
+    let mut bytes = Vec::new();
+    if let Some(path) = args.file.as_ref().filter(|path| path.as_os_str() != "-") {
+        bytes = std::fs::read(path).map_err(|e| Stop::io(path.to_string_lossy(), &e))?;
+    } else {
+        if io::stdin().is_terminal() {
+            exit::aside("Type the lines (`ring txn --help` lists them). Ctrl-D commits.");
+        }
+        io::stdin().read_to_end(&mut bytes).map_err(|e| Stop::io("stdin", &e))?;
+    }
+    let text = text::decode(&bytes);
+    Ok(vec![text.map_err(|line| mistake(line, "it is not text: save it as UTF-8"))?])
+}
+
+fn parse(texts: &[String]) -> Result<Vec<Line>, Stop> {
+    let (mut lines, mut first) = (Vec::new(), 1);
+    for text in texts {
+        let statements = script::split(text, first).map_err(|(line, why)| mistake(line, why))?;
+        for Statement { line, words, warning } in statements {
+            let parsed = parse_line(&words).map_err(|problem| match warning {
+                Some(warning) => mistake(line, &format!("{problem}; {warning}")),
+                None => mistake(line, &problem),
+            });
+            lines.extend(parsed?);
+            if let Some(warning) = warning {
+                say(&format!("warning: txn: line {line}: {warning}"));
+            }
+        }
+        first += text.split('\n').count();
+    }
+    if lines.is_empty() {
+        return Err(Stop::new(Code::Usage, "txn: the script is empty: see `ring txn --help`"));
+    }
+    Ok(lines)
+}
+
+/// None for an empty line.
+fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let bytes = |word: &str| Bytes::copy_from_slice(word.as_bytes());
+    let number = |word: &str| word.parse::<u64>().map_err(|_| format!("{word:?} is no number"));
+    let (name, key, verb) = match words[..] {
+        [] => return Ok(None),
+        ["get", name, key] => (name, key, Verb::Get),
+        ["put", name, key, value] => (name, key, Verb::Put(bytes(value))),
+        ["del", name, key] => (name, key, Verb::Delete),
+        ["expect", name, key, value] => {
+            (name, key, Verb::Expect(Expect::Value(Some(bytes(value)))))
+        }
+        ["expect-absent", name, key] => (name, key, Verb::Expect(Expect::Value(None))),
+        ["expect-revision", name, key, revision] => {
+            let revision = Revision(number(revision.strip_prefix('v').unwrap_or(revision))?);
+            (name, key, Verb::Expect(Expect::Revision(revision)))
+        }
+        ["release", name, token, holder] => (name, holder, Verb::Release(Token(number(token)?))),
+        ["append", topic, body] => (topic, body, Verb::Append),
+        ["ack", token] => {
+            ("", "", Verb::Ack(output::parse_token(token).map_err(|e| e.to_string())?))
+        }
+        [verb, ..] => {
+            return Err(match FORMS.iter().find(|form| form.split(' ').next() == Some(verb)) {
+                Some(form) => format!("write `{form}`, with quotes around what has blanks"),
+                None => format!("{verb:?} is unknown: `ring txn --help` lists the lines"),
+            });
+        }
+    };
+    Ok(Some(Line { name: String::from(name), key: bytes(key), verb }))
+}
+
+fn mistake(line: usize, problem: &str) -> Stop {
+    Stop::new(Code::Usage, format!("txn: line {line}: {problem}"))
+}
+
+const FORMS: [&str; 9] = [
+    "get PARTITION KEY",
+    "put PARTITION KEY VALUE",
+    "del PARTITION KEY",
+    "expect PARTITION KEY VALUE",
+    "expect-absent PARTITION KEY",
+    "expect-revision PARTITION KEY REVISION",
+    "release SEMAPHORE TOKEN HOLDER",
+    "append TOPIC BODY",
+    "ack TOKEN",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_may_have_quotes_comments_and_any_line_ends() {
+        let lines = parse(&[
+            "# it's a note\r\n\r\n put p 'a b' \"\" # why\rexpect-revision\tp k v7\n".into(),
+        ]);
+        let line = |key: &'static str, verb| Line { name: "p".into(), key: key.into(), verb };
+        let expect = Verb::Expect(Expect::Revision(Revision(7)));
+        assert_eq!(lines.expect("good"), [line("a b", Verb::Put(Bytes::new())), line("k", expect)]);
+    }
+
+    #[test]
+    fn a_quote_ends_with_its_argument() {
+        let stop = parse(&["get p k".into(), "put p a '".into(), "put p b '".into()]);
+        assert!(matches!(&stop, Err(Stop::Error { line, .. }) if line.contains("line 2: a quote")));
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_line() {
+        for (script, said) in [
+            ("get p k\r\nput p k two words", "line 2: write `put PARTITION KEY VALUE`"),
+            ("put p k 'open", "line 1: a quote is not closed"),
+            ("put p k “v”", "line 1: it has typographic quotes"),
+            ("\nset p k v", "line 2: \"set\" is unknown"),
+            ("release s me 1", "line 1: \"me\" is no number"),
+            ("# nothing", "the script is empty"),
+        ] {
+            let stop = parse(&[script.into()]).expect_err(script);
+            let Stop::Error { code: Code::Usage, line } = &stop else { panic!("{stop:?}") };
+            assert!(line.contains(said), "{line}");
+        }
+    }
+}

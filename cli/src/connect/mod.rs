@@ -1,0 +1,163 @@
+//! Finding a cluster and becoming a client of it.
+
+pub(crate) mod dev_state;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use libring::{Node, OpenError, Options, Secret, parse_address};
+use tokio::net::{TcpStream, UnixStream};
+
+use crate::connect::dev_state::Found;
+use crate::exit::{CLIENT, Code, Stop};
+use crate::flags::{Common, secret};
+use crate::process::read_keys;
+
+/// Where to find which cluster.
+#[derive(Debug)]
+struct Target {
+    addresses: Vec<String>,
+    cluster: String,
+    /// The directory of this client's keys.
+    keys: Option<PathBuf>,
+    secret: Option<Secret>,
+    /// The state file of `ring dev`, when the addresses are from there.
+    dev: Option<PathBuf>,
+}
+
+/// A client of the cluster that the command line names, or of the running `ring dev`. Calls have
+/// `deadline`, and so has finding the cluster.
+pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node, Stop> {
+    let target = Target::of(common)?;
+    let options = Options {
+        name: this_process(),
+        cluster: target.cluster.clone(),
+        client: true,
+        join: target.addresses.clone(),
+        keys: target.keys.as_deref().map(read_keys).transpose()?,
+        secret: target.secret.clone(),
+        deadline,
+        ..crate::flags::limits::options()
+    };
+    let probe = unreachable(&target.addresses);
+    let node = tokio::select! {
+        opened = Node::open(options) => opened.map_err(|error| target.stop(&error)),
+        problem = probe => Err(target.not_running(&problem)),
+    }?;
+    CLIENT.get_or_init(|| node.diagnostics());
+    Ok(node)
+}
+
+/// How others see this process when it holds something: its machine and its number.
+pub(crate) fn this_process() -> String {
+    let machine = rustix::system::uname();
+    format!("{}:{}", machine.nodename().to_string_lossy(), std::process::id())
+}
+
+impl Target {
+    fn of(common: &Common) -> Result<Self, Stop> {
+        let named = common.cluster.clone();
+        if !common.connect.is_empty() {
+            let wrong = |e| Stop::new(Code::Usage, format!("--connect (or RING_CONNECT): {e}"));
+            let addresses = common.connect.iter().map(|text| parse_address(text));
+            return Ok(Self {
+                addresses: addresses.collect::<Result<_, _>>().map_err(wrong)?,
+                cluster: named.unwrap_or_else(|| Options::default().cluster),
+                keys: common.keys.clone(),
+                secret: secret::read(common)?,
+                dev: None,
+            });
+        }
+        let way_out = "start one with `ring dev`, or name one with --connect ADDR or RING_CONNECT";
+        let none = |why: String| Stop::new(Code::Unreachable, format!("{why}: {way_out}"));
+        let path = dev_state::path().ok_or_else(|| none(String::from("no cluster is named")))?;
+        match dev_state::find(&path) {
+            Found::Running(state) => Ok(Self {
+                addresses: state.addresses,
+                cluster: named.unwrap_or(state.cluster),
+                keys: common.keys.clone().or(state.keys.filter(|_| common.secret_file.is_none())),
+                // The variable may be meant for another cluster.
+                secret: match state.has_secret || common.secret_file.is_some() {
+                    true => secret::read(common)?,
+                    false => None,
+                },
+                dev: Some(path),
+            }),
+            Found::Nothing => Err(none(String::from("no cluster is named and no `ring dev` runs"))),
+            Found::Stale(state) => Err(none(format!(
+                "no cluster is named, and the `ring dev` of {} (process {}) was killed",
+                path.display(),
+                state.pid
+            ))),
+            Found::Unreadable(why) => Err(none(format!(
+                "no cluster is named, and {} is unreadable ({why})",
+                path.display()
+            ))),
+        }
+    }
+
+    fn stop(&self, error: &OpenError) -> Stop {
+        Stop::open(&format!("cluster \"{}\"", self.cluster), error)
+    }
+
+    fn not_running(&self, problem: &str) -> Stop {
+        let from = match &self.dev {
+            Some(path) => format!(" (from {}): is its `ring dev` stuck?", path.display()),
+            None => String::from(": is it running, and are the addresses right?"),
+        };
+        Stop::new(
+            Code::Unreachable,
+            format!("no member of cluster \"{}\" can be reached: {problem}{from}", self.cluster),
+        )
+    }
+}
+
+/// Resolves, with why, when nothing listens at any of the addresses; never, when something does. So
+/// that a cluster that is not there is noticed at once, while one that is slow has its time.
+async fn unreachable(addresses: &[String]) -> String {
+    let mut problems = Vec::new();
+    for address in addresses {
+        let reached = match address.strip_prefix("unix:") {
+            Some(path) => UnixStream::connect(path).await.map(drop),
+            None => TcpStream::connect(address.as_str()).await.map(drop),
+        };
+        match reached {
+            Ok(()) => return std::future::pending().await,
+            Err(e) => problems.push(format!("{address}: {e}")),
+        }
+    }
+    problems.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsString;
+
+    use super::*;
+    use crate::args;
+
+    fn addresses(list: &str) -> Result<Vec<String>, Stop> {
+        let words = ["ring", "--connect", list, "members"].map(OsString::from);
+        Target::of(&args::parse(words)?.common).map(|target| target.addresses)
+    }
+
+    #[test]
+    fn a_list_of_addresses_may_have_blanks() {
+        let found = addresses("127.0.0.1:4701, 127.0.0.1:4702 ").expect("a good list");
+        assert_eq!(found, ["127.0.0.1:4701", "127.0.0.1:4702"]);
+    }
+
+    #[test]
+    fn what_cannot_be_dialled_is_refused_at_once() {
+        for (list, cause) in [
+            ("http://127.0.0.1:4701", "leave out"),
+            ("127.0.0.1:4701,127.0.0.1", "no port"),
+            ("127.0.0.1:4701,", "empty"),
+            ("127.0.0.1:4701 127.0.0.1:4702", "give each address by itself"),
+        ] {
+            let stop = addresses(list).expect_err(list);
+            let Stop::Error { code: Code::Usage, line } = &stop else { panic!("{list}: {stop:?}") };
+            assert!(line.contains(cause) && line.contains("--connect"), "{line}");
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! How a command ends without success.
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
+
+use libring::{Diagnostics, Error, Failure, OpenError, RequestFailure, SemaphoreError, TopicError};
+use serde_json::{Map, Value};
+use tracing::Level;
+
+use crate::text::{escape, escape_lines, json_text};
+
+/// Why a command ends early.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    /// Whoever read our stdout has gone: there is nothing left to do, and nothing wrong.
+    Unread,
+    /// Nothing more to say than what stands on stdout or stderr already.
+    Silent(Code),
+    /// An error for people.
+    Error {
+        /// The exit code.
+        code: Code,
+        /// One line: what, where, what to do.
+        line: String,
+    },
+}
+
+/// Exit codes; the table stands in the crate's documentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Code {
+    /// The answer is no.
+    No,
+    /// Wrong usage or a bad configuration.
+    Usage,
+    /// No cluster, or no answer in time; nothing happened.
+    Unreachable,
+    /// A write may or may not have happened.
+    Unknown,
+    /// The cluster refused the call.
+    Refused,
+    /// A member cannot start or has halted.
+    Member,
+    /// A file or stream of the command itself failed.
+    Io,
+    /// The client's certificate does not allow the call.
+    Denied,
+    /// A lock was lost, and the command under it was stopped.
+    Lost,
+    /// A signal has cancelled a long call.
+    Cancelled,
+    /// The code of the command that ran under a lock, or that of `--conflict-exit-code`.
+    Ended(u8),
+}
+
+impl Stop {
+    /// An error. Several lines become one.
+    pub(crate) fn new(code: Code, text: impl AsRef<str>) -> Self {
+        let lines: Vec<&str> =
+            text.as_ref().lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        Self::Error { code, line: escape(&lines.join("; ")) }
+    }
+
+    fn code_of_request(failure: &RequestFailure) -> Code {
+        match failure {
+            _ if failure.is_outcome_unknown() => Code::Unknown,
+            RequestFailure::Deadline { .. }
+            | RequestFailure::Closed { .. }
+            | RequestFailure::Cancelled { .. } => Code::Unreachable,
+            RequestFailure::Handler { .. }
+            | RequestFailure::NoRoute
+            | RequestFailure::TooLarge { .. }
+            | RequestFailure::OutcomeUnknown => Code::Refused,
+        }
+    }
+
+    /// A call that was refused or failed. `what` says which call.
+    pub(crate) fn call(what: &str, error: &Error) -> Self {
+        let code = match error {
+            Error::Request(failure) => Self::code_of_request(failure),
+            Error::Denied(_) => Code::Denied,
+            Error::Semaphore(
+                SemaphoreError::Taken
+                | SemaphoreError::NotFound
+                | SemaphoreError::NotHeld
+                | SemaphoreError::Fenced,
+            )
+            | Error::Topic(TopicError::NoTopic | TopicError::NoProc | TopicError::Fenced)
+            | Error::Conflict(_) => Code::No,
+            Error::Refused(_)
+            | Error::Semaphore(_)
+            | Error::Topic(_)
+            | Error::Failed(Failure::Older)
+            | Error::Leave(_)
+            | Error::Track(_)
+            | Error::Failed(Failure::Malformed) => Code::Refused,
+            Error::Failed(Failure::OutcomeUnknown | Failure::Closed { maybe: true }) => {
+                Code::Unknown
+            }
+            Error::Failed(
+                Failure::Deadline
+                | Failure::Locked
+                | Failure::Interrupted
+                | Failure::Closed { maybe: false },
+            ) => Code::Unreachable,
+        };
+        let shown = &what[..what.floor_char_boundary(CALL_BYTES_MAX)];
+        let more = if shown.len() < what.len() { "…" } else { "" };
+        Self::new(code, format!("{shown}{more}: {}", explain(error)))
+    }
+
+    /// A node that could not be opened. `what` says which node.
+    pub(crate) fn open(what: &str, error: &OpenError) -> Self {
+        let code = if matches!(error, OpenError::Config(_) | OpenError::NotLoopback { .. }) {
+            Code::Usage
+        } else if matches!(error, OpenError::Unreachable { .. }) {
+            Code::Unreachable
+        } else {
+            Code::Member
+        };
+        Self::new(code, format!("{what}: {error}"))
+    }
+
+    /// A file of the command itself that failed.
+    pub(crate) fn io(what: impl AsRef<str>, error: &io::Error) -> Self {
+        Self::new(Code::Io, format!("{}: {error}", what.as_ref()))
+    }
+
+    /// Says it on stderr and gives the exit code.
+    pub(crate) fn report(self) -> ExitCode {
+        match self {
+            Self::Unread => ExitCode::SUCCESS,
+            Self::Silent(code) => code.into(),
+            Self::Error { code, line } => {
+                say_at(Level::ERROR, &line);
+                code.into()
+            }
+        }
+    }
+}
+
+impl From<Code> for ExitCode {
+    fn from(code: Code) -> Self {
+        Self::from(match code {
+            Code::No => 1,
+            Code::Usage => 2,
+            Code::Unreachable => 3,
+            Code::Unknown => 4,
+            Code::Refused => 5,
+            Code::Member => 6,
+            Code::Io => 7,
+            Code::Denied => 8,
+            Code::Lost => 125,
+            Code::Cancelled => 130,
+            Code::Ended(code) => code,
+        })
+    }
+}
+
+/// One line on stderr. A closed stderr is not worth a panic.
+pub(crate) fn say(line: &str) {
+    say_at(Level::WARN, line);
+}
+
+fn say_at(level: Level, line: &str) {
+    aside(&match is_json() {
+        true => json_line(level, line, Map::new()),
+        false => format!("ring: {}", escape(line)),
+    });
+}
+
+/// The description of a call, with its names and keys, is truncated after this length.
+const CALL_BYTES_MAX: usize = 400;
+
+/// One line beside the answer, to stderr, if anyone reads it.
+pub(crate) fn aside(text: &str) {
+    drop(io::stderr().write_all(format!("{}\n", escape_lines(text)).as_bytes()));
+}
+
+/// Whether this process writes JSON lines to stderr.
+pub(crate) fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
+
+/// A message with the present time, its level and further fields.
+pub(crate) fn json_line(level: Level, message: &str, mut fields: Map<String, Value>) -> String {
+    let time = humantime::format_rfc3339_micros(SystemTime::now().max(SystemTime::UNIX_EPOCH));
+    fields.insert("time".into(), time.to_string().into());
+    fields.insert("level".into(), level.as_str().into());
+    fields.insert("message".into(), message.into());
+    json_text(&fields.into())
+}
+
+pub(crate) static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// The text of an error, with the cause that the command's client knows.
+pub(crate) fn explain(error: &Error) -> String {
+    CLIENT.get().map_or_else(|| error.to_string(), |client| client.explain(error))
+}
+
+/// Whether a read that has failed with this error may succeed later.
+pub(crate) fn is_transient(error: &Error) -> bool {
+    CLIENT.get().is_some_and(|client| client.is_transient(error))
+}
+
+/// A command has one client at most.
+pub(crate) static CLIENT: OnceLock<Diagnostics> = OnceLock::new();
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_is_one_line() {
+        let stop = Stop::new(Code::No, "first\n\n   second  \n");
+        assert!(matches!(&stop, Stop::Error { line, .. } if line == "first; second"), "{stop:?}");
+    }
+
+    #[test]
+    fn an_error_has_nothing_that_a_terminal_obeys() {
+        let stop = Stop::new(Code::No, "\u{1b}[2J\r\u{202e}");
+        let expected = r"\u{1b}[2J\u{d}\u{202e}";
+        assert!(matches!(&stop, Stop::Error { line, .. } if line == expected), "{stop:?}");
+    }
+
+    #[test]
+    fn an_unknown_outcome_is_told_apart_from_a_call_that_did_not_happen() {
+        let code = |failure| match Stop::call("put", &Error::Failed(failure)) {
+            Stop::Error { code, .. } => code,
+            other @ (Stop::Unread | Stop::Silent(_)) => panic!("{other:?}"),
+        };
+        assert_eq!(code(Failure::OutcomeUnknown), Code::Unknown);
+        assert_eq!(code(Failure::Closed { maybe: true }), Code::Unknown);
+        assert_eq!(code(Failure::Closed { maybe: false }), Code::Unreachable);
+        assert_eq!(code(Failure::Deadline), Code::Unreachable);
+    }
+}

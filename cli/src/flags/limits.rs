@@ -1,0 +1,110 @@
+//! Limits by name: the flag `--limits`, and the table `[limits]` of the configuration file.
+
+use std::sync::OnceLock;
+
+use libring::{Limits, Options, Timers};
+use ring_core::config::{LIMITS, Limit, Scope, Unit};
+
+use crate::exit::say;
+use crate::flags::parse_size;
+use crate::flags::suggest::nearest;
+use crate::flags::time::parse_wait;
+
+/// A limit with a value in its range.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setting {
+    pub(crate) limit: &'static Limit,
+    pub(crate) value: u64,
+}
+
+impl Setting {
+    /// Reads `NAME=VALUE`.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let wanted = "NAME=VALUE is wanted, like history_bytes=16MiB";
+        let (name, value) = text.split_once('=').ok_or(wanted)?;
+        Self::of(find(name.trim())?, value)
+    }
+
+    /// Reads a value of a limit.
+    pub(crate) fn of(limit: &'static Limit, text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let value = match limit.unit {
+            Unit::Count => text.parse().map_err(|_| String::from("not a whole number")),
+            Unit::Bytes => parse_size(text).map_err(String::from),
+            Unit::Nanos => {
+                parse_wait(text).map(|time| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX))
+            }
+        };
+        match value {
+            Ok(value) if (limit.min..=limit.max).contains(&value) => Ok(Self { limit, value }),
+            Ok(_) => Err(format!("out of range; {}", limit.allowed())),
+            Err(problem) => Err(format!("{problem}; {}", limit.allowed())),
+        }
+    }
+}
+
+/// The limit of a name, which may have hyphens or underscores.
+pub(crate) fn find(name: &str) -> Result<&'static Limit, String> {
+    let name = name.replace('-', "_");
+    if ["key_bytes", "name_bytes"].contains(&&*name) {
+        return Err(String::from("this limit is fixed: it is part of the format of stored data"));
+    }
+    Limit::named(&name).ok_or_else(|| {
+        let names: Vec<&str> = LIMITS.iter().map(|limit| limit.name).collect();
+        let hint = nearest(&name, &names).map(|name| format!("did you mean {name}? "));
+        format!("unknown limit; {}There are {}", hint.unwrap_or_default(), names.join(", "))
+    })
+}
+
+/// Makes the settings those of this process; of two for one limit the later wins. Warns of each
+/// that the command does not apply.
+pub(crate) fn install(settings: &[Setting], is_member: bool) {
+    let (unused, remedy) = match is_member {
+        true => (Scope::Caller, "it bounds the caller, so set it in each client"),
+        false => (Scope::Member, "set it on members"),
+    };
+    let (mut limits, mut timers) = (Limits::default(), Timers::default());
+    for Setting { limit, value } in settings {
+        limit.set(&mut limits, &mut timers, *value).expect("a setting is in range");
+        if limit.scope == unused {
+            say(&format!("limits.{} has no effect on this command: {remedy}", limit.name));
+        }
+    }
+    INSTALLED.get_or_init(|| (limits, timers));
+}
+
+/// The default options of a node, with the limits of this process.
+pub(crate) fn options() -> Options {
+    let (limits, timers) = INSTALLED.get().cloned().unwrap_or_default();
+    Options { limits, timers, ..Options::default() }
+}
+
+/// The longest value or record that this process sends.
+pub(crate) fn value_bytes() -> usize {
+    INSTALLED.get().map_or(Limits::default().value_bytes, |(limits, _)| limits.value_bytes)
+}
+
+static INSTALLED: OnceLock<(Limits, Timers)> = OnceLock::new();
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_has_every_limit_with_its_default_range_and_scope() {
+        let manual = include_str!("../../../docs/reference/configuration.md");
+        let (_, table) = manual.split_once("| limit | default |").expect("it has the table");
+        let rows: Vec<&str> = table.lines().skip(2).take_while(|row| !row.is_empty()).collect();
+        assert_eq!(rows.len(), LIMITS.len());
+        for (row, limit) in rows.iter().zip(LIMITS) {
+            let values = [limit.default_value(), limit.min, limit.max];
+            let [default, min, max] = values.map(|value| limit.unit.show(value));
+            let scope = format!("{:?}", limit.scope).to_lowercase();
+            let start = format!("| `{}` | {default} | {min} to {max} | {scope} |", limit.name);
+            assert!(row.starts_with(&start), "{row}\n{start}");
+            for (text, value) in [default, min, max].iter().zip(values) {
+                assert_eq!(Setting::of(limit, text).map(|setting| setting.value), Ok(value));
+            }
+        }
+    }
+}

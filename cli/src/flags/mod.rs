@@ -1,0 +1,154 @@
+//! Flags that several subcommands share, and the parsers of their values.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `suggest` | the closest known name for a misspelled one |
+//! | `time` | durations |
+//! | `limits` | `--limits` |
+//! | `secret` | `--secret-file` and `RING_SECRET` |
+
+pub(crate) mod limits;
+pub(crate) mod secret;
+pub(crate) mod suggest;
+pub(crate) mod time;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::RangedU64ValueParser;
+use libring::OpenError;
+
+use crate::exit::Stop;
+use crate::flags::limits::Setting;
+use crate::flags::time::{parse_duration, parse_lease, parse_wait};
+
+/// What most commands understand.
+#[derive(Debug, Args)]
+pub(crate) struct Common {
+    /// Addresses of members to begin with; without it, the `ring dev` cluster of this user is asked
+    #[arg(
+        long,
+        global = true,
+        value_name = "ADDR[,ADDR]",
+        env = "RING_CONNECT",
+        value_delimiter = ','
+    )]
+    pub(crate) connect: Vec<String>,
+    /// Name of the cluster [default: ring, or that of the running `ring dev`]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) cluster: Option<String>,
+    /// Directory with the keys of this client or member, made by `ring keys`; without it or a
+    /// secret nothing is encrypted [default: those of the running `ring dev --tls`]
+    #[arg(long, global = true, value_name = "DIR", env = "RING_KEYS")]
+    pub(crate) keys: Option<PathBuf>,
+    /// File with the secret that all members and clients share, in place of keys [default: the
+    /// secret in the variable RING_SECRET, unless there are keys]
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "keys")]
+    pub(crate) secret_file: Option<PathBuf>,
+    /// How long to wait for an answer, like 500ms, 10s, 2m, 1h or 7d [default: 10s; for status 3s]
+    #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) timeout: Option<Duration>,
+    /// Limits of this client or member, like value_bytes=12MiB,cursor_ttl=5m
+    #[arg(long, global = true, value_name = "NAME=VALUE", value_delimiter = ',')]
+    #[arg(value_parser = Setting::parse)]
+    pub(crate) limits: Vec<Setting>,
+    /// Answer with JSON, for programs
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+}
+
+impl Common {
+    /// The time that a call may take.
+    pub(crate) fn timeout_or(&self, default: Duration) -> Duration {
+        self.timeout.unwrap_or(default)
+    }
+}
+
+/// What the process itself logs.
+#[derive(Debug, Args)]
+pub(crate) struct Log {
+    /// What to log on stderr, like `info` or `libring=debug`
+    #[arg(long, value_name = "FILTER", env = "RING_LOG", default_value = "warn")]
+    pub(crate) log: String,
+}
+
+/// How long something is held, and how long its holder waits for it.
+#[derive(Debug, Args)]
+pub(crate) struct Times {
+    /// How long it is held for a holder that is not heard of, 100ms at least
+    #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
+    pub(crate) lease: Duration,
+    /// How long to wait for a turn; 0 does not wait [default: as --timeout]
+    #[arg(long, value_name = "TIME", value_parser = parse_wait)]
+    wait: Option<Duration>,
+}
+
+impl Times {
+    /// How long to wait for a turn.
+    pub(crate) fn wait_or(&self, common: &Common) -> Duration {
+        self.wait.unwrap_or_else(|| common.timeout_or(DEADLINE))
+    }
+}
+
+/// Where the file says what the command line does not.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Origins(pub(crate) Vec<(String, String)>);
+
+impl Origins {
+    /// An error about this option, with the place in the file that it came from.
+    pub(crate) fn place(&self, field: &str, stop: Stop) -> Stop {
+        let field = field.strip_prefix("detector.").unwrap_or(field);
+        let origin = self.0.iter().find(|(id, _)| id == field).map(|(_, origin)| origin);
+        match (origin, stop) {
+            (Some(origin), Stop::Error { code, line }) => {
+                Stop::Error { code, line: format!("{origin}: {line}") }
+            }
+            (_, stop) => stop,
+        }
+    }
+
+    /// The same about a node that could not be opened.
+    pub(crate) fn place_open(&self, error: &OpenError, stop: Stop) -> Stop {
+        if let OpenError::Config(error) = error {
+            self.place(error.field, stop)
+        } else if let OpenError::NotLoopback { .. } = error {
+            self.place("listen", stop)
+        } else {
+            stop
+        }
+    }
+}
+
+pub(crate) fn parse_header(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("NAME=VALUE is wanted")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+pub(crate) fn parse_member(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((name, address)) if !name.is_empty() && !address.is_empty() => {
+            Ok((String::from(name), String::from(address)))
+        }
+        _ => Err(String::from("must be NAME=ADDR, like a=127.0.0.1:4701")),
+    }
+}
+
+/// A number of permits: one at least.
+pub(crate) fn parse_permits() -> RangedU64ValueParser<u32> {
+    RangedU64ValueParser::new().range(1..=u64::from(u32::MAX))
+}
+
+pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
+    let units = [("", 1), ("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
+    scaled(text, &units).ok_or("not a size like 4096, 64KiB, 10MiB or 2GiB")
+}
+
+fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+    units.iter().find_map(|&(unit, factor)| {
+        text.strip_suffix(unit)?.trim_end().parse::<u64>().ok()?.checked_mul(factor)
+    })
+}
+
+/// How long a call may take unless `--timeout` says it.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(10);

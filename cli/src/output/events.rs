@@ -1,0 +1,512 @@
+//! Events as lines for people.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use libring::{Event, GroupId, Member, MemberChange, MemberId, Standing, Table, Term};
+use tracing::Level;
+
+use crate::output;
+use crate::output::report::{Line, NOT_READY};
+
+/// Names of members.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Names(BTreeMap<MemberId, String>);
+
+impl Names {
+    /// The names of a cluster's members.
+    pub(crate) fn of(members: &[Member]) -> Self {
+        Self(members.iter().map(|m| (m.id, m.name.clone())).collect())
+    }
+
+    /// The names that stand in the directory.
+    pub(crate) fn of_table(table: &Table) -> Self {
+        Self(table.members.iter().map(|m| (m.id, m.name.clone())).collect())
+    }
+
+    /// A member's name; its id when it has none here.
+    pub(crate) fn name(&self, member: MemberId) -> String {
+        self.0.get(&member).cloned().unwrap_or_else(|| {
+            if member.is_client() { String::from("a client") } else { member.to_string() }
+        })
+    }
+}
+
+/// What is known of who leads. Every replica of a shard tells of a new leader, and an election is
+/// seldom alone: what several events say becomes one line.
+#[derive(Debug, Default)]
+pub(crate) struct Leaders {
+    known: BTreeMap<GroupId, (Term, Option<MemberId>)>,
+    changed: BTreeMap<GroupId, Option<MemberId>>,
+}
+
+impl Leaders {
+    /// Takes an event in.
+    pub(crate) fn note(&mut self, group: GroupId, term: Term, leader: Option<MemberId>) {
+        // The directory is no shard.
+        if group == GroupId::DIRECTORY {
+            return;
+        }
+        let before = self.known.get(&group).copied();
+        let newer = match before {
+            None => true,
+            // Within a term a leader only becomes known; that one replica lost sight of it says
+            // little.
+            Some((known, who)) => {
+                term > known || (term == known && who.is_none() && leader.is_some())
+            }
+        };
+        if newer {
+            self.known.insert(group, (term, leader));
+            self.changed.entry(group).or_insert(before.and_then(|(_, who)| who));
+        }
+    }
+
+    /// Number of shards that have a leader.
+    pub(crate) fn count(&self) -> usize {
+        self.known.values().filter(|(_, leader)| leader.is_some()).count()
+    }
+
+    /// True when there is something to tell.
+    pub(crate) fn has_news(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// What changed since the last time: a line for each leader.
+    pub(crate) fn tell(&mut self, names: &Names) -> Vec<String> {
+        let mut by_leader: BTreeMap<Option<MemberId>, Vec<GroupId>> = BTreeMap::new();
+        for (group, before) in std::mem::take(&mut self.changed) {
+            let now = self.known.get(&group).and_then(|(_, leader)| *leader);
+            if now != before {
+                by_leader.entry(now).or_default().push(group);
+            }
+        }
+        by_leader
+            .into_iter()
+            .map(|(leader, groups)| {
+                let shards = shards(&groups);
+                match leader {
+                    Some(leader) => format!("{} leads {shards}", names.name(leader)),
+                    None => format!("{shards}: electing a leader"),
+                }
+            })
+            .collect()
+    }
+}
+
+/// Limits lines that repeat.
+///
+/// Refusals and faults come again with each attempt: the same one is printed once a minute. A
+/// connection or a majority can flap: after [`FLAPS_MAX`] changes in a minute, only its state at
+/// the end of that minute is printed.
+#[derive(Debug, Default)]
+pub(crate) struct Repeats {
+    refusals: BTreeMap<String, Instant>,
+    /// By the reporting member and its peer. No peer stands for the majority.
+    flaps: BTreeMap<(String, Option<MemberId>), Flaps>,
+}
+
+/// The changes of one state within a minute.
+#[derive(Debug)]
+struct Flaps {
+    until: Instant,
+    count: usize,
+    /// The last change, if it was not printed.
+    withheld: Option<Line>,
+}
+
+impl Repeats {
+    /// The line for an event, if it is to be printed now; see [`describe`].
+    pub(crate) fn line(&mut self, who: &str, event: &Event, names: &Names) -> Option<Line> {
+        self.line_at(Instant::now(), who, event, names)
+    }
+
+    /// Waits until a withheld line is due, and returns it. Cancel safe.
+    pub(crate) async fn withheld(&mut self) -> Line {
+        let waiting = self.flaps.values_mut().filter(|flaps| flaps.withheld.is_some());
+        let Some(flaps) = waiting.min_by_key(|flaps| flaps.until) else {
+            return std::future::pending().await;
+        };
+        tokio::time::sleep_until(flaps.until.into()).await;
+        let mut line = flaps.withheld.take().expect("it was chosen for having one");
+        let changes = output::count(flaps.count, "change");
+        line.text.push_str(&format!(" ({changes} in the last minute, not all printed)"));
+        line
+    }
+
+    fn line_at(&mut self, now: Instant, who: &str, event: &Event, names: &Names) -> Option<Line> {
+        let (level, kind) = classify(event);
+        // The library logs a refusal by a peer only on a connection that it has dialled.
+        let is_logged = !matches!(event, Event::PeerRefused { by_us: false, .. });
+        let line = Line { level, kind, is_logged, text: describe(who, event, names)? };
+        let peer = if let Event::PeerConnected { member, .. }
+        | Event::PeerDisconnected { member, .. } = event
+        {
+            Some(*member)
+        } else if let Event::Ready | Event::NotReady = event {
+            None
+        } else {
+            return self.is_news(now, event, &line.text).then_some(line);
+        };
+        self.flaps.retain(|_, flaps| now < flaps.until || flaps.withheld.is_some());
+        let new = Flaps { until: now + QUIET, count: 0, withheld: None };
+        let flaps = self.flaps.entry((who.to_owned(), peer)).or_insert(new);
+        flaps.count += 1;
+        if flaps.count <= FLAPS_MAX {
+            return Some(line);
+        }
+        flaps.withheld = Some(line);
+        None
+    }
+
+    /// Whether this line about an event is to be told now.
+    fn is_news(&mut self, now: Instant, event: &Event, line: &str) -> bool {
+        let repeats = matches!(
+            event,
+            Event::PeerRefused { .. } | Event::ChangeRefused { .. } | Event::PeerFault { .. }
+        );
+        if !repeats {
+            return true;
+        }
+        self.refusals.retain(|_, said| now.duration_since(*said) < QUIET);
+        if self.refusals.contains_key(line) || self.refusals.len() >= REPEATS_MAX {
+            return false;
+        }
+        self.refusals.insert(line.to_owned(), now);
+        true
+    }
+}
+
+/// The level and the kind of an event. The level is the one at which the library logs it.
+fn classify(event: &Event) -> (Level, &'static str) {
+    match event {
+        Event::Up { .. } => (Level::INFO, "up"),
+        Event::Gathering { missing: None, .. } => (Level::INFO, "gathering"),
+        Event::Gathering { missing: Some(_), .. } => (Level::WARN, "gathering"),
+        Event::PeerConnected { .. } => (Level::INFO, "peer_connected"),
+        Event::PeerDisconnected { .. } => (Level::INFO, "peer_disconnected"),
+        Event::PeerReconnecting { .. } => (Level::INFO, "peer_reconnecting"),
+        Event::PeerFailed { .. } => (Level::INFO, "peer_failed"),
+        Event::PeerRefused { .. } => (Level::WARN, "peer_refused"),
+        Event::PeerFault { .. } => (Level::WARN, "peer_fault"),
+        Event::Ready => (Level::INFO, "ready"),
+        Event::NotReady => (Level::WARN, NOT_READY),
+        Event::Halted { .. } => (Level::ERROR, "halted"),
+        Event::LeaderChanged { .. } => (Level::INFO, LEADER_CHANGED),
+        Event::DirectoryChanged { .. } => (Level::INFO, "directory_changed"),
+        Event::ReplicationChanged { .. } => (Level::INFO, "replication_changed"),
+        Event::RingChanged { .. } | Event::Ring(_) => (Level::INFO, "ring_changed"),
+        Event::ChangeRefused { .. } => (Level::WARN, "change_refused"),
+        Event::Left => (Level::INFO, "left"),
+        Event::Member { .. } => (Level::INFO, "member"),
+        Event::LeaseLost { .. } => (Level::WARN, "lease_lost"),
+        Event::LeaseRenewed { .. } => (Level::INFO, "lease_renewed"),
+        Event::TopicAhead { .. } => (Level::WARN, "topic_ahead"),
+        Event::ProcDisabled { .. } => (Level::WARN, "proc_disabled"),
+        Event::OffsetIgnored { .. } => (Level::WARN, "offset_ignored"),
+        Event::PromiseLost { .. } => (Level::ERROR, "promise_lost"),
+    }
+}
+
+/// What an event says, from the view of the member `who`; none for what [`Leaders`] tells and for
+/// the daily coming and going of clients.
+pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String> {
+    let peer = |member: &Option<MemberId>| match member {
+        Some(member) => names.name(*member),
+        None => String::from("somebody"),
+    };
+    let other = |member: &Option<MemberId>, address: &Option<String>| match (member, address) {
+        (None, Some(address)) => format!("whoever is at {address}"),
+        (Some(_), Some(address)) => format!("{} at {address}", peer(member)),
+        (_, None) => peer(member),
+    };
+    match event {
+        Event::Up { genesis } => Some(format!(
+            "{who} is up: cluster \"{}\", {}, {}",
+            genesis.name,
+            output::count(genesis.members.len(), "member"),
+            count_shards(genesis.shards)
+        )),
+        Event::PeerConnected { member, .. } if !member.is_client() => {
+            Some(format!("{who} is connected to {}", names.name(*member)))
+        }
+        Event::PeerDisconnected { member, .. } if !member.is_client() => {
+            Some(format!("{who} is disconnected from {}", names.name(*member)))
+        }
+        Event::Gathering { found, expect, missing: None } => Some(gathering(who, found, *expect)),
+        Event::Gathering { missing: Some(missing), .. } => Some(format!(
+            "{who} waits for {missing}, which alone knows whether the cluster exists: start it"
+        )),
+        Event::ReplicationChanged { replicas } => Some(format!("{who}: replication is {replicas}")),
+        Event::Ready => Some(format!("{who} reaches a majority")),
+        Event::NotReady => Some(format!(
+            "{who} reaches no majority: what needs one waits until more members are connected"
+        )),
+        Event::PeerConnected { .. }
+        | Event::PeerDisconnected { .. }
+        | Event::PeerReconnecting { .. }
+        | Event::PeerFailed { .. }
+        // Said in other words, when the command ends.
+        | Event::Halted { .. }
+        | Event::LeaderChanged { .. }
+        | Event::RingChanged { .. }
+        | Event::LeaseRenewed { .. }
+        | Event::Ring(_) => None,
+        // The lease of a node's living keys has no name.
+        Event::LeaseLost { name, .. } if name.is_empty() => {
+            Some(format!("{who} was cut off for too long: its living keys have ended"))
+        }
+        Event::LeaseLost { name, .. } => Some(format!("{who} no longer holds \"{name}\"")),
+        Event::TopicAhead { topic, ms } => Some(format!(
+            "the ids of topic \"{topic}\" are {} s ahead of the clock of {who}: check all clocks",
+            ms / 1000
+        )),
+        Event::ProcDisabled { topic, name } => Some(libring::explain_disabled(topic, name)),
+        Event::OffsetIgnored { name, offset } => {
+            Some(libring::explain_ignored_offset(name, *offset))
+        }
+        Event::PeerRefused { member, address, reason, by_us } => {
+            let other = other(member, address);
+            let (from, to) =
+                if *by_us { (String::from(who), other) } else { (other, String::from(who)) };
+            Some(format!("{from} refused {to}: {}", libring::explain(reason)))
+        }
+        Event::PromiseLost { loss, groups } => {
+            let name = loss.member().map_or_else(String::new, |member| names.name(member));
+            Some(format!("{who}: {}", loss.explain(&name, groups)))
+        }
+        Event::PeerFault { member, address, what } => {
+            Some(format!("{who} dropped something from {}: {what}", other(member, address)))
+        }
+        Event::DirectoryChanged { table } => Some(format!("{who}: {}", directory(table, names))),
+        // Named by what it said: this may be the first that is heard of it.
+        Event::Member { peer, change } => {
+            let is_registered = names.0.contains_key(&peer.id);
+            Some(format!("{who}: {} {}", peer.name, describe_change(change, is_registered)))
+        }
+        Event::ChangeRefused { reason } => Some(format!("{who} is refused: {reason}")),
+        Event::Left => Some(format!("{who} has left: it holds nothing any more")),
+    }
+}
+
+fn describe_change(change: &MemberChange, is_registered: bool) -> &'static str {
+    match change {
+        MemberChange::Joined => "is alive",
+        MemberChange::Suspect => "does not answer somebody: it may be dead",
+        MemberChange::Recovered => "answers again",
+        MemberChange::Failed => "is dead: it did not answer in time",
+        // A member that shuts down says goodbye too, and stays registered.
+        MemberChange::Left if is_registered => "has shut down",
+        MemberChange::Left => "has left",
+        MemberChange::Updated => "was started again, or says something else of itself",
+    }
+}
+
+/// Whom the directory has, and how much moves.
+fn directory(table: &Table, names: &Names) -> String {
+    let members: Vec<String> = table
+        .members
+        .iter()
+        .map(|member| match member.standing {
+            Standing::Active => names.name(member.id),
+            Standing::Leaving => format!("{} (leaving)", names.name(member.id)),
+            // The name of one whom another has replaced says so itself.
+            Standing::Lost if member.name.contains("(lost") => names.name(member.id),
+            Standing::Lost => format!("{} (lost)", names.name(member.id)),
+        })
+        .collect();
+    let moving = match table.moving() {
+        0 => String::new(),
+        n => format!("; {n} on the move"),
+    };
+    format!("directory {}: {}{moving}", table.version, members.join(", "))
+}
+
+/// Who is there to found the cluster with.
+fn gathering(who: &str, found: &[String], expect: u16) -> String {
+    let (here, expect) = (found.join(", "), usize::from(expect));
+    match expect.saturating_sub(found.len()) {
+        0 => format!(
+            "{who} founds the cluster: all {} are here: {here}",
+            output::count(expect, "member")
+        ),
+        missing => format!(
+            "{who} waits to found the cluster: {missing} of {} missing; here: {here}",
+            output::count(expect, "member")
+        ),
+    }
+}
+
+/// A refusal is not told again before this has passed.
+const QUIET: Duration = Duration::from_secs(60);
+/// So many different ones are told in that time.
+const REPEATS_MAX: usize = 64;
+/// Changes of one connection, or of the majority, that are printed in that time.
+const FLAPS_MAX: usize = 6;
+
+/// The kind of the lines of [`Leaders`].
+pub(crate) const LEADER_CHANGED: &str = "leader_changed";
+
+/// How long changes of leaders are gathered before they are told.
+pub(crate) const GATHER: Duration = Duration::from_millis(200);
+
+/// A number of shards with its word.
+pub(crate) fn count_shards(shards: u32) -> String {
+    output::count(usize::try_from(shards).unwrap_or(usize::MAX), "shard")
+}
+
+pub(crate) fn shards(groups: &[GroupId]) -> String {
+    const SHOWN: usize = 8;
+    let mut text = output::count(groups.len(), "shard");
+    let number = |group: &GroupId| match *group {
+        GroupId::DIRECTORY => String::from("directory"),
+        group => group.0.to_string(),
+    };
+    let numbers: Vec<String> = groups.iter().take(SHOWN).map(number).collect();
+    let more = if groups.len() > SHOWN { ", ..." } else { "" };
+    text.push_str(&format!(" ({}{more})", numbers.join(", ")));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names() -> Names {
+        Names([(MemberId(1), "a".into()), (MemberId(2), "b".into())].into())
+    }
+
+    #[test]
+    fn many_tellers_of_one_election_make_one_line() {
+        let mut leaders = Leaders::default();
+        for shard in 1..=10 {
+            for _teller in 0..3 {
+                leaders.note(GroupId(shard), Term(1), Some(MemberId(1)));
+            }
+        }
+        assert!(leaders.has_news());
+        assert_eq!(leaders.count(), 10);
+        assert_eq!(leaders.tell(&names()), ["a leads 10 shards (1, 2, 3, 4, 5, 6, 7, 8, ...)"]);
+        assert!(!leaders.has_news());
+    }
+
+    #[test]
+    fn old_news_is_no_news() {
+        let mut leaders = Leaders::default();
+        leaders.note(GroupId(1), Term(2), Some(MemberId(1)));
+        leaders.tell(&names());
+
+        leaders.note(GroupId(1), Term(1), Some(MemberId(2)));
+        leaders.note(GroupId(1), Term(2), None);
+        assert!(!leaders.has_news());
+
+        leaders.note(GroupId(1), Term(3), None);
+        leaders.note(GroupId(1), Term(3), Some(MemberId(1)));
+        assert_eq!(leaders.tell(&names()), Vec::<String>::new(), "a leads as before");
+
+        leaders.note(GroupId(1), Term(4), None);
+        assert_eq!(leaders.count(), 0);
+        assert_eq!(leaders.tell(&names()), ["1 shard (1): electing a leader"]);
+        leaders.note(GroupId(1), Term(4), Some(MemberId(2)));
+        assert_eq!(leaders.tell(&names()), ["b leads 1 shard (1)"]);
+    }
+
+    #[test]
+    fn a_refusal_is_told_once_a_minute() {
+        let (mut repeats, start) = (Repeats::default(), Instant::now());
+        let refusal = Event::ChangeRefused { reason: libring::ChangeRefused::NameTaken };
+        let late = start + Duration::from_secs(61);
+        assert!(repeats.is_news(start, &refusal, "name"));
+        assert!(!repeats.is_news(start, &refusal, "name"));
+        assert!(repeats.is_news(start, &refusal, "another"));
+        assert!(repeats.is_news(start, &Event::Left, "name"), "no refusal");
+        assert!(repeats.is_news(late, &refusal, "name"));
+        for n in 0..1000 {
+            repeats.is_news(late, &refusal, &n.to_string());
+        }
+        assert_eq!(repeats.refusals.len(), REPEATS_MAX);
+    }
+
+    #[tokio::test]
+    async fn a_flapping_state_is_printed_a_few_times_and_then_as_it_ends() {
+        let (member, address) = (MemberId(2), None);
+        let link = [
+            Event::PeerConnected { member, address: address.clone() },
+            Event::PeerDisconnected { member, address },
+        ];
+        for (events, last) in [
+            (link, "a is disconnected from b"),
+            ([Event::Ready, Event::NotReady], "a reaches no majority"),
+        ] {
+            let (mut repeats, start) = (Repeats::default(), Instant::now());
+            let flapping = events.iter().cycle().take(1000);
+            let printed = flapping.filter_map(|event| repeats.line_at(start, "a", event, &names()));
+            assert_eq!(printed.count(), FLAPS_MAX);
+            assert!(repeats.line_at(start, "b", &events[0], &names()).is_some(), "another member");
+
+            repeats.flaps.values_mut().for_each(|flaps| flaps.until = start);
+            let text = repeats.withheld().await.text;
+            assert!(text.starts_with(last) && text.contains("1000 changes"), "{text}");
+            assert!(repeats.line_at(start, "a", &events[0], &names()).is_some(), "the next minute");
+        }
+    }
+
+    #[test]
+    fn only_a_member_that_is_not_registered_has_left() {
+        for (id, said) in [(2, "a: b has shut down"), (3, "a: b has left")] {
+            let (id, state) = (MemberId(id), libring::MemberState::Left);
+            let peer = Box::new(libring::Peer { id, name: "b".into(), state, tags: Vec::new() });
+            let event = Event::Member { peer, change: MemberChange::Left };
+            assert_eq!(describe("a", &event, &names()).as_deref(), Some(said));
+        }
+    }
+
+    #[test]
+    fn who_waits_says_who_is_here_and_how_many_are_missing() {
+        let event = |found: &[&str]| Event::Gathering {
+            found: found.iter().map(|&name| name.into()).collect(),
+            expect: 3,
+            missing: None,
+        };
+        let told = |found| describe("a", &event(found), &names()).expect("it is told");
+        assert_eq!(
+            told(&["a", "c"]),
+            "a waits to found the cluster: 1 of 3 members missing; here: a, c"
+        );
+        assert_eq!(told(&["a", "b", "c"]), "a founds the cluster: all 3 members are here: a, b, c");
+    }
+
+    #[test]
+    fn who_refuses_is_named_with_the_address() {
+        let reason = libring::Refusal::Stranger;
+        let refused = |member, address: Option<&str>, by_us| Event::PeerRefused {
+            member,
+            address: address.map(String::from),
+            reason: reason.clone(),
+            by_us,
+        };
+        let why = libring::explain(&reason);
+        for (event, line) in [
+            (refused(None, Some("h:1"), false), "whoever is at h:1 refused a"),
+            (refused(Some(MemberId(2)), Some("h:1"), false), "b at h:1 refused a"),
+            (refused(Some(MemberId(2)), None, true), "a refused b"),
+            (refused(None, None, true), "a refused somebody"),
+        ] {
+            assert_eq!(describe("a", &event, &names()), Some(format!("{line}: {why}")));
+        }
+    }
+
+    #[test]
+    fn clients_come_and_go_unmentioned() {
+        let member = MemberId::client(7);
+        assert_eq!(describe("a", &Event::PeerConnected { member, address: None }, &names()), None);
+        assert_eq!(
+            describe(
+                "a",
+                &Event::PeerDisconnected { member: MemberId(2), address: None },
+                &names()
+            ),
+            Some("a is disconnected from b".into())
+        );
+    }
+}

@@ -1,0 +1,120 @@
+//! The output of `ring serve` and `ring dev`: events on stdout and log output on stderr, as text or
+//! as JSON lines.
+
+use std::fmt;
+use std::io::{self, IsTerminal};
+use std::sync::atomic::Ordering;
+
+use serde_json::{Map, Value, json};
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
+
+use crate::exit::{self, Code, IS_JSON, Stop, is_json, json_line};
+use crate::flags::Log;
+use crate::{output, text};
+
+/// Prints events. A reader that closes stdout does not stop the member.
+#[derive(Debug)]
+pub(crate) struct Report {
+    is_closed: bool,
+}
+
+/// One event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Line {
+    pub(crate) level: Level,
+    /// The field `event` of a JSON line.
+    pub(crate) kind: &'static str,
+    /// Whether the library logs the event too, if the filter allows its level.
+    pub(crate) is_logged: bool,
+    pub(crate) text: String,
+}
+
+impl Report {
+    /// Chooses the format for this process, and sends the library's log output to stderr.
+    pub(crate) fn start(log: &Log, json: bool) -> Result<Self, Stop> {
+        let filter = EnvFilter::try_new(&log.log)
+            .map_err(|e| Stop::new(Code::Usage, format!("--log \"{}\": {e}", log.log)))?;
+        IS_JSON.store(json, Ordering::Relaxed);
+        let text = tracing_subscriber::fmt::layer().with_ansi(io::stderr().is_terminal());
+        let format = if json { JsonLines.boxed() } else { text.with_writer(io::stderr).boxed() };
+        // `Report::event` logs this one, after the rate limit for a member whose links flap.
+        let others = filter_fn(|event| event.name() != "majority lost");
+        tracing_subscriber::registry().with(format).with(filter).with(others).init();
+        Ok(Self { is_closed: false })
+    }
+
+    /// Prints a step of the command itself.
+    pub(crate) fn line(&mut self, kind: &'static str, text: impl Into<String>) {
+        self.print(&Line { level: Level::INFO, kind, is_logged: false, text: text.into() });
+    }
+
+    /// Prints an event of a member, unless the log output has it as a warning or an error.
+    pub(crate) fn event(&mut self, line: &Line) {
+        let is_enabled = match line.level {
+            Level::ERROR => tracing::event_enabled!(target: EVENTS, Level::ERROR),
+            Level::WARN => tracing::event_enabled!(target: EVENTS, Level::WARN),
+            _ => false,
+        };
+        if !(line.is_logged && is_enabled) {
+            self.print(line);
+        } else if line.kind == NOT_READY {
+            tracing::warn!(target: EVENTS, event = NOT_READY, "{}", line.text.trim());
+        }
+    }
+
+    fn print(&mut self, Line { level, kind, text, .. }: &Line) {
+        let line = match is_json() {
+            true => json_line(*level, text.trim(), Map::from_iter([("event".into(), json!(kind))])),
+            false => text::escape_lines(text),
+        };
+        self.is_closed = self.is_closed || output::line(line).is_err();
+    }
+}
+
+/// Writes log output as JSON lines.
+struct JsonLines;
+
+impl<S: Subscriber> Layer<S> for JsonLines {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut fields = Fields(Map::new());
+        event.record(&mut fields);
+        let message = fields.0.remove("message").unwrap_or_default();
+        let (level, target) = (*event.metadata().level(), event.metadata().target());
+        let rest = [("target".into(), target.into()), ("fields".into(), fields.0.into())];
+        exit::aside(&json_line(level, message.as_str().unwrap_or_default(), Map::from_iter(rest)));
+    }
+}
+
+struct Fields(Map<String, Value>);
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.record_str(field, &format!("{value:?}"));
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.insert(field.name().into(), value.into());
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.0.insert(field.name().into(), value.into());
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.0.insert(field.name().into(), value.into());
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.0.insert(field.name().into(), value.into());
+    }
+}
+
+/// The kind of the line that reports a lost majority.
+pub(crate) const NOT_READY: &str = "not_ready";
+/// The target under which the library logs events.
+const EVENTS: &str = "libring::logger";

@@ -1,0 +1,160 @@
+//! The text of a configuration file, as editors, Windows and web pages leave it.
+//!
+//! This module also escapes the characters that a terminal would interpret in output.
+
+use libring::is_hidden;
+use serde_json::Value;
+
+/// Reads a file's bytes: UTF-8 or UTF-16, with a mark that says so or without.
+///
+/// # Errors
+/// The line that is neither, counted from 1.
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, usize> {
+    match bytes {
+        [0xef, 0xbb, 0xbf, rest @ ..] => of_utf8(rest),
+        [0xff, 0xfe, rest @ ..] => of_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => of_utf16(rest, u16::from_be_bytes),
+        // No text has a zero byte, but for one of units of two bytes.
+        [_, 0, ..] => of_utf16(bytes, u16::from_le_bytes),
+        [0, _, ..] => of_utf16(bytes, u16::from_be_bytes),
+        _ => of_utf8(bytes),
+    }
+}
+
+fn of_utf8(bytes: &[u8]) -> Result<String, usize> {
+    let text = std::str::from_utf8(bytes);
+    text.map(String::from).map_err(|error| {
+        1 + bytes.iter().take(error.valid_up_to()).filter(|byte| **byte == b'\n').count()
+    })
+}
+
+fn of_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, usize> {
+    let (pairs, rest) = bytes.as_chunks::<2>();
+    let mut text = String::new();
+    for read in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
+        match read {
+            Ok(read) => text.push(read),
+            Err(_) => return Err(1 + text.matches('\n').count()),
+        }
+    }
+    if rest.is_empty() { Ok(text) } else { Err(1 + text.matches('\n').count()) }
+}
+
+/// The text with plain quotes around its strings and plain blanks between them. Outside of strings and comments TOML has
+/// no others, so that it is certain what they stand for; a text that TOML can read needs none of this. Lines stay.
+pub(crate) fn with_plain_marks(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    // What ends the string or comment that one is in: the plain quote, or the end of the line.
+    let mut end = None;
+    let (mut is_typographic, mut is_escaped) = (false, false);
+    for read in text.replace("\r\n", "\n").replace('\r', "\n").chars() {
+        let quote = quote(read);
+        match end {
+            Some(end_quote)
+                if !is_escaped && quote == end && (is_typographic || read == end_quote) =>
+            {
+                plain.push(end_quote);
+                end = None;
+            }
+            Some(_) => {
+                plain.push(read);
+                is_escaped = read == '\\' && !is_escaped && end == Some('"');
+                end = end.filter(|_| read != '\n');
+            }
+            None => {
+                let is_blank = read.is_whitespace() && !"\n\t".contains(read);
+                plain.push(match quote {
+                    Some(quote) => quote,
+                    None if is_blank || INVISIBLE.contains(&read) => ' ',
+                    None => read,
+                });
+                end = quote.or((read == '#').then_some('\n'));
+                is_typographic = quote.is_some_and(|quote| quote != read);
+            }
+        }
+    }
+    plain
+}
+
+/// The plain quote that a character is, or stands for.
+pub(crate) fn quote(read: char) -> Option<char> {
+    match read {
+        '"' | '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{ff02}' => Some('"'),
+        '\'' | '\u{2018}'..='\u{201b}' | '\u{2039}' | '\u{203a}' | '\u{ff07}' => Some('\''),
+        _ => None,
+    }
+}
+
+/// Characters without a width that are no blanks for Unicode: they come with what is pasted.
+pub(crate) const INVISIBLE: [char; 5] =
+    ['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'];
+
+/// Text on one line, with `\u{…}` for each character that a terminal would obey. Text that is
+/// escaped already stays as it is.
+pub(crate) fn escape(text: &str) -> String {
+    replace(text, is_hidden, |c| c.escape_unicode().to_string())
+}
+
+/// As [`escape`], but line feeds and tabs stay.
+pub(crate) fn escape_lines(text: &str) -> String {
+    replace(text, is_hidden_in_lines, |c| c.escape_unicode().to_string())
+}
+
+/// JSON in which the characters that a terminal would obey are escaped.
+pub(crate) fn json_text(value: &Value) -> String {
+    replace(&value.to_string(), is_hidden, |c| format!("\\u{:04x}", u32::from(c)))
+}
+
+pub(crate) fn is_hidden_in_lines(c: char) -> bool {
+    is_hidden(c) && c != '\n' && c != '\t'
+}
+
+fn replace(text: &str, matches: fn(char) -> bool, with: fn(char) -> String) -> String {
+    let mut replaced = String::with_capacity(text.len());
+    for c in text.chars() {
+        if matches(c) { replaced.push_str(&with(c)) } else { replaced.push(c) }
+    }
+    replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_comes_in_three_encodings() {
+        let text = "name = \"\u{e4}\"\n";
+        let wide =
+            |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<_>>();
+        let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
+        for bytes in [
+            text.as_bytes().to_vec(),
+            [b"\xef\xbb\xbf", text.as_bytes()].concat(),
+            [b"\xff\xfe", &little[..]].concat(),
+            [b"\xfe\xff", &big[..]].concat(),
+            little,
+            big,
+        ] {
+            assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:?}");
+        }
+        assert_eq!(decode(b"a = 1\nb = '\xe4'\n"), Err(2), "Latin-1");
+        assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(2), "half a character");
+        assert_eq!(decode(b"\xff\xfea\0\n\0\0\xd8b\0"), Err(2), "half a pair");
+    }
+
+    #[test]
+    fn marks_of_other_programs_become_plain_ones() {
+        for (written, plain) in [
+            ("name\u{a0}=\u{3000}\u{201c}a\u{201d}", "name = \"a\""),
+            (
+                "name = \u{201e}it's \u{2019}\u{201c} # \u{201c}\u{a0}",
+                "name = \"it's \u{2019}\" # \u{201c}\u{a0}",
+            ),
+            ("\u{feff}a = \u{2018}b\u{2019}\r\nb = 1\rc = 2", " a = 'b'\nb = 1\nc = 2"),
+            ("a = \"\u{201c}b\u{a0}\\\"\u{201d}\"\u{a0}", "a = \"\u{201c}b\u{a0}\\\"\u{201d}\" "),
+            ("a = 'open\u{a0}\nb\u{a0}= 1", "a = 'open\u{a0}\nb = 1"),
+        ] {
+            assert_eq!(with_plain_marks(written), plain);
+        }
+    }
+}
