@@ -1,24 +1,19 @@
 //! libring in a simulated world.
 //!
-//! | module | what it is |
-//! |---|---|
-//! | [`disk`], [`store`], [`clock`], [`net`] | what a machine stands on, and how it fails |
-//! | [`world`], [`member`], [`log`], [`inbox`] | one process: core's contract carried out on them |
-//! | [`client`], `peek`, `requests`, `watch` | what clients and nodes ask during a run |
-//! | `holders`, `keepers` | clients that hold locks, and those whose keys end |
-//! | `repeaters` | named holders that repeat calls, use old tokens and take long leases |
-//! | `transactors` | clients that run transactions: lists, a bank, bookings |
-//! | `topic_users` | clients that commit logs, claim them, and run a pipeline |
-//! | `backups` | operators who take backups, and recover from copies of disks |
-//! | [`call`], [`history`] | what they asked, and what they saw |
-//! | [`oracle`], [`trace`], [`rare`] | what sees all machines at once |
-//! | `reads`, `ring`, `panics` | judges of answers and owners, and what a panic said |
-//! | [`plan`], `chaos` | what a seed turns into, and its faults carried out |
-//! | [`swarm`], [`mod@shrink`] | many seeds, and a failing plan made smaller |
-//! | [`cluster`] | a cluster in the hands of a test |
-//! | [`check`], [`mod@unjudged`] | judges the histories of the clients, and counts the unjudged |
-//! | [`gossip`] | many failure detectors in a small world of their own |
-//! | [`explore`] | no world at all: every state of a few replicas within bounds |
+//! | layer | module | contents |
+//! |---|---|---|
+//! | 0 | `panics` | captures the panics of a run |
+//! | 0 | [`check`] | histories of client operations, and their checkers |
+//! | 0 | [`explore`] | exhaustive search of the states of a few Raft replicas, within bounds |
+//! | 0 | [`gossip`] | many SWIM failure detectors on a simulated network of their own |
+//! | 1 | [`world`] | simulated machines, disks, clocks and network, and the processes on them |
+//! | 1 | [`oracle`] | invariants over the live state of all members, and the reference model |
+//! | 1 | [`coverage`] | coverage points: rare states that runs should reach |
+//! | 1 | [`plan`] | the configuration and faults that a seed generates; shrinking |
+//! | 2 | [`workload`] | simulated clients of each feature |
+//! | 3 | [`cluster`] | a cluster that a test controls |
+//! | 4 | `chaos` | injects the faults of a plan |
+//! | 5 | [`swarm`] | runs a seed from its plan to its verdict |
 
 #[cfg(not(any(madsim, doc, doctest)))]
 compile_error!(
@@ -26,40 +21,17 @@ compile_error!(
      replaces that setting: unset RUSTFLAGS, or add `--cfg madsim` to it."
 );
 
-mod backups;
-pub mod call;
 mod chaos;
 pub mod check;
-pub mod client;
-pub mod clock;
 pub mod cluster;
-pub mod disk;
+pub mod coverage;
 pub mod explore;
 pub mod gossip;
-pub mod history;
-mod holders;
-pub mod inbox;
-mod keepers;
-pub mod log;
-pub mod member;
-pub mod net;
 pub mod oracle;
 mod panics;
-mod peek;
 pub mod plan;
-pub mod rare;
-mod reads;
-mod repeaters;
-mod requests;
-mod ring;
-pub mod shrink;
-pub mod store;
 pub mod swarm;
-mod topic_users;
-pub mod trace;
-mod transactors;
-pub mod unjudged;
-mod watch;
+pub mod workload;
 pub mod world;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

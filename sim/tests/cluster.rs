@@ -1,9 +1,9 @@
 //! Whole clusters in the hands of a test.
 
 use ring_core::ids::GroupId;
+use sim::check::history::Value;
 use sim::check::{Checker, Linearizable};
 use sim::cluster::{Cluster, secs};
-use sim::history::Value;
 
 /// What one node acknowledged, every other node reads.
 #[madsim::test]

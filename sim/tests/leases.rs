@@ -5,8 +5,8 @@ mod common {
     pub(crate) mod seeds;
 }
 
+use sim::coverage::Rare;
 use sim::plan::Plan;
-use sim::rare::Rare;
 use sim::swarm::{Options, Suite, run_many};
 
 fn leases() -> Options {

@@ -1,6 +1,6 @@
 //! All workloads on the same few keys, names and shards. `swarm --mixed` runs more seeds.
 
-use sim::rare::{Rare, Table};
+use sim::coverage::{Rare, Table};
 use sim::swarm::{Options, Suite, run_many};
 
 /// The features work together under faults, in plans that make them meet.

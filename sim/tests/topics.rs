@@ -4,7 +4,7 @@ mod common {
     pub(crate) mod plans;
 }
 
-use sim::rare::{Rare, Table};
+use sim::coverage::{Rare, Table};
 use sim::swarm::{Options, Suite, run_many};
 
 /// No log is lost or repeated and each effect happens once, in plans that reach what they are for.

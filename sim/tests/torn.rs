@@ -5,8 +5,8 @@ mod common {
     pub(crate) mod seeds;
 }
 
+use sim::coverage::{Rare, Reached};
 use sim::plan::{Fault, Plan};
-use sim::rare::{Rare, Reached};
 use sim::swarm::{Options, Suite, run_many};
 
 fn torn() -> Options {

@@ -5,7 +5,7 @@ mod common {
     pub(crate) mod seeds;
 }
 
-use sim::rare::{Rare, Table};
+use sim::coverage::{Rare, Table};
 use sim::swarm::{Options, Suite, run_many};
 
 fn transactions() -> Options {

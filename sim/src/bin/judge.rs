@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
+use sim::check::history::History;
 use sim::check::{self, Checker, Linearizable, Outcomes, Tally, Verdict};
-use sim::history::History;
 
 /// Judges a history of what clients saw.
 #[derive(Parser)]

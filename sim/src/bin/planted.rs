@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Output};
 
 use clap::Parser;
-use sim::unjudged::NOT_ALL_JUDGED;
+use sim::swarm::unchecked::NOT_ALL_JUDGED;
 
 /// Plants known bugs and sees what notices them.
 #[derive(Parser)]

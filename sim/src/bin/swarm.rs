@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use indicatif::{ProgressBar, ProgressStyle};
+use sim::coverage::Table;
 use sim::plan::Plan;
-use sim::rare::Table;
+use sim::swarm::unchecked::{NOT_ALL_JUDGED, Unjudged};
 use sim::swarm::{Options, Report, Suite, run_many, run_plan, shrink_plan};
-use sim::unjudged::{NOT_ALL_JUDGED, Unjudged};
 
 /// Runs simulated clusters under faults, one for each seed, and judges them.
 #[derive(Parser)]

@@ -9,17 +9,17 @@ use ring_core::raft::message::{EntryBody, Membership};
 use ring_core::storage::RecoveredGroup;
 
 use super::{Backup, Chaos, What, find};
-use crate::call::Ask;
-use crate::clock::Nanos;
 use crate::cluster::Cluster;
-use crate::disk::DiskFaults;
-use crate::inbox::Delivery;
+use crate::coverage::Rare;
 use crate::lock;
-use crate::log::recover_disk;
-use crate::net;
 use crate::plan::{Change, Name, Who};
-use crate::rare::Rare;
-use crate::world::{Joins, MachineState};
+use crate::world::call::Ask;
+use crate::world::clock::Nanos;
+use crate::world::disk::DiskFaults;
+use crate::world::inbox::Delivery;
+use crate::world::machine::{Joins, MachineState};
+use crate::world::net;
+use crate::world::wal::recover_disk;
 
 impl Chaos {
     /// Begins a change of who is a member; false: there was nobody to hit, or more would be lost than the design bears.

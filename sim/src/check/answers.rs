@@ -3,7 +3,7 @@
 //! true is for the other checkers.
 
 use super::{Checker, Verdict, Violation};
-use crate::history::{Done, History, Key, Op, Outcome, Value};
+use crate::check::history::{Done, History, Key, Op, Outcome, Value};
 
 /// The checker of answers beside their questions.
 #[derive(Clone, Copy, Debug, Default)]

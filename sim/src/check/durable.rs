@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::linearizable::partitions;
 use super::{Checker, Verdict, Violation};
-use crate::history::{Done, History, Key, Op, Operation, Outcome, Value};
+use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 
 /// The checker of the final reads. A key whose changes were acknowledged and that nobody read
 /// afterwards makes the verdict [`Verdict::Unknown`].

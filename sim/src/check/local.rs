@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Checker, Verdict, Violation};
-use crate::history::{Done, History, Key, Op, Operation, Outcome, Value};
+use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 
 /// The checker of local reads.
 #[derive(Clone, Copy, Debug, Default)]

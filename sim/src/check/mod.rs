@@ -3,10 +3,11 @@
 
 use std::fmt;
 
-use crate::history::{History, Operation};
+use crate::check::history::{History, Operation};
 
 mod answers;
 mod durable;
+pub mod history;
 mod linearizable;
 mod lists;
 mod local;

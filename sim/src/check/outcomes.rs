@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{Checker, Verdict, Violation};
-use crate::history::{History, Op, Operation, Outcome};
+use crate::check::history::{History, Op, Operation, Outcome};
 
 /// Bounds on how operations end.
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ use todc_utils::{History as Sequence, Specification, WGLChecker};
 
 use super::linearizable::{Linearizable, partitions};
 use super::{Checker, Verdict, Violation};
-use crate::history::{Done, History, Key, Op, Operation, Outcome, Value};
+use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 
 /// Two checkers on the registers of a run.
 #[derive(Clone, Copy, Debug)]
@@ -307,8 +307,8 @@ impl Specification for Register {
 mod tests {
     use super::super::testing::{Script, absent, batch, cas, get, page, put, random, scan};
     use super::SecondOpinion;
+    use crate::check::history::{Done, What};
     use crate::check::{Checker, Verdict};
-    use crate::history::{Done, What};
 
     fn verdict(script: &Script) -> Verdict {
         SecondOpinion::default().check(&script.history())
@@ -348,7 +348,7 @@ mod tests {
             if seed % 2 == 1 {
                 for event in &mut history.events {
                     if let What::Client { phase, .. } = &mut event.what
-                        && let crate::history::Phase::Ok(done) = phase
+                        && let crate::check::history::Phase::Ok(done) = phase
                         && matches!(done, Done::Value(_))
                         && (event.index + seed) % 5 == 0
                     {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::linearizable::partitions;
 use super::{Checker, Verdict, Violation};
-use crate::history::{Done, History, Key, Op, Operation, Outcome, ProcessId};
+use crate::check::history::{Done, History, Key, Op, Operation, Outcome, ProcessId};
 
 /// The checker of each process's own order.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Map;
 
-use crate::history::{Done, History, Key, Op, ProcessId, Recorder, Value};
+use crate::check::history::{Done, History, Key, Op, ProcessId, Recorder, Value};
 
 pub(super) mod random;
 

@@ -8,10 +8,10 @@ use ring_core::io::Halt;
 use ring_core::wire::message::{MemberStatus, Role};
 
 use super::Cluster;
-use crate::inbox::Delivery;
+use crate::coverage::Rare;
 use crate::lock;
-use crate::net;
-use crate::rare::Rare;
+use crate::world::inbox::Delivery;
+use crate::world::net;
 
 impl Cluster {
     /// True when everyone who began has known at some time that the cluster exists.

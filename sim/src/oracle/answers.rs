@@ -21,13 +21,12 @@ use ring_core::raft::message::Entry;
 use ring_core::shard::command::{Answer, PartitionInfo, Query};
 use ring_core::store::StoreDone;
 
-use super::truth::{Cell, Shard};
+use super::model::{Cell, Shard};
 use super::{Oracle, name};
-use crate::client::{name_of, parse};
-use crate::clock::Nanos;
-use crate::history::{Done, Key, Op, Value};
-use crate::net::nanos;
-use crate::ring::shard_of;
+use crate::check::history::{Done, Key, Op, Value, name_of, parse};
+use crate::oracle::model::ring::shard_of;
+use crate::world::clock::Nanos;
+use crate::world::net::nanos;
 
 /// What is committed, and what clients know of it.
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use ring_core::ids::MemberId;
 use ring_core::membership::{Incarnation, Membership, State};
 
 use super::{Oracle, name};
-use crate::clock::Nanos;
+use crate::world::clock::Nanos;
 
 /// What members think of each other, as their processes showed it.
 #[derive(Debug, Default)]

@@ -16,8 +16,8 @@ use ring_core::ids::len_u64;
 use ring_core::request::{Kind, RequestName};
 
 use super::{Oracle, name};
-use crate::clock::Nanos;
-use crate::ring::Set;
+use crate::oracle::model::ring::Set;
+use crate::world::clock::Nanos;
 
 /// All requests of a run, by the number that they carry.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use ring_core::store::{StoreDone, StoreState, StoreTask};
 use super::config::decides;
 use super::mirror::LogMirror;
 use super::{Oracle, Progress, name};
-use crate::trace::Hash64;
+use crate::world::trace::Hash64;
 
 impl Oracle {
     pub(super) fn on_store_found(&mut self, member: usize, state: &StoreState) {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use ring_core::request::{Half, STREAM_WINDOW};
 
 use super::{Oracle, name};
-use crate::clock::Nanos;
+use crate::world::clock::Nanos;
 
 /// One direction of a stream, in the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

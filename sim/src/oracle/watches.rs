@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::Oracle;
-use crate::history::{Done, Key, Op, Value};
+use crate::check::history::{Done, Key, Op, Value};
 
 /// A watch of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::faults::{KINDS, Kind, a_group, draw};
 use super::steady::clock;
-use super::{Birth, Fault, MS, Plan, SECOND, Scheduled, Who, birth, pick, sought};
-use crate::clock::Nanos;
+use super::{Birth, Fault, MS, Plan, SECOND, Scheduled, Who, bootstrap, pick, targeted};
+use crate::world::clock::Nanos;
 
 /// Who is a member changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,7 +117,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     if rng.chance(1, 4) {
         abandon(&mut plan, &mut rng);
     }
-    sought::among_changes(&mut plan, &mut Rng::new(seed).fork(126));
+    targeted::among_changes(&mut plan, &mut Rng::new(seed).fork(126));
     plan.faults.sort_by_key(|fault| fault.at);
     plan
 }
@@ -132,13 +132,13 @@ fn gather(plan: &mut Plan, rng: &mut Rng) {
     };
     plan.spares = machines - plan.members;
     plan.birth = Some(Birth::draw(plan, rng));
-    plan.faults.extend(birth::faults(plan, rng));
+    plan.faults.extend(bootstrap::faults(plan, rng));
 }
 
 /// Those who have left come back, each on its old directory.
 fn returns(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     let count = if rng.chance(1, 2) { 0 } else { machines };
     let returns = (0..count).map(|_| {
         let change = Change::Revive(len_usize(rng.below(machines)));
@@ -150,7 +150,7 @@ fn returns(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 /// Directories are copied, and one of them is put back when its member has left and is forgotten.
 fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     if !rng.chance(1, 3) {
         return Vec::new();
     }
@@ -204,7 +204,7 @@ fn abandon(plan: &mut Plan, rng: &mut Rng) {
 /// order that its group has left behind.
 fn old_tables(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     let mut faults = Vec::new();
     let mut at = 4 * SECOND;
     while at < end {
@@ -228,7 +228,7 @@ fn old_tables(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 
 fn faults(plan: &Plan, theme: Theme, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = joins(plan, rng);
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     // Quick ones follow each other before the cluster has come to rest.
     let gap = *pick(rng, &[2 * SECOND, 5 * SECOND, 10 * SECOND]);
     let mut at = 3 * SECOND + rng.below(5 * SECOND);
@@ -258,7 +258,7 @@ fn faults(plan: &Plan, theme: Theme, rng: &mut Rng) -> Vec<Scheduled> {
 pub(super) fn changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = joins(plan, rng);
     let mut at = 4 * SECOND + rng.below(3 * SECOND);
-    while at < crate::net::nanos(plan.chaos) {
+    while at < crate::world::net::nanos(plan.chaos) {
         faults.push(Scheduled { at, fault: Fault::Churn(change(plan, Theme::Any, rng)) });
         at += SECOND + rng.below(5 * SECOND);
     }
@@ -268,7 +268,7 @@ pub(super) fn changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 /// The machines beyond the founders come one by one, or all at once.
 fn joins(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let at_once = rng.chance(1, 3);
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     let first = rng.below(10 * SECOND);
     let spares = plan.members..plan.members + plan.spares;
     let joins = spares.map(|machine| {
@@ -347,7 +347,7 @@ fn disturbance(plan: &Plan, theme: Theme, kinds: &[Kind], rng: &mut Rng) -> Faul
         };
     }
     if rng.chance(1, 5) {
-        let after = crate::net::nanos(plan.timers.replace_after);
+        let after = crate::world::net::nanos(plan.timers.replace_after);
         let (who, long) = (anyone(plan, rng), after + rng.below(4 * after));
         return match rng.below(3) {
             0 => Fault::Crash(who, long),

@@ -5,9 +5,9 @@ use ring_core::rng::Rng;
 
 use super::outages::Outages;
 use super::{Fault, Loss, MS, Plan, SECOND, Scheduled, Who, genesis, pick, within_budget};
-use crate::clock::Nanos;
-use crate::net::Link;
+use crate::world::clock::Nanos;
 use crate::world::machine_of;
+use crate::world::net::Link;
 
 /// What happens to disks: mostly what only a member itself can notice.
 const LOSSES: [Loss; 7] = [
@@ -160,7 +160,7 @@ pub(super) fn faults(
     }
     faults.retain(|fault| outages.admit(fault));
     faults.extend(sought.into_iter().filter(|fault| outages.admit(fault)));
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     // Some clusters are founded in peace, others by members that die meanwhile.
     let mut at = if rng.chance(1, 2) { 0 } else { 5 * SECOND };
     let mut more = if rng.chance(1, 6) { births(plan, rng) } else { Vec::new() };
@@ -212,7 +212,7 @@ fn stop_candidate(rng: &mut Rng) -> Fault {
 
 /// All faults end at once, and it is in the middle of elections: nothing that comes later helps those who are stuck.
 fn finale(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     let (least, most) = (plan.timers.election_min, plan.timers.election_max * 2);
     let mut faults = Vec::new();
     if rng.chance(1, 2) {
@@ -224,7 +224,7 @@ fn finale(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
         return faults;
     }
     for _ in 0..1 + rng.below(3) {
-        let before = crate::net::nanos(rng.duration(least, most));
+        let before = crate::world::net::nanos(rng.duration(least, most));
         let who = Who::Leader(a_group(plan, rng));
         let fault = match rng.below(4) {
             0 => Fault::Pause(who, SECOND),
@@ -252,7 +252,7 @@ pub(super) fn draw(plan: &Plan, kind: Kind, rng: &mut Rng) -> Fault {
     let other = len_usize((len_u64(any) + 1 + rng.below(machines - 1)) % machines);
     let long = match rng.below(3) {
         // Longer than groups remember an idle session.
-        2 if crate::net::nanos(plan.chaos) > 120 * SECOND && rng.chance(1, 4) => {
+        2 if crate::world::net::nanos(plan.chaos) > 120 * SECOND && rng.chance(1, 4) => {
             65 * SECOND + rng.below(20 * SECOND)
         }
         0 => 50 * MS + rng.below(500 * MS),
@@ -363,7 +363,7 @@ fn lose_disks(plan: &Plan, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
             continue;
         }
         lost = more;
-        let at = 10 * SECOND + rng.below(crate::net::nanos(plan.chaos) - 15 * SECOND);
+        let at = 10 * SECOND + rng.below(crate::world::net::nanos(plan.chaos) - 15 * SECOND);
         let loss = *pick(rng, &LOSSES);
         if loss == Loss::Rotten && rng.fork(len_u64(member)).chance(1, 2) {
             // A start closes the file before. Cut off, the member writes nothing new that would contradict its loss.

@@ -11,11 +11,11 @@ use ring_core::rng::Rng;
 
 use super::faults::{Kind, a_group, draw};
 use super::outages::Outages;
-use super::transactions::{KINDS, between_steps};
+use super::transaction::{KINDS, between_steps};
 use super::{
-    Change, Fault, MS, Name, Plan, SECOND, Scheduled, Who, Workload, pick, sought, steady,
+    Change, Fault, MS, Name, Plan, SECOND, Scheduled, Who, Workload, pick, steady, targeted,
 };
-use crate::net::nanos;
+use crate::world::net::nanos;
 
 impl Plan {
     /// A plan in which batches, leases, TTLs, topics and backups meet prepared transactions.
@@ -52,7 +52,7 @@ impl Plan {
         };
         plan.clocks = (0..=plan.members + plan.spares).map(|_| steady::clock(rng)).collect();
         plan.faults = faults(&plan, rng);
-        plan.faults.extend(sought::lost_answers(&plan, rng));
+        plan.faults.extend(targeted::lost_answers(&plan, rng));
         plan.faults.extend(paired_changes(&plan, rng));
         plan.faults.sort_by_key(|fault| fault.at);
         plan

@@ -8,7 +8,7 @@
 use ring_core::ids::{GroupId, len_u64, len_usize};
 
 use super::{Fault, Plan, Scheduled, Sought, Who, genesis};
-use crate::clock::Nanos;
+use crate::world::clock::Nanos;
 use crate::world::machine_of;
 
 /// Of the faults' time, over all groups, at most this part (in hundredths) may pass without a connected majority.
@@ -59,7 +59,7 @@ impl Outages {
         Self {
             members: plan.members,
             groups: groups.collect(),
-            end: crate::net::nanos(plan.chaos),
+            end: crate::world::net::nanos(plan.chaos),
             list: Vec::new(),
             stalled: 0,
         }

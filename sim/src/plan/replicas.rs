@@ -13,7 +13,7 @@ impl Plan {
         let mut rng = Rng::new(seed).fork(140);
         let machines = len_u64(plan.members + plan.spares + plan.clients);
         let mut at = 2 * SECOND + rng.below(5 * SECOND);
-        while at < crate::net::nanos(plan.chaos) {
+        while at < crate::world::net::nanos(plan.chaos) {
             let machine = len_usize(rng.below(machines));
             let change = Change::Replicate(machine, *pick(&mut rng, &[3, 3, 4, 5, 5]));
             plan.faults.push(Scheduled { at, fault: Fault::Churn(change) });

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{Fault, Plan, Scheduled, Who};
-use crate::clock::Nanos;
+use crate::world::clock::Nanos;
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,7 +7,7 @@ use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
 
 use super::faults::{Theme, faults};
-use super::{MS, Plan, Workload, pick, sought};
+use super::{MS, Plan, Workload, pick, targeted};
 use crate::world::Pace;
 
 /// Seconds of faults: mostly a minute; in some runs long enough for sessions to be forgotten meanwhile.
@@ -100,11 +100,11 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     if plan.chaos >= OUTLASTING {
         plan.clients = plan.clients.max(1);
         plan.clocks.resize(plan.members + plan.clients, (0, 0));
-        sought = sought::outlast(&mut plan, &mut rng);
+        sought = targeted::outlast(&mut plan, &mut rng);
     } else if matches!(theme, Theme::Snapshots | Theme::Resets) {
-        sought = sought::overtaken_snapshots(&plan, &mut rng);
+        sought = targeted::overtaken_snapshots(&plan, &mut rng);
     } else if rng.chance(1, 12) {
-        sought = sought::swaps(&plan, &mut rng);
+        sought = targeted::swaps(&plan, &mut rng);
     }
     plan.faults = faults(&plan, theme, sought, &mut root.fork(5));
     plan
@@ -115,7 +115,7 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
 fn keeps_up(plan: &Plan) -> u64 {
     let Limits { append_entries, append_bytes, appends_in_flight, .. } = plan.limits;
     let entries = append_entries.min((append_bytes / ENTRY_BYTES).max(1));
-    let round_trip = 2 * crate::net::nanos(plan.latency.1) + 2 * plan.pace.sync;
+    let round_trip = 2 * crate::world::net::nanos(plan.latency.1) + 2 * plan.pace.sync;
     let in_flight = len_u64(entries.saturating_mul(appends_in_flight));
     let second = 1_000_000_000;
     (in_flight.saturating_mul(second) / round_trip / 4).max(5)
@@ -126,8 +126,8 @@ fn tells(plan: &Plan) -> u64 {
     let Limits { scan_keys, scan_bytes, .. } = plan.limits;
     let page =
         scan_keys.min((scan_bytes / (ENTRY_BYTES + len_usize(plan.workload.padding))).max(1));
-    let round_trip = 2 * crate::net::nanos(plan.latency.1);
-    len_u64(page).saturating_mul(1_000_000_000) / (round_trip + crate::watch::PAUSES)
+    let round_trip = 2 * crate::world::net::nanos(plan.latency.1);
+    len_u64(page).saturating_mul(1_000_000_000) / (round_trip + super::PAUSES)
 }
 
 /// A caller that may have fewer calls under way, or a member that holds fewer of them, has nobody watch.

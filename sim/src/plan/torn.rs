@@ -9,13 +9,13 @@ use ring_core::rng::Rng;
 
 use super::faults::a_group;
 use super::{Fault, MS, Plan, SECOND, Scheduled, Who, pick};
-use crate::clock::Nanos;
+use crate::world::clock::Nanos;
 
 /// An episode ends when everybody has caught up; so much time is left for it.
 const EPISODE: Nanos = 16 * SECOND;
 
 pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
-    let end = crate::net::nanos(plan.chaos);
+    let end = crate::world::net::nanos(plan.chaos);
     let mut faults = Vec::new();
     // The shortest run has room for one.
     let mut at = end.saturating_sub(EPISODE).min(5 * SECOND);

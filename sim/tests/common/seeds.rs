@@ -1,7 +1,7 @@
 //! What the suites of many seeds share.
 
+use sim::swarm::unchecked::Unjudged;
 use sim::swarm::{Options, run_many};
-use sim::unjudged::Unjudged;
 
 /// Runs as many seeds as the variable says, from `SIM_FIRST` on; three failures are enough.
 pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {

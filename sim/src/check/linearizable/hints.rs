@@ -6,7 +6,7 @@
 //! that is legal with the hints is also legal for the history as it was recorded.
 
 use super::{Linearizable, Verdict};
-use crate::history::{Done, Key, Op, Operation, Outcome, Value};
+use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};
 
 /// The revision at which a key was set to a value. None: it never was.
 pub type Committed<'a> = &'a dyn Fn(&Key, &Value) -> Option<u64>;

@@ -24,7 +24,7 @@
 use std::collections::BTreeMap;
 
 use super::{Checker, Verdict, Violation};
-use crate::history::{History, Key, Op, Operation, Outcome};
+use crate::check::history::{History, Key, Op, Operation, Outcome};
 use deduce::{Conflict, deduce};
 pub use hints::Committed;
 use search::{Found, Stuck, search};

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use crate::history::{Done, Key, Op, Operation, Outcome, Value};
+use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};
 
 /// Absent, as a value.
 pub(super) const ABSENT: u32 = 0;

@@ -3,8 +3,8 @@ use proptest::prelude::{ProptestConfig, any, proptest};
 use super::super::testing::random::{self, Dice, Shape};
 use super::super::testing::{Script, absent, batch, cas, cas_rev, del, get, page, put, scan};
 use super::Linearizable;
+use crate::check::history::{Done, History, Key, Op, Phase, Value, What};
 use crate::check::{Checker, Verdict};
-use crate::history::{Done, History, Key, Op, Phase, Value, What};
 
 mod brute;
 
@@ -413,7 +413,10 @@ fn agree(history: &History) {
     let lenient = history.operations().iter().any(|operation| {
         matches!(
             operation.outcome,
-            crate::history::Outcome::Ok(Done::Compared { swapped: false, revision: Some(_) })
+            crate::check::history::Outcome::Ok(Done::Compared {
+                swapped: false,
+                revision: Some(_)
+            })
         ) || matches!(operation.op, Op::CasRev { .. })
     });
     let agreed = verdict.is_ok() == legal || (lenient && !legal && verdict.is_ok());

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Map;
 
-use crate::history::{Done, History, Key, Op, ProcessId, Recorder, Value};
+use crate::check::history::{Done, History, Key, Op, ProcessId, Recorder, Value};
 
 /// What to draw.
 #[derive(Clone, Copy, Debug)]

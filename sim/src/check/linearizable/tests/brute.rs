@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Done, History, Key, Op, Operation, Outcome, Value};
+use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 
 /// Whether some order explains a history of one partition.
 pub(super) fn is_legal(history: &History) -> bool {

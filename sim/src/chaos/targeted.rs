@@ -1,0 +1,190 @@
+//! Brings about what is waited for, when its moment has come.
+
+use ring_core::ids::{GroupId, MemberId, ReplicaId};
+
+use super::{Chaos, LOOK_EVERY, What};
+use crate::cluster::Cluster;
+use crate::lock;
+use crate::plan::Sought;
+use crate::world::clock::Nanos;
+
+/// A leader that is cut off, until a former voter has dropped its replica.
+pub(super) struct Stranded {
+    group: GroupId,
+    leader: usize,
+    former: Leaving,
+    alone: u64,
+    long: Nanos,
+    until: Nanos,
+}
+
+/// Voters that are to go, with their machines.
+type Leaving = Vec<(usize, ReplicaId)>;
+
+/// A leader is stopped for so long at most.
+const ALONE_MAX: Nanos = 10_000_000_000;
+/// A replica is cut off for so long that its leader's log does not reach back to it any more.
+const BEHIND_FOR: Nanos = 6_000_000_000;
+/// ... and may take so long to get the snapshot then.
+const SNAPSHOT_MAX: Nanos = 5_000_000_000;
+
+/// Three replicas of a group: a leader that sends a snapshot, who gets it, and the next leader.
+pub(super) struct Overtaken {
+    group: GroupId,
+    leader: usize,
+    behind: usize,
+    next: usize,
+    long: Nanos,
+    until: Nanos,
+}
+
+/// Whether its moment has come.
+pub(super) fn is_there(cluster: &Cluster, sought: Sought) -> bool {
+    match sought {
+        Sought::Unseat => cluster.sim.lookout(|lookout| lookout.writing_director()).is_some(),
+        Sought::Strand => leader_to_strand(cluster).is_some(),
+        // Where a group has three replicas it has them all the time.
+        Sought::Overtake => true,
+    }
+}
+
+impl Chaos {
+    /// Brings it about; false: its moment has not come.
+    pub(super) fn seek(
+        &mut self,
+        cluster: &mut Cluster,
+        now: Nanos,
+        (sought, long): (Sought, Nanos),
+    ) -> bool {
+        match sought {
+            Sought::Unseat => {
+                let director = cluster.sim.lookout(|lookout| lookout.writing_director());
+                let Some(director) = director else { return false };
+                let all: Vec<usize> = (0..cluster.sim.machines.len()).collect();
+                let number = cluster.block(&all, &all);
+                self.at(now + long, What::Clear(number));
+                let others: Vec<usize> = all.into_iter().filter(|m| *m != director).collect();
+                let number = cluster.block(&others, &others);
+                self.at(now + 3 * long, What::Clear(number));
+            }
+            Sought::Strand => {
+                let Some((group, leader, former)) = leader_to_strand(cluster) else {
+                    return false;
+                };
+                let members = (0..cluster.sim.members).filter(|m| *m != leader);
+                let members: Vec<usize> = members.collect();
+                let alone = cluster.block(&[leader], &members);
+                let until = now + ALONE_MAX;
+                cluster.sim.machines[leader].inbox.pause();
+                cluster
+                    .sim
+                    .say(leader, format!("leads {group} alone, which {former:?} are to leave"));
+                let stranded = Stranded { group, leader, former, alone, long, until };
+                self.at(now + LOOK_EVERY, What::Join(Box::new(stranded)));
+            }
+            Sought::Overtake => {
+                let Some((group, [leader, behind, next])) = three_replicas(cluster) else {
+                    return false;
+                };
+                self.stall(cluster, next, now + BEHIND_FOR + SNAPSHOT_MAX);
+                self.isolate(cluster, now + BEHIND_FOR, &[behind]);
+                let until = now + BEHIND_FOR + SNAPSHOT_MAX;
+                let overtaken = Overtaken { group, leader, behind, next, long, until };
+                self.at(now + BEHIND_FOR, What::Overtake(Box::new(overtaken)));
+            }
+        }
+        true
+    }
+
+    /// A machine's store does next to nothing until then: a round of it takes as long.
+    fn stall(&mut self, cluster: &Cluster, m: usize, until: Nanos) {
+        let times = (until - cluster.sim.now()) / cluster.sim.pace.store.max(1);
+        lock(&cluster.sim.machines[m].state).slow_store = times;
+        self.at(until, What::Quick(m));
+    }
+
+    /// Cuts the leader off as soon as the one that was behind has a whole snapshot to install.
+    pub(super) fn overtake(&mut self, cluster: &mut Cluster, overtaken: Box<Overtaken>) {
+        let now = cluster.sim.now();
+        let Overtaken { group, leader, behind, next, long, until } = *overtaken;
+        if now > until {
+            return;
+        }
+        if !cluster.sim.lookout(|lookout| lookout.is_installing(behind, group)) {
+            return self.at(now + LOOK_EVERY, What::Overtake(overtaken));
+        }
+        self.stall(cluster, behind, now + long);
+        lock(&cluster.sim.machines[next].state).slow_store = 1;
+        self.isolate(cluster, now + long, &[leader]);
+        let words = format!("is cut off from {group} while n{} installs", behind + 1);
+        cluster.sim.say(leader, words);
+    }
+
+    /// Lets a leader that is alone talk to a former voter as soon as that has dropped its replica, if it still leads.
+    pub(super) fn join(&mut self, cluster: &mut Cluster, stranded: Box<Stranded>) {
+        let now = cluster.sim.now();
+        let Stranded { group, leader, alone, long, until, .. } = *stranded;
+        let leads = cluster.sim.lookout(|lookout| lookout.leads(leader, group));
+        if !leads || now > until {
+            cluster.sim.machines[leader].inbox.resume();
+            return cluster.clear(alone);
+        }
+        let dropped = stranded
+            .former
+            .iter()
+            .find(|(_, replica)| cluster.sim.oracle(|oracle| oracle.has_dropped(group, *replica)));
+        let Some(&(former, _)) = dropped else {
+            return self.at(now + LOOK_EVERY, What::Join(stranded));
+        };
+        let island = [leader, former];
+        let others = (0..cluster.sim.members).filter(|m| !island.contains(m));
+        let others: Vec<usize> = others.collect();
+        let number = cluster.block(&island, &others);
+        cluster.clear(alone);
+        cluster.sim.machines[leader].inbox.resume();
+        cluster.sim.say(leader, format!("leads {group} and is left with n{}", former + 1));
+        self.at(now + long, What::Clear(number));
+    }
+}
+
+/// A group that is to lose voters, its leader, and these voters.
+fn leader_to_strand(cluster: &Cluster) -> Option<(GroupId, usize, Leaving)> {
+    cluster.sim.oracle(|oracle| {
+        let runs = |member: MemberId| {
+            let machine = oracle.machine_of(member)?;
+            cluster.sim.machines[machine].inbox.is_up().then_some(machine)
+        };
+        let table = oracle.newest_table()?;
+        table.groups.iter().filter(|ordered| !ordered.settled).find_map(|ordered| {
+            let shape = oracle.membership(ordered.group)?;
+            let leader = runs(oracle.leader(ordered.group)?)?;
+            // Who leads the directory too is missed by those who change the voters.
+            if oracle.machine_of(oracle.leader(GroupId::DIRECTORY)?) == Some(leader) {
+                return None;
+            }
+            let voters = shape.voters.iter();
+            let go = voters.filter(|voter| !ordered.target().any(|replica| replica == **voter));
+            let go = go.filter_map(|voter| Some((runs(voter.member)?, voter.id)));
+            let go: Leaving = go.filter(|(m, _)| *m != leader).collect();
+            (!go.is_empty() && shape.voters.len() > 1).then_some((ordered.group, leader, go))
+        })
+    })
+}
+
+/// A group of three voters that run, its leader first.
+fn three_replicas(cluster: &Cluster) -> Option<(GroupId, [usize; 3])> {
+    cluster.sim.oracle(|oracle| {
+        let groups = (1..=cluster.plan().shards).map(GroupId);
+        let mut found = groups.filter_map(|group| {
+            let shape = oracle.membership(group)?;
+            let leader = oracle.machine_of(oracle.leader(group)?)?;
+            let machines = shape.voters.iter().map(|voter| oracle.machine_of(voter.member));
+            let machines: Vec<usize> = machines.collect::<Option<_>>()?;
+            let others: Vec<usize> = machines.iter().copied().filter(|m| *m != leader).collect();
+            let [behind, next] = others[..] else { return None };
+            let run = |m: &usize| cluster.sim.machines[*m].inbox.is_up();
+            machines.iter().all(run).then_some((group, [leader, behind, next]))
+        });
+        found.next()
+    })
+}

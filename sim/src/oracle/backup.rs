@@ -1,0 +1,159 @@
+//! Backups and recoveries, held against the committed entries. `truth/backups.rs` says what each
+//! step does, and LEASE sees that holds and snapshots end in time.
+//!
+//! | check | what must hold |
+//! |---|---|
+//! | BACKUP | each shard in a file is exactly its state after the entry that pinned it |
+//! | | that entry follows all that was committed when the backup began |
+//! | | no part is prepared there, and no transaction is there in part |
+//! | SALVAGE | a shard that is called complete has every committed entry |
+//! | | if all are, no transaction is there in part |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring_core::backup::{Piece, Salvage};
+use ring_core::ids::{GroupId, LogIndex, len_usize};
+use ring_core::raft::message::Entry;
+use ring_core::shard::transaction::command::{TransactionCommand, TransactionOutcome, TxnId};
+
+use super::Oracle;
+use super::model::Shard;
+use crate::coverage::Reached;
+
+/// What a cluster must hold that is founded from a backup or a recovery.
+#[derive(Debug, Default)]
+pub(crate) struct Legacy {
+    pub(super) shards: BTreeMap<GroupId, Shard>,
+    /// The shards as the old cluster had them at its end.
+    pub(super) last: BTreeMap<GroupId, Shard>,
+}
+
+type Found<T = ()> = Result<T, String>;
+
+impl Oracle {
+    /// The last committed entry of each shard, in order.
+    pub(crate) fn committed(&self) -> Vec<LogIndex> {
+        self.shards().map(|group| self.applied(group)).collect()
+    }
+
+    /// Shard and id of each hold and each snapshot.
+    pub(crate) fn open_backups(&self) -> Vec<(GroupId, u64)> {
+        let shards = self.answers.shards.iter();
+        shards.flat_map(|(group, its)| its.backups().ends().map(|(id, _)| (*group, id))).collect()
+    }
+
+    /// A shard that a backup holds.
+    pub(crate) fn held_shard(&self) -> Option<GroupId> {
+        let mut shards = self.answers.shards.iter();
+        shards.find(|(_, shard)| shard.backups().is_held()).map(|(group, _)| *group)
+    }
+
+    /// Adds what the steps of backups have reached.
+    pub(crate) fn count_backups(&self, reached: &mut Reached) {
+        self.answers.shards.values().for_each(|shard| reached.add_all(&shard.backups().reached));
+    }
+
+    /// Judges the file that the try `id` has made. `begun` was committed before its first call.
+    pub(crate) fn judge_backup(
+        &self,
+        id: u64,
+        begun: &[LogIndex],
+        file: &[Piece],
+    ) -> Found<Legacy> {
+        let mut legacy = Legacy::default();
+        for (group, begun) in self.shards().zip(begun) {
+            let pin = self.answers.shard(group).and_then(|shard| shard.backups().pinned_at(id));
+            let pin = pin.filter(|pin| *pin > begun.0);
+            let pin = pin.ok_or_else(|| format!("{group} was not pinned after {begun}"))?;
+            let shard = self.judge_pieces(group, len_usize(pin), file)?;
+            if let Some(txn) = shard.parts().prepared().next() {
+                return Err(format!("{group} i{pin}: {txn} is prepared"));
+            }
+            legacy.shards.insert(group, shard);
+        }
+        legacy.judge_transactions().map(|()| legacy)
+    }
+
+    /// Judges what was found on some disks just now.
+    pub(crate) fn judge_salvage(
+        &self,
+        found: &BTreeMap<GroupId, Salvage>,
+        pieces: &[Piece],
+    ) -> Found<Legacy> {
+        let mut legacy = Legacy::default();
+        for group in self.shards() {
+            let shard = legacy.shards.entry(group).or_default();
+            let Some(Salvage { index, tail, is_complete, .. }) = found.get(&group) else {
+                continue;
+            };
+            let stored = len_usize(index.0) - tail.len();
+            *shard = self.judge_pieces(group, stored, pieces)?;
+            if *is_complete && !tail.starts_with(&self.entries(group)[stored..]) {
+                let last = self.applied(group);
+                return Err(format!("{group} {index} is called complete and lacks {last}"));
+            }
+            tail.iter().try_for_each(|entry| shard.apply(group, entry))?;
+        }
+        if self.shards().all(|group| found.get(&group).is_some_and(|found| found.is_complete)) {
+            legacy.judge_transactions()?;
+        }
+        Ok(legacy)
+    }
+
+    /// Returns the state after `count` entries, if the shard's pieces list exactly that.
+    fn judge_pieces(&self, group: GroupId, count: usize, pieces: &[Piece]) -> Found<Shard> {
+        let entries = self.entries(group).get(..count);
+        let entries = entries.ok_or_else(|| format!("{group} i{count} is not committed"))?;
+        let shard = Shard::replay(group, entries)?;
+        let mut due = shard.items();
+        for item in pieces.iter().filter(|piece| piece.shard() == group).flat_map(Piece::found) {
+            let place = due.iter().position(|due| *due == item);
+            due.remove(place.ok_or_else(|| format!("{group} i{count} had no {item:?}"))?);
+        }
+        if let Some(item) = due.first() {
+            return Err(format!("{group} i{count}: {item:?} is missing"));
+        }
+        Ok(shard)
+    }
+
+    fn entries(&self, group: GroupId) -> &[Entry] {
+        self.answers.shard(group).map_or(&[], |shard| &shard.entries)
+    }
+
+    fn shards(&self) -> impl Iterator<Item = GroupId> + use<> {
+        (1..=self.answers.count).map(GroupId)
+    }
+}
+
+impl Legacy {
+    /// The prepared parts that have their decision, or those that lack it.
+    pub(crate) fn parts(&self, are_decided: bool) -> BTreeSet<(TxnId, GroupId)> {
+        let (decided, shards) = (self.decided(), self.shards.iter());
+        let all = shards.flat_map(|(group, its)| its.parts().prepared().map(|txn| (txn, *group)));
+        all.filter(|(txn, _)| decided.contains(txn) == are_decided).collect()
+    }
+
+    /// The decisions that the shards still keep.
+    pub(super) fn decided(&self) -> BTreeSet<TxnId> {
+        self.shards.values().flat_map(|shard| shard.parts().decided()).collect()
+    }
+
+    /// The parts that get written must be exactly those of the tries that have committed.
+    fn judge_transactions(&mut self) -> Found {
+        let (mut due, mut written) = (BTreeSet::new(), self.parts(true));
+        for (group, shard) in &mut self.shards {
+            written.extend(shard.parts().written().map(|txn| (txn, *group)));
+            for step in shard.take_steps() {
+                if let TransactionCommand::Decide { txn, others, .. } = step.command
+                    && step.outcome == TransactionOutcome::Committed
+                {
+                    due.extend(others.into_iter().map(|other| (txn, other)));
+                }
+            }
+        }
+        match due.symmetric_difference(&written).next() {
+            Some((txn, group)) => Err(format!("only one of {} and {group} has {txn}", txn.group)),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! A shard's side of backups, as a second state machine sees it. A snapshot is only an index.
+
+use std::collections::BTreeMap;
+
+use ring_core::shard::backup::command::BackupStep;
+use ring_core::shard::transaction::command::TransactionOutcome;
+
+use crate::coverage::{Rare, Reached};
+
+/// All backups that one shard has heard of.
+#[derive(Debug, Default)]
+pub(in crate::oracle) struct Backups {
+    /// By id: the shard time at which each hold ends.
+    holds: BTreeMap<u64, u64>,
+    /// The same for snapshots.
+    snapshots: BTreeMap<u64, u64>,
+    /// By id: the entry that pinned it, and the last one after which it was still kept.
+    pins: BTreeMap<u64, (u64, u64)>,
+    /// Index and shard time of the entry that is being applied.
+    index: u64,
+    stamp: u64,
+    pub(in crate::oracle) reached: Reached,
+}
+
+impl Backups {
+    /// The id of each hold and each snapshot, and the shard time at which it ends.
+    pub(in crate::oracle) fn ends(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.holds.iter().chain(&self.snapshots).map(|(id, until)| (*id, *until))
+    }
+
+    pub(in crate::oracle) fn is_held(&self) -> bool {
+        !self.holds.is_empty()
+    }
+
+    /// The entry that pinned a backup.
+    pub(in crate::oracle) fn pinned_at(&self, id: u64) -> Option<u64> {
+        self.pins.get(&id).map(|(at, _)| *at)
+    }
+
+    /// An entry with data begins.
+    pub(super) fn begin(&mut self, index: u64, stamp: u64) {
+        (self.index, self.stamp) = (index, stamp);
+        for (id, _) in self.ends().filter(|(_, until)| *until <= stamp).collect::<Vec<_>>() {
+            let is_held = self.holds.contains_key(&id);
+            self.reached.add(if is_held { Rare::HoldExpired } else { Rare::PinExpired });
+            self.end(id);
+        }
+    }
+
+    pub(super) fn step(
+        &mut self,
+        id: u64,
+        step: BackupStep,
+        has_parts: bool,
+    ) -> TransactionOutcome {
+        let (is_held, is_pinned) = (self.holds.contains_key(&id), self.snapshots.contains_key(&id));
+        match step {
+            BackupStep::Keep => {
+                self.snapshots.entry(id).and_modify(|until| *until = self.stamp + PINNED_FOR);
+            }
+            BackupStep::Hold if !is_held && !is_pinned => {
+                self.make_room();
+                self.holds.insert(id, self.stamp + HELD_FOR);
+                self.reached.add_if(Rare::BackupsAtOnce, self.holds.len() > 1);
+                if has_parts {
+                    self.reached.add(Rare::HoldMetPart);
+                    return TransactionOutcome::Locked;
+                }
+            }
+            BackupStep::Pin if is_held && !has_parts => {
+                self.holds.remove(&id);
+                self.snapshots.insert(id, self.stamp + PINNED_FOR);
+                self.pins.insert(id, (self.index, u64::MAX));
+            }
+            BackupStep::Hold | BackupStep::Pin => return TransactionOutcome::Aborted,
+            BackupStep::End => self.end(id),
+        }
+        TransactionOutcome::Done
+    }
+
+    /// Whether a `Prepare` or a `Decide` is refused now.
+    pub(super) fn refuses(&mut self) -> bool {
+        let refuses = self.is_held() || self.pins.values().any(|(at, _)| *at == self.index);
+        self.reached
+            .add_if(if self.is_held() { Rare::HoldRefused } else { Rare::PinRefused }, refuses);
+        refuses
+    }
+
+    /// Whether a replica that has applied an index may have a snapshot.
+    pub(super) fn is_kept(&self, id: u64, applied: u64) -> bool {
+        self.pins.get(&id).is_some_and(|(first, last)| (*first..=*last).contains(&applied))
+    }
+
+    /// Snapshots give way before holds, and of each the one that would end first.
+    fn make_room(&mut self) {
+        let is_full = self.holds.len() + self.snapshots.len() >= AT_ONCE;
+        let among = if self.snapshots.is_empty() { &self.holds } else { &self.snapshots };
+        if let Some((&id, _)) = among.iter().min_by_key(|(_, until)| **until).filter(|_| is_full) {
+            self.reached.add(Rare::BackupDisplaced);
+            self.end(id);
+        }
+    }
+
+    fn end(&mut self, id: u64) {
+        self.holds.remove(&id);
+        if self.snapshots.remove(&id).is_some() {
+            self.pins.entry(id).and_modify(|(_, last)| *last = self.index - 1);
+        }
+    }
+}
+
+/// Nanoseconds of shard time for which a hold lasts.
+const HELD_FOR: u64 = 2_000_000_000;
+/// The same for a snapshot whose caller is silent.
+const PINNED_FOR: u64 = 300_000_000_000;
+/// Most backups under way.
+const AT_ONCE: usize = 4;

@@ -1,0 +1,576 @@
+//! What is committed, applied once more by a state machine of the simulator's own. It is slow and obvious, keeps everything
+//! that ever was, and shares nothing with the one of core but the format of the log; so it knows what each
+//! command must do, what a read must find at any revision, and when a session may be forgotten (check TRUTH).
+//!
+//! 1. What became of each item of an entry is what the rules say: who is answered that its reply or its session is
+//!    forgotten has waited for longer than groups remember.
+//! 2. A value is set once: all that clients write differs, so one that is set again was carried out twice.
+//! 3. What a store finds is what it must find at the index that it has applied.
+//! 4. Neither shard time nor the version of entries ever falls along a log.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ring_core::ids::{GroupId, LogIndex, Revision, Seq, SessionId, Token, len_u64, len_usize};
+use ring_core::raft::message::{Entry, EntryBody};
+use ring_core::shard::command::{
+    Answer, Command, Expect, Item, ItemOutcome, Outcome, Page, Payload, Query, Scan,
+};
+use ring_core::shard::ending::Life;
+use ring_core::shard::semaphore::command::SemaphoreOutcome;
+use ring_core::shard::topic::query::TopicAnswer;
+
+pub(super) mod backup;
+mod reshard;
+mod restore;
+pub(crate) mod ring;
+pub(super) mod semaphore;
+pub(super) mod topic;
+pub(super) mod transaction;
+
+use backup::Backups;
+use semaphore::Queues;
+use topic::Topics;
+use transaction::{Parts, Passage, Step};
+
+/// So many keys end in one entry; the rest of those that are over goes with the next.
+const ENDED_MAX: usize = 1000;
+/// A session that is idle for longer than this, in nanoseconds of shard time, is forgotten.
+const SESSION_MEMORY: u64 = 60_000_000_000;
+
+type Found<T = ()> = Result<T, String>;
+
+/// Everything that a group has been told, and what it knows therefore.
+#[derive(Debug, Default)]
+pub(super) struct Shard {
+    /// All that it has applied.
+    pub(super) entries: Vec<Entry>,
+    /// The revision after each entry.
+    revisions: Vec<u64>,
+    /// What became of the items of each entry.
+    outcomes: Vec<Vec<Due>>,
+    /// Shard time after each entry.
+    stamps: Vec<u64>,
+    /// How many parts and decisions there were after each entry.
+    open: Vec<(u64, u64)>,
+    version: u8,
+    /// In the order in which they were opened.
+    sessions: Vec<Session>,
+    content: Content,
+    /// Commands that were done and came again after their session was forgotten.
+    pub(super) strays: u64,
+}
+
+/// What commands change.
+#[derive(Debug, Default)]
+struct Content {
+    partitions: BTreeMap<Bytes, Keys>,
+    queues: Queues,
+    parts: Parts,
+    topics: Topics,
+    backups: Backups,
+    /// Keys that end, with their partitions.
+    endings: Vec<(End, Bytes, Bytes)>,
+}
+
+/// When a key ends. Those that are over go in this order, and by their names; shorter names of
+/// partitions come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum End {
+    /// With what somebody holds.
+    With(Token),
+    /// At this shard time.
+    At(u64),
+}
+
+/// What each key of a partition ever was.
+type Keys = BTreeMap<Bytes, Vec<Cell>>;
+
+/// What a key is from a revision on; without a value it is removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Cell {
+    pub(super) revision: u64,
+    pub(super) value: Option<Bytes>,
+}
+
+#[derive(Debug)]
+struct Session {
+    /// Shard time of its last item.
+    active: u64,
+    is_over: bool,
+    replies: Vec<Outcome>,
+    /// Replies to commands before this one are not needed any more.
+    wanted: Seq,
+}
+
+/// What an item must be answered.
+#[derive(Debug)]
+struct Due {
+    outcome: ItemOutcome,
+    /// Its caller has the reply already, so that it may be forgotten.
+    is_old: bool,
+}
+
+impl Shard {
+    /// Shard time of the last entry.
+    pub(super) fn stamp(&self) -> u64 {
+        self.stamps.last().copied().unwrap_or_default()
+    }
+
+    pub(super) fn queues(&self) -> &Queues {
+        &self.content.queues
+    }
+
+    pub(super) fn parts(&self) -> &Parts {
+        &self.content.parts
+    }
+
+    pub(super) fn topics(&self) -> &Topics {
+        &self.content.topics
+    }
+
+    pub(super) fn backups(&self) -> &Backups {
+        &self.content.backups
+    }
+
+    /// The steps of transactions since the last call.
+    pub(super) fn take_steps(&mut self) -> Vec<Step> {
+        std::mem::take(&mut self.content.parts.steps)
+    }
+
+    /// Keys that end at a time that is known, with their partitions. A locked key has no such time.
+    pub(super) fn endings(&self) -> impl Iterator<Item = (&Bytes, &Bytes, u64)> {
+        let Content { queues, endings, parts, .. } = &self.content;
+        let free = endings.iter().filter(|(_, of, key)| parts.locked_since(of, key).is_none());
+        free.filter_map(|(end, partition, key)| match end {
+            End::At(at) => Some((partition, key, *at)),
+            End::With(token) => (!queues.is_held(*token)).then_some((partition, key, self.stamp())),
+        })
+    }
+
+    pub(super) fn revision(&self) -> u64 {
+        self.revisions.last().copied().unwrap_or_default()
+    }
+
+    fn revision_at(&self, index: LogIndex) -> u64 {
+        let place = index.0.checked_sub(1).map(len_usize);
+        place.map_or(0, |place| self.revisions.get(place).copied().unwrap_or(self.revision()))
+    }
+
+    /// The next entry is committed.
+    pub(super) fn apply(&mut self, group: GroupId, entry: &Entry) -> Found {
+        self.entries.push(entry.clone());
+        self.content.topics.begin();
+        let due = match &entry.body {
+            EntryBody::Noop | EntryBody::Membership(_) => Vec::new(),
+            EntryBody::Data(data) => self.apply_payload(group, data)?,
+        };
+        self.outcomes.push(due);
+        self.open.push(self.content.parts.counts());
+        self.stamps.resize(self.outcomes.len(), self.stamp());
+        let revision = self.revision();
+        // Of an entry with data the revision is there already.
+        if self.revisions.len() < self.outcomes.len() {
+            self.revisions.push(revision);
+        }
+        Ok(())
+    }
+
+    fn apply_payload(&mut self, group: GroupId, data: &Bytes) -> Found<Vec<Due>> {
+        // A member that cannot read an entry halts; see HALT.
+        let Some((payload, wall_ms)) = Payload::decode(data) else {
+            return Ok(Vec::new());
+        };
+        let (stamp, version) = (self.stamp(), self.version);
+        if payload.stamp < stamp || payload.version < version {
+            let (now, then) = (payload.stamp, payload.version);
+            return Err(format!(
+                "time goes from {stamp} to {now}, version from {version} to {then}"
+            ));
+        }
+        self.stamps.push(payload.stamp);
+        self.version = payload.version;
+        for session in &mut self.sessions {
+            session.is_over |= session.active + SESSION_MEMORY < payload.stamp;
+        }
+        let (revision, version) = (self.revision(), self.version);
+        let mut turn = Turn { data, group, revision, version, stamp: payload.stamp, wall_ms };
+        let index = len_u64(self.outcomes.len()) + 1;
+        self.content.queues.begin(index, payload.stamp);
+        self.content.backups.begin(index, payload.stamp);
+        turn.end_keys(&mut self.content)?;
+        let Content { topics, parts, .. } = &mut self.content;
+        topics.pass_time(payload.stamp, wall_ms, |proc| parts.pins(proc));
+        let mut due = Vec::new();
+        for item in &payload.items {
+            due.push(match item {
+                Item::Open { .. } => {
+                    self.sessions.push(Session {
+                        active: payload.stamp,
+                        is_over: false,
+                        replies: Vec::new(),
+                        wanted: Seq(1),
+                    });
+                    let id = SessionId(len_u64(self.sessions.len()));
+                    Due { outcome: ItemOutcome::Opened(id), is_old: false }
+                }
+                Item::Command { session, seq, first, command } => {
+                    self.apply_command(&mut turn, *session, (*seq, *first), command)?
+                }
+            });
+        }
+        // Those of leases that were given back just now.
+        turn.end_keys(&mut self.content)?;
+        self.revisions.push(turn.revision);
+        Ok(due)
+    }
+
+    fn apply_command(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: SessionId,
+        (seq, first): (Seq, Seq),
+        command: &[u8],
+    ) -> Found<Due> {
+        let exactly = |outcome| Due { outcome, is_old: false };
+        let place = id.0.checked_sub(1).map(len_usize);
+        let known = place.and_then(|place| self.sessions.get_mut(place));
+        let Some(session) = known else { return Ok(exactly(ItemOutcome::Expired)) };
+        let next = len_u64(session.replies.len()) + 1;
+        if session.is_over {
+            self.strays += u64::from(seq.0 < next);
+            return Ok(exactly(ItemOutcome::Expired));
+        }
+        session.active = turn.stamp;
+        if seq.0 > next {
+            return Ok(exactly(ItemOutcome::Gap { next: Seq(next) }));
+        }
+        if seq.0 < next {
+            let reply = session.replies[len_usize(seq.0 - 1)].clone();
+            return Ok(Due { outcome: ItemOutcome::Done(reply), is_old: seq < session.wanted });
+        }
+        let outcome = match postcard::from_bytes::<Command<&[u8]>>(command) {
+            Ok(command) if command.since() > turn.version => Outcome::Malformed,
+            Ok(Command::Transaction(_)) => {
+                // Parts outlive their entry, so they own their bytes.
+                let Ok(Command::Transaction(step)) = postcard::from_bytes(command) else {
+                    unreachable!("it was just read as one");
+                };
+                turn.step(&mut self.content, id, step)?
+            }
+            Ok(command) => match self.content.parts.pass(&command, turn.stamp) {
+                Passage::Free => turn.carry_out(&mut self.content, &command)?,
+                Passage::Waits => return Ok(exactly(ItemOutcome::Gap { next: seq })),
+                Passage::Fails => Outcome::Skipped,
+            },
+            Err(_) => Outcome::Malformed,
+        };
+        session.wanted = session.wanted.max(first.min(seq));
+        session.replies.push(outcome.clone());
+        Ok(exactly(ItemOutcome::Done(outcome)))
+    }
+
+    /// A store has applied entries up to an index, and says what became of their items. True when somebody is told that what
+    /// it wants to know is forgotten, and it is.
+    pub(super) fn judge_outcomes(
+        &self,
+        last: LogIndex,
+        outcomes: &[Vec<ItemOutcome>],
+    ) -> Found<bool> {
+        let first = len_usize(last.0).saturating_sub(outcomes.len());
+        let mut forgets = false;
+        for (place, said) in (first..).zip(outcomes) {
+            // What nobody was to apply is another check's.
+            let Some(due) = self.outcomes.get(place) else { continue };
+            if said.len() != due.len() {
+                return Err(format!("i{}: {} items are {said:?}", place + 1, due.len()));
+            }
+            for (said, due) in said.iter().zip(due) {
+                let may_be_forgotten = due.is_old && *said == ItemOutcome::Forgotten;
+                if *said != due.outcome && !may_be_forgotten {
+                    return Err(format!("i{}: {said:?}; must be {due:?}", place + 1));
+                }
+                forgets |= matches!(said, ItemOutcome::Expired | ItemOutcome::Forgotten);
+            }
+        }
+        Ok(forgets)
+    }
+
+    /// A store that has applied everything up to an index was asked something.
+    pub(super) fn judge_read(
+        &self,
+        group: GroupId,
+        applied: LogIndex,
+        query: &Query,
+        answer: &Answer,
+    ) -> Found {
+        let revision = self.revision_at(applied);
+        let fits = match (query, answer) {
+            (Query::Get { partition, key }, Answer::Value(found)) => {
+                let due = self.at(partition, key, revision);
+                due == found.as_ref().map(|(value, revision)| (value, revision.0))
+            }
+            (Query::Scan(scan), Answer::Page(page)) => {
+                page.revision.0 == revision && self.is_page(scan, page)
+            }
+            (Query::Info { partition }, Answer::Info(info)) => {
+                let due = self.range(partition, (&[], None), false, revision);
+                let bytes = due.iter().map(|(key, value, _)| len_u64(key.len() + value.len()));
+                (info.group, info.revision, info.applied) == (group, Revision(revision), applied)
+                    && (info.keys, info.bytes) == (len_u64(due.len()), bytes.sum())
+            }
+            (Query::Transactions, Answer::Transactions(open)) => {
+                let due = applied.0.checked_sub(1).and_then(|at| self.open.get(len_usize(at)));
+                let found = (u64::from(open.prepared), u64::from(open.decided));
+                open.shard == group && found == due.copied().unwrap_or_default()
+            }
+            (Query::Topic { topic, query }, Answer::Topic(answer)) => {
+                // A replica that is dropped sends its waiters away.
+                let is_dropped = applied.0 == 0 && **answer == TopicAnswer::Again;
+                is_dropped || self.content.topics.fits(applied.0, (topic, query), answer)
+            }
+            (Query::Backup { id, .. }, Answer::Pairs { .. }) => {
+                self.content.backups.is_kept(*id, applied.0)
+            }
+            // Their cursors and what they forget are their own; see `answers.rs` and `watches.rs`.
+            (Query::Semaphore(query), Answer::Semaphore(answer)) => {
+                let place = applied.0.checked_sub(1).map(len_usize);
+                let stamp = place.and_then(|place| self.stamps.get(place).copied());
+                let stamp = stamp.unwrap_or_default();
+                self.content.queues.answer(query, applied.0, stamp) == **answer
+            }
+            (Query::ScanNext { .. }, Answer::Page(_) | Answer::NoCursor)
+            | (Query::Backup { .. }, Answer::NoCursor)
+            | (Query::ScanClose { .. }, Answer::Page(_))
+            | (Query::Watch(_), Answer::Changes { .. } | Answer::Compacted { .. }) => true,
+            _ => false,
+        };
+        if fits { Ok(()) } else { Err(format!("at {applied}, v{revision}: {query:?}: {answer:?}")) }
+    }
+
+    /// Whether a page is the beginning of what was asked for, not more than that, and says rightly whether there is more.
+    fn is_page(&self, scan: &Scan, page: &Page) -> bool {
+        let range = (&scan.from[..], scan.to.as_deref());
+        let due = self.range(&scan.partition, range, scan.reverse, page.revision.0);
+        let items = page.items.iter();
+        let begins = items
+            .zip(&due)
+            .all(|((key, value, revision), due)| (key, value, revision.0) == (due.0, due.1, due.2));
+        let few = len_u64(page.items.len()) <= u64::from(scan.limit.max(1));
+        begins
+            && few
+            && page.items.len() <= due.len()
+            && page.more == (page.items.len() < due.len())
+    }
+
+    /// Every value that a key was ever set to; those of one key in order.
+    pub(super) fn values(&self) -> impl DoubleEndedIterator<Item = &Bytes> {
+        let cells = self.content.partitions.values().flat_map(BTreeMap::values).flatten();
+        cells.filter_map(|cell| cell.value.as_ref())
+    }
+
+    /// What a key was, in order.
+    pub(super) fn cells(&self, partition: &[u8], key: &[u8]) -> &[Cell] {
+        let keys = self.content.partitions.get(partition);
+        keys.and_then(|keys| keys.get(key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// What a key is at a revision, and since when.
+    pub(super) fn at(&self, partition: &[u8], key: &[u8], revision: u64) -> Option<(&Bytes, u64)> {
+        present(self.cells(partition, key), revision)
+    }
+
+    /// All that is in a range at a revision, with the revision of each.
+    pub(super) fn range(
+        &self,
+        partition: &[u8],
+        (from, to): (&[u8], Option<&[u8]>),
+        reverse: bool,
+        revision: u64,
+    ) -> Vec<(&Bytes, &Bytes, u64)> {
+        let keys = self.content.partitions.get(partition).into_iter().flatten();
+        let inside = keys.filter(|(key, _)| key[..] >= *from && to.is_none_or(|to| key[..] < *to));
+        let found = inside.filter_map(|(key, cells)| {
+            let (value, since) = present(cells, revision)?;
+            Some((key, value, since))
+        });
+        let mut found: Vec<_> = found.collect();
+        if reverse {
+            found.reverse();
+        }
+        found
+    }
+}
+
+/// The value that is in force at a revision.
+fn present(cells: &[Cell], revision: u64) -> Option<(&Bytes, u64)> {
+    let cell = cells.iter().rev().find(|cell| cell.revision <= revision)?;
+    Some((cell.value.as_ref()?, cell.revision))
+}
+
+/// The entry that is being applied.
+struct Turn<'a> {
+    data: &'a Bytes,
+    group: GroupId,
+    revision: u64,
+    version: u8,
+    stamp: u64,
+    wall_ms: u64,
+}
+
+impl Turn<'_> {
+    /// Removes keys that are over, each at a revision of its own.
+    fn end_keys(&mut self, content: &mut Content) -> Found {
+        let Content { partitions, queues, parts, endings, .. } = content;
+        let is_over = |end: End| match end {
+            End::With(token) => !queues.is_held(token),
+            End::At(at) => at <= self.stamp,
+        };
+        let goes = |(end, partition, key): &mut (End, Bytes, Bytes)| {
+            is_over(*end) && parts.locked_since(partition, key).is_none()
+        };
+        let mut over: Vec<_> = endings.extract_if(.., goes).collect();
+        over.sort_by_cached_key(|(end, partition, key)| {
+            (*end, partition.len(), partition.clone(), key.clone())
+        });
+        endings.extend(over.split_off(over.len().min(ENDED_MAX)));
+        for (_, partition, key) in over {
+            self.revision += 1;
+            self.set(partitions.entry(partition).or_default(), key, None)?;
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, content: &mut Content, command: &Command<&[u8]>) -> Found<Outcome> {
+        let data = self.data;
+        let partition = match command {
+            Command::Skip => return Ok(Outcome::Skipped),
+            Command::Topic { topic, command } => {
+                let topic = data.slice_ref(topic);
+                return Ok(Outcome::Topic(content.topics.carry_out(&topic, command)));
+            }
+            Command::Backup { id, step } => {
+                let has_parts = content.parts.counts().0 > 0;
+                return Ok(Outcome::Transaction(content.backups.step(*id, *step, has_parts)));
+            }
+            Command::Transaction(_) => unreachable!("a step needs its session"),
+            Command::Semaphore(command) if content.is_being_released(command) => {
+                return Ok(Outcome::Semaphore(SemaphoreOutcome::Taken));
+            }
+            Command::Semaphore(command) => {
+                return Ok(Outcome::Semaphore(content.queues.carry_out(command)));
+            }
+            Command::Put { partition, .. }
+            | Command::Delete { partition, .. }
+            | Command::CompareAndSet { partition, .. }
+            | Command::Batch { partition, .. }
+            | Command::PutLiving { partition, .. } => data.slice_ref(partition),
+        };
+        let keys = content.partitions.entry(partition.clone()).or_default();
+        let before = self.revision;
+        let outcome = match command {
+            Command::Skip
+            | Command::Semaphore(_)
+            | Command::Transaction(_)
+            | Command::Backup { .. }
+            | Command::Topic { .. } => {
+                unreachable!("these have no partition")
+            }
+            Command::Put { key, value, .. } => self.put(keys, key, value)?,
+            Command::PutLiving { key, value, life, .. } => {
+                let end = match life {
+                    Life::For(time) => End::At(self.stamp + time),
+                    Life::While(token) if content.queues.is_held(*token) => End::With(*token),
+                    Life::While(_) => return Ok(Outcome::Semaphore(SemaphoreOutcome::NotHeld)),
+                };
+                let outcome = self.put(keys, key, value)?;
+                content.endings.retain(|(_, of, other)| (of, &other[..]) != (&partition, *key));
+                content.endings.push((end, partition, data.slice_ref(key)));
+                return Ok(outcome);
+            }
+            Command::Delete { key, .. } => {
+                let existed = now(keys, key).is_some();
+                if existed {
+                    self.revision += 1;
+                    self.set(keys, data.slice_ref(key), None)?;
+                }
+                Outcome::Deleted { existed, revision: Revision(self.revision) }
+            }
+            Command::CompareAndSet { key, expect, value, .. } => {
+                self.compare_and_set(keys, key, expect, *value)?
+            }
+            Command::Batch { changes, .. } => {
+                self.revision += u64::from(!changes.is_empty());
+                for change in changes {
+                    let value = change.value.map(|value| data.slice_ref(value));
+                    self.set(keys, data.slice_ref(change.key), value)?;
+                }
+                Outcome::Written { revision: Revision(self.revision) }
+            }
+        };
+        // Whatever was written lives for ever now.
+        if self.revision > before {
+            let is_written = |key: &[u8]| {
+                let cell = keys.get(key).and_then(|cells| cells.last());
+                cell.is_some_and(|cell| cell.revision > before)
+            };
+            content.endings.retain(|(_, of, key)| *of != partition || !is_written(key));
+        }
+        Ok(outcome)
+    }
+
+    fn put(&mut self, keys: &mut Keys, key: &[u8], value: &[u8]) -> Found<Outcome> {
+        self.revision += 1;
+        self.set(keys, self.data.slice_ref(key), Some(self.data.slice_ref(value)))?;
+        Ok(Outcome::Written { revision: Revision(self.revision) })
+    }
+
+    fn compare_and_set(
+        &mut self,
+        keys: &mut Keys,
+        key: &[u8],
+        expect: &Expect<&[u8]>,
+        value: Option<&[u8]>,
+    ) -> Found<Outcome> {
+        let present = now(keys, key);
+        let revision = present.as_ref().map_or(0, |(_, revision)| *revision);
+        let is_expected = match expect {
+            Expect::Revision(expected) => expected.0 == revision,
+            Expect::Value(expected) => present.as_ref().map(|(value, _)| &value[..]) == *expected,
+        };
+        if !is_expected {
+            return Ok(Outcome::Compared { swapped: false, revision: Revision(revision) });
+        }
+        if present.is_some() || value.is_some() {
+            self.revision += 1;
+            let value = value.map(|value| self.data.slice_ref(value));
+            self.set(keys, self.data.slice_ref(key), value)?;
+        }
+        let revision = value.map_or(0, |_| self.revision);
+        Ok(Outcome::Compared { swapped: true, revision: Revision(revision) })
+    }
+
+    /// The key is that from the present revision on.
+    fn set(&self, keys: &mut Keys, key: Bytes, value: Option<Bytes>) -> Found {
+        let cells = keys.entry(key.clone()).or_default();
+        let before = cells.iter().find(|cell| value.is_some() && cell.value == value);
+        // The directory's value may be again what it was.
+        if let Some(before) = before.filter(|_| self.group != GroupId::DIRECTORY) {
+            let (before, now) = (before.revision, self.revision);
+            return Err(format!(
+                "{key:?} was set to {value:?} at v{before}, and is again at v{now}"
+            ));
+        }
+        let revision = self.revision;
+        // Of two changes of one batch the later one counts.
+        cells.retain(|cell| cell.revision < revision);
+        cells.push(Cell { revision, value });
+        Ok(())
+    }
+}
+
+/// What a key is now, and since which revision.
+fn now(keys: &Keys, key: &[u8]) -> Option<(Bytes, u64)> {
+    let Cell { revision, value } = keys.get(key)?.last()?.clone();
+    Some((value?, revision))
+}

@@ -1,0 +1,58 @@
+//! What the shards hold after a restore with another number of shards. The model moves its own
+//! state by its own placement, and never reads the backup's bytes.
+
+use std::collections::BTreeMap;
+
+use ring_core::ids::GroupId;
+
+use super::{Content, End, Shard};
+use crate::oracle::model::ring::shard_of;
+
+impl Shard {
+    /// Distributes the shards of a backup over `count` new ones, which are then to be refounded.
+    pub(in crate::oracle) fn reshard(
+        old: BTreeMap<GroupId, Self>,
+        count: u32,
+    ) -> BTreeMap<GroupId, Self> {
+        let revision = old.values().map(Self::revision).max().unwrap_or_default();
+        let token = old.values().map(|shard| shard.queues().last()).max().unwrap_or_default();
+        let shard = |group| {
+            let mut content = Content::default();
+            for from in old.values() {
+                content.adopt(from, |name| shard_of(name, count) == group);
+            }
+            content.queues.skip_to(token);
+            Self { revisions: vec![revision], stamps: vec![START], content, ..Self::default() }
+        };
+        (1..=count).map(GroupId).map(|group| (group, shard(group))).collect()
+    }
+}
+
+impl Content {
+    /// Copies from an old shard all that belongs to the partitions for which `is_here` holds.
+    fn adopt(&mut self, from: &Shard, is_here: impl Fn(&[u8]) -> bool) {
+        let moved = |time: u64| START + time - from.stamp();
+        let Self { partitions, endings, queues, topics, .. } = &from.content;
+        for (name, keys) in partitions.iter().filter(|(name, _)| is_here(name)) {
+            self.partitions.insert(name.clone(), keys.clone());
+        }
+        for (end, partition, key) in endings.iter().filter(|(_, name, _)| is_here(name)) {
+            let end = if let End::At(at) = end { End::At(moved(*at)) } else { *end };
+            self.endings.push((end, partition.clone(), key.clone()));
+        }
+        for (name, permits) in queues.semaphores().filter(|(name, _)| is_here(beside(name))) {
+            self.queues.set_permits(name, permits);
+        }
+        self.topics.adopt(topics, |name| is_here(beside(name)), moved);
+    }
+}
+
+/// The partition in front of a name, or else the name.
+fn beside(name: &[u8]) -> &[u8] {
+    let inner = name.strip_prefix(b"{").filter(|rest| rest.contains(&b'}'));
+    let inner = inner.and_then(|rest| rest.split(|byte| *byte == b'}').next());
+    inner.filter(|inner| !inner.is_empty()).unwrap_or(name)
+}
+
+/// The shard time at which every shard of such a cluster begins.
+const START: u64 = 1 << 60;

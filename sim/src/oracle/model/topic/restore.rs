@@ -1,0 +1,71 @@
+//! Topics and procs in a backup, and in the cluster that is founded from it.
+
+use std::sync::Arc;
+
+use ring_core::backup::Found as Item;
+
+use super::{Fate, Topic, Topics};
+use crate::coverage::Reached;
+
+impl Topics {
+    /// What a backup lists.
+    pub(in crate::oracle) fn items<'a>(&self) -> impl Iterator<Item = Item<'a>> {
+        let topics = self.logs.keys().map(|name| {
+            let kept = self.now.kept(name);
+            let (logs, bytes) = (kept.end - kept.start, self.bytes(name, &kept));
+            Item::Topic { name: name.clone(), logs, bytes }
+        });
+        let procs = self.now.procs.keys().filter(|(_, name)| !name.starts_with(b"~")).cloned();
+        topics.chain(procs.map(|(topic, name)| Item::Proc { name, topic }))
+    }
+
+    /// Copies the topics and names for which `is_here` holds, with their shard times `moved`.
+    pub(in crate::oracle) fn adopt(
+        &mut self,
+        from: &Self,
+        is_here: impl Fn(&[u8]) -> bool,
+        moved: impl Fn(u64) -> u64,
+    ) {
+        self.stamp = self.stamp.max(moved(from.stamp));
+        for (name, topic) in from.now.topics.iter().filter(|(name, _)| is_here(name)) {
+            let collected_at = topic.collected_at.map(&moved);
+            *self.topic(name) = Topic { collected_at, ..topic.clone() };
+        }
+        for (name, logs) in from.logs.iter().filter(|(name, _)| is_here(name)) {
+            let logs = logs.iter().map(|(log, since)| (log.clone(), moved(*since)));
+            self.logs.insert(name.clone(), logs.collect());
+        }
+        for (key, claim) in from.claims.iter().filter(|((topic, _), _)| is_here(topic)) {
+            self.claims.insert(key.clone(), claim.clone());
+        }
+        for (key, proc) in from.now.procs.iter().filter(|((topic, _), _)| is_here(topic)) {
+            self.state().procs.insert(key.clone(), proc.clone());
+        }
+        for (name, topic) in from.now.names.iter().filter(|(name, _)| is_here(name)) {
+            self.state().names.insert(name.clone(), topic.clone());
+        }
+    }
+
+    /// What follows happens outside of any entry.
+    pub(in crate::oracle) fn forget_wall_clock(&mut self) {
+        self.wall_ms = 0;
+    }
+
+    /// Ends all claims and subscriptions. What is left is the state after the first entry.
+    pub(in crate::oracle) fn refound(&mut self, raised: impl Fn(u64) -> u64) {
+        // The dead letters are still judged by their claims.
+        self.claims.retain(|_, claim| claim.fate == Fate::Buried);
+        self.claims.values_mut().for_each(|claim| claim.index = 0);
+        self.state().procs.retain(|_, proc| proc.lease_ends.is_none());
+        for proc in self.state().procs.values_mut() {
+            proc.next_claim.number = raised(proc.next_claim.number - 1) + 1;
+            (proc.first_claim, proc.info.claim, proc.claim_ends) = (proc.next_claim, None, None);
+        }
+        // Each retention is due, as if its topic had changed at the beginning of time.
+        let stamp = std::mem::take(&mut self.stamp);
+        for name in Arc::clone(&self.now).topics.keys() {
+            self.on_changed(name);
+        }
+        (self.stamp, self.past, self.reached) = (stamp, vec![Arc::default()], Reached::default());
+    }
+}

@@ -1,0 +1,382 @@
+//! A shard's side of transactions, as a second state machine sees it. It has no table of locks:
+//! each question goes through the operations of all prepared parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ring_core::ids::{SessionId, Token, len_u64};
+use ring_core::shard::command::{Command, Expect, Outcome};
+use ring_core::shard::semaphore::command::{Acquire, SemaphoreCommand};
+use ring_core::shard::topic::command::TopicOp;
+use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
+
+use super::topic::ProcKey;
+use super::{Content, End, Found, Keys, Turn, now};
+
+/// What is open in one shard.
+#[derive(Debug, Default)]
+pub(in crate::oracle) struct Parts {
+    /// The shard time of each prepare, and its operations as [`as_keys`] gives them.
+    prepared: BTreeMap<TxnId, (u64, Vec<Op<Bytes>>)>,
+    /// What each prepared part does if it commits.
+    changes: BTreeMap<TxnId, Vec<Op<Bytes>>>,
+    /// The entry that carried out each part.
+    written_at: BTreeMap<TxnId, u64>,
+    decided: BTreeSet<TxnId>,
+    /// Tries that an inquiry has found without a decision.
+    barred: Vec<TxnId>,
+    /// Until when keys and partitions refuse prepares.
+    reserved_keys: BTreeMap<(Bytes, Bytes), u64>,
+    reserved_partitions: BTreeMap<Bytes, u64>,
+    /// Until when keys refuse new readers.
+    wanted_keys: BTreeMap<(Bytes, Bytes), u64>,
+    /// Steps that the oracle has yet to see.
+    pub(super) steps: Vec<Step>,
+    /// How often a plain write had to wait.
+    pub(in crate::oracle) writes_waited: u64,
+    /// Plain writes that failed at a stuck part.
+    pub(in crate::oracle) writes_failed: u64,
+}
+
+/// A step that was carried out, and the shard's revision after it.
+#[derive(Debug)]
+pub(in crate::oracle) struct Step {
+    pub(in crate::oracle) command: TransactionCommand<Bytes>,
+    pub(in crate::oracle) outcome: TransactionOutcome,
+    pub(in crate::oracle) revision: u64,
+}
+
+/// What locks do to a plain write.
+pub(super) enum Passage {
+    Free,
+    Waits,
+    Fails,
+}
+
+impl Parts {
+    /// How many parts and how many decisions there are.
+    pub(super) fn counts(&self) -> (u64, u64) {
+        (len_u64(self.prepared.len()), len_u64(self.decided.len()))
+    }
+
+    pub(in crate::oracle) fn prepared(&self) -> impl Iterator<Item = TxnId> {
+        self.prepared.keys().copied()
+    }
+
+    /// The tries whose decisions are kept.
+    pub(in crate::oracle) fn decided(&self) -> impl Iterator<Item = TxnId> {
+        self.decided.iter().copied()
+    }
+
+    /// All parts that were carried out.
+    pub(in crate::oracle) fn written(&self) -> impl Iterator<Item = TxnId> {
+        self.written_at.keys().copied()
+    }
+
+    /// When the oldest part was prepared that reads or writes a key.
+    pub(super) fn locked_since(&self, partition: &[u8], key: &[u8]) -> Option<u64> {
+        let parts = self.prepared.values();
+        let locking = parts.filter(|(_, ops)| ops.iter().any(|op| covers(op, partition, key)));
+        locking.map(|(since, _)| *since).min()
+    }
+
+    /// Whether a prepared part changes a proc.
+    pub(super) fn pins(&self, (topic, name): &ProcKey) -> bool {
+        self.locked_since(&procs_of(topic), name).is_some()
+    }
+
+    /// Whether the entries up to an index have carried out a part.
+    pub(in crate::oracle) fn is_written(&self, txn: TxnId, index: u64) -> bool {
+        self.written_at.get(&txn).is_some_and(|at| *at <= index)
+    }
+
+    pub(super) fn pass(&mut self, command: &Command<&[u8]>, stamp: u64) -> Passage {
+        let (partition, keys) = match command {
+            Command::Put { partition, key, .. }
+            | Command::Delete { partition, key }
+            | Command::CompareAndSet { partition, key, .. }
+            | Command::PutLiving { partition, key, .. } => (*partition, vec![*key]),
+            Command::Batch { partition, changes } => {
+                (*partition, changes.iter().map(|change| change.key).collect())
+            }
+            Command::Topic { topic, .. } => (ENDS, vec![*topic]),
+            Command::Skip
+            | Command::Semaphore(_)
+            | Command::Transaction(_)
+            | Command::Backup { .. } => {
+                return Passage::Free;
+            }
+        };
+        let oldest = keys.iter().filter_map(|key| self.locked_since(partition, key)).min();
+        if oldest.is_some_and(|since| stamp < since + STUCK) {
+            for key in keys {
+                if self.locked_since(partition, key).is_some() {
+                    let name = (Bytes::copy_from_slice(partition), Bytes::copy_from_slice(key));
+                    self.reserved_keys.insert(name, stamp + KEY_RESERVED);
+                }
+            }
+            self.writes_waited += 1;
+            return Passage::Waits;
+        }
+        self.reserved_keys.retain(|(of, key), _| of != partition || !keys.contains(&&key[..]));
+        self.writes_failed += u64::from(oldest.is_some());
+        oldest.map_or(Passage::Free, |_| Passage::Fails)
+    }
+
+    fn is_locked(&self, op: &Op<Bytes>) -> bool {
+        let disturbs = |one, other| written(one).is_some_and(|(of, key)| covers(other, of, key));
+        let mut held = self.prepared.values().flat_map(|(_, ops)| ops);
+        held.any(|held| disturbs(held, op) || disturbs(op, held))
+            || released(op).is_some_and(|token| self.released().any(|other| other == token))
+    }
+
+    /// The leases that prepared parts give back.
+    fn released(&self) -> impl Iterator<Item = Token> {
+        self.prepared.values().flat_map(|(_, ops)| ops).filter_map(released)
+    }
+
+    /// A part that meets a lock wants the keys that only readers hold. Another one has them.
+    fn note_wanted(&mut self, ops: &[Op<Bytes>], stamp: u64) {
+        let is_locked = ops.iter().any(|op| self.is_locked(op));
+        for (of, key) in ops.iter().filter_map(written) {
+            let mut held = self.prepared.values().flat_map(|(_, ops)| ops);
+            let has_writer = held.any(|op| written(op) == Some((of, key)));
+            if !is_locked {
+                self.wanted_keys.remove(&(of.clone(), key.clone()));
+            } else if !has_writer && self.locked_since(of, key).is_some() {
+                self.wanted_keys.insert((of.clone(), key.clone()), stamp + KEY_WANTED);
+            }
+        }
+    }
+
+    fn is_reserved(&self, op: &Op<Bytes>, stamp: u64) -> bool {
+        let whole = written(op).and_then(|(partition, _)| self.reserved_partitions.get(partition));
+        let keys = self
+            .reserved_keys
+            .iter()
+            .chain(&self.wanted_keys)
+            .filter(|((of, key), _)| covers(op, of, key));
+        keys.map(|(_, until)| until).chain(whole).any(|until| stamp < *until)
+    }
+}
+
+impl Turn<'_> {
+    /// Carries out a step that came in this session.
+    pub(super) fn step(
+        &mut self,
+        content: &mut Content,
+        session: SessionId,
+        command: TransactionCommand<Bytes>,
+    ) -> Found<Outcome> {
+        let mut ids = Vec::new();
+        if let TransactionCommand::Transact { ops }
+        | TransactionCommand::Prepare { ops, .. }
+        | TransactionCommand::Decide { ops, .. } = &command
+        {
+            ids = content.topics.ids_of(ops);
+        }
+        let parts = &mut content.parts;
+        let outcome = match &command {
+            TransactionCommand::Transact { ops } => self.transact(content, ops)?,
+            TransactionCommand::Probe => TransactionOutcome::Here { session },
+            TransactionCommand::Prepare { .. } | TransactionCommand::Decide { .. }
+                if content.backups.refuses() =>
+            {
+                TransactionOutcome::Locked
+            }
+            TransactionCommand::Prepare { txn, ops, .. } => {
+                let keys = as_keys(ops);
+                parts.note_wanted(&keys, self.stamp);
+                let is_reserved = keys.iter().any(|op| parts.is_reserved(op, self.stamp));
+                let reserved = is_reserved.then_some(TransactionOutcome::Locked);
+                let ended =
+                    content.reads_ended_key(ops, self.stamp).then_some(TransactionOutcome::Locked);
+                reserved.or_else(|| content.refusal(ops)).or(ended).unwrap_or_else(|| {
+                    content.parts.prepared.insert(*txn, (self.stamp, keys));
+                    content.parts.changes.insert(*txn, content.topics.dated(ops.clone()));
+                    TransactionOutcome::Prepared
+                })
+            }
+            TransactionCommand::Decide { txn, ops, .. } => {
+                let bars = |bar: &TxnId| bar.session == session && bar.number >= txn.number;
+                let outcome = match txn.session != session || parts.barred.iter().any(bars) {
+                    true => TransactionOutcome::Aborted,
+                    false => self.transact(content, ops)?,
+                };
+                if outcome == TransactionOutcome::Committed {
+                    content.parts.decided.insert(*txn);
+                }
+                outcome
+            }
+            TransactionCommand::Resolve { txn, commits } => {
+                parts.prepared.remove(txn);
+                if let Some(ops) = parts.changes.remove(txn).filter(|_| *commits) {
+                    parts.written_at.insert(*txn, content.topics.index());
+                    self.change(content, &ops)?;
+                }
+                TransactionOutcome::Done
+            }
+            TransactionCommand::Inquire { txn } if parts.decided.contains(txn) => {
+                TransactionOutcome::Committed
+            }
+            TransactionCommand::Inquire { txn } => {
+                parts.barred.push(*txn);
+                TransactionOutcome::Aborted
+            }
+            TransactionCommand::Forget { txns } => {
+                parts.decided.retain(|txn| !txns.contains(txn));
+                TransactionOutcome::Done
+            }
+            TransactionCommand::Reserve { partition, time } => {
+                parts.reserved_partitions.insert(partition.clone(), self.stamp + time);
+                TransactionOutcome::Done
+            }
+        };
+        content.parts.steps.push(Step { command, outcome, revision: self.revision });
+        let succeeds =
+            matches!(outcome, TransactionOutcome::Prepared | TransactionOutcome::Committed);
+        Ok(match succeeds && !ids.is_empty() {
+            true => Outcome::Placed { wall_ms: self.wall_ms, ids },
+            false => Outcome::Transaction(outcome),
+        })
+    }
+
+    fn transact(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found<TransactionOutcome> {
+        content.parts.note_wanted(&as_keys(ops), self.stamp);
+        if let Some(refusal) = content.refusal(ops) {
+            return Ok(refusal);
+        }
+        self.change(content, ops).map(|()| TransactionOutcome::Committed)
+    }
+
+    fn change(&mut self, content: &mut Content, ops: &[Op<Bytes>]) -> Found {
+        self.revision += u64::from(ops.iter().any(|op| written(op).is_some()));
+        for op in ops {
+            if let Op::Release { name, holder, token } = op {
+                let (name, holder, token) = (&name[..], &holder[..], Some(*token));
+                content.queues.carry_out(&SemaphoreCommand::Release { name, holder, token });
+            }
+            if let Op::Topic { topic, op } = op {
+                content.topics.change(topic, op, self.revision);
+            }
+            let Some((partition, key)) = written(op) else { continue };
+            let value = if let Op::Put { value, .. } = op { Some(value.clone()) } else { None };
+            self.set(content.partitions.entry(partition.clone()).or_default(), key.clone(), value)?;
+            content.endings.retain(|(_, of, other)| (of, other) != (partition, key));
+        }
+        Ok(())
+    }
+}
+
+impl Content {
+    /// Whether a holder asks again for a lease that a prepared part gives back.
+    pub(super) fn is_being_released(&self, command: &SemaphoreCommand<&[u8]>) -> bool {
+        let (SemaphoreCommand::Acquire(Acquire { name, holder, .. })
+        | SemaphoreCommand::AcquireOnce { acquire: Acquire { name, holder, .. }, .. }
+        | SemaphoreCommand::Renew { name, holder, .. }) = command
+        else {
+            return false;
+        };
+        let held = self.parts.released().filter(|token| self.queues.is_held(*token));
+        let mut places = held.filter_map(|token| self.queues.place(token));
+        places.any(|place| place.name == name && place.holder == holder)
+    }
+
+    fn reads_ended_key(&self, ops: &[Op<Bytes>], stamp: u64) -> bool {
+        self.endings.iter().any(|(end, of, key)| {
+            let is_over = match *end {
+                End::At(at) => at <= stamp,
+                End::With(token) => !self.queues.is_held(token),
+            };
+            is_over && ops.iter().any(|op| written(op).is_none() && covers(op, of, key))
+        })
+    }
+
+    /// Why a part cannot be taken.
+    fn refusal(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
+        if as_keys(ops).iter().any(|op| self.parts.is_locked(op)) {
+            return Some(TransactionOutcome::Locked);
+        }
+        if let Some((op, _)) = (0..).zip(ops).find(|(_, op)| !self.holds(op)) {
+            return Some(TransactionOutcome::Conflict { op });
+        }
+        ops.iter().find_map(|op| self.topics.refusal(op)).map(TransactionOutcome::Refused)
+    }
+
+    fn holds(&self, op: &Op<Bytes>) -> bool {
+        let none = Keys::new();
+        let all = self.partitions.get(op.subject().0).unwrap_or(&none);
+        match op {
+            Op::Expect { key, expect: Expect::Revision(expected), .. } => {
+                now(all, key).map_or(0, |(_, revision)| revision) == expected.0
+            }
+            Op::Expect { key, expect: Expect::Value(expected), .. } => {
+                now(all, key).map(|(value, _)| value) == *expected
+            }
+            Op::ExpectRange { partition, keys, revision, .. } => {
+                let inside = all.keys().filter(|key| covers(op, partition, key));
+                let found: Vec<(Bytes, u64)> = inside.filter_map(|key| now(all, key)).collect();
+                len_u64(found.len()) == u64::from(*keys)
+                    && found.iter().all(|(_, since)| *since <= revision.0)
+            }
+            Op::Release { name, holder, token } => {
+                let place = self.queues.place(*token).filter(|_| self.queues.is_held(*token));
+                place.is_some_and(|place| (&place.name, &place.holder) == (name, holder))
+            }
+            Op::Put { .. } | Op::Delete { .. } | Op::Topic { .. } => true,
+        }
+    }
+}
+
+/// The ends of topics, procs and names are locked like keys, of partitions that no client uses.
+fn as_keys(ops: &[Op<Bytes>]) -> Vec<Op<Bytes>> {
+    let as_key = |op: &Op<Bytes>| {
+        let Op::Topic { topic, op } = op.clone() else { return op.clone() };
+        match op {
+            TopicOp::ReadEnd => {
+                Op::Expect { partition: ENDS.into(), key: topic, expect: Expect::Value(None) }
+            }
+            TopicOp::Append { .. } => Op::Delete { partition: ENDS.into(), key: topic },
+            TopicOp::Proc { name, .. } => Op::Delete { partition: procs_of(&topic), key: name },
+            TopicOp::Register(key) | TopicOp::Unregister(key) => {
+                Op::Delete { partition: NAMES.into(), key }
+            }
+        }
+    };
+    ops.iter().map(as_key).collect()
+}
+
+fn procs_of(topic: &[u8]) -> Bytes {
+    [b"procs of ", topic].concat().into()
+}
+
+/// Partition and key of a change.
+pub(in crate::oracle) fn written(op: &Op<Bytes>) -> Option<(&Bytes, &Bytes)> {
+    matches!(op, Op::Put { .. } | Op::Delete { .. }).then(|| op.subject())
+}
+
+fn released(op: &Op<Bytes>) -> Option<Token> {
+    if let Op::Release { token, .. } = op { Some(*token) } else { None }
+}
+
+/// Whether an operation reads or writes a key.
+fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
+    match op {
+        Op::Expect { partition, key, .. }
+        | Op::Put { partition, key, .. }
+        | Op::Delete { partition, key } => partition == of && key == name,
+        Op::ExpectRange { partition, from, to, .. } => {
+            partition == of && from[..] <= *name && to.as_deref().is_none_or(|to| name < to)
+        }
+        Op::Release { .. } | Op::Topic { .. } => false,
+    }
+}
+
+const ENDS: &[u8] = b"ends of topics";
+const NAMES: &[u8] = b"names of procs";
+/// Nanoseconds after which a part lets plain writes fail.
+const STUCK: u64 = 4_000_000_000;
+/// Nanoseconds for which the key of a waiting write refuses prepares.
+const KEY_RESERVED: u64 = 1_000_000_000;
+/// Nanoseconds for which a key that a transaction wants to write refuses new readers.
+const KEY_WANTED: u64 = 250_000_000;

@@ -1,0 +1,155 @@
+//! A cluster that is founded from a backup or a recovery. Its oracle begins with the old one's
+//! truth, so every other check judges it, too.
+//!
+//! | check | what must hold |
+//! |---|---|
+//! | RESTORE | exactly the parts without a decision are reported as dropped |
+//! | | no token and no claim of the old cluster counts (asked by `swarm/heir.rs`) |
+//! | | new revisions and tokens are above all of the old cluster, and no claim gets an old id |
+//! | | with another number of shards, above those of every old shard |
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::backup::Settled;
+use ring_core::genesis::Genesis;
+use ring_core::ids::{GroupId, Term, len_u64};
+use ring_core::io::{Action, Consistency, SemaphoreAction, TopicAction};
+use ring_core::shard::semaphore::command::Want;
+use ring_core::shard::topic::command::ProcOp;
+use ring_core::shard::topic::id::Position;
+use ring_core::shard::topic::query::TopicQuery;
+
+use super::model::Shard;
+use super::{Legacy, Oracle};
+use crate::check::history::{Key, Value, parse};
+use crate::world::net;
+
+impl Oracle {
+    /// The old cluster has ended. The legacy takes all that it has ever given.
+    pub(crate) fn bequeath(&mut self, legacy: &mut Legacy) {
+        legacy.last = std::mem::take(&mut self.answers.shards);
+    }
+
+    /// The first machine has founded this cluster at `wall_ms`, and has not started yet.
+    pub(crate) fn inherit(
+        &mut self,
+        mut legacy: Legacy,
+        (genesis, settled): (&Genesis, &[Settled]),
+        wall_ms: u64,
+    ) -> Result<(), String> {
+        let dropped =
+            settled.iter().flat_map(|its| its.dropped.iter().map(|txn| (*txn, its.state.group)));
+        let (decided, undecided) = (legacy.decided(), legacy.parts(false));
+        if undecided != dropped.collect() {
+            return Err(format!("{undecided:?} had no decision: {settled:?}"));
+        }
+        self.on_up(0, genesis);
+        self.on_born_alone(genesis);
+        let is_resharded = len_u64(legacy.shards.len()) != u64::from(genesis.shards);
+        for group in legacy.shards.keys() {
+            self.former.insert(*group, legacy.last.remove(group).unwrap_or_default());
+        }
+        if is_resharded {
+            legacy.shards = Shard::reshard(legacy.shards, genesis.shards);
+        }
+        for (group, mut shard) in legacy.shards {
+            shard.refound(group, &decided, wall_ms)?;
+            let is_ahead = |old: &Shard| {
+                shard.revision() < old.revision() || shard.queues().last() < old.queues().last()
+            };
+            if self.former.iter().any(|(its, old)| (is_resharded || *its == group) && is_ahead(old))
+            {
+                return Err(format!("{group} counts on below the old cluster"));
+            }
+            self.groups.entry(group).or_default().ledger.push((Term(1), 0));
+            self.answers.shards.insert(group, shard);
+        }
+        Ok(())
+    }
+
+    /// A restore knows no address. The founder tells the genesis with the one at which it runs.
+    pub(super) fn is_told_by_heir(&self, genesis: &Genesis) -> bool {
+        let Some(mut told) = self.genesis.clone().filter(|_| !self.former.is_empty()) else {
+            return false;
+        };
+        told.members[0].address = net::address(0).to_string();
+        told == *genesis
+    }
+
+    /// The keys of a partition, each with its revision and its value.
+    pub(crate) fn content_of(&self, partition: &str) -> Vec<(u64, Key, Value)> {
+        let shard = self.answers.shard(self.home_of(partition)).into_iter();
+        let all =
+            shard.flat_map(|its| its.range(partition.as_bytes(), (&[], None), false, u64::MAX));
+        let named = |key: &Bytes| Key::new(partition, &String::from_utf8_lossy(key));
+        all.map(|(key, value, revision)| (revision, named(key), parse(value))).collect()
+    }
+
+    /// Questions about all that either cluster has had, each with its name. TRUTH judges them.
+    pub(crate) fn inventory(&self) -> Vec<(Bytes, Action)> {
+        let mut all = Vec::new();
+        let (none, count) = (Shard::default(), self.answers.count);
+        let last = self.former.keys().last().map_or(0, |last| last.0.max(count));
+        for group in (1..=last).map(GroupId) {
+            // Only one of the clusters may have a shard of this number.
+            let [old, new] =
+                [&self.former, &self.answers.shards].map(|all| all.get(&group).unwrap_or(&none));
+            let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
+            let partitions: BTreeSet<Bytes> = keys.iter().map(|key| key.0.clone()).collect();
+            all.extend(partitions.into_iter().map(|partition| (partition, Action::Info)));
+            for (partition, key) in keys {
+                let get = Action::Get { key: key.clone(), consistency: Consistency::Linearizable };
+                all.push((partition.clone(), get));
+            }
+            for name in old.queues().names().chain(new.queues().names()).collect::<BTreeSet<_>>() {
+                all.push((name.clone(), Action::Semaphore(SemaphoreAction::Read)));
+            }
+            let mut ask = |name: &Bytes, query, shard| {
+                all.push((name.clone(), Action::Topic(TopicAction::Ask { query, shard })));
+            };
+            if group.0 <= count {
+                ask(&Bytes::new(), TopicQuery::Topics, Some(group));
+                ask(&Bytes::new(), TopicQuery::Procs { after: Bytes::new() }, Some(group));
+            }
+            new.topics().now.names.keys().for_each(|name| ask(name, TopicQuery::Find, None));
+            for topic in new.topics().logs.keys() {
+                // A page may end after any log.
+                for seq in new.topics().now.kept(topic) {
+                    let (from, to) = (Bound::Included(Position::Seq(seq)), Bound::Unbounded);
+                    ask(topic, TopicQuery::Range { from, to, reverse: false, limit: 1 }, None);
+                }
+            }
+        }
+        all
+    }
+
+    /// A renewal of each token and an ack of each claim that the old cluster ever gave.
+    pub(crate) fn stale_calls(&self) -> Vec<(Bytes, Action)> {
+        let mut all = Vec::new();
+        for old in self.former.values() {
+            for (token, place) in old.queues().all().filter(|(_, place)| place.want != Want::Life) {
+                let (holder, lease) = (place.holder.clone(), Duration::from_secs(1));
+                let renew = SemaphoreAction::Renew { holder, token, lease };
+                all.push((place.name.clone(), Action::Semaphore(renew)));
+            }
+            for ((topic, id), claim) in &old.topics().claims {
+                let ack = TopicAction::Proc { name: claim.name.clone(), op: ProcOp::Ack(*id) };
+                all.push((topic.clone(), Action::Topic(ack)));
+            }
+        }
+        all
+    }
+
+    /// A claim of this cluster whose id the old one has given, too.
+    pub(crate) fn repeated_claim(&self) -> Option<String> {
+        self.former.values().find_map(|old| {
+            let mut claims = self.answers.shards.values().flat_map(|new| &new.topics().claims);
+            let again =
+                claims.find(|(id, new)| new.index > 0 && old.topics().claims.contains_key(id));
+            again.map(|claim| format!("both clusters have given {claim:?}"))
+        })
+    }
+}

@@ -1,0 +1,615 @@
+//! Semaphores, locks, elections and living keys, as those who use them count (check LEASE).
+//!
+//! A *claim* is what a caller takes itself to hold: from the moment at which its node says so until
+//! its own clock has passed what it was told, its node says that it is lost, or it is given back.
+//! One that its node keeps goes on until the node says so, if that is not stopped. Who is stopped
+//! may go on in any moment, and then has only its clock to go by.
+//!
+//! 1. Never is there more claimed of a name than it has room for, and nobody shares a lock that is
+//!    held alone.
+//! 2. Who is told that it holds something does so at that moment, and has a place of its name in
+//!    the group's state.
+//! 3. Tokens rise: with each new holding after one that somebody was told of, and for whoever holds
+//!    something alone.
+//! 4. Every call ends by its deadline.
+//! 5. What nobody renews ends: a lease within its time and a second. Each change of leader may add
+//!    two election time-outs and a tenth of what was left, a second at least. Time without a
+//!    leader, or in which something is broken, does not count.
+//! 6. When all is well no call fails; who waits is told within moments that its turn has come, and
+//!    nobody who came later is told before it; and what was given up or back is gone within
+//!    moments.
+//! 7. An acquire that fails changes nothing: see `leases/failures.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ring_core::ids::{GroupId, RequestId, Term, Token};
+use ring_core::io::{Action, Call, Failure, Reply, SemaphoreAction};
+use ring_core::shard::semaphore::command::Want;
+use ring_core::time::Instant;
+
+use super::model::semaphore::Stage;
+use super::{Oracle, name};
+use crate::world::clock::Nanos;
+
+mod failures;
+
+/// What nodes hold and ask for, as far as they know.
+#[derive(Debug, Default)]
+pub(super) struct Leases {
+    calls: BTreeMap<(usize, RequestId), Asked>,
+    claims: Vec<Claim>,
+    /// Of each name, what tokens somebody was told of, and when.
+    told: BTreeMap<String, Vec<Told>>,
+    /// Who does not want a place any more, and since when.
+    left: BTreeMap<Seeker, Left>,
+    acquires: failures::Acquires,
+    /// By machine: how often its living keys may have ended.
+    lives: BTreeMap<usize, u64>,
+    /// Calls that somebody was served before who came later; when that was, and who.
+    overtaken: Vec<((usize, RequestId), Nanos, Claim)>,
+    /// Counts what is asked and told.
+    order: u64,
+    groups: BTreeMap<GroupId, Timing>,
+    looked: Nanos,
+    quiet_since: Option<Nanos>,
+    counts: LeaseCounts,
+}
+
+/// A name and the holder's.
+type Seeker = (String, Bytes);
+
+/// How much was held.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeaseCounts {
+    /// How often somebody was told that it holds something...
+    pub held: u64,
+    /// ... and how often after it had waited.
+    pub waited: u64,
+    /// How often a holding ended because it was lost.
+    pub lost: u64,
+}
+
+#[derive(Debug)]
+struct Asked {
+    order: u64,
+    at: Nanos,
+    due: Nanos,
+    /// None: nothing that can be held.
+    what: Option<Wish>,
+    /// It changes something. A question may wait for longer than its asker.
+    must_succeed: bool,
+    is_cancelled: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Wish {
+    seeker: Seeker,
+    kind: Kind,
+    keep: bool,
+    /// It has asked for this before.
+    again: bool,
+    /// Its holder had a place already, and keeps its position.
+    has_place: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Acquire(Want),
+    Renew,
+    Release,
+}
+
+#[derive(Clone, Debug)]
+struct Claim {
+    machine: usize,
+    seeker: Seeker,
+    token: Token,
+    want: Want,
+    keep: bool,
+    until: Nanos,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Told {
+    order: u64,
+    token: Token,
+    alone: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Left {
+    order: u64,
+    at: Nanos,
+    /// An acquire has failed. A lease from an earlier call stays.
+    has_failed: bool,
+}
+
+/// Who leads a group, and when what it holds must have ended.
+#[derive(Debug, Default)]
+struct Timing {
+    leads: BTreeMap<usize, Term>,
+    term: Term,
+    ends: BTreeMap<Thing, Limit>,
+    /// Places whose holder does not know that it has them, or does not want them, and for how long.
+    odd: BTreeMap<Token, Nanos>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Thing {
+    Place(Token),
+    Key(Bytes, Bytes),
+    /// Its hold or its snapshot.
+    Backup(u64),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Limit {
+    ends: u64,
+    free_by: Nanos,
+}
+
+/// How the machines are at a moment.
+#[derive(Debug)]
+pub(crate) struct Health {
+    /// No machine that should run is away, stopped or slow, and no link is bad.
+    pub(crate) well: bool,
+    /// By machine: whether it runs and is not stopped.
+    pub(crate) runs: Vec<bool>,
+    /// The longest election time-out.
+    pub(crate) election: Nanos,
+}
+
+const SECOND: Nanos = 1_000_000_000;
+/// A disk or a message may take this much longer than usual now and then.
+const HITCH: Nanos = SECOND / 2;
+/// A node looks at its deadlines this often, at least.
+const MOMENT: Nanos = 50_000_000;
+/// What has to be so within moments is so after this.
+const MOMENTS: Nanos = 2 * SECOND;
+
+/// How many may hold something of this name at once: names of semaphores say it.
+pub(crate) fn room(name: &str) -> Option<usize> {
+    let own = name.split_once('}').map_or(name, |(_, own)| own);
+    own.strip_prefix('s')?.split_once('.')?.0.parse().ok()
+}
+
+impl Wish {
+    fn of(call: &Call) -> Option<Self> {
+        let Action::Semaphore(action) = &call.action else { return None };
+        let wish = |holder: &Bytes, kind, keep| {
+            let seeker = (call.partition.clone(), holder.clone());
+            Some(Self { seeker, kind, keep, again: false, has_place: false })
+        };
+        match action {
+            SemaphoreAction::Acquire { holder, want, keep, .. } => {
+                wish(holder, Kind::Acquire(*want), *keep)
+            }
+            SemaphoreAction::Renew { holder, .. } => wish(holder, Kind::Renew, false),
+            SemaphoreAction::Release { holder, .. } => wish(holder, Kind::Release, false),
+            SemaphoreAction::Create { .. }
+            | SemaphoreAction::Read
+            | SemaphoreAction::ReleaseAll
+            | SemaphoreAction::Cancel(_)
+            | SemaphoreAction::Destroy
+            | SemaphoreAction::Leader { .. }
+            | SemaphoreAction::Busiest { .. } => None,
+        }
+    }
+}
+
+impl Leases {
+    /// A call has ended without a lease.
+    fn on_nothing_held(
+        &mut self,
+        wish: Wish,
+        result: &Result<Reply, Failure>,
+        (order, at): (u64, Nanos),
+    ) {
+        let is_unknown =
+            matches!(result, Err(Failure::OutcomeUnknown | Failure::Closed { maybe: true }));
+        match wish.kind {
+            Kind::Acquire(_) | Kind::Release if is_unknown => {
+                self.acquires.on_unknown(&wish.seeker);
+            }
+            Kind::Acquire(_) | Kind::Release | Kind::Renew => {}
+        }
+        if let Kind::Acquire(_) = wish.kind {
+            self.left.insert(wish.seeker, Left { order, at, has_failed: true });
+        }
+    }
+}
+
+impl Claim {
+    /// Whether its holder may act on it.
+    fn counts(&self, now: Nanos, runs: &[bool]) -> bool {
+        now < self.until || (self.keep && runs[self.machine])
+    }
+
+    fn is_alone(&self) -> bool {
+        is_alone(&self.seeker.0, self.want)
+    }
+}
+
+fn is_alone(name: &str, want: Want) -> bool {
+    match want {
+        Want::Permit { .. } => room(name) == Some(1),
+        Want::Exclusive | Want::Lead => true,
+        Want::Shared | Want::Life => false,
+    }
+}
+
+impl Oracle {
+    /// The group of a semaphore, a lock or an election. One that begins with `{partition}` lives
+    /// with that.
+    fn home_of_name(&self, name: &str) -> GroupId {
+        let inner = name.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+        self.home_of(inner.map_or(name, |(partition, _)| partition))
+    }
+
+    /// A node has taken a call. In true time its deadline is `due`.
+    pub(crate) fn on_lease_call(
+        &mut self,
+        machine: usize,
+        request: RequestId,
+        call: &Call,
+        (at, due): (Nanos, Nanos),
+    ) {
+        let shard = self.answers.shard(self.home_of_name(&call.partition));
+        let leases = &mut self.leases;
+        leases.order += 1;
+        let order = leases.order;
+        let left = Left { order, at, has_failed: false };
+        let mut what = Wish::of(call);
+        if let Some(wish) = &mut what
+            && let Kind::Acquire(_) = wish.kind
+        {
+            wish.again = leases.acquires.on_call(&wish.seeker, machine);
+            let (name, holder) = &wish.seeker;
+            let mut places = shard.into_iter().flat_map(|shard| shard.queues().open());
+            wish.has_place = places.any(|(_, place)| place.name == *name && place.holder == holder);
+            leases.left.remove(&wish.seeker);
+        }
+        if let Action::Semaphore(SemaphoreAction::Release { holder, token }) = &call.action {
+            let seeker = (call.partition.clone(), holder.clone());
+            let is_it = |claim: &Claim| {
+                claim.seeker == seeker && token.is_none_or(|token| token == claim.token)
+            };
+            let before = leases.claims.len();
+            leases.claims.retain(|claim| !is_it(claim));
+            // Of somebody else's token it means nothing.
+            if token.is_none() || leases.claims.len() < before {
+                leases.left.insert(seeker, left);
+            }
+        } else if let Action::Semaphore(SemaphoreAction::ReleaseAll) = &call.action {
+            // What a holder renews by itself it goes on to have.
+            let is_given = |claim: &mut Claim| claim.machine == machine && claim.keep;
+            let all = leases.claims.extract_if(.., is_given);
+            let all: Vec<Seeker> = all.map(|claim| claim.seeker).collect();
+            leases.left.extend(all.into_iter().map(|seeker| (seeker, left)));
+            *leases.lives.entry(machine).or_default() += 1;
+        } else if let Action::Semaphore(SemaphoreAction::Cancel(acquire)) = call.action {
+            leases.on_cancel((machine, acquire));
+        }
+        let must_succeed = call.action.is_write() || what.is_some();
+        let asked = Asked { order, at, due, what, must_succeed, is_cancelled: false };
+        leases.calls.insert((machine, request), asked);
+    }
+
+    /// A node answers a call; `true_time` is that of an instant of its clock.
+    pub(crate) fn on_lease_reply(
+        &mut self,
+        machine: usize,
+        request: RequestId,
+        result: &Result<Reply, Failure>,
+        (now, runs): (Nanos, impl Fn() -> Vec<bool>),
+        true_time: impl Fn(Instant) -> Nanos,
+    ) {
+        let leases = &mut self.leases;
+        let Some(asked) = leases.calls.remove(&(machine, request)) else { return };
+        let result = if asked.is_cancelled { &Err(Failure::Interrupted) } else { result };
+        let is_asked_well = leases.quiet_since.is_some_and(|since| asked.at >= since);
+        if let Err(failure) = result
+            && is_asked_well
+            && asked.must_succeed
+            && asked.due >= asked.at + MOMENTS
+            && *failure != (Failure::Closed { maybe: false })
+            // Nobody knows which release a member speaks that is gone for good.
+            && (*failure != Failure::Older || runs().iter().all(|runs| *runs))
+        {
+            let problem = format!("{}: when all is well {failure}: {asked:?}", name(machine));
+            return self.fail("LEASE", problem);
+        }
+        let Some(wish) = asked.what else { return };
+        let Ok(Reply::Held { token, until }) = *result else {
+            return leases.on_nothing_held(wish, result, (asked.order, now));
+        };
+        let until = true_time(until);
+        if until <= now {
+            let problem = format!("{}: {wish:?} {token} was over by {until}", name(machine));
+            return self.fail("LEASE", problem);
+        }
+        let mut claims = leases.claims.iter_mut();
+        let known = claims.find(|claim| (&claim.seeker, claim.token) == (&wish.seeker, token));
+        match (known, wish.kind) {
+            (Some(claim), Kind::Renew) => claim.until = until.max(claim.until),
+            (_, Kind::Release) => {
+                self.fail("LEASE", format!("{}: {wish:?} is answered: held", name(machine)));
+            }
+            (None, Kind::Renew) => {
+                // It had been given back meanwhile, or it was lost and is there again.
+                let is_left = leases.left.get(&wish.seeker).is_some_and(|l| l.order > asked.order);
+                let Some(want) = self.want_of(&wish.seeker, token).filter(|_| !is_left) else {
+                    return;
+                };
+                let seeker = wish.seeker;
+                let claim = Claim { machine, seeker, token, want, keep: false, until };
+                self.on_claim(claim, (now, &runs()));
+            }
+            (known, Kind::Acquire(want)) => {
+                let until = known.map_or(until, |claim| until.max(claim.until));
+                leases.claims.retain(|claim| claim.seeker != wish.seeker);
+                leases.acquires.on_granted((machine, request), &wish.seeker.0, token);
+                leases.counts.held += 1;
+                leases.counts.waited += u64::from(now > asked.at + SECOND);
+                let (seeker, keep) = (wish.seeker.clone(), wish.keep);
+                let claim = Claim { machine, seeker, token, want, keep, until };
+                self.judge_token(&claim, (asked.order, wish.again));
+                if !wish.has_place {
+                    self.note_overtaken(&claim, asked.at, now);
+                }
+                self.on_claim(claim, (now, &runs()));
+            }
+        }
+    }
+
+    /// What the holder of a token wanted, if it has or had such a place.
+    fn want_of(&self, (name, holder): &Seeker, token: Token) -> Option<Want> {
+        let shard = self.answers.shard(self.home_of_name(name))?;
+        let place = shard.queues().place(token)?;
+        (place.name == name.as_bytes() && place.holder == holder).then_some(place.want)
+    }
+
+    fn judge_token(&mut self, claim: &Claim, (asked, again): (u64, bool)) {
+        if self.want_of(&claim.seeker, claim.token).is_none() {
+            return self.fail("LEASE", format!("nobody gave {claim:?} its place"));
+        }
+        let leases = &mut self.leases;
+        let alone = claim.is_alone();
+        let told = leases.told.entry(claim.seeker.0.clone()).or_default();
+        let is_late = |told: &&Told| {
+            told.token > claim.token && (told.alone || alone || (!again && told.order < asked))
+        };
+        let problem = told.iter().find(is_late).map(|told| {
+            format!("{claim:?} was asked for at {asked}, and has a lower token than {told:?}")
+        });
+        leases.order += 1;
+        told.push(Told { order: leases.order, token: claim.token, alone });
+        if let Some(problem) = problem {
+            self.fail("LEASE", problem);
+        }
+    }
+
+    /// Notes who has waited for longer than somebody that is told now. Both may have got their turn
+    /// in one moment, and are told in another order; so it is looked at a little later.
+    fn note_overtaken(&mut self, claim: &Claim, asked: Nanos, now: Nanos) {
+        let leases = &mut self.leases;
+        let Some(since) = leases.quiet_since else { return };
+        let is_ahead = |other: &Asked| {
+            let wish = other.what.as_ref();
+            let is_same = wish.is_some_and(|wish| {
+                wish.seeker.0 == claim.seeker.0 && matches!(wish.kind, Kind::Acquire(_))
+            });
+            is_same && other.at >= since && other.at + MOMENTS < asked
+        };
+        let ahead = leases.calls.iter().filter(|(_, other)| is_ahead(other));
+        leases.overtaken.extend(ahead.map(|(&call, _)| (call, now, claim.clone())));
+    }
+
+    fn on_claim(&mut self, claim: Claim, (now, runs): (Nanos, &[bool])) {
+        let name = claim.seeker.0.clone();
+        self.leases.claims.push(claim);
+        self.judge_claims(&name, (now, runs));
+    }
+
+    /// Whether all who take themselves to hold something of this name can.
+    fn judge_claims(&mut self, name: &str, (now, runs): (Nanos, &[bool])) {
+        let claims = self.leases.claims.iter();
+        let held: Vec<&Claim> =
+            claims.filter(|claim| claim.seeker.0 == name && claim.counts(now, runs)).collect();
+        let fits = match room(name) {
+            Some(room) => held.len() <= room,
+            None => held.len() <= 1 || held.iter().all(|claim| claim.want == Want::Shared),
+        };
+        if !fits {
+            self.fail("LEASE", format!("at {now} {name} is held by {held:?}"));
+        }
+    }
+
+    /// A node says that something which it keeps lasts on.
+    pub(crate) fn on_lease_renewed(
+        &mut self,
+        machine: usize,
+        (holder, token): (&Bytes, Token),
+        until: Nanos,
+    ) {
+        let mut claims = self.leases.claims.iter_mut();
+        let claim = claims.find(|claim| {
+            (claim.machine, &claim.seeker.1, claim.token) == (machine, holder, token)
+        });
+        if let Some(claim) = claim {
+            claim.until = until.max(claim.until);
+        }
+    }
+
+    /// A node says that something is lost; without a name it is what its living keys are bound to.
+    pub(crate) fn on_lease_lost(&mut self, machine: usize, (name, holder): Seeker, token: Token) {
+        if name.is_empty() {
+            *self.leases.lives.entry(machine).or_default() += 1;
+            return;
+        }
+        let seeker = (name, holder);
+        let is_it = |claim: &Claim| {
+            (claim.machine, &claim.seeker, claim.token) == (machine, &seeker, token)
+        };
+        let before = self.leases.claims.len();
+        self.leases.claims.retain(|claim| !is_it(claim));
+        self.leases.counts.lost += u64::from(self.leases.claims.len() < before);
+    }
+
+    /// A holder stops counting on its lease: a transaction is to give it back.
+    pub(crate) fn on_lease_transacted(&mut self, holder: &Bytes) {
+        self.leases.claims.retain(|claim| claim.seeker.1 != holder);
+    }
+
+    /// A process has ended, and whoever lived in it.
+    pub fn on_holders_lost(&mut self, machine: usize) {
+        let leases = &mut self.leases;
+        leases.calls.retain(|(of, _), _| *of != machine);
+        leases.claims.retain(|claim| claim.machine != machine);
+        leases.acquires.on_lost(machine);
+        for group in leases.groups.values_mut() {
+            group.leads.remove(&machine);
+        }
+        *leases.lives.entry(machine).or_default() += 1;
+    }
+
+    /// A process that was stopped has had a turn.
+    pub(crate) fn on_went_on(&mut self, machine: usize, now: Nanos, runs: &[bool]) {
+        let claims = self.leases.claims.iter().filter(|claim| claim.machine == machine);
+        let names: BTreeSet<String> = claims.map(|claim| claim.seeker.0.clone()).collect();
+        for name in names {
+            self.judge_claims(&name, (now, runs));
+        }
+    }
+
+    /// Changes whenever the keys that live as long as a node may end.
+    #[must_use]
+    pub(crate) fn life_of(&self, machine: usize) -> u64 {
+        self.leases.lives.get(&machine).copied().unwrap_or_default()
+    }
+
+    /// Whether a replica leads its group.
+    pub(crate) fn on_role(&mut self, machine: usize, group: GroupId, leads: Option<Term>) {
+        let timing = self.leases.groups.entry(group).or_default();
+        match leads {
+            Some(term) => timing.leads.insert(machine, term),
+            None => timing.leads.remove(&machine),
+        };
+    }
+
+    pub(super) fn be_quiet_about_leases(&mut self, now: Nanos) {
+        self.leases.quiet_since.get_or_insert(now);
+    }
+
+    /// Looks at everything that time decides. To be called often.
+    pub(crate) fn watch_leases(&mut self, now: Nanos, health: &Health) {
+        let passed = now - std::mem::replace(&mut self.leases.looked, now);
+        let mut calls = self.leases.calls.iter();
+        let late =
+            calls.find(|((machine, _), asked)| health.runs[*machine] && asked.due + MOMENT < now);
+        if let Some(((machine, _), asked)) = late {
+            let problem = format!("{}: not answered by its deadline: {asked:?}", name(*machine));
+            return self.fail("LEASE", problem);
+        }
+        let Leases { overtaken, calls, .. } = &mut self.leases;
+        overtaken.retain(|(call, _, _)| calls.contains_key(call));
+        if let Some((call, at, claim)) = overtaken.iter().find(|(_, at, _)| at + MOMENTS < now) {
+            let problem =
+                format!("{:?} waits since before {claim:?} was told at {at}", calls[call]);
+            return self.fail("LEASE", problem);
+        }
+        self.watch_claims(now);
+        let groups: Vec<GroupId> = self.groups.keys().copied().collect();
+        for group in groups {
+            let term = self.groups[&group].leaders.last_key_value().map_or(Term(0), |(t, _)| *t);
+            let Some((stamp, ends)) = self.what_ends(group) else { continue };
+            let is_led = self.is_led(group, health);
+            let timing = self.leases.groups.entry(group).or_default();
+            let is_new = std::mem::replace(&mut timing.term, term) != term;
+            timing.ends.retain(|thing, _| ends.iter().any(|(there, _)| there == thing));
+            for (thing, ends) in ends {
+                let left = ends.saturating_sub(stamp);
+                let free_by = now + left + left / 99 + SECOND + HITCH;
+                let limit = timing.ends.entry(thing.clone()).or_insert(Limit { ends, free_by });
+                if limit.ends != ends {
+                    *limit = Limit { ends, free_by };
+                } else if !(health.well && is_led) {
+                    limit.free_by += passed;
+                }
+                if is_new {
+                    limit.free_by += 2 * health.election + SECOND.max(left / 10);
+                }
+                if limit.free_by < now {
+                    let problem = format!("{group}: {thing:?} is there at {now}: {limit:?}");
+                    return self.fail("LEASE", problem);
+                }
+            }
+            self.watch_turns(group, passed, health.well && is_led);
+            self.watch_leftovers(group, (health.well && is_led).then_some(passed), health);
+        }
+    }
+
+    /// Whether the leader of a group's last term runs and still leads.
+    pub(super) fn is_led(&self, group: GroupId, health: &Health) -> bool {
+        let term = self.groups[&group].leaders.keys().next_back();
+        let mut leads = self.leases.groups.get(&group).into_iter().flat_map(|timing| &timing.leads);
+        leads.any(|(machine, led)| Some(led) == term && health.runs[*machine])
+    }
+
+    /// What of a group ends, and when in its time; and that time.
+    fn what_ends(&self, group: GroupId) -> Option<(u64, Vec<(Thing, u64)>)> {
+        let shard = self.answers.shard(group)?;
+        let places = shard.queues().open();
+        let places = places.filter_map(|(token, p)| Some((Thing::Place(token), p.stage().ends()?)));
+        let keys = shard
+            .endings()
+            .map(|(partition, key, at)| (Thing::Key(partition.clone(), key.clone()), at));
+        let backups = shard.backups().ends().map(|(id, at)| (Thing::Backup(id), at));
+        Some((shard.stamp(), places.chain(keys).chain(backups).collect()))
+    }
+
+    /// When all is well, whose turn it is knows it, and who has gone has left nothing.
+    fn watch_turns(&mut self, group: GroupId, passed: Nanos, is_well: bool) {
+        let leases = &mut self.leases;
+        let Some(quiet) = leases.quiet_since else { return };
+        let Some(shard) = self.answers.shard(group) else { return };
+        let before = std::mem::take(&mut leases.groups.entry(group).or_default().odd);
+        let mut odd = BTreeMap::new();
+        let mut problem = None;
+        for (token, place) in shard.queues().open() {
+            let seeker = (String::from_utf8_lossy(&place.name).into_owned(), place.holder.clone());
+            let waits = leases.calls.values().any(|asked| {
+                let wish = asked.what.as_ref();
+                wish.is_some_and(|w| w.seeker == seeker && matches!(w.kind, Kind::Acquire(_)))
+            });
+            let is_held = matches!(place.stage(), Stage::Held { .. });
+            let has_left = leases.left.get(&seeker).is_some_and(|left| {
+                left.at >= quiet && !(left.has_failed && leases.is_told(&seeker.0, token))
+            });
+            if !(waits && is_held || has_left) {
+                continue;
+            }
+            let known = before.get(&token).copied().unwrap_or_default();
+            let long = if is_well { known + passed } else { 0 };
+            odd.insert(token, long);
+            if long > MOMENTS {
+                let what = if waits { "is not told" } else { "has gone" };
+                problem = Some(format!("{group}: who has {token} {what}: {place:?}"));
+            }
+        }
+        leases.groups.entry(group).or_default().odd = odd;
+        if let Some(problem) = problem {
+            self.fail("LEASE", problem);
+        }
+    }
+
+    /// How much was held.
+    #[must_use]
+    pub fn leases(&self) -> LeaseCounts {
+        self.leases.counts
+    }
+}
+
+#[cfg(test)]
+mod tests;

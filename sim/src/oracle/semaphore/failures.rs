@@ -1,0 +1,125 @@
+//! An acquire that fails changes nothing (check LEASE).
+//!
+//! 1. It takes nothing away: a lease is in its shard for as long as its holder counts on it.
+//! 2. It leaves nothing behind: when all is well, a place whose token no caller has received is
+//!    gone within seconds, however long its lease is. This needs the nodes that were asked to live.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring_core::ids::{GroupId, RequestId, Token};
+
+use super::{Health, Kind, Leases, Oracle, SECOND, Seeker, Stage};
+use crate::world::clock::Nanos;
+
+/// The acquires of a run.
+#[derive(Debug, Default)]
+pub(super) struct Acquires {
+    /// The machines that each holder has asked.
+    machines: BTreeMap<Seeker, BTreeSet<usize>>,
+    /// What the answered calls of the running processes got.
+    granted: BTreeMap<(usize, RequestId), (String, Token)>,
+    /// How many calls that were not cancelled have received each token of a name.
+    received: BTreeMap<(String, Token), u64>,
+    /// Holders whose places may stay until their leases end.
+    excused: BTreeSet<Seeker>,
+    /// For how long each place has been left behind while all was well.
+    leftovers: BTreeMap<GroupId, BTreeMap<Token, Nanos>>,
+}
+
+impl Acquires {
+    /// Records a call. Returns true if the holder has asked before.
+    pub(super) fn on_call(&mut self, seeker: &Seeker, machine: usize) -> bool {
+        let machines = self.machines.entry(seeker.clone()).or_default();
+        let again = !machines.is_empty();
+        machines.insert(machine);
+        again
+    }
+
+    /// A call has got a lease.
+    pub(super) fn on_granted(&mut self, call: (usize, RequestId), name: &str, token: Token) {
+        self.granted.insert(call, (name.to_owned(), token));
+        *self.received.entry((name.to_owned(), token)).or_default() += 1;
+    }
+
+    /// The holder was told that an outcome is unknown.
+    pub(super) fn on_unknown(&mut self, seeker: &Seeker) {
+        self.excused.insert(seeker.clone());
+    }
+
+    /// A process has ended, and cannot undo its calls any more.
+    pub(super) fn on_lost(&mut self, machine: usize) {
+        self.granted.retain(|(of, _), _| *of != machine);
+        let asked = self.machines.iter().filter(|(_, machines)| machines.contains(&machine));
+        self.excused.extend(asked.map(|(seeker, _)| seeker.clone()));
+    }
+}
+
+impl Leases {
+    /// Whether any caller has received this token and not cancelled its call.
+    pub(super) fn is_told(&self, name: &str, token: Token) -> bool {
+        self.acquires.received.get(&(name.to_owned(), token)).is_some_and(|calls| *calls > 0)
+    }
+
+    /// A cancelled acquire counts as failed, even if it was answered.
+    pub(super) fn on_cancel(&mut self, call: (usize, RequestId)) {
+        if let Some(asked) = self.calls.get_mut(&call) {
+            (asked.is_cancelled, asked.must_succeed) = (true, false);
+            return;
+        }
+        let Some((name, token)) = self.acquires.granted.remove(&call) else { return };
+        self.acquires.received.entry((name.clone(), token)).and_modify(|calls| *calls -= 1);
+        if !self.is_told(&name, token) {
+            self.claims.retain(|claim| (&claim.seeker.0, claim.token) != (&name, token));
+        }
+    }
+}
+
+impl Oracle {
+    /// Checks rule 1.
+    pub(super) fn watch_claims(&mut self, now: Nanos) {
+        let lost = self.leases.claims.iter().filter(|claim| now < claim.until).find(|claim| {
+            let shard = self.answers.shard(self.home_of_name(&claim.seeker.0));
+            let place = shard.and_then(|shard| shard.queues().place(claim.token));
+            place.is_some_and(|place| place.stage() == Stage::Over)
+        });
+        if let Some(claim) = lost {
+            self.fail("LEASE", format!("at {now} a holder counts on an ended lease: {claim:?}"));
+        }
+    }
+
+    /// Checks rule 2. The group has been well and led for the time `passed`, or it is not now.
+    pub(super) fn watch_leftovers(&mut self, group: GroupId, passed: Option<Nanos>, now: &Health) {
+        let leases = &mut self.leases;
+        let before = leases.acquires.leftovers.remove(&group).unwrap_or_default();
+        let (Some(passed), Some(_), Some(shard)) =
+            (passed, leases.quiet_since, self.answers.shard(group))
+        else {
+            return;
+        };
+        let mut problem = None;
+        for (token, place) in shard.queues().open() {
+            let seeker = (String::from_utf8_lossy(&place.name).into_owned(), place.holder.clone());
+            let machines = leases.acquires.machines.get(&seeker);
+            let can_undo = machines.is_some_and(|all| all.iter().all(|machine| now.runs[*machine]));
+            let mut calls = leases.calls.values().filter_map(|asked| asked.what.as_ref());
+            if !can_undo
+                || leases.acquires.excused.contains(&seeker)
+                || leases.is_told(&seeker.0, token)
+                || calls.any(|wish| wish.seeker == seeker && matches!(wish.kind, Kind::Acquire(_)))
+            {
+                continue;
+            }
+            let long = before.get(&token).copied().unwrap_or_default() + passed;
+            if long > UNDO_MAX {
+                problem = Some(format!("{group}: a failed acquire has left {token}: {place:?}"));
+            }
+            leases.acquires.leftovers.entry(group).or_default().insert(token, long);
+        }
+        if let Some(problem) = problem {
+            self.fail("LEASE", problem);
+        }
+    }
+}
+
+/// How long a node may take to undo an acquire when all is well.
+const UNDO_MAX: Nanos = 5 * SECOND;

@@ -1,0 +1,442 @@
+//! Topics and procs as their callers see them. `truth/topics.rs` says what each entry does.
+//!
+//! | check | what must hold |
+//! |---|---|
+//! | TOPIC | an answer was true at a moment of its call, and shows all that was committed before |
+//! | CLAIM | a claim has its proc's next logs, goes to one caller, and is acked once |
+//! | | it stays open for as long as its holder counts on it |
+//! | NAME | between transactions each proc has its name, and each name its proc |
+//! | WAKE | when all is well: waiters are answered within 1.5 s, and time-outs come as promptly |
+//! | | a claim that no caller got is given back |
+//! | LOG, EFFECT | see `topics/logs.rs` |
+
+mod records;
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use ring_core::ids::{GroupId, len_usize};
+use ring_core::io::{
+    Action, ClaimWish, Claimed, Failure, Reply, Source, TopicAction, TransactionAction,
+};
+use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicError, TopicOp, TopicOutcome};
+use ring_core::shard::topic::id::{ClaimId, LogId, Position};
+use ring_core::shard::topic::query::{Idle, TopicAnswer, TopicQuery};
+use ring_core::shard::transaction::command::{Op, TxnId};
+
+use super::Oracle;
+use super::model::topic::{Fate, State, Topics};
+use super::transaction::home_name;
+use crate::coverage::{Rare, Reached};
+use crate::world::call::Ended;
+use crate::world::clock::{Clock, Nanos};
+
+/// All calls about topics in a run.
+#[derive(Debug, Default)]
+pub(super) struct TopicCalls {
+    open: BTreeMap<u64, Call>,
+    /// Counts the beginnings and ends of calls. A call's number is the count at its beginning.
+    events: u64,
+    commits: BTreeMap<u64, records::Commit>,
+    /// Claims that callers got, by topic and id.
+    held: BTreeMap<(Bytes, ClaimId), Held>,
+    /// What has to happen soon, and since when.
+    owed: BTreeMap<String, Nanos>,
+    /// The last entry of each shard when all had become well.
+    quiet_from: BTreeMap<GroupId, u64>,
+    /// Stands for a shard without an entry.
+    nothing: Topics,
+    reached: Reached,
+}
+
+#[derive(Debug)]
+struct Call {
+    topic: Bytes,
+    action: Action,
+    /// The last entry of each shard at its beginning.
+    begun: BTreeMap<GroupId, u64>,
+    /// What was committed then, and still in doubt in its shard.
+    unwritten: Vec<(TxnId, GroupId, Op<Bytes>)>,
+}
+
+#[derive(Debug)]
+struct Held {
+    /// The holder counts on it until this true time; 0 once it has begun to end it.
+    until: Nanos,
+    is_acked: bool,
+}
+
+impl Oracle {
+    /// A call is about to begin. Returns its number.
+    pub(crate) fn on_topic_call(&mut self, topic: &Bytes, action: &Action) -> u64 {
+        self.topics.events += 1;
+        let number = self.topics.events;
+        let begun = self.groups.keys().map(|group| (*group, self.applied(*group).0)).collect();
+        let call = Call {
+            topic: topic.clone(),
+            action: action.clone(),
+            begun,
+            unwritten: self.unwritten(),
+        };
+        for (topic, op) in call.ops() {
+            if let TopicOp::Append { bodies, .. } = op {
+                self.topics.commits.entry(number).or_default().parts.push((topic, bodies));
+            } else if let TopicOp::Proc {
+                op: ProcOp::Ack(id) | ProcOp::Reclaim(id) | ProcOp::Return { id, .. },
+                ..
+            } = op
+            {
+                self.topics.held.entry((topic, id)).and_modify(|held| held.until = 0);
+            }
+        }
+        self.topics.open.insert(number, call);
+        number
+    }
+
+    /// A call has ended, on a machine with this clock.
+    pub(crate) fn on_topic_ended(&mut self, number: u64, ended: &Ended, clock: &Clock, now: Nanos) {
+        let call = self.topics.open.remove(&number).expect("it has begun");
+        self.topics.events += 1;
+        if let Some(commit) = self.topics.commits.get_mut(&number) {
+            commit.end(self.topics.events, ended);
+        }
+        let (check, holds) = match (&call.action, ended) {
+            (Action::Topic(TopicAction::Ask { query, shard }), Ended::Answered(Ok(reply))) => {
+                let group = shard.unwrap_or(self.topic_home(&call.topic));
+                let found = |answer| self.was_true(&call, group, (&call.topic, query), &answer);
+                ("TOPIC", answer_in(reply).is_some_and(found))
+            }
+            (
+                Action::Topic(TopicAction::Claim(wish)),
+                Ended::Answered(Ok(Reply::Claimed(Some(claimed)))),
+            ) => ("CLAIM", self.on_claimed(wish, claimed, clock)),
+            (Action::Topic(TopicAction::Claim(wish)), Ended::Answered(Ok(reply))) => {
+                ("CLAIM", self.had_nothing(&call, wish, reply))
+            }
+            (_, Ended::Answered(Ok(reply))) => ("CLAIM", self.on_acked(&call, reply)),
+            (action, Ended::Answered(Err(Failure::Interrupted))) => {
+                ("TOPIC", matches!(action, Action::Topic(TopicAction::Claim(_))))
+            }
+            (_, Ended::Answered(Err(Failure::Malformed))) => ("TOPIC", false),
+            (_, Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. }) => {
+                ("TOPIC", !self.is_quiet())
+            }
+        };
+        if !holds {
+            self.fail(check, format!("call {number} ends with {ended:?}: {call:?}"));
+        }
+        self.watch_holders(now);
+    }
+
+    /// Looks at what time decides. To be called every 100 ms.
+    pub(crate) fn watch_topics(&mut self, now: Nanos) {
+        if self.topics.events == 0 {
+            return;
+        }
+        self.watch_holders(now);
+        if self.open_transaction().is_none() {
+            self.watch_names();
+        }
+        if !self.is_quiet() {
+            return;
+        }
+        if self.topics.quiet_from.is_empty() {
+            self.topics.quiet_from =
+                self.groups.keys().map(|group| (*group, self.applied(*group).0)).collect();
+        }
+        let before = std::mem::take(&mut self.topics.owed);
+        for (what, due_in) in self.owed() {
+            let since = before.get(&what).copied().unwrap_or(now);
+            if now - since > due_in + due_in / 50 + PROMPT {
+                self.fail("WAKE", format!("{what}, from {since} to {now}"));
+            }
+            self.topics.owed.insert(what, since);
+        }
+    }
+
+    /// The id of the last log of a topic.
+    pub(crate) fn last_log(&self, topic: &Bytes) -> Option<LogId> {
+        self.topics_of(topic).all(topic).last().map(|(log, _)| log.id)
+    }
+
+    /// The id of a log.
+    pub(crate) fn log_at(&self, topic: &Bytes, seq: u64) -> Option<LogId> {
+        self.topics_of(topic).all(topic).get(len_usize(seq)).map(|(log, _)| log.id)
+    }
+
+    pub(crate) fn has_proc(&self, Source { topic, name, .. }: &Source) -> bool {
+        self.topics_of(topic).now.proc(topic, name).is_some()
+    }
+
+    /// Adds what topics have reached.
+    pub(crate) fn count_topics(&self, reached: &mut Reached) {
+        for more in self.all_topics().map(|topics| &topics.reached).chain([&self.topics.reached]) {
+            reached.add_all(more);
+        }
+    }
+
+    /// Whether a question had this answer at a moment of a call, and no committed part was missing.
+    fn was_true(
+        &self,
+        call: &Call,
+        group: GroupId,
+        question: (&Bytes, &TopicQuery),
+        answer: &TopicAnswer,
+    ) -> bool {
+        let topics = self.topics_in(group);
+        let is_written = |txn, index| {
+            self.answers.shard(group).is_some_and(|shard| shard.parts().is_written(txn, index))
+        };
+        (call.begun_in(group)..=topics.index()).any(|index| {
+            let mut missing = call
+                .unwritten
+                .iter()
+                .filter(|(txn, home, _)| *home == group && !is_written(*txn, index));
+            topics.fits(index, question, answer)
+                && !missing.any(|(.., op)| must_show(question, op, topics.at(index)))
+        })
+    }
+
+    fn on_claimed(&mut self, wish: &ClaimWish, claimed: &Claimed, clock: &Clock) -> bool {
+        let Claimed { token, logs, until, .. } = claimed;
+        let (topics, key) = (self.topics_of(&token.topic), (token.topic.clone(), token.id));
+        let is_granted = topics.claims.get(&key).is_some_and(|claim| {
+            claim.name == token.name && topics.within(&token.topic, &claim.seqs).eq(logs)
+        });
+        let is_wanted = logs.len() <= len_usize(wish.count.into())
+            && wish
+                .procs
+                .iter()
+                .any(|source| source.topic == token.topic && source.name == token.name);
+        let until = until.map_or(Nanos::MAX, |until| clock.true_time(until));
+        is_granted
+            && is_wanted
+            && self.topics.held.insert(key, Held { until, is_acked: false }).is_none()
+    }
+
+    /// Whether a call for a claim has rightly got none.
+    fn had_nothing(&self, call: &Call, wish: &ClaimWish, reply: &Reply) -> bool {
+        let was = |source: &Source, answer| {
+            self.was_true(
+                call,
+                self.topic_home(&source.topic),
+                (&source.topic, &look_at(source)),
+                &answer,
+            )
+        };
+        // A rival's claim may begin and end within one entry.
+        let had_rival = |Source { topic, name, .. }: &Source| {
+            let topics = self.topics_of(topic);
+            let before = topics.at(call.begun_in(self.topic_home(topic))).proc(topic, name);
+            let mut claims =
+                topics.claims.iter().filter(|((of, _), claim)| of == topic && claim.name == name);
+            claims.any(|(_, claim)| claim.index > call.begun_in(self.topic_home(topic)))
+                || before.is_some_and(|before| {
+                    topics
+                        .now
+                        .proc(topic, name)
+                        .is_none_or(|now| now.next_claim != before.next_claim)
+                })
+        };
+        let was_disabled = |source: &Source| was(source, TopicAnswer::Idle(Idle::Disabled));
+        let mut procs = wish.procs.iter();
+        match refusal_in(reply) {
+            Some(TopicError::NoProc) => {
+                procs.any(|source| was(source, TopicAnswer::Refused(TopicError::NoProc)))
+            }
+            Some(TopicError::Disabled) => !wish.skips_disabled && procs.any(was_disabled),
+            Some(error) => {
+                error == TopicError::NameTaken && procs.any(|source| source.create.is_some())
+            }
+            None => {
+                *reply == Reply::Claimed(None)
+                    && procs.all(|source| {
+                        was(source, TopicAnswer::Idle(Idle::Nothing))
+                            || (wish.skips_disabled && was_disabled(source))
+                            || had_rival(source)
+                    })
+            }
+        }
+    }
+
+    /// Whether the answer to a write is true of its ack, if it has one.
+    fn on_acked(&mut self, call: &Call, reply: &Reply) -> bool {
+        let Some((topic, TopicOp::Proc { op: ProcOp::Ack(id), .. })) =
+            call.ops().into_iter().next()
+        else {
+            return true;
+        };
+        let key = (topic, id);
+        let fate = self.topics_of(&key.0).claims.get(&key).map(|claim| claim.fate);
+        let TopicCalls { held, reached, .. } = &mut self.topics;
+        match refusal_in(reply) {
+            // An ack that is prepared in another shard may not be written yet.
+            None => {
+                reached.add(Rare::ClaimAcked);
+                let is_first = held
+                    .get_mut(&key)
+                    .is_some_and(|held| !std::mem::replace(&mut held.is_acked, true));
+                is_first && matches!(fate, Some(Fate::Acked | Fate::Open))
+            }
+            Some(TopicError::Acked) => {
+                reached.add(Rare::AckRepeated);
+                fate == Some(Fate::Acked)
+            }
+            Some(error) => {
+                reached.add(Rare::AckFenced);
+                matches!(error, TopicError::Fenced | TopicError::NoProc) && fate != Some(Fate::Open)
+            }
+        }
+    }
+
+    fn watch_holders(&mut self, now: Nanos) {
+        let counted = self.topics.held.iter().filter(|(_, held)| held.until > now);
+        let mut claims = counted
+            .filter_map(|(key, held)| Some((key, held, self.topics_of(&key.0).claims.get(key)?)));
+        if let Some(lost) =
+            claims.find(|(.., claim)| !matches!(claim.fate, Fate::Open | Fate::Orphaned))
+        {
+            let problem = format!("at {now} a holder counts on a claim that has ended: {lost:?}");
+            self.fail("CLAIM", problem);
+        }
+    }
+
+    fn watch_names(&mut self) {
+        let procs = self.all_topics().flat_map(|topics| topics.now.procs.keys());
+        let named = procs.filter(|(_, name)| !name.starts_with(b"~"));
+        let mut procs: Vec<_> = named.map(|(topic, name)| (name, topic)).collect();
+        let mut names: Vec<_> = self.all_topics().flat_map(|topics| &topics.now.names).collect();
+        procs.sort();
+        names.sort();
+        if procs != names {
+            let problem = format!("the procs are {procs:?}, the names {names:?}");
+            self.fail("NAME", problem);
+        }
+    }
+
+    /// What has to happen, and after how many nanoseconds.
+    fn owed(&self) -> Vec<(String, Nanos)> {
+        let mut owed = Vec::new();
+        for (number, call) in &self.topics.open {
+            let answer = |topic: &Bytes, query: &TopicQuery| {
+                self.topics_of(topic).answer(u64::MAX, (topic, query), 1)
+            };
+            if let Action::Topic(TopicAction::Claim(wish)) = &call.action {
+                for source in &wish.procs {
+                    if let TopicAnswer::Offer(offer) = answer(&source.topic, &look_at(source)) {
+                        owed.push((
+                            format!(
+                                "call {number} leaves {:?} of {:?} unclaimed",
+                                offer.id, source.name
+                            ),
+                            0,
+                        ));
+                    }
+                }
+            } else if let Action::Topic(TopicAction::Ask { query, .. }) = &call.action
+                && query.may_wait()
+                && answer(&call.topic, query) != TopicAnswer::Again
+            {
+                owed.push((format!("call {number} waits for what has happened: {query:?}"), 0));
+            }
+        }
+        for (group, quiet_from) in &self.topics.quiet_from {
+            let topics = self.topics_in(*group);
+            owed.extend(topics.due_in().map(|time| {
+                (format!("{group} has something due and stays at i{}", topics.index()), time)
+            }));
+            for (key, claim) in &topics.claims {
+                if claim.fate == Fate::Open
+                    && claim.index > *quiet_from
+                    && !self.topics.held.contains_key(key)
+                {
+                    owed.push((format!("no caller has {key:?}"), 0));
+                }
+            }
+        }
+        owed
+    }
+
+    fn topic_home(&self, name: &Bytes) -> GroupId {
+        self.home_of(&String::from_utf8_lossy(&home_name(name)))
+    }
+
+    fn topics_in(&self, group: GroupId) -> &Topics {
+        self.answers.shard(group).map_or(&self.topics.nothing, |shard| shard.topics())
+    }
+
+    fn topics_of(&self, topic: &Bytes) -> &Topics {
+        self.topics_in(self.topic_home(topic))
+    }
+
+    fn all_topics(&self) -> impl Iterator<Item = &Topics> {
+        self.groups.keys().map(|group| self.topics_in(*group))
+    }
+}
+
+impl Call {
+    fn begun_in(&self, group: GroupId) -> u64 {
+        self.begun.get(&group).copied().unwrap_or(0)
+    }
+
+    /// What it does to logs and procs, by topic.
+    fn ops(&self) -> Vec<(Bytes, TopicOp<Bytes>)> {
+        let (topic, action) = (self.topic.clone(), self.action.clone());
+        if let Action::Topic(TopicAction::Write(TopicCommand::Commit { bodies })) = action {
+            return vec![(topic, TopicOp::Append { ms: None, bodies })];
+        }
+        if let Action::Topic(TopicAction::Proc { name, op }) = action {
+            return vec![(topic, TopicOp::Proc { name, op })];
+        }
+        let Action::Transaction(TransactionAction::Commit { ops }) = action else {
+            return Vec::new();
+        };
+        let of_topic = |op| if let Op::Topic { topic, op } = op { Some((topic, op)) } else { None };
+        ops.into_iter().filter_map(of_topic).collect()
+    }
+}
+
+/// Whether an answer has to show a committed operation. Lists and waiting questions need not.
+fn must_show((asked, query): (&Bytes, &TopicQuery), op: &Op<Bytes>, state: &State) -> bool {
+    let Op::Topic { topic, op } = op else { return false };
+    let end = state.kept(topic).end;
+    match (query, op) {
+        (TopicQuery::Find, TopicOp::Register(name) | TopicOp::Unregister(name)) => name == asked,
+        _ if topic != asked || query.may_wait() => false,
+        (
+            TopicQuery::Range { to: Bound::Included(Position::Seq(last)), .. },
+            TopicOp::Append { .. },
+        ) => *last >= end,
+        (
+            TopicQuery::Range { .. } | TopicQuery::Info | TopicQuery::Proc { .. },
+            TopicOp::Append { .. },
+        ) => true,
+        (TopicQuery::Next { name, .. }, TopicOp::Append { .. }) => {
+            state.proc(topic, name).is_some_and(|proc| proc.info.next >= end)
+        }
+        (
+            TopicQuery::Next { name, .. } | TopicQuery::Proc { name, .. },
+            TopicOp::Proc { name: changed, .. },
+        ) => name == changed,
+        _ => false,
+    }
+}
+
+fn look_at(source: &Source) -> TopicQuery {
+    TopicQuery::Next { name: source.name.clone(), count: 1, known: None }
+}
+
+fn answer_in(reply: &Reply) -> Option<TopicAnswer> {
+    let Reply::TopicAnswer(answer) = reply else {
+        return refusal_in(reply).map(TopicAnswer::Refused);
+    };
+    Some(TopicAnswer::clone(answer))
+}
+
+fn refusal_in(reply: &Reply) -> Option<TopicError> {
+    if let Reply::Topic(TopicOutcome::Refused(error)) = reply { Some(*error) } else { None }
+}
+
+/// When all is well, what is due happens within this time.
+const PROMPT: Nanos = 1_500_000_000;

@@ -1,0 +1,435 @@
+//! Transactions, seen in all shards at once. `truth/parts.rs` says what each step does in its own.
+//!
+//! | check | what must hold |
+//! |---|---|
+//! | ATOM | a part has exactly its caller's operations for that shard |
+//! | | a call commits at most once, and only while all its other parts are prepared |
+//! | | a part is written if its try has committed, and dropped if not |
+//! | | a decision is kept until all its parts are written |
+//! | TXN | a caller hears "committed" only after the commit, and a conflict only of a real one |
+//! | | a call that "did not happen" never commits, and each ends by its deadline |
+//! | DOUBT | while all shards are led and connected no part stays in doubt for more than 5 s |
+//! | BANK | each committed read of all accounts finds the same total |
+//! | SKEW | no committed read finds two bookings of a room |
+//!
+//! Each part expects a key `#n` to be absent, which nobody writes: `n` is the number of its call.
+//! The transactions by which a node changes a proc have no such mark. Each try counts as a call.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ring_core::ids::{GroupId, Revision, len_usize};
+use ring_core::io::Reply;
+use ring_core::shard::command::Expect;
+use ring_core::shard::topic::command::{TopicOp, TopicOutcome};
+use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
+
+use super::model::transaction::{Step, written};
+use super::{Health, Oracle};
+use crate::check::history::{self, Key};
+use crate::coverage::{Rare, Reached};
+use crate::plan::{Party, Phase};
+use crate::world::call::Ended;
+use crate::world::clock::Nanos;
+
+/// All transactions of a run.
+#[derive(Debug, Default)]
+pub(super) struct Transactions {
+    calls: Vec<Call>,
+    /// Calls without an answer, and for how long their nodes may still run.
+    unanswered: BTreeMap<usize, Nanos>,
+    /// Tries of which a shard keeps a part or the decision.
+    open: BTreeMap<TxnId, Try>,
+    /// By key: when which call that writes it was acknowledged.
+    acknowledged: BTreeMap<Key, Vec<(Nanos, usize)>>,
+    looked: Nanos,
+    doubt_max: Nanos,
+    reached: Reached,
+}
+
+#[derive(Debug, Default)]
+struct Call {
+    machine: usize,
+    ops: Vec<(GroupId, Op<Bytes>)>,
+    /// The revision after each part that is carried out. Empty until the commit.
+    written: BTreeMap<GroupId, u64>,
+    /// Conditions that did not hold in some try.
+    conflicts: Vec<Op<Bytes>>,
+    /// Its caller has heard that it did not happen.
+    is_denied: bool,
+    /// A node has made it, to change a proc. Its machine and its answer are not known.
+    is_own: bool,
+}
+
+#[derive(Debug, Default)]
+struct Try {
+    call: usize,
+    /// Parts in doubt, and for how long all has been well meanwhile.
+    parts: BTreeMap<GroupId, Nanos>,
+    is_committed: bool,
+    is_inquired: bool,
+}
+
+type Found<T = ()> = Result<T, String>;
+
+impl Oracle {
+    /// A caller is about to commit, and waits for `timeout`. Marks the parts; returns the number.
+    pub(crate) fn on_transaction(
+        &mut self,
+        machine: usize,
+        timeout: Nanos,
+        ops: &mut Vec<Op<Bytes>>,
+    ) -> usize {
+        let number = self.transactions.calls.len();
+        let partitions: BTreeSet<Bytes> = ops.iter().map(partition_of).collect();
+        ops.extend(partitions.into_iter().map(|partition| {
+            let (key, expect) = (format!("#{number}").into(), Expect::Revision(Revision(0)));
+            Op::Expect { partition, key, expect }
+        }));
+        let home = |op: &Op<Bytes>| self.home_of(&String::from_utf8_lossy(&partition_of(op)));
+        let ops = ops.iter().map(|op| (home(op), op.clone())).collect();
+        self.transactions.calls.push(Call { machine, ops, ..Call::default() });
+        self.transactions.unanswered.insert(number, timeout + timeout / 50 + LOOKS);
+        number
+    }
+
+    /// A call has ended for its caller.
+    pub(crate) fn on_transaction_ended(&mut self, number: usize, ended: &Ended, now: Nanos) {
+        let Transactions { calls, unanswered, acknowledged, reached, .. } = &mut self.transactions;
+        unanswered.remove(&number);
+        let call = &mut calls[number];
+        let is_true = match ended {
+            Ended::Answered(Ok(Reply::Committed | Reply::Appended(_))) => {
+                for key in call.ops.iter().filter_map(|(_, op)| key_of(op)) {
+                    acknowledged.entry(key).or_default().push((now, number));
+                }
+                !call.written.is_empty()
+            }
+            Ended::Answered(Ok(Reply::Conflict(conflict))) => {
+                reached.add(Rare::TxnConflict);
+                call.is_denied = true;
+                call.ops.get(len_usize(conflict.op.into())).is_some_and(|(_, op)| {
+                    let (partition, key) = op.subject();
+                    let is_named = *partition == conflict.partition && *key == conflict.key;
+                    is_named && call.conflicts.contains(op)
+                })
+            }
+            Ended::Answered(Ok(Reply::Topic(TopicOutcome::Refused(_)))) => {
+                call.is_denied = true;
+                call.ops.iter().any(|(_, op)| is_of_proc(op))
+            }
+            Ended::Answered(Ok(_)) => false,
+            Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => {
+                call.is_denied = ended.certainly_not();
+                reached.add(if call.is_denied { Rare::TxnFailed } else { Rare::TxnUnknown });
+                true
+            }
+        };
+        if !is_true || (call.is_denied && !call.written.is_empty()) {
+            let problem = format!("#{number} ends with {ended:?}: {call:?}");
+            self.fail("TXN", problem);
+        }
+    }
+
+    /// A shard has committed a step.
+    pub(super) fn on_step(&mut self, group: GroupId, step: &Step) {
+        if let Err(problem) = self.transactions.on_step(group, step) {
+            self.fail("ATOM", format!("{group}: {problem}: {step:?}"));
+        }
+    }
+
+    /// The revision that a read must have, to show the transactions acknowledged before a moment.
+    pub(super) fn transacted_before(
+        &self,
+        op: &history::Op,
+        group: GroupId,
+        at: Nanos,
+    ) -> Found<u64> {
+        let is_read = |key: &Key| {
+            if let history::Op::Scan { from, to, .. } = op {
+                let is_inside = key >= from && to.as_ref().is_none_or(|to| key < to);
+                return is_inside && key.partition() == from.partition();
+            }
+            matches!(op, history::Op::Get { key: read, .. } if read == key)
+        };
+        let keys = self.transactions.acknowledged.iter().filter(|(key, _)| is_read(key));
+        let mut before = keys.flat_map(|(_, calls)| calls).filter(|(when, _)| *when < at);
+        before.try_fold(0, |least: u64, (when, number)| {
+            let revision = self.transactions.calls[*number].written.get(&group);
+            let missed = || format!("it misses #{number}, acknowledged at {when}");
+            Ok(least.max(*revision.ok_or_else(missed)?))
+        })
+    }
+
+    /// A committed transaction has read all accounts. They began empty, and may be overdrawn.
+    pub(crate) fn on_balances(&mut self, balances: &[i64]) {
+        self.transactions.reached.add(Rare::TxnAudited);
+        if balances.iter().sum::<i64>() != 0 {
+            self.fail("BANK", format!("the accounts hold {balances:?}"));
+        }
+    }
+
+    /// A committed transaction has read all bookings of a room.
+    pub(crate) fn on_bookings(&mut self, bookings: &[Key]) {
+        if bookings.len() > 1 {
+            self.fail("SKEW", format!("one room has the bookings {bookings:?}"));
+        }
+    }
+
+    /// The callers begin only now, so the time before counts against none of their calls.
+    pub(crate) fn watch_transactions_from(&mut self, now: Nanos) {
+        self.transactions.looked = now;
+    }
+
+    /// Looks at what time decides. To be called every 100 ms.
+    pub(crate) fn watch_transactions(&mut self, now: Nanos, health: &Health) {
+        let is_well = health.well && self.groups.keys().all(|group| self.is_led(*group, health));
+        let Transactions { calls, unanswered, open, looked, doubt_max, .. } =
+            &mut self.transactions;
+        let passed = now - std::mem::replace(looked, now);
+        let mut broken = None;
+        for (number, left) in unanswered.iter_mut().filter(|(n, _)| health.runs[calls[**n].machine])
+        {
+            *left = left.saturating_sub(passed);
+            if *left == 0 {
+                broken = Some(("TXN", format!("#{number} is not answered by its deadline")));
+            }
+        }
+        for (txn, Try { parts, .. }) in open {
+            for (group, doubt) in parts {
+                *doubt = if is_well { *doubt + passed } else { 0 };
+                *doubt_max = (*doubt).max(*doubt_max);
+                if *doubt > DOUBT_MAX {
+                    broken = Some(("DOUBT", format!("{group}: {txn} is still in doubt at {now}")));
+                }
+            }
+        }
+        if let Some((check, problem)) = broken {
+            self.fail(check, problem);
+        }
+    }
+
+    /// A try of which a part or the decision is left.
+    pub(crate) fn open_transaction(&self) -> Option<String> {
+        self.transactions.open.first_key_value().map(|(txn, open)| format!("{txn}: {open:?}"))
+    }
+
+    /// The operations of committed tries that their shards have yet to carry out.
+    pub(super) fn unwritten(&self) -> Vec<(TxnId, GroupId, Op<Bytes>)> {
+        let mut all = Vec::new();
+        for (txn, open) in self.transactions.open.iter().filter(|(_, open)| open.is_committed) {
+            let ops = self.transactions.calls[open.call].ops.iter();
+            let left = ops.filter(|(home, _)| open.parts.contains_key(home));
+            all.extend(left.map(|(home, op)| (*txn, *home, op.clone())));
+        }
+        all
+    }
+
+    /// Whether any part is prepared.
+    pub(crate) fn has_doubts(&self) -> bool {
+        self.transactions.open.values().any(|open| !open.parts.is_empty())
+    }
+
+    /// A key that a prepared part writes.
+    pub(crate) fn key_in_doubt(&self) -> Option<Key> {
+        self.transactions.open.values().find_map(|open| {
+            let ops = self.transactions.calls[open.call].ops.iter();
+            ops.filter(|(home, _)| open.parts.contains_key(home)).find_map(|(_, op)| key_of(op))
+        })
+    }
+
+    /// The machine of a party to a try that is in this phase now.
+    pub(crate) fn party(&self, party: Party, phase: Phase) -> Option<usize> {
+        let (txn, open) = self.transactions.open.iter().find(|(_, open)| open.phase() == phase)?;
+        let call = &self.transactions.calls[open.call];
+        let group = match party {
+            Party::Caller => return Some(call.machine),
+            Party::Decider => txn.group,
+            Party::Participant => *open.parts.keys().chain(call.written.keys()).next()?,
+        };
+        self.machine_of(self.leader(group)?)
+    }
+
+    /// The longest time for which a part was in doubt while all was well.
+    pub(crate) fn doubt_max(&self) -> Nanos {
+        self.transactions.doubt_max
+    }
+
+    /// Adds what transactions have reached.
+    pub(crate) fn count_transactions(&self, reached: &mut Reached) {
+        reached.add_all(&self.transactions.reached);
+        for shard in self.groups.keys().filter_map(|group| self.answers.shard(*group)) {
+            reached.add_times(Rare::WriteLocked, shard.parts().writes_waited);
+            reached.add_times(Rare::WriteStuck, shard.parts().writes_failed);
+        }
+    }
+}
+
+impl Transactions {
+    fn on_step(&mut self, group: GroupId, step: &Step) -> Found {
+        let commits = step.outcome == TransactionOutcome::Committed;
+        match &step.command {
+            TransactionCommand::Transact { ops } => {
+                let call = self.on_part((None, group), ops, step.outcome)?;
+                if commits {
+                    self.commit(call, (group, step.revision), BTreeSet::new())?;
+                }
+            }
+            TransactionCommand::Prepare { txn, ops, .. } => {
+                let call = self.on_part((Some(*txn), group), ops, step.outcome)?;
+                if step.outcome == TransactionOutcome::Prepared {
+                    let open = self.open.entry(*txn).or_insert(Try { call, ..Try::default() });
+                    if open.call != call || open.parts.insert(group, 0).is_some() {
+                        return Err(String::from("two tries have one id"));
+                    }
+                }
+            }
+            TransactionCommand::Decide { txn, ops, .. } => {
+                let call = self.on_part((Some(*txn), group), ops, step.outcome)?;
+                if commits {
+                    let open = self.open.get_mut(txn).filter(|open| open.call == call);
+                    let open = open.ok_or("it commits without a prepared part")?;
+                    open.is_committed = true;
+                    let prepared = open.parts.keys().copied().collect();
+                    self.commit(call, (group, step.revision), prepared)?;
+                }
+            }
+            TransactionCommand::Resolve { txn, commits } => {
+                self.resolve(*txn, (group, step.revision), *commits)?;
+            }
+            TransactionCommand::Inquire { txn } => {
+                self.reached.add(if commits { Rare::InquiryCommits } else { Rare::InquiryAborts });
+                self.open.entry(*txn).and_modify(|open| open.is_inquired = true);
+            }
+            TransactionCommand::Forget { txns } => {
+                let mut forgotten = txns.iter().filter_map(|txn| self.open.remove(txn));
+                if let Some(open) = forgotten.find(|open| !open.parts.is_empty()) {
+                    return Err(format!("the decision is still needed by {open:?}"));
+                }
+            }
+            TransactionCommand::Reserve { .. } => self.reached.add(Rare::ScanReserved),
+            TransactionCommand::Probe => {}
+        }
+        Ok(())
+    }
+
+    /// Notes what a shard has said to a part. Returns the number of its call.
+    fn on_part(
+        &mut self,
+        (txn, group): (Option<TxnId>, GroupId),
+        ops: &[Op<Bytes>],
+        said: TransactionOutcome,
+    ) -> Found<usize> {
+        if ops.iter().all(|op| matches!(op, Op::Topic { .. })) {
+            let known = txn.and_then(|txn| self.open.get(&txn)).map(|open| open.call);
+            let number = known.unwrap_or_else(|| {
+                self.calls.push(Call { is_own: true, ..Call::default() });
+                self.calls.len() - 1
+            });
+            self.calls[number].ops.extend(ops.iter().map(|op| (group, op.clone())));
+            return Ok(number);
+        }
+        let mark = |op: &Op<Bytes>| -> Option<usize> {
+            str::from_utf8(op.subject().1).ok()?.strip_prefix('#')?.parse().ok()
+        };
+        let number = ops.iter().find_map(mark).ok_or("a part without its mark")?;
+        let call = self.calls.get_mut(number).ok_or("a part of no call")?;
+        let due = call.ops.iter().filter(|(home, _)| *home == group).map(|(_, op)| op.clone());
+        if !due.eq(ops.iter().cloned().map(undated)) {
+            return Err(format!("no part of {call:?}"));
+        }
+        if let TransactionOutcome::Conflict { op } = said {
+            call.conflicts.push(ops[len_usize(op.into())].clone());
+        }
+        self.reached.add_if(Rare::TxnLocked, said == TransactionOutcome::Locked);
+        self.reached.add_if(Rare::TxnBarred, said == TransactionOutcome::Aborted);
+        Ok(number)
+    }
+
+    fn commit(
+        &mut self,
+        number: usize,
+        (group, revision): (GroupId, u64),
+        prepared: BTreeSet<GroupId>,
+    ) -> Found {
+        let call = &mut self.calls[number];
+        if call.is_denied || !call.written.is_empty() {
+            return Err(format!("it has committed before, or was not to happen: {call:?}"));
+        }
+        if call.ops.iter().any(|(home, _)| *home != group && !prepared.contains(home)) {
+            return Err(format!("only {prepared:?} have prepared {call:?}"));
+        }
+        call.written.insert(group, revision);
+        self.reached.add(match prepared.len() {
+            0 => Rare::TxnOneShard,
+            1 => Rare::TxnTwoShards,
+            _ => Rare::TxnMoreShards,
+        });
+        let releases = call.ops.iter().any(|(_, op)| matches!(op, Op::Release { .. }));
+        self.reached.add_if(Rare::TxnReleased, releases);
+        self.reached.add_if(Rare::TxnLate, !call.is_own && !self.unanswered.contains_key(&number));
+        Ok(())
+    }
+
+    fn resolve(&mut self, txn: TxnId, (group, revision): (GroupId, u64), commits: bool) -> Found {
+        let Some(open) = self.open.get_mut(&txn) else { return Ok(()) };
+        if open.parts.remove(&group).is_none() {
+            return Ok(());
+        }
+        if commits != open.is_committed {
+            return Err(format!("a part ends against the decision of {open:?}"));
+        }
+        if commits {
+            self.calls[open.call].written.insert(group, revision);
+        } else if open.parts.is_empty() {
+            self.open.remove(&txn);
+        }
+        Ok(())
+    }
+}
+
+impl Try {
+    fn phase(&self) -> Phase {
+        match (self.parts.is_empty(), self.is_inquired, self.is_committed) {
+            (true, ..) => Phase::Resolved,
+            (false, true, _) => Phase::Inquired,
+            (false, false, true) => Phase::Decided,
+            (false, false, false) => Phase::Prepared,
+        }
+    }
+}
+
+/// The key of a change.
+fn key_of(op: &Op<Bytes>) -> Option<Key> {
+    let text = String::from_utf8_lossy;
+    written(op).map(|(partition, key)| Key::new(&text(partition), &text(key)))
+}
+
+fn is_of_proc(op: &Op<Bytes>) -> bool {
+    matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })
+}
+
+/// An operation as its caller gave it: the coordinator adds the time of logs.
+fn undated(mut op: Op<Bytes>) -> Op<Bytes> {
+    if let Op::Topic { op: TopicOp::Append { ms, .. }, .. } = &mut op {
+        *ms = None;
+    }
+    op
+}
+
+fn partition_of(op: &Op<Bytes>) -> Bytes {
+    home_name(op.subject().0)
+}
+
+/// The name that decides the shard. Locks and topics are named `{partition}…`.
+pub(super) fn home_name(name: &Bytes) -> Bytes {
+    name.iter().position(|byte| *byte == b'}').map_or(name.clone(), |end| name.slice(1..end))
+}
+
+/// The longest time in doubt while all is well.
+const DOUBT_MAX: Nanos = 5_000_000_000;
+/// Time is counted from look to look, so a call may seem this much longer than it is.
+const LOOKS: Nanos = 300_000_000;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,149 @@
+//! Situations that hardly come about by themselves: each is waited for, and brought about when its moment has come.
+
+use std::fmt;
+use std::time::Duration;
+
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::rng::Rng;
+use serde::{Deserialize, Serialize};
+
+use super::{Change, Fault, MS, Name, Plan, SECOND, Scheduled, Who};
+use crate::world::net::nanos;
+
+/// What is waited for, and done then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sought {
+    /// The director has a write under way. Nobody can talk to anybody; then for a while the others only to it, so that it
+    /// is elected again.
+    Unseat,
+    /// A group is about to change its voters. Its leader is cut off and stopped, so that it does not notice, and goes on together
+    /// with a former voter as soon as that has dropped its replica.
+    Strand,
+    /// One replica of a group is cut off until it needs a snapshot, and is slow to install it; another one is slow to store and
+    /// still has the whole log when it becomes the next leader.
+    Overtake,
+}
+
+impl fmt::Display for Sought {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unseat => "director loses its post in the middle of a write",
+            Self::Strand => "deposed leader is left with a former voter",
+            Self::Overtake => "next leader overtakes a snapshot",
+        })
+    }
+}
+
+/// Adds those that take members that come and go.
+pub(super) fn among_changes(plan: &mut Plan, rng: &mut Rng) {
+    let faults = match rng.below(8) {
+        0 | 1 => {
+            // Longer than an election time-out, or nobody is deposed.
+            let (least, most) = (nanos(plan.timers.election_max), SECOND);
+            seek(plan, Sought::Unseat, (least, most), 2 * SECOND, rng)
+        }
+        2 => stranded(plan, rng),
+        _ => Vec::new(),
+    };
+    plan.faults.extend(faults);
+}
+
+/// Leaders that are left with a former voter, while somebody joins and leaves again and again: replicas move from who
+/// stays to who comes.
+fn stranded(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    let mut faults = seek(plan, Sought::Strand, (SECOND, 4 * SECOND), 3 * SECOND, rng);
+    let guest = plan.members;
+    let joins = |at: u64| {
+        let join = Change::Join(guest, Name::Own, (0..plan.members).collect());
+        let leave = Change::Leave(Who::Machine(guest), 1);
+        [(at + SECOND / 2, join), (at + 8 * SECOND, leave)]
+    };
+    let visits: Vec<Scheduled> = (0..nanos(plan.chaos).div_ceil(10 * SECOND))
+        .flat_map(|visit| joins(visit * 10 * SECOND))
+        .filter(|(at, _)| *at < nanos(plan.chaos))
+        .map(|(at, change)| Scheduled { at, fault: Fault::Churn(change) })
+        .collect();
+    faults.extend(visits);
+    faults
+}
+
+/// Again and again the same, for so long and up to so much more.
+fn seek(
+    plan: &Plan,
+    sought: Sought,
+    (least, more): (u64, u64),
+    gap: u64,
+    rng: &mut Rng,
+) -> Vec<Scheduled> {
+    let end = nanos(plan.chaos);
+    let mut at = 3 * SECOND;
+    let mut faults = Vec::new();
+    while at < end {
+        let long = least + rng.below(more);
+        faults.push(Scheduled { at, fault: Fault::Seek(sought, long) });
+        at += long + gap + rng.below(4 * SECOND);
+    }
+    faults
+}
+
+/// Leaders that change while slow stores install their snapshots.
+pub(super) fn overtaken_snapshots(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    seek(plan, Sought::Overtake, (2 * SECOND, 3 * SECOND), 10 * SECOND, rng)
+}
+
+/// One member is dead to all and comes back, and another dies, while others are stopped and hear of both at once.
+pub(super) fn swaps(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    let end = nanos(plan.chaos);
+    let mut faults = Vec::new();
+    let mut at = SECOND + rng.below(3 * SECOND);
+    while at + 50 * SECOND < end {
+        let first = len_usize(rng.below(len_u64(plan.members)));
+        let member = |n: usize| Who::Machine((first + n) % plan.members);
+        let stopped = at + 20 * SECOND;
+        let faults_now = [
+            (at, Fault::Crash(member(0), 24 * SECOND + rng.below(2 * SECOND))),
+            (stopped, Fault::Pause(member(1), 20 * SECOND)),
+            (stopped + 100 * MS, Fault::Crash(member(2), 25 * SECOND)),
+        ];
+        faults.extend(faults_now.map(|(at, fault)| Scheduled { at, fault }));
+        at += 50 * SECOND;
+    }
+    faults
+}
+
+/// Calls that outlast what groups remember: their callers wait for long, and are cut off meanwhile.
+pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    let end = nanos(plan.chaos);
+    plan.workload.timeout = Duration::from_secs(100);
+    let first = plan.members + plan.spares;
+    let mut faults = Vec::new();
+    for client in first..first + plan.clients {
+        let mut at = 5 * SECOND + rng.below(10 * SECOND);
+        while at + SECOND < end {
+            let long = 65 * SECOND + rng.below(15 * SECOND);
+            // For a moment only the answers are lost.
+            let answers = (0..first).map(|member| Fault::OneWay(member, client, long));
+            faults.extend(answers.map(|fault| Scheduled { at, fault }));
+            let fault = Fault::Isolate(Who::Machine(client), long - SECOND / 2);
+            faults.push(Scheduled { at: at + SECOND / 2, fault });
+            at += long + 10 * SECOND + rng.below(5 * SECOND);
+        }
+    }
+    faults
+}
+
+/// The last client node can send but receives nothing, for longer than a call and the first
+/// attempts to undo it last. Short plans have no room for that.
+pub(super) fn lost_answers(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    let members = plan.members + plan.spares;
+    let client = members + plan.clients - 1;
+    let mut faults = Vec::new();
+    let mut at = 3 * SECOND + rng.below(4 * SECOND);
+    while at + 16 * SECOND < nanos(plan.chaos) {
+        let long = 11 * SECOND + rng.below(14 * SECOND);
+        let answers = (0..members).map(|member| Fault::OneWay(member, client, long));
+        faults.extend(answers.map(|fault| Scheduled { at, fault }));
+        at += long + 5 * SECOND + rng.below(30 * SECOND);
+    }
+    faults
+}

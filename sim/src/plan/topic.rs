@@ -1,0 +1,50 @@
+//! Plans about topics: those about transactions, with more deaths and with wild wall clocks.
+
+use std::time::Duration;
+
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::rng::Rng;
+
+use super::faults::a_group;
+use super::{Fault, MS, Plan, SECOND, Scheduled, Who, pick, targeted};
+use crate::world::net::nanos;
+
+/// The plan of a seed.
+pub(super) fn plan(seed: u64) -> Plan {
+    let rng = &mut Rng::new(seed).fork(80);
+    let mut plan = Plan::transactions(seed);
+    (plan.workload.transactors, plan.workload.topic_users) = (0, 7);
+    if rng.chance(1, 4) {
+        (plan.limits.scan_keys, plan.limits.scan_bytes) = *pick(rng, &[(6, 1 << 20), (100, 128)]);
+    }
+    // A client node hears no answers until the shards have forgotten its sessions.
+    if seed % 50 == 7 && !plan.churns() {
+        (plan.clients, plan.chaos) = (1, Duration::from_secs(85));
+        plan.clocks.resize(plan.members + 1, (0, 0));
+        let faults = targeted::outlast(&mut plan, rng);
+        plan.faults.extend(faults);
+    }
+    let (members, end) = (len_u64(plan.members), nanos(plan.chaos));
+    // Otherwise they are so far apart that `ms` mostly stands still.
+    if rng.chance(1, 2) {
+        plan.clocks.iter_mut().for_each(|(_, wall)| *wall %= 50);
+    }
+    if rng.chance(1, 4) {
+        plan.clocks[len_usize(rng.below(members))].1 += 3 * YEAR_MS;
+    }
+    for _ in 0..rng.below(3) {
+        let ms = *pick(rng, &[-YEAR_MS, -2_000, 2_000, 3_600_000, 5 * YEAR_MS]);
+        let fault = Fault::Jump(len_usize(rng.below(members)), ms);
+        plan.faults.push(Scheduled { at: rng.below(end), fault });
+    }
+    // Whatever else happens, a process dies about every ten seconds.
+    for tens in 0..end / (10 * SECOND) {
+        let whom = [Who::Leader(a_group(&plan, rng)), Who::Machine(len_usize(rng.below(members)))];
+        let fault = Fault::Crash(*pick(rng, &whom), MS + rng.below(300 * MS));
+        plan.faults.push(Scheduled { at: (10 * tens + 3) * SECOND + rng.below(7 * SECOND), fault });
+    }
+    plan.faults.sort_by_key(|fault| fault.at);
+    plan
+}
+
+const YEAR_MS: i64 = 365 * 86_400_000;

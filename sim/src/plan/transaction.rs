@@ -1,0 +1,180 @@
+//! Plans about transactions: short, with few members, and with faults that wait for a step.
+
+use std::time::Duration;
+
+use ring_core::config::Limits;
+use ring_core::ids::{GroupId, len_usize};
+use ring_core::rng::Rng;
+use serde::{Deserialize, Serialize};
+
+use super::faults::{Kind, draw};
+use super::outages::Outages;
+use super::{Fault, MS, Plan, SECOND, Scheduled, Who, Workload, churn, genesis, pick, steady};
+use crate::world::machine_of;
+use crate::world::net::nanos;
+
+/// A node that has a hand in a transaction over several shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Party {
+    /// The node that coordinates it.
+    Caller,
+    /// The leader of the deciding shard.
+    Decider,
+    /// The leader of another shard.
+    Participant,
+}
+
+/// How far such a transaction has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// Some or all parts are prepared.
+    Prepared,
+    /// It has committed, and some or all parts are in doubt.
+    Decided,
+    /// A part has inquired, and is still in doubt.
+    Inquired,
+    /// All parts are written, and the decision is not forgotten yet.
+    Resolved,
+}
+
+/// The plan of a seed. Timers, latencies and the machines' pace are those of its steady plan.
+pub(super) fn plan(seed: u64) -> Plan {
+    let rng = &mut Rng::new(seed).fork(70);
+    let mut plan = Plan::steady(seed);
+    (plan.members, plan.replication) = (*pick(rng, &[3, 3, 3, 3, 4, 5]), 3);
+    plan.shards = *pick(rng, &[1, 2, 2, 2, 3, 3, 4, 4]);
+    plan.clients = len_usize(rng.below(2));
+    plan.wild = rng.chance(1, 2);
+    plan.limits = limits(rng);
+    super::steady::budget_responses(&mut plan.limits, &mut Rng::new(plan.seed).fork(155));
+    plan.pace.queue_bytes = 64 << 20;
+    plan.pace.requests = if seed.is_multiple_of(15) { 300 * MS } else { 0 };
+    plan.chaos = Duration::from_secs(11);
+    plan.workload = Workload {
+        clients: 2,
+        readers: 1,
+        rate: 3,
+        padding: 0,
+        timeout: Duration::from_secs(*pick(rng, &[1, 3, 6])),
+        watchers: usize::from(rng.chance(1, 3)),
+        peekers: 0,
+        holders: 0,
+        keepers: 0,
+        transactors: 4 + len_usize(rng.below(2)),
+        ..plan.workload
+    };
+    set_theme(&mut plan, rng);
+    let machines = plan.members + plan.spares + plan.clients;
+    plan.clocks = (0..machines).map(|_| steady::clock(rng)).collect();
+    plan.faults.extend(faults(&plan, rng));
+    plan.faults.sort_by_key(|fault| fault.at);
+    plan
+}
+
+/// Most plans have churn, or one long fault that chance would hardly bring about.
+fn set_theme(plan: &mut Plan, rng: &mut Rng) {
+    let at = |seconds, fault| Scheduled { at: seconds * SECOND, fault };
+    plan.faults = match rng.below(60) {
+        0..15 => {
+            (plan.members, plan.spares) = (3, 1 + len_usize(rng.below(2)));
+            plan.timers.replace_after = Duration::from_secs(3 + rng.below(3));
+            churn::changes(plan, rng)
+        }
+        _ if plan.shards == 1 => Vec::new(),
+        // The deciding shard alone has no majority, until parts are stuck.
+        15..23 => {
+            plan.workload.timeout = Duration::from_secs(1);
+            let last = GroupId(plan.shards);
+            let voter = machine_of(pick(rng, &genesis(plan).membership(last).voters).member);
+            let decider =
+                Who::Party(Party::Decider, *pick(rng, &[Phase::Prepared, Phase::Decided]));
+            vec![
+                at(1, Fault::Reshape(last, vec![voter], Vec::new(), 10 * SECOND)),
+                at(3, Fault::Isolate(decider, 8 * SECOND)),
+            ]
+        }
+        // Two members, which may both lead, cannot talk. Decisions then travel by inquiry.
+        23..33 => {
+            let one = len_usize(rng.below(3));
+            let cut = |from, to| at(3, Fault::OneWay(from, to, 8 * SECOND));
+            vec![cut(one, (one + 1) % 3), cut((one + 1) % 3, one)]
+        }
+        // A caller sleeps until the shards have forgotten its sessions.
+        33 => {
+            plan.chaos = Duration::from_secs(75);
+            plan.workload.timeout = Duration::from_secs(70);
+            let caller = Who::Party(Party::Caller, *pick(rng, &[Phase::Prepared, Phase::Decided]));
+            vec![at(3, Fault::Pause(caller, 66 * SECOND))]
+        }
+        _ => Vec::new(),
+    };
+}
+
+/// Half of the plans have short logs, so that parts reach stores and snapshots.
+fn limits(rng: &mut Rng) -> Limits {
+    let mut limits = Limits::default();
+    if rng.chance(1, 2) {
+        (limits.log_bytes, limits.segment_bytes) = (12 << 10, 3 << 10);
+        limits.log_tail_bytes = *pick(rng, &[0, 1 << 10]);
+        limits.chunk_bytes = *pick(rng, &[256, 4 << 10]);
+    }
+    if rng.chance(1, 4) {
+        limits.session_window = *pick(rng, &[1, 2, 8]);
+    }
+    if rng.chance(1, 6) {
+        limits.proposal_bytes = 256;
+    }
+    limits
+}
+
+fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
+    let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| rng.chance(1, 3)).collect();
+    kinds.push(Kind::Storm);
+    // With churn the directory says who votes.
+    kinds.retain(|kind| *kind != Kind::Reshape || !plan.churns());
+    let gap = *pick(rng, &[1, 2, 3]) * nanos(plan.chaos) / 14;
+    let mut outages = Outages::new(plan);
+    let mut faults = Vec::new();
+    let mut at = 2 * SECOND + rng.below(gap);
+    while at < nanos(plan.chaos) {
+        let fault = match plan.shards > 1 && rng.chance(3, 5) {
+            true => between_steps(rng),
+            false => draw(plan, *pick(rng, &kinds), rng),
+        };
+        faults.extend(Some(Scheduled { at, fault }).filter(|fault| outages.admit(fault)));
+        at += 10 * MS + rng.below(2 * gap);
+    }
+    faults
+}
+
+/// Hits a party for a moment, for about the patience of a part, or until the part is stuck.
+pub(super) fn between_steps(rng: &mut Rng) -> Fault {
+    use Phase::{Decided, Inquired, Prepared, Resolved};
+    let party = *pick(rng, &[Party::Caller, Party::Decider, Party::Participant]);
+    let phase = *pick(rng, &[Prepared, Prepared, Prepared, Decided, Decided, Inquired, Resolved]);
+    let least = *pick(rng, &[10 * MS, 10 * MS, 1_800 * MS, 4_500 * MS]);
+    let (who, long) = (Who::Party(party, phase), least + rng.below(SECOND));
+    match rng.below(4) {
+        0 => Fault::Crash(who, long),
+        1 => Fault::PowerCut(who, long),
+        2 => Fault::Pause(who, long),
+        _ => Fault::Isolate(who, long),
+    }
+}
+
+/// Faults that come at any moment.
+pub(super) const KINDS: [Kind; 13] = [
+    Kind::Blink,
+    Kind::PowerCut,
+    Kind::Blackout,
+    Kind::Pause,
+    Kind::Split,
+    Kind::OneWay,
+    Kind::OneWay,
+    Kind::BadLink,
+    Kind::Reset,
+    Kind::Slow,
+    Kind::Full,
+    Kind::Store,
+    Kind::Reshape,
+];

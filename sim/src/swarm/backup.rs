@@ -1,0 +1,104 @@
+//! The part of a run that belongs to backups. A plan without operators spends no time here.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use madsim::runtime::NodeHandle;
+use madsim::task::JoinHandle;
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::io::{Action, BackupAction};
+use ring_core::rng::Rng;
+use ring_core::shard::backup::command::BackupStep;
+
+use super::transaction::{all_ended, none_left};
+use super::{Failure, topic};
+use crate::cluster::Cluster;
+use crate::lock;
+use crate::plan::Origin;
+use crate::workload::backup::{Estate, Operator};
+use crate::world::call::Ask;
+use crate::world::clock::Nanos;
+
+/// The operators of a run.
+pub(super) struct Operators {
+    crowd: NodeHandle,
+    estates: Arc<Mutex<Vec<Estate>>>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Operators {
+    /// They take backups until `end`, and one more recovers.
+    pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
+        let mut all = Self { crowd: crowd.clone(), estates: Arc::default(), tasks: Vec::new() };
+        let count = cluster.plan().workload.operators;
+        for number in 0..count {
+            all.tasks.push(crowd.spawn(all.operator(cluster, number).back_up(end)));
+        }
+        if count > 0 {
+            all.tasks.push(crowd.spawn(all.operator(cluster, count).recover(end)));
+        }
+        all
+    }
+
+    /// Waits until they have stopped, and no shard is held.
+    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if self.tasks.is_empty() {
+            return Ok(());
+        }
+        topic::clients_linked(cluster).await?;
+        all_ended(cluster, &self.tasks, "backups", ENDED_MAX).await?;
+        let held = || cluster.sim.oracle(|oracle| oracle.held_shard()).map(|g| g.to_string());
+        none_left(cluster, "holds", ENDED_MAX, held).await
+    }
+
+    /// Begins one more backup when all is well.
+    pub(super) fn work_quietly(&mut self, cluster: &Cluster) {
+        if !self.tasks.is_empty() {
+            self.tasks.push(self.crowd.spawn(self.operator(cluster, 0).back_up_quietly()));
+        }
+    }
+
+    /// Waits until no store keeps a snapshot. Returns what a new cluster is to be founded from.
+    pub(super) async fn finish(self, cluster: &Cluster) -> Result<Option<Estate>, Failure> {
+        if self.tasks.is_empty() {
+            return Ok(None);
+        }
+        self.ended(cluster).await?;
+        let (sim, seed) = (&cluster.sim, cluster.plan().seed);
+        let open = || sim.oracle(|oracle| oracle.open_backups());
+        for (shard, id) in open().into_iter().filter(|_| seed % EXPIRY_EVERY != EXPIRY_EVERY - 1) {
+            let action = Action::Backup { shard, id, action: BackupAction::Step(BackupStep::End) };
+            let ask = Ask { timeout: ENDED_MAX, partition: String::new(), action };
+            sim.machines[sim.serving()[0]].inbox.call(ask).await;
+        }
+        let pinned = || {
+            let keeps = sim.serving().into_iter().find(|m| sim.machines[*m].store.snapshots() > 0);
+            keeps.map(|m| format!("n{}", m + 1)).or(open().first().map(|open| format!("{open:?}")))
+        };
+        none_left(cluster, "snapshots", EXPIRY_MAX, pinned).await?;
+
+        let (mut estates, mut rng) = (lock(&self.estates), Rng::new(seed).fork(92));
+        let origin = ORIGINS[len_usize(seed) % ORIGINS.len()];
+        estates.retain(|estate| estate.origin == origin);
+        let is_rare = |estate: &Estate| !estate.legacy.parts(true).is_empty();
+        if estates.iter().any(is_rare) {
+            estates.retain(is_rare);
+        }
+        let count = len_u64(estates.len());
+        Ok((count > 0).then(|| estates.swap_remove(len_usize(rng.below(count)))))
+    }
+
+    fn operator(&self, cluster: &Cluster, number: usize) -> Operator {
+        Operator::new(&cluster.sim, &self.estates, cluster.plan(), number)
+    }
+}
+
+/// What the seeds found their new clusters from, in turn.
+const ORIGINS: [Origin; 5] =
+    [Origin::Backup, Origin::Disks, Origin::Backup, Origin::Disks, Origin::TooFewDisks];
+/// How long a backup may last in a cluster that has settled. Some steps have 70 s.
+const ENDED_MAX: Duration = Duration::from_secs(120);
+/// One seed in this number waits until the snapshots of dead callers end by themselves.
+const EXPIRY_EVERY: u64 = 24;
+/// Their five minutes, and what new leaders may add.
+const EXPIRY_MAX: Duration = Duration::from_secs(360);

@@ -1,0 +1,183 @@
+//! The second run of a seed: a cluster is founded from what the first has left, and others join it.
+//!
+//! It is a run like any other, in a world of its own. All that was inherited is read before the
+//! clients begin, and again at the end.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::backup::{NewCluster, Piece, Resharder, found};
+use ring_core::config::ConfigError;
+use ring_core::io::{Action, Reply};
+use ring_core::shard::semaphore::command::SemaphoreOutcome;
+use ring_core::shard::topic::command::{TopicError, TopicOutcome};
+use ring_core::store::{Store, WriteBatch};
+
+use super::{Failure, Options, Report, SETTLE_MAX, broken, run_world, stuck};
+use crate::check::history::{Done, Op};
+use crate::cluster::Cluster;
+use crate::coverage::Rare;
+use crate::lock;
+use crate::oracle::Violation;
+use crate::plan::Origin;
+use crate::workload::backup::Estate;
+use crate::workload::kv::partition_name;
+use crate::world::call::{Ask, Ended};
+use crate::world::machine::Joins;
+use crate::world::wal::{begin_log, recover_disk};
+
+/// Runs the new cluster, and adds what comes of it to the report of the old one.
+pub(super) fn run(report: &mut Report, estate: Estate, options: &Options) {
+    let Estate { origin, ref legacy, .. } = estate;
+    report.reached.add(match origin {
+        Origin::Backup => Rare::HeirOfBackup,
+        Origin::Disks => Rare::HeirOfDisks,
+        Origin::TooFewDisks => Rare::HeirOfTooFewDisks,
+    });
+    report.reached.add_if(Rare::HeirCarriedOut, !legacy.parts(true).is_empty());
+    report.reached.add_if(Rare::HeirDropped, !legacy.parts(false).is_empty());
+    let plan = report.plan.heir(origin);
+    if let Some(old) = plan.former_shards {
+        let is_split = plan.shards.is_multiple_of(old);
+        report.reached.add(if is_split { Rare::HeirSplit } else { Rare::HeirMerged });
+        report.reached.add_if(Rare::Heir16To64, (old, plan.shards) == (16, 64));
+        report.reached.add_if(Rare::Heir16To4, (old, plan.shards) == (16, 4));
+    }
+    let (heir, _) = run_world(&plan, options, &mut Some(estate));
+    report.trace_hash ^= heir.trace_hash;
+    report.simulated += heir.simulated;
+    report.unjudged.extend(heir.unjudged);
+    if let Some(Failure { class, problem }) = heir.failure {
+        let problem = format!("{problem}\nin the new cluster, from {origin:?}: {plan}");
+        report.failure = Some(Failure { class, problem });
+        (report.history, report.last_events) = (heir.history, heir.last_events);
+    }
+}
+
+/// Starts all machines. With an estate, the first one founds the cluster from it.
+pub(super) async fn boot(cluster: &mut Cluster, estate: Option<Estate>) -> Result<(), Failure> {
+    let Some(estate) = estate else {
+        cluster.boot_all();
+        return Ok(());
+    };
+    restore(cluster, estate).map_err(wrong)?;
+    record_keys(cluster);
+    cluster.boot_all();
+    cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
+    audit(cluster).await?;
+    cluster.sim.oracle(|oracle| oracle.watch_transactions_from(cluster.sim.now()));
+    Ok(())
+}
+
+/// Reads all that the old cluster had, and tries all its tokens and claims. Without an old cluster
+/// it makes no call.
+pub(super) async fn audit(cluster: &Cluster) -> Result<(), Failure> {
+    let sim = &cluster.sim;
+    if let Some(problem) = sim.oracle(|oracle| oracle.repeated_claim()) {
+        return Err(wrong(problem));
+    }
+    let is_fenced = |reply: &Reply| {
+        use TopicError::{Fenced, NoClaim, NoProc};
+        matches!(
+            reply,
+            Reply::Semaphore(SemaphoreOutcome::Fenced | SemaphoreOutcome::NotHeld)
+                | Reply::Topic(TopicOutcome::Refused(Fenced | NoClaim | NoProc))
+        )
+    };
+    call_all(cluster, sim.oracle(|oracle| oracle.inventory()), |_| true).await?;
+    call_all(cluster, sim.oracle(|oracle| oracle.stale_calls()), is_fenced).await
+}
+
+/// Makes the directory of the first machine.
+fn restore(cluster: &mut Cluster, estate: Estate) -> Result<(), String> {
+    let machine = &cluster.sim.machines[0];
+    let new = NewCluster {
+        cluster: machine.config.cluster.clone(),
+        name: machine.config.name.clone(),
+        shards: machine.config.shards,
+        replication: machine.config.replication,
+        birth: cluster.rng.next(),
+        // A machine without a clock has only the gap to go by.
+        wall_ms: cluster.rng.below(2) * lock(&machine.clock).now(0).wall_ms,
+    };
+    let batches = match cluster.plan().former_shards.filter(|old| *old != new.shards) {
+        Some(old) => reshard(&estate.pieces, old, new.shards).map_err(|error| error.to_string())?,
+        None => vec![batch_of(&estate.pieces)],
+    };
+    let (mut store, disk) = (machine.store.open(), &mut *lock(&machine.disk));
+    batches.into_iter().try_for_each(|batch| store.write(batch)).map_err(|error| error.0)?;
+    let founded = found(&mut store, &new, estate.tails).map_err(|error| error.0)?;
+    store.cut(&mut cluster.rng);
+    begin_log(disk, founded.log, &mut cluster.rng).map_err(|error| error.to_string())?;
+    let log = recover_disk(disk).map_err(|error| error.to_string())?;
+    let made = (&log.genesis.ok_or("the log names no cluster")?, &founded.shards[..]);
+    *lock(&machine.joins) = Some(Joins { name: new.name, through: Vec::new() });
+    cluster.sim.oracle(|oracle| oracle.inherit(estate.legacy, made, new.wall_ms))
+}
+
+/// The writes that fill the store of a cluster with another number of shards.
+fn reshard(pieces: &[Piece], old: u32, new: u32) -> Result<Vec<WriteBatch>, ConfigError> {
+    let (mut resharder, mut batches) = (Resharder::new(old, new)?, Vec::new());
+    for piece in pieces {
+        batches.push(match resharder.keeps_order() {
+            true => batch_of(&resharder.split(piece)?),
+            false => resharder.batch(piece)?,
+        });
+    }
+    batches.push(resharder.finish());
+    Ok(batches)
+}
+
+fn batch_of(pieces: &[Piece]) -> WriteBatch {
+    let writes = pieces.iter().flat_map(Piece::writes).map(|(key, value)| (key, Some(value)));
+    WriteBatch { writes: writes.collect(), whole: true }
+}
+
+/// The checkers' history begins with the writes that made the inherited keys.
+fn record_keys(cluster: &Cluster) {
+    let (recorder, process) = (&cluster.recorder, cluster.recorder.process());
+    let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for number in 0..cluster.plan().workload.partitions {
+        let keys = cluster.sim.oracle(|oracle| oracle.content_of(&partition_name(number)));
+        for (revision, key, value) in keys {
+            batches.entry((revision, number)).or_default().push((key, Some(value)));
+        }
+    }
+    for ((revision, _), changes) in batches {
+        recorder.invoke(0, process, None, Op::Batch { changes });
+        recorder.ok(0, process, Done::Written { revision: Some(revision) });
+    }
+}
+
+/// Makes calls through the members in turn. Each must get a reply that `fits`.
+async fn call_all(
+    cluster: &Cluster,
+    calls: Vec<(Bytes, Action)>,
+    fits: impl Fn(&Reply) -> bool,
+) -> Result<(), Failure> {
+    let sim = &cluster.sim;
+    let homes = sim.serving().into_iter().filter(|home| *home < sim.members).cycle();
+    for (calls, home) in calls.chunks(AT_ONCE).zip(homes) {
+        let begin = |(name, action): &(Bytes, Action)| {
+            let (partition, action) = (String::from_utf8_lossy(name).into_owned(), action.clone());
+            sim.machines[home].inbox.call(Ask { timeout: TIMEOUT, partition, action })
+        };
+        for (call, pending) in calls.iter().zip(calls.iter().map(begin).collect::<Vec<_>>()) {
+            let ended = pending.await;
+            cluster.pass(0).await.map_err(broken)?;
+            if !matches!(&ended, Ended::Answered(Ok(reply)) if fits(reply)) {
+                return Err(wrong(format!("n{}: {call:?} ends with {ended:?}", home + 1)));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn wrong(problem: String) -> Failure {
+    broken(Violation { check: "RESTORE", problem })
+}
+
+/// Calls of an audit that are under way together.
+const AT_ONCE: usize = 32;
+const TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,0 +1,63 @@
+//! The part of a run that belongs to semaphores, locks, elections and keys that expire.
+
+use std::sync::Arc;
+
+use madsim::runtime::NodeHandle;
+use madsim::task::JoinHandle;
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::rng::Rng;
+
+use crate::cluster::Cluster;
+use crate::plan::Plan;
+use crate::workload::named_holder::Repeater;
+use crate::workload::semaphore::Holder;
+use crate::workload::ttl::Keeper;
+use crate::world::clock::Nanos;
+
+/// Starts the clients that hold something, and those whose keys expire. They work until `end`.
+pub(super) fn hold(
+    cluster: &Cluster,
+    plan: &Plan,
+    crowd: &NodeHandle,
+    end: Nanos,
+) -> Vec<JoinHandle<()>> {
+    let mut rng = Rng::new(plan.seed).fork(59).fork(end);
+    let (sim, mut all) = (&cluster.sim, Vec::new());
+    for n in 0..plan.workload.holders {
+        let home = len_usize(rng.below(len_u64(sim.machines.len())));
+        let (rng, mark) = (rng.fork(len_u64(n)), format!("h{end}.{n}"));
+        let names = names(plan, &HELD);
+        let holder = Holder::new(Arc::clone(sim), rng, names, (home, plan.shards), mark);
+        all.push(crowd.spawn(holder.work(end)));
+    }
+    let rng = Rng::new(plan.seed).fork(60).fork(end);
+    for n in 0..len_u64(plan.workload.keepers) {
+        let keeper = Keeper::new(Arc::clone(sim), rng.fork(n), n, &plan.workload);
+        all.push(crowd.spawn(keeper.work(end)));
+    }
+    let rng = Rng::new(plan.seed).fork(151).fork(end);
+    for n in 0..plan.workload.repeaters {
+        // Every second one uses the last machine, whose answers the plans drop.
+        let home = if n % 2 == 0 { sim.machines.len() - 1 } else { n % sim.machines.len() };
+        let (rng, mark) = (rng.fork(len_u64(n)), format!("r{end}.{n}"));
+        let repeater = Repeater::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
+        all.push(crowd.spawn(repeater.work(end)));
+    }
+    all
+}
+
+/// The names that a kind of client uses. In a mixed plan all use the same, among them two locks
+/// that transactions release.
+fn names(plan: &Plan, own: &[&str]) -> Vec<String> {
+    if !plan.workload.is_mixed {
+        return own.iter().map(|name| String::from(*name)).collect();
+    }
+    let beside = |number, name| format!("{{{}}}{name}", plan.partition(number));
+    vec![beside(0, "l"), beside(1, "l"), beside(0, "s3.0"), beside(1, "s2.0"), String::from("e0")]
+}
+
+/// The first letter of a name is its kind, and a semaphore's digit is its number of permits. Some
+/// names are in the shard of a partition.
+const HELD: [&str; 8] = ["s1.0", "s2.0", "s3.0", "l0", "e0", "{p0}l1", "s2.1", "{p1}s1.1"];
+/// Separate names, because a long lease of a dead node blocks its name for the rest of the run.
+const REPEATED: [&str; 4] = ["s1.2", "s3.2", "l2", "e2"];

@@ -1,0 +1,108 @@
+//! The part of a run that belongs to topics. A plan without their users spends no time here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use madsim::runtime::NodeHandle;
+use madsim::task::JoinHandle;
+
+use super::transaction::all_ended;
+use super::{Failure, broken, stuck};
+use crate::cluster::{Cluster, Stuck};
+use crate::workload::topic::{Scene, TopicUser};
+use crate::world::clock::Nanos;
+use crate::world::net::nanos;
+
+/// The users of topics in a run.
+pub(super) struct TopicUsers {
+    crowd: NodeHandle,
+    scene: Arc<Scene>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl TopicUsers {
+    /// They work until `end`.
+    pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
+        let scene = Arc::new(Scene::new(cluster.plan()));
+        let mut all = Self { crowd: crowd.clone(), scene, tasks: Vec::new() };
+        all.work(cluster, end);
+        let workload = &cluster.plan().workload;
+        if workload.topic_users > 0 && workload.timeout > SESSION_MEMORY {
+            let producer = all.user(cluster, workload.topic_users);
+            all.tasks.push(crowd.spawn(producer.produce(end.min(nanos(PRODUCED)))));
+        }
+        all
+    }
+
+    /// Waits until all nodes are linked, the users have stopped, and no part or decision is left.
+    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if !self.tasks.is_empty() {
+            clients_linked(cluster).await?;
+        }
+        all_ended(cluster, &self.tasks, "calls about topics", ENDED_MAX).await
+    }
+
+    /// When all is well they work once more. Then the pipeline drains, and all logs are judged.
+    pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+        if self.tasks.is_empty() {
+            return Ok(());
+        }
+        self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
+        self.ended(cluster).await?;
+        if cluster.plan().seed % LEASES_EVERY == 1 {
+            self.tasks.push(self.crowd.spawn(self.user(cluster, 0).outlast_leases()));
+            all_ended(cluster, &self.tasks, "subscriptions of dead nodes", LEASES_MAX).await?;
+        }
+        self.tasks.push(self.crowd.spawn(self.user(cluster, 0).drain()));
+        all_ended(cluster, &self.tasks, "the stages of the pipeline", ENDED_MAX).await?;
+        cluster
+            .sim
+            .oracle(|oracle| oracle.on_topics_over(&self.scene.stages, &self.scene.dead_letters));
+        Ok(())
+    }
+
+    /// Every second user works for the pipeline.
+    fn work(&mut self, cluster: &Cluster, end: Nanos) {
+        for number in 0..cluster.plan().workload.topic_users {
+            let user = self.user(cluster, number);
+            self.tasks.push(match number % 2 {
+                0 => self.crowd.spawn(user.work(end)),
+                _ => self.crowd.spawn(user.process(end)),
+            });
+        }
+    }
+
+    fn user(&self, cluster: &Cluster, number: usize) -> TopicUser {
+        TopicUser::new(&cluster.sim, &self.scene, cluster.plan(), number)
+    }
+}
+
+/// The members may have settled while a client node still waits for a handshake that was lost.
+pub(super) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
+    let sim = &cluster.sim;
+    let end = sim.now() + nanos(ENDED_MAX);
+    let (members, clients): (Vec<usize>, Vec<usize>) =
+        sim.serving().into_iter().partition(|machine| *machine < sim.members);
+    for client in clients {
+        while !sim.oracle(|oracle| members.iter().all(|member| oracle.has_link(client, *member))) {
+            if sim.now() > end {
+                return Err(stuck(Stuck(format!("a client lacks a link: n{}", client + 1))));
+            }
+            cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
+        }
+    }
+    Ok(())
+}
+
+/// How long their work may last in a cluster that has settled.
+const ENDED_MAX: Duration = Duration::from_secs(60);
+/// How long they work when all is well.
+const QUIET_WORK: Duration = Duration::from_secs(2);
+/// Where calls may outlast this, one more user commits all the time...
+const SESSION_MEMORY: Duration = Duration::from_secs(60);
+/// ... until the long fault has begun.
+const PRODUCED: Duration = Duration::from_secs(16);
+/// One seed in this number waits for the leases of subscriptions.
+const LEASES_EVERY: u64 = 25;
+/// Two leases and a little more: a new leader may count one anew.
+const LEASES_MAX: Duration = Duration::from_secs(130);

@@ -1,0 +1,129 @@
+//! The part of a run that belongs to transactions. A plan without transactors spends no time here.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use madsim::runtime::NodeHandle;
+use madsim::task::JoinHandle;
+use ring_core::ids::len_u64;
+use ring_core::rng::Rng;
+
+use super::{Failure, broken, stuck, watched};
+use crate::check::history::Recorder;
+use crate::cluster::{Cluster, Stuck};
+use crate::plan::Workload;
+use crate::workload::kv::{Client, Keys};
+use crate::workload::transaction::{Notes, PARTITIONS, Transactor};
+use crate::workload::watch::Watcher;
+use crate::world::clock::Nanos;
+use crate::world::net::nanos;
+
+/// The transactors of a run.
+pub(super) struct Transactors {
+    crowd: NodeHandle,
+    notes: Arc<Mutex<Notes>>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Transactors {
+    /// They work until `end`. If the plan has watchers, one follows a partition of theirs.
+    pub(super) fn start(
+        cluster: &Cluster,
+        crowd: &NodeHandle,
+        notes: Arc<Mutex<Notes>>,
+        end: Nanos,
+    ) -> Self {
+        let plan = cluster.plan();
+        if plan.workload.transactors.min(plan.workload.watchers) > 0 {
+            let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(73));
+            let partition = plan.partition(0);
+            crowd.spawn(Watcher::of(sim, rng, 0, &plan.workload, &partition).work());
+        }
+        let mut all = Self { crowd: crowd.clone(), notes, tasks: Vec::new() };
+        all.work(cluster, end);
+        if plan.workload.is_mixed && plan.workload.transactors > 0 {
+            all.contend(cluster, end);
+        }
+        all
+    }
+
+    /// Starts plain clients on the keys of the transactions. Their history has writes of others
+    /// missing, so only the reference model checks their answers.
+    fn contend(&mut self, cluster: &Cluster, end: Nanos) {
+        let plan = cluster.plan();
+        let workload = Workload { clients: CONTENDERS, rate: 30, ..plan.workload.clone() };
+        let partitions = (0..PARTITIONS).map(|n| plan.partition(n)).collect();
+        let keys = Arc::new(Mutex::new(Keys::shared(partitions, workload.first_value)));
+        for number in 0..CONTENDERS {
+            let (sim, rng) = (Arc::clone(&cluster.sim), Rng::new(plan.seed).fork(153));
+            let (rng, home) = (rng.fork(len_u64(number)), number % sim.machines.len());
+            let client = Client::new(sim, Recorder::default(), rng, home, &workload);
+            let work = client.work(Arc::clone(&keys), workload.clone(), end);
+            self.tasks.push(self.crowd.spawn(work));
+        }
+    }
+
+    /// Waits until they have stopped, and no part or decision is left.
+    pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
+        all_ended(cluster, &self.tasks, "transactions", ENDED_MAX).await
+    }
+
+    /// When all is well they work once more, and then everything is read.
+    pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
+        if self.tasks.is_empty() {
+            return Ok(());
+        }
+        self.work(cluster, cluster.sim.now() + nanos(QUIET_WORK));
+        self.ended(cluster).await?;
+        let last = Transactor::new(&cluster.sim, &self.notes, cluster.plan(), 0);
+        self.tasks.push(self.crowd.spawn(last.read_everything()));
+        self.ended(cluster).await?;
+        watched(cluster).await
+    }
+
+    fn work(&mut self, cluster: &Cluster, end: Nanos) {
+        for number in 0..cluster.plan().workload.transactors {
+            let transactor = Transactor::new(&cluster.sim, &self.notes, cluster.plan(), number);
+            self.tasks.push(self.crowd.spawn(transactor.work(end)));
+        }
+    }
+}
+
+/// Waits until the tasks have ended, and no part or decision is left.
+pub(super) async fn all_ended(
+    cluster: &Cluster,
+    tasks: &[JoinHandle<()>],
+    what: &str,
+    within: Duration,
+) -> Result<(), Failure> {
+    let left = || {
+        let works = tasks.iter().any(|task| !task.is_finished());
+        let open = cluster.sim.oracle(|oracle| oracle.open_transaction());
+        open.or_else(|| works.then(|| String::from("a call")))
+    };
+    none_left(cluster, what, within, left).await
+}
+
+/// Waits until `left` names nothing.
+pub(super) async fn none_left(
+    cluster: &Cluster,
+    what: &str,
+    within: Duration,
+    left: impl Fn() -> Option<String>,
+) -> Result<(), Failure> {
+    let end = cluster.sim.now() + nanos(within);
+    loop {
+        let Some(left) = left() else { return Ok(()) };
+        if cluster.sim.now() > end {
+            return Err(stuck(Stuck(format!("{what} do not end: {left}"))));
+        }
+        cluster.pass(cluster.sim.now() + 100_000_000).await.map_err(broken)?;
+    }
+}
+
+/// How long calls, parts and decisions may last in a cluster that has settled.
+const ENDED_MAX: Duration = Duration::from_secs(30);
+/// Plain clients on the keys of the transactions, in a mixed plan.
+const CONTENDERS: usize = 4;
+/// How long they work when all is well.
+const QUIET_WORK: Duration = Duration::from_millis(1_300);

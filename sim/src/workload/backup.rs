@@ -1,0 +1,93 @@
+//! Operators who take backups, and who recover from copies of disks, while a cluster runs.
+//!
+//! | file | what it is |
+//! |---|---|
+//! | `take` | a backup through any node: slow, cancelled, or left by a caller that dies |
+//! | `recover` | a recovery from some members' disks, as a crash would leave them |
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ring_core::backup::Piece;
+use ring_core::ids::{GroupId, len_u64};
+use ring_core::raft::message::Entry;
+use ring_core::rng::Rng;
+
+use crate::coverage::Rare;
+use crate::lock;
+use crate::oracle::Legacy;
+use crate::plan::{Origin, Plan};
+use crate::world::Sim;
+use crate::world::clock::Nanos;
+
+mod recover;
+mod take;
+
+/// A caller that takes one backup after the other.
+pub(crate) struct Operator {
+    sim: Arc<Sim>,
+    rng: Rng,
+    estates: Arc<Mutex<Vec<Estate>>>,
+    /// The longest pause between two of its jobs.
+    rest: Duration,
+    round_trip: Duration,
+    patience: Duration,
+}
+
+/// What a new cluster can be founded from.
+pub(crate) struct Estate {
+    pub(crate) origin: Origin,
+    pub(crate) pieces: Vec<Piece>,
+    /// The entries that follow the pieces.
+    pub(crate) tails: BTreeMap<GroupId, Vec<Entry>>,
+    pub(crate) legacy: Legacy,
+}
+
+impl Operator {
+    /// What passes its judges is added to `estates`.
+    pub(crate) fn new(
+        sim: &Arc<Sim>,
+        estates: &Arc<Mutex<Vec<Estate>>>,
+        plan: &Plan,
+        number: usize,
+    ) -> Self {
+        Self {
+            sim: Arc::clone(sim),
+            rng: Rng::new(plan.seed).fork(91).fork(sim.now()).fork(len_u64(number)),
+            estates: Arc::clone(estates),
+            rest: plan.chaos / 5,
+            round_trip: 2 * plan.latency.1 + Duration::from_nanos(plan.pace.sync),
+            patience: plan.workload.timeout,
+        }
+    }
+
+    /// Rests, and then mostly waits a while for a part in doubt. False: `until` has passed.
+    async fn await_turn(&mut self, until: Nanos) -> bool {
+        let left = Duration::from_nanos(until.saturating_sub(self.sim.now()));
+        self.sim.time.sleep(self.rng.duration(Duration::ZERO, self.rest).min(left)).await;
+        for _ in 0..self.rng.below(800) {
+            if self.sim.oracle(|oracle| oracle.has_doubts()) {
+                break;
+            }
+            self.sim.time.sleep(Duration::from_millis(1)).await;
+        }
+        self.pause(2 * self.round_trip).await;
+        self.sim.now() < until
+    }
+
+    async fn pause(&mut self, most: Duration) {
+        self.sim.time.sleep(self.rng.duration(Duration::ZERO, most)).await;
+    }
+
+    fn keep(&self, check: &'static str, judged: Result<Estate, String>) {
+        match judged {
+            Ok(estate) => lock(&self.estates).push(estate),
+            Err(problem) => self.sim.oracle(|oracle| oracle.fail(check, problem)),
+        }
+    }
+
+    fn count(&self, rare: Rare, is_reached: bool) {
+        self.sim.lookout(|lookout| lookout.reached.add_if(rare, is_reached));
+    }
+}

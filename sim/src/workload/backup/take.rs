@@ -1,0 +1,205 @@
+//! Makes the calls that a `Taker` asks for, and reads its file again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::backup::{Asked, FileError, Header, Piece, Reader, Summary, TakeError, Taker};
+use ring_core::ids::{LogIndex, len_u64, len_usize};
+use ring_core::io::{Action, Failure};
+use ring_core::time::Now;
+
+use super::{Estate, Operator, Origin};
+use crate::coverage::Rare;
+use crate::lock;
+use crate::world::call::{Ask, Ended, Pending};
+use crate::world::clock::Nanos;
+
+/// A backup under way.
+struct Job {
+    taker: Taker,
+    home: usize,
+    calls: Vec<(Asked, Pending)>,
+    file: Vec<Bytes>,
+    /// The ids of its tries. They rise.
+    ids: BTreeSet<u64>,
+    /// What was committed at its beginning.
+    begun: Vec<LogIndex>,
+    /// How often all machines together had started then.
+    starts: u64,
+    /// The longest pause before one of its calls.
+    hitch: Duration,
+    /// After this many replies it is cancelled, or its caller dies.
+    replies_max: u64,
+}
+
+impl Operator {
+    /// Takes backups until `until`.
+    pub(crate) async fn back_up(mut self, until: Nanos) {
+        while self.await_turn(until).await {
+            let Some(mut job) = self.new_job() else { continue };
+            job.hitch = match self.rng.below(6) {
+                0 => Duration::from_millis(500),
+                1..=3 => 10 * self.round_trip,
+                _ => Duration::ZERO,
+            };
+            if self.rng.chance(1, 6) {
+                job.replies_max = self.rng.below(5 * len_u64(job.begun.len()));
+            }
+            let rare = match self.run(&mut job).await {
+                Some(Ok(_)) => Rare::BackupTaken,
+                Some(Err(TakeError::Silent(_))) => Rare::BackupSilent,
+                Some(Err(TakeError::Open(_))) => Rare::BackupOpen,
+                Some(Err(TakeError::Lost(_))) => Rare::BackupLost,
+                Some(Err(error @ TakeError::Failed(Failure::Malformed))) => {
+                    return self.keep("BACKUP", Err(error.to_string()));
+                }
+                Some(Err(_)) => Rare::BackupEnded,
+                None => Rare::BackupOrphaned,
+            };
+            self.count(rare, true);
+        }
+    }
+
+    /// When all is well a backup succeeds, and leaves no hold and no snapshot.
+    pub(crate) async fn back_up_quietly(mut self) {
+        self.patience = QUIET_PATIENCE;
+        self.pause(Duration::from_secs(1)).await;
+        let mut job = self.new_job().expect("the cluster has settled");
+        let outcome = self.run(&mut job).await;
+        let mut left = self.sim.oracle(|oracle| oracle.open_backups());
+        left.retain(|(_, id)| job.ids.contains(id));
+        if !matches!(outcome, Some(Ok(_))) || !left.is_empty() {
+            let problem = format!("when all is well it ends with {outcome:?} and leaves {left:?}");
+            self.keep("BACKUP", Err(problem));
+        }
+    }
+
+    /// A backup through any node that knows the cluster.
+    fn new_job(&mut self) -> Option<Job> {
+        let mut homes = self.sim.serving();
+        homes.retain(|home| self.sim.machines[*home].state().founded);
+        let home = *homes.get(len_usize(self.rng.below(len_u64(homes.len().max(1)))))?;
+        let (genesis, now) = (self.sim.oracle(|oracle| oracle.genesis().cloned())?, self.now(home));
+        let header = Header {
+            cluster: genesis.name,
+            cluster_id: genesis.cluster,
+            shards: genesis.shards,
+            replication: genesis.replication,
+            begun_ms: now.wall_ms,
+        };
+        let taker = Taker::new(now.instant, header, self.rng.next() / 2, self.patience);
+        let (begun, starts) = (self.sim.oracle(|oracle| oracle.committed()), self.starts());
+        let (calls, file, ids, hitch) = Default::default();
+        Some(Job { taker, home, calls, file, ids, begun, starts, hitch, replies_max: u64::MAX })
+    }
+
+    /// Takes a backup and judges its file. None: the caller has died.
+    async fn run(&mut self, job: &mut Job) -> Option<Result<Summary, TakeError>> {
+        let outcome = self.take(job).await;
+        self.sim.say(job.home, format!("backup {:?}: {outcome:?}", job.ids));
+        match (&outcome, read(job.file.concat().into())) {
+            (Some(Ok(told)), Ok((pieces, summary))) if *told == summary => self.judge(job, pieces),
+            // Its caller may have died after the last byte.
+            (None | Some(Err(_)), Err(FileError::CutOff { .. })) | (None, Ok(_)) => {}
+            (_, read) => {
+                let read = read.map(|(_, summary)| summary);
+                self.keep(
+                    "BACKUP",
+                    Err(format!("it ends with {outcome:?}, and reads as {read:?}")),
+                );
+            }
+        }
+        outcome
+    }
+
+    async fn take(&mut self, job: &mut Job) -> Option<Result<Summary, TakeError>> {
+        let mut replies = 0;
+        loop {
+            self.submit(job).await;
+            job.file.extend(job.taker.bytes());
+            if let Some(outcome) = job.taker.outcome() {
+                return Some(outcome);
+            }
+            let Some((asked, ended)) = self.next_reply(job).await else { continue };
+            let now = self.now(job.home).instant;
+            replies += 1;
+            match ended {
+                Ended::Lost { .. } => return None,
+                _ if replies == job.replies_max && self.rng.chance(1, 2) => return None,
+                Ended::Answered(result) if replies != job.replies_max => {
+                    job.taker.on_reply(now, asked, result);
+                }
+                Ended::Answered(_) | Ended::Refused(_) => {
+                    job.taker.cancel(now);
+                    job.taker.on_reply(now, asked, Err(Failure::Interrupted));
+                }
+            }
+        }
+    }
+
+    async fn submit(&mut self, job: &mut Job) {
+        for (asked, call) in job.taker.calls(self.now(job.home).instant) {
+            if !job.hitch.is_zero() && self.rng.chance(1, 3) {
+                self.pause(job.hitch).await;
+            }
+            if let Action::Backup { id, .. } = call.action {
+                job.ids.insert(id);
+            }
+            let timeout = call.deadline.since(self.now(job.home).instant);
+            let ask = Ask { timeout, partition: call.partition, action: call.action };
+            job.calls.push((asked, self.sim.machines[job.home].inbox.call(ask)));
+        }
+    }
+
+    /// None: the taker's deadline has come first.
+    async fn next_reply(&self, job: &mut Job) -> Option<(Asked, Ended)> {
+        let wait = job.taker.deadline().map(|at| at.since(self.now(job.home).instant));
+        let first = poll_fn(|cx| {
+            let mut calls = job.calls.iter_mut().enumerate();
+            let mut poll = |call: &mut Pending| Pin::new(call).poll(cx);
+            let polled = calls.find_map(|(place, (_, call))| {
+                Some(poll(call).map(|ended| (place, ended))).filter(Poll::is_ready)
+            });
+            polled.unwrap_or(Poll::Pending)
+        });
+        let (place, ended) = match wait {
+            Some(wait) => self.sim.time.timeout(wait, first).await.ok()?,
+            None => first.await,
+        };
+        Some((job.calls.remove(place).0, ended))
+    }
+
+    fn judge(&self, job: &Job, pieces: Vec<Piece>) {
+        self.count(Rare::BackupRepeated, job.ids.len() > 1);
+        self.count(Rare::BackupByClient, job.home >= self.sim.members);
+        self.count(Rare::BackupOverStart, self.starts() > job.starts);
+        let id = *job.ids.last().expect("it has made calls");
+        let legacy = self.sim.oracle(|oracle| oracle.judge_backup(id, &job.begun, &pieces));
+        let (origin, tails) = (Origin::Backup, BTreeMap::new());
+        self.keep("BACKUP", legacy.map(|legacy| Estate { origin, pieces, tails, legacy }));
+    }
+
+    fn starts(&self) -> u64 {
+        self.sim.machines.iter().map(|machine| machine.inbox.starts()).sum()
+    }
+
+    fn now(&self, machine: usize) -> Now {
+        lock(&self.sim.machines[machine].clock).now(self.sim.now())
+    }
+}
+
+fn read(mut file: Bytes) -> Result<(Vec<Piece>, Summary), FileError> {
+    let next = |length: usize| Ok::<_, FileError>(file.split_to(length.min(file.len())));
+    let (mut reader, mut pieces) = (Reader::open(next)?, Vec::new());
+    while let Some(piece) = reader.next_piece()? {
+        pieces.push(piece);
+    }
+    Ok((pieces, reader.summary()))
+}
+
+/// How long a step may take when all is well.
+const QUIET_PATIENCE: Duration = Duration::from_secs(10);

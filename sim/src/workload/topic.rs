@@ -1,0 +1,379 @@
+//! Logical clients that use topics and procs. `oracle/topics.rs` judges what they hear.
+//!
+//! | topics | work |
+//! |---|---|
+//! | `t0`, `t1`, `t2` | a pipeline of two stages, whose workers compete; also plain commits |
+//! | `t2`, `t3`, `t4` | procs and subscriptions of all kinds come and go |
+//! | `t5` | dead letters |
+//!
+//! All but the workers act in bursts on one topic, so that few calls meet many locks.
+
+use std::ops::Bound;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::io::{Action, Claimed, Reply, Source, TopicAction, TransactionAction};
+use ring_core::rng::Rng;
+use ring_core::shard::topic::command::{
+    Excess, OnMaxReclaims, ProcRules, Retention, TopicCommand, TopicOp, TopicOutcome,
+};
+use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, Position};
+use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
+use ring_core::shard::transaction::command::Op;
+
+use crate::check::history::{self, Key};
+use crate::lock;
+use crate::plan::Plan;
+use crate::workload::transaction::burst_every;
+use crate::world::Sim;
+use crate::world::call::{Ask, Ended, Pending};
+use crate::world::clock::Nanos;
+use crate::world::net::nanos;
+
+mod procs;
+
+/// A client that asks any node that runs.
+pub(crate) struct TopicUser {
+    sim: Arc<Sim>,
+    scene: Arc<Scene>,
+    rng: Rng,
+    home: usize,
+    timeout: Duration,
+    /// The last claim that it got.
+    token: Option<ClaimToken>,
+}
+
+/// What the users of a run share.
+pub(crate) struct Scene {
+    /// The proc of each stage, and the topic of its outputs.
+    pub(crate) stages: [(Source, Bytes); 2],
+    pub(crate) dead_letters: Bytes,
+    /// The other topics.
+    topics: Vec<Bytes>,
+    partitions: Vec<String>,
+    /// These dice name the topic and the work of each burst.
+    bursts: Rng,
+    burst_every: Nanos,
+    round_trip: Duration,
+    /// Whether some commits fill several blocks.
+    has_large_logs: bool,
+    /// Other kinds of clients write its keys too, and old claims are used again.
+    is_mixed: bool,
+    /// The first claims of the run.
+    old_claims: Mutex<Vec<Claimed>>,
+    last_number: Mutex<u64>,
+    /// Subscriptions that were left to their nodes, with the machine and the count of its starts.
+    subscriptions: Mutex<Vec<(Source, usize, u64)>>,
+}
+
+impl Scene {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let mut rng = Rng::new(plan.seed).fork(81);
+        let partitions: Vec<String> = (0..4).map(|n| plan.partition(n)).collect();
+        let name = |n: usize| {
+            let place = n + usize::from(rng.chance(1, 4));
+            Bytes::from(format!("{{{}}}t{n}", partitions[place % 4]))
+        };
+        let mut topics: Vec<Bytes> = (0..6).map(name).collect();
+        let dead_letters = topics.remove(5);
+        let round_trip = 2 * plan.latency.1 + Duration::from_nanos(plan.pace.sync);
+        let mut stage = |n: usize, on_max_reclaims| {
+            let timeout = 8 * round_trip + Duration::from_millis(100 + rng.below(900));
+            let rules = ProcRules {
+                max_reclaims: 2,
+                reclaim_timeout: Some(nanos(timeout)),
+                on_max_reclaims,
+            };
+            let (topic, name) = (topics[n].clone(), format!("stage{n}").into());
+            (Source { topic, name, create: Some((Offset::All, rules)) }, topics[n + 1].clone())
+        };
+        Self {
+            stages: [
+                stage(0, OnMaxReclaims::DeadLetter(dead_letters.clone())),
+                stage(1, OnMaxReclaims::Continue),
+            ],
+            dead_letters,
+            topics,
+            partitions,
+            bursts: rng.fork(1),
+            burst_every: burst_every(plan, BURSTS),
+            round_trip,
+            has_large_logs: plan.limits.log_bytes > 1 << 20 && rng.chance(1, 3),
+            is_mixed: plan.workload.is_mixed,
+            old_claims: Mutex::default(),
+            last_number: Mutex::new(plan.workload.first_value),
+            subscriptions: Mutex::default(),
+        }
+    }
+}
+
+impl TopicUser {
+    pub(crate) fn new(sim: &Arc<Sim>, scene: &Arc<Scene>, plan: &Plan, number: usize) -> Self {
+        let rng = Rng::new(plan.seed).fork(82).fork(sim.now()).fork(len_u64(number));
+        let is_quiet = sim.oracle(|oracle| oracle.is_quiet());
+        let timeout = if is_quiet { QUIET_TIMEOUT } else { plan.workload.timeout };
+        Self { sim: Arc::clone(sim), scene: Arc::clone(scene), rng, home: 0, timeout, token: None }
+    }
+
+    /// Takes part in each burst that finds it idle, until `until`.
+    pub(crate) async fn work(mut self, until: Nanos) {
+        let every = self.scene.burst_every;
+        loop {
+            let burst = self.sim.now() / every + 1;
+            if burst * every >= until {
+                return;
+            }
+            self.sim.time.sleep(Duration::from_nanos(burst * every - self.sim.now())).await;
+            self.pause(6).await;
+            let mut dice = self.scene.bursts.fork(burst);
+            let (place, name) = (len_usize(dice.below(7) % 5), dice.below(2));
+            let topic = self.scene.topics[place].clone();
+            for _ in 0..2 {
+                self.roam();
+                match self.rng.below(if place < 2 { 9 } else { 22 }) {
+                    0 | 1 => self.commit_plainly(&topic).await,
+                    2..=4 => self.commit_to_many(&topic).await,
+                    5..=7 => self.read(&topic).await,
+                    8 => self.remove(&topic).await,
+                    9 => self.subscribe(&topic).await,
+                    10..=15 => self.change_proc(place, name).await,
+                    _ => self.use_procs(place, name).await,
+                }
+            }
+        }
+    }
+
+    /// Commits through the last machine until `until`, so that any fault of it meets a commit.
+    pub(crate) async fn produce(mut self, until: Nanos) {
+        self.home = self.sim.machines.len() - 1;
+        while self.sim.now() < until {
+            self.commit_plainly(&self.scene.topics[3].clone()).await;
+            self.sim.time.sleep(Duration::from_millis(300)).await;
+        }
+    }
+
+    /// Sends up to three commits without waiting between them.
+    async fn commit_plainly(&mut self, topic: &Bytes) {
+        let mut calls = Vec::new();
+        for _ in 0..=self.rng.below(3) {
+            let commit = TopicCommand::Commit { bodies: self.bodies() };
+            calls.push(self.begin(topic, Action::Topic(TopicAction::Write(commit))));
+        }
+        let mut ids = Vec::new();
+        for call in calls {
+            if let Ended::Answered(Ok(Reply::Topic(TopicOutcome::Appended(id)))) =
+                self.end(call).await
+            {
+                ids.push(id);
+            }
+        }
+        if !ids.is_sorted() {
+            self.fail("LOG", format!("commits of one caller to {topic:?} stand at {ids:?}"));
+        }
+    }
+
+    /// Commits to several topics. The next call may reach one of them before the decision does.
+    async fn commit_to_many(&mut self, topic: &Bytes) {
+        let mut topics = vec![topic.clone()];
+        for _ in 0..=self.rng.below(3) {
+            topics.push(pick(&mut self.rng, &self.scene.topics));
+        }
+        let mut ops: Vec<_> = topics.iter().map(|topic| append(topic, self.bodies())).collect();
+        // A key that rivals lock aborts a try whose logs are still being placed.
+        if self.rng.chance(1, 2) {
+            ops.push(self.put(&self.scene.partitions[2], "last", &self.number().to_string()));
+        }
+        self.transact(ops).await;
+        let topic = pick(&mut self.rng, &topics);
+        self.roam();
+        match self.rng.below(3) {
+            0 => self.commit_plainly(&topic).await,
+            1 => self.read(&topic).await,
+            _ => drop(self.ask(&topic, TopicQuery::Info).await),
+        }
+    }
+
+    async fn read(&mut self, topic: &Bytes) {
+        let limit = pick(&mut self.rng, &[1, 2, 5, 100]);
+        let query = match self.rng.below(10) {
+            0 => TopicQuery::Info,
+            1 | 2 => {
+                let end =
+                    self.sim.oracle(|oracle| oracle.last_log(topic)).map_or(0, |id| id.seq + 1);
+                let from = if self.rng.chance(1, 3) { end } else { self.rng.below(end + 1) };
+                TopicQuery::Tail { from, limit }
+            }
+            3 => {
+                let query = pick(
+                    &mut self.rng,
+                    &[TopicQuery::Topics, TopicQuery::Procs { after: Bytes::new() }],
+                );
+                let partition = pick(&mut self.rng, &self.scene.partitions);
+                let shard = Some(self.sim.oracle(|oracle| oracle.home_of(&partition)));
+                let after = pick(&mut self.rng, &[Bytes::new(), topic.clone()]);
+                self.call(&after, TopicAction::Ask { query, shard }).await;
+                return;
+            }
+            _ => TopicQuery::Range {
+                from: self.a_bound(topic),
+                to: self.a_bound(topic),
+                reverse: self.rng.chance(1, 2),
+                limit,
+            },
+        };
+        self.ask(topic, query).await;
+    }
+
+    /// Reads all that a topic keeps, page by page.
+    async fn read_all(&self, topic: &Bytes) {
+        let range =
+            |from| TopicQuery::Range { from, to: Bound::Unbounded, reverse: false, limit: 1_000 };
+        let mut from = Bound::Unbounded;
+        while let Some(TopicAnswer::Logs { rest, .. }) = self.ask(topic, range(from)).await
+            && !rest.is_empty()
+        {
+            from = Bound::Included(Position::Seq(rest.start));
+        }
+    }
+
+    async fn remove(&mut self, topic: &Bytes) {
+        let mut limit = |most| self.rng.chance(1, 2).then(|| self.rng.below(most));
+        let excess = Excess { age: limit(4_000_000_000), bytes: limit(300), count: limit(20) };
+        let interval = 100_000_000 + self.rng.below(2_000_000_000);
+        let command = match self.rng.below(6) {
+            0 => TopicCommand::Retain(None),
+            1 | 2 => TopicCommand::Retain(Some(Retention { excess, interval })),
+            _ => TopicCommand::Collect(excess),
+        };
+        self.call(topic, TopicAction::Write(command)).await;
+    }
+
+    /// Sets a key of its own, or in a mixed plan one that all clients write.
+    fn put(&self, partition: &str, key: &str, value: &str) -> Op<Bytes> {
+        let (key, value) = match self.scene.is_mixed {
+            true => ("k0", format!("{key}:{value}")),
+            false => (key, value.to_owned()),
+        };
+        let put = history::Op::Put {
+            key: Key::new(partition, key),
+            value: history::Value::from(&*value),
+        };
+        self.sim.oracle(|oracle| oracle.on_writing(&put));
+        let (partition, key) = (partition.to_owned().into(), key.to_owned().into());
+        Op::Put { partition, key, value: value.into() }
+    }
+
+    async fn transact(&self, mut ops: Vec<Op<Bytes>>) -> Ended {
+        let number = self
+            .sim
+            .oracle(|oracle| oracle.on_transaction(self.home, nanos(self.timeout), &mut ops));
+        let action = Action::Transaction(TransactionAction::Commit { ops });
+        let ended = self.end(self.begin(&Bytes::new(), action)).await;
+        self.sim.oracle(|oracle| oracle.on_transaction_ended(number, &ended, self.sim.now()));
+        ended
+    }
+
+    async fn ask(&self, topic: &Bytes, query: TopicQuery) -> Option<TopicAnswer> {
+        let ended = self.call(topic, TopicAction::Ask { query, shard: None }).await;
+        if let Ended::Answered(Ok(Reply::TopicAnswer(answer))) = ended {
+            Some(*answer)
+        } else {
+            None
+        }
+    }
+
+    async fn call(&self, topic: &Bytes, action: TopicAction) -> Ended {
+        self.end(self.begin(topic, Action::Topic(action))).await
+    }
+
+    fn begin(&self, topic: &Bytes, action: Action) -> (u64, Pending) {
+        let number = self.sim.oracle(|oracle| oracle.on_topic_call(topic, &action));
+        let partition = String::from_utf8_lossy(topic).into_owned();
+        self.say(format!("call {number}: {partition} {action:?}"));
+        let ask = Ask { timeout: self.timeout, partition, action };
+        (number, self.sim.machines[self.home].inbox.call(ask))
+    }
+
+    async fn end(&self, (number, pending): (u64, Pending)) -> Ended {
+        let ended = pending.await;
+        let clock = lock(&self.sim.machines[self.home].clock).clone();
+        self.say(format!("call {number}: {ended:?}"));
+        self.sim.oracle(|oracle| oracle.on_topic_ended(number, &ended, &clock, self.sim.now()));
+        ended
+    }
+
+    fn say(&self, mut words: String) {
+        words.truncate(400);
+        self.sim.say(self.home, words);
+    }
+
+    fn fail(&self, check: &'static str, problem: String) {
+        self.sim.oracle(|oracle| oracle.fail(check, problem));
+    }
+
+    /// Sleeps for up to some round trips.
+    async fn pause(&mut self, round_trips: u32) {
+        let time = self.rng.duration(Duration::ZERO, round_trips * self.scene.round_trip);
+        self.sim.time.sleep(time).await;
+    }
+
+    /// Goes to any node that runs.
+    fn roam(&mut self) {
+        let homes = self.sim.serving();
+        if !homes.is_empty() {
+            self.home = pick(&mut self.rng, &homes);
+        }
+    }
+
+    fn a_bound(&mut self, topic: &Bytes) -> Bound<Position> {
+        let position = self.a_position(topic);
+        pick(
+            &mut self.rng,
+            &[Bound::Included(position), Bound::Excluded(position), Bound::Unbounded],
+        )
+    }
+
+    /// A place at a log, beside it, or a little in the future.
+    fn a_position(&mut self, topic: &Bytes) -> Position {
+        let last = self.sim.oracle(|oracle| oracle.last_log(topic)).unwrap_or_default();
+        let seq = self.rng.below(last.seq + 4);
+        let near = self.sim.oracle(|oracle| oracle.log_at(topic, seq)).unwrap_or(last);
+        let ms = near.ms.saturating_add_signed(pick(&mut self.rng, &[0, 0, 0, -1, 1, 2_000]));
+        pick(
+            &mut self.rng,
+            &[Position::Seq(seq), Position::Ms(ms), Position::Id(LogId { ms, seq })],
+        )
+    }
+
+    fn bodies(&mut self) -> Vec<Bytes> {
+        let is_large = self.scene.has_large_logs && self.rng.chance(1, 20);
+        let (count, most) = if is_large { (4, 36_000) } else { (1 + self.rng.below(3), 20) };
+        let body = |_| {
+            let padding = ".".repeat(len_usize(self.rng.below(most)));
+            Bytes::from(format!("{}{padding}", self.number()))
+        };
+        (0..count).map(body).collect()
+    }
+
+    /// A number that no other body has.
+    fn number(&self) -> u64 {
+        let mut last = lock(&self.scene.last_number);
+        *last += 1;
+        *last
+    }
+}
+
+fn append(topic: &Bytes, bodies: Vec<Bytes>) -> Op<Bytes> {
+    Op::Topic { topic: topic.clone(), op: TopicOp::Append { ms: None, bodies } }
+}
+
+fn pick<T: Clone>(rng: &mut Rng, from: &[T]) -> T {
+    from[len_usize(rng.below(len_u64(from.len())))].clone()
+}
+
+/// Bursts while the faults last.
+const BURSTS: u64 = 16;
+/// How long a call may take when all is well.
+const QUIET_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,0 +1,105 @@
+//! Logical clients that set keys which end, and look for them: such a key is never gone early. That
+//! it is gone in time, `oracle/leases.rs` sees.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ring_core::ids::{len_u64, len_usize};
+use ring_core::io::KeyLife;
+use ring_core::rng::Rng;
+use serde_json::Map;
+
+use crate::check::history::{Done, Key, Op, Recorder, Value};
+use crate::plan::Workload;
+use crate::workload::kv::Client;
+use crate::world::Sim;
+use crate::world::clock::Nanos;
+use crate::world::net::nanos;
+
+/// Partitions with such keys: no others are in them.
+pub(crate) const PARTITIONS: u64 = 2;
+/// Between two looks at a key it waits for up to this.
+const PAUSE: Duration = Duration::from_millis(900);
+/// It looks at a key for up to this.
+const STAY: Duration = Duration::from_secs(12);
+
+/// A client with a key of its own.
+pub(crate) struct Keeper {
+    sim: Arc<Sim>,
+    rng: Rng,
+    client: Client,
+    partition: String,
+    name: String,
+    /// A key is given up when nobody knows what it is.
+    generation: u64,
+    values: u64,
+}
+
+/// The name of such a partition.
+pub(crate) fn partition_of(number: u64) -> String {
+    format!("t{}", number % PARTITIONS)
+}
+
+impl Keeper {
+    pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &Workload) -> Self {
+        // Nobody had a key of this name before.
+        let generation = sim.now();
+        let recorder = Recorder::new(Map::new());
+        let client = Client::new(Arc::clone(&sim), recorder, rng.fork(1), 0, workload);
+        let (partition, name) = (partition_of(number), format!("k{}", number / PARTITIONS));
+        Self { sim, rng, client, partition, name, generation, values: workload.first_value }
+    }
+
+    /// Sets its key and looks for it, again and again until `until`.
+    pub(crate) async fn work(mut self, until: Nanos) {
+        while self.sim.now() < until {
+            let machine = len_usize(self.rng.below(len_u64(self.sim.machines.len())));
+            let life = match self.rng.chance(1, 3) {
+                true => KeyLife::WithNode,
+                false => {
+                    let most = Duration::from_secs(if self.rng.chance(1, 2) { 2 } else { 9 });
+                    KeyLife::For(self.rng.duration(Duration::from_millis(100), most))
+                }
+            };
+            let key = Key::new(&self.partition, &format!("{}.{}", self.name, self.generation));
+            self.values += 1;
+            let value = Value::Number(self.values);
+            let begun = self.sim.now();
+            let bound = self.sim.oracle(|oracle| oracle.life_of(machine));
+            let put = self.client.put_living(machine, &key, value, life).await;
+            if put.is_none() {
+                self.generation += 1;
+                self.pause().await;
+                continue;
+            }
+            let stay = self.rng.duration(Duration::ZERO, STAY);
+            let end = until.min(self.sim.now() + nanos(stay));
+            while self.sim.now() < end {
+                self.pause().await;
+                let get = Op::Get { key: key.clone(), local: false };
+                if self.client.perform(&get).await != Some(Done::Value(None)) {
+                    continue;
+                }
+                let now = self.sim.now();
+                let is_early = match life {
+                    // The shard's clock may run a hundredth too fast.
+                    KeyLife::For(time) => now < begun + nanos(time) / 100 * 99,
+                    KeyLife::WithNode => {
+                        let is_bound = self.sim.oracle(|oracle| oracle.life_of(machine)) == bound;
+                        is_bound && self.sim.machines[machine].inbox.runs()
+                    }
+                };
+                if is_early {
+                    let problem = format!("{key} set at {begun} for {life:?} is gone at {now}");
+                    self.sim.oracle(|oracle| oracle.fail("LEASE", problem));
+                }
+                break;
+            }
+        }
+    }
+
+    async fn pause(&mut self) {
+        let pause = self.rng.duration(Duration::from_millis(1), PAUSE);
+        self.sim.time.sleep(pause).await;
+    }
+}

@@ -1,0 +1,472 @@
+//! `SimWorld`, the simulator's implementation of core's `World` for one process.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::mem;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use madsim::net::Endpoint;
+use ring_core::World;
+use ring_core::ids::{ConnId, MemberId, RequestId, SegmentId};
+use ring_core::io::{Dial, Event, Failure, Halt, MemberChange, Reply};
+use ring_core::raft::Loss;
+use ring_core::request::Effect;
+use ring_core::ring::Placement;
+use ring_core::rng::Rng;
+use ring_core::storage::record::Batch;
+use ring_core::store::StoreTask;
+use ring_core::wire::{Assembler, Decoder, Encoder, Message};
+
+use crate::coverage::Rare;
+use crate::lock;
+use crate::world::call::{Ended, Promise};
+use crate::world::clock::Nanos;
+use crate::world::due::{Due, Timed};
+use crate::world::inbox::Delivery;
+use crate::world::net::{self, Parcel, Wire};
+use crate::world::trace::{Brief, What};
+use crate::world::wal::LogWriter;
+use crate::world::{Sim, requests};
+
+/// Carries out what one node asks for. The process around it is [`crate::world::process`].
+pub(crate) struct SimWorld {
+    pub(crate) sim: Arc<Sim>,
+    pub(crate) me: usize,
+    pub(crate) now: Nanos,
+    pub(crate) rng: Rng,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) conns: BTreeMap<ConnId, Conn>,
+    /// Connections on which something was sent in this turn.
+    to_ship: Vec<ConnId>,
+    pub(crate) due: BinaryHeap<Reverse<Timed>>,
+    dues: u64,
+    pub(crate) log: LogWriter,
+    pub(crate) tasks: Vec<StoreTask>,
+    pub(crate) store_busy: bool,
+    /// The store has a sync under way, which the store thread will hear of.
+    pub(crate) syncing: bool,
+    pub(crate) promises: BTreeMap<RequestId, Promise>,
+    /// What core said of requests in this turn.
+    pub(crate) effects: Vec<Effect>,
+    pub(crate) halted: Option<Halt>,
+    /// Members to which the node has a link.
+    pub(crate) linked: BTreeSet<MemberId>,
+    /// When a leader of this process last showed itself.
+    pub(crate) beats_at: Nanos,
+    /// The ring, as the node told of it last; only if it was to.
+    pub(crate) placement: Option<Arc<Placement>>,
+}
+
+impl SimWorld {
+    pub(crate) fn new(sim: Arc<Sim>, me: usize, endpoint: Endpoint, rng: Rng) -> Self {
+        Self {
+            now: sim.now(),
+            sim,
+            me,
+            rng,
+            endpoint,
+            conns: BTreeMap::new(),
+            to_ship: Vec::new(),
+            due: BinaryHeap::new(),
+            dues: 0,
+            log: LogWriter::default(),
+            tasks: Vec::new(),
+            store_busy: false,
+            syncing: false,
+            promises: BTreeMap::new(),
+            effects: Vec::new(),
+            halted: None,
+            linked: BTreeSet::new(),
+            beats_at: 0,
+            placement: None,
+        }
+    }
+
+    pub(crate) fn at(&mut self, at: Nanos, due: Due) {
+        self.dues += 1;
+        let number = self.dues;
+        self.due.push(Reverse(Timed { at, number, due }));
+    }
+
+    /// A time of about `usual`, sometimes much longer; longer still on a slow machine.
+    pub(crate) fn latency(&mut self, usual: Nanos) -> Nanos {
+        let slow = lock(&self.sim.machines[self.me].state).slow;
+        let usual = usual * slow;
+        let drawn = usual / 2 + self.rng.below(usual.max(1));
+        if self.rng.chance(1, 100) { drawn + self.rng.below(usual * 20) } else { drawn }
+    }
+
+    /// What the beginning or the end of a round of the store takes: half of the time nothing, unless it is stalled.
+    pub(crate) fn store_latency(&mut self) -> Nanos {
+        let slow = lock(&self.sim.machines[self.me].state).slow_store;
+        if slow > 1 {
+            let usual = self.sim.pace.store * slow;
+            let stall = usual / 2 + self.rng.below(usual);
+            lock(&self.sim.machines[self.me].state).stalled_until = self.now + stall;
+            return stall;
+        }
+        if self.rng.chance(1, 2) { 0 } else { self.latency(self.sim.pace.store) }
+    }
+
+    /// Ends a turn: what was sent in it goes on its way, the log and the store thread begin what they were given.
+    pub(crate) fn end_turn(&mut self) {
+        for conn in mem::take(&mut self.to_ship) {
+            self.pump(conn);
+        }
+        self.start_log();
+        if !self.store_busy && (self.syncing || !self.tasks.is_empty()) {
+            self.store_busy = true;
+            let tasks = mem::take(&mut self.tasks);
+            let wait = self.store_latency();
+            self.at(self.now + wait, Due::StoreRun(tasks));
+        }
+    }
+
+    /// Puts as much on the wire as there is room for.
+    pub(crate) fn pump(&mut self, id: ConnId) {
+        let now = self.now;
+        let window = self.sim.pace.window_bytes;
+        let Some(conn) = self.conns.get_mut(&id) else {
+            return;
+        };
+        conn.staged = false;
+        let mut parcel =
+            Parcel { bytes: Vec::new(), ends: Vec::new(), flight: Arc::clone(&conn.flight) };
+        let on_its_way = conn.flight.load(Ordering::Relaxed);
+        while on_its_way + parcel.bytes.len() < window && conn.encoder.frame(&mut parcel.bytes) {
+            parcel.ends.push(parcel.bytes.len());
+        }
+        conn.backlog = !conn.encoder.is_empty();
+        let backlog = conn.backlog;
+        if !parcel.bytes.is_empty() {
+            conn.flight.fetch_add(parcel.bytes.len(), Ordering::Relaxed);
+            self.sim.trace(|trace| {
+                trace.mix(now ^ id.0.rotate_left(32));
+                trace.mix_bytes(&parcel.bytes);
+            });
+            if !conn.wire.ship(parcel) {
+                conn.encoder = Encoder::new(); // the other end is gone; its notice is on the way
+                return;
+            }
+        }
+        if backlog {
+            self.at(now + PUMP_EVERY, Due::Pump(id));
+        }
+    }
+
+    /// Whether a connection has sent all that was queued. If not, it is looked at again later.
+    pub(crate) fn has_sent(&mut self, id: ConnId) -> bool {
+        let Some(conn) = self.conns.get(&id) else { return false };
+        let has_sent = !conn.backlog;
+        if !has_sent {
+            self.at(self.now + PUMP_EVERY, Due::Sent(id));
+        }
+        has_sent
+    }
+
+    pub(crate) fn connected(&mut self, id: ConnId, wire: Wire) {
+        let decoding = match (wire.wild, wire.dialled) {
+            (true, _) => Decoding::Frames(Assembler::new()),
+            (false, true) => Decoding::Stream(Box::new(Decoder::dialled())),
+            (false, false) => Decoding::Stream(Box::new(Decoder::accepted())),
+        };
+        let conn = Conn {
+            wire,
+            encoder: Encoder::new(),
+            decoding,
+            flight: Arc::default(),
+            backlog: false,
+            staged: false,
+        };
+        self.conns.insert(id, conn);
+    }
+
+    /// Decodes what came; `false`: the connection is broken by it (or was gone) and must be given up.
+    pub(crate) fn receive(&mut self, id: ConnId, parcel: &Parcel, out: &mut Vec<Message>) -> bool {
+        parcel.flight.fetch_sub(parcel.bytes.len(), Ordering::Relaxed);
+        let Some(conn) = self.conns.get_mut(&id) else {
+            return true;
+        };
+        match &mut conn.decoding {
+            Decoding::Frames(assembler) => {
+                let mut start = 0;
+                for end in &parcel.ends {
+                    // A damaged frame is dropped, as a datagram would be.
+                    let _ =
+                        ring_core::wire::decode_frame(&parcel.bytes[start..*end], assembler, out);
+                    start = *end;
+                }
+                true
+            }
+            Decoding::Stream(decoder) => decode_stream(decoder, parcel, &mut self.rng, out),
+        }
+    }
+
+    /// Closes every connection to a machine; answers which they were.
+    pub(crate) fn reset(&mut self, peer: usize) -> Vec<ConnId> {
+        let of_peer = |(id, conn): (&ConnId, &Conn)| (conn.wire.peer == peer).then_some(*id);
+        let ids: Vec<ConnId> = self.conns.iter().filter_map(of_peer).collect();
+        self.conns.retain(|_, conn| conn.wire.peer != peer);
+        ids
+    }
+
+    fn is_member(&self) -> bool {
+        self.me < self.sim.members
+    }
+
+    fn stage(&mut self, id: ConnId) {
+        if let Some(conn) = self.conns.get_mut(&id)
+            && !conn.staged
+            && !conn.backlog
+        {
+            conn.staged = true;
+            self.to_ship.push(id);
+        }
+    }
+}
+
+impl World for SimWorld {
+    fn connect(&mut self, dial: Dial, address: String) {
+        let address = address.parse().ok();
+        let sim = Arc::clone(&self.sim);
+        let endpoint = self.endpoint.clone();
+        madsim::task::spawn(net::dial(sim, self.me, endpoint, dial, address));
+    }
+
+    fn disconnect(&mut self, conn: ConnId) {
+        self.pump(conn);
+        self.conns.remove(&conn);
+    }
+
+    fn send(&mut self, conn: ConnId, message: Message) {
+        let (me, now) = (self.me, self.now);
+        if matches!(message, Message::Beats(_)) {
+            self.beats_at = now;
+        }
+        if let Some((number, attempt)) = requests::sent(&message) {
+            self.sim.oracle(|oracle| oracle.on_request_sent(number, attempt));
+        }
+        let promise = self.is_member() && self.sim.oracle(|oracle| oracle.on_send(me, &message));
+        self.sim.lookout(|lookout| lookout.on_send(me, &message));
+        if promise {
+            self.sample_promise();
+        }
+        self.sim.trace(|trace| trace.line(me, now, What::Sent(conn, Brief::of(&message))));
+        let Some(open) = self.conns.get_mut(&conn) else {
+            return;
+        };
+        if matches!(message, Message::Welcome(_))
+            && let Decoding::Stream(decoder) = &mut open.decoding
+        {
+            decoder.authenticated();
+        }
+        let queued = open.encoder.queued_bytes() + open.flight.load(Ordering::Relaxed);
+        if queued > self.sim.pace.queue_bytes {
+            self.conns.remove(&conn);
+            self.at(now, Due::Delivery(Delivery::Broken { conn }));
+            return;
+        }
+        open.encoder.push(&message).expect("the limits keep messages below the wire's bound");
+        if open.wire.wild {
+            self.pump(conn);
+        } else {
+            self.stage(conn);
+        }
+    }
+
+    fn await_sent(&mut self, conn: ConnId) {
+        let wait = self.latency(PUMP_EVERY);
+        self.at(self.now + wait, Due::Sent(conn));
+    }
+
+    fn datagram(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+        let now = self.now;
+        self.sim.trace(|trace| {
+            trace.mix(now ^ u64::from(to.port()));
+            trace.mix_bytes(&bytes);
+        });
+        let Some(peer) = net::machine_of(to).filter(|peer| *peer < self.sim.machines.len()) else {
+            return;
+        };
+        let from = net::address(self.me);
+        for late in self.sim.net.datagram(self.me, peer) {
+            self.sim.machines[peer].inbox.push_datagram(now + late, from, bytes.clone());
+        }
+        if let Some((to, (from, bytes))) = self.sim.net.recorded(peer, &(from, bytes)) {
+            self.sim.machines[to].inbox.push_datagram(now + REPLAY_LATE, from, bytes);
+        }
+    }
+
+    fn append(&mut self, batch: Batch) {
+        assert!(self.is_member(), "a client stores nothing");
+        self.sim.on_append(self.me, &batch);
+        self.sim.trace(|trace| trace.mix(batch.seq.0 ^ batch.len.rotate_left(40)));
+        self.log.append(batch);
+    }
+
+    fn discard(&mut self, below: SegmentId) {
+        let machine = &self.sim.machines[self.me];
+        LogWriter::discard(&mut lock(&machine.disk), below);
+        self.sim.lookout(|lookout| lookout.reach(Rare::SegmentDeleted));
+        self.sim.trace(|trace| trace.mix(below.0));
+    }
+
+    fn store(&mut self, task: StoreTask) {
+        assert!(self.is_member(), "a client stores nothing");
+        self.sim.on_task(self.me, &task);
+        self.tasks.push(task);
+    }
+
+    fn reply(&mut self, request: RequestId, result: Result<Reply, Failure>) {
+        self.sim.trace(|trace| trace.mix(request.0 ^ u64::from(result.is_ok()) << 63));
+        if let Err(failure) = &result {
+            self.sim.lookout(|lookout| lookout.on_failure(failure));
+        }
+        if let Ok(Reply::Held { .. } | Reply::Semaphore(_)) = &result {
+            self.sim.say(self.me, format!("{request}: {result:?}"));
+        }
+        let clock = lock(&self.sim.machines[self.me].clock).clone();
+        let runs = || self.sim.running();
+        self.sim.oracle(|oracle| {
+            let (now, true_time) = ((self.now, &runs), |instant| clock.true_time(instant));
+            oracle.on_lease_reply(self.me, request, &result, now, true_time);
+        });
+        let promise = self.promises.remove(&request);
+        let promise = promise.expect("a call is answered once");
+        promise.end(Ended::Answered(result));
+    }
+
+    fn request(&mut self, effect: Effect) {
+        self.effects.push(effect);
+    }
+
+    fn event(&mut self, event: Event) {
+        let me = self.me;
+        self.sim.lookout(|lookout| lookout.on_event(me, &event));
+        match &event {
+            Event::Up { genesis } => {
+                lock(&self.sim.machines[me].state).founded = true;
+                self.sim.oracle(|oracle| oracle.on_up(me, genesis));
+            }
+            Event::LeaderChanged { group, term, leader: Some(leader) } => {
+                self.sim.oracle(|oracle| oracle.on_leader(*group, *term, *leader))
+            }
+            Event::PeerConnected { member, .. } => {
+                self.linked.insert(*member);
+                self.sim.oracle(|oracle| oracle.on_link(me, *member, true));
+            }
+            Event::PeerDisconnected { member, .. } => {
+                self.linked.remove(member);
+                self.sim.oracle(|oracle| oracle.on_link(me, *member, false));
+            }
+            Event::Left => {
+                lock(&self.sim.machines[me].state).left = true;
+                self.sim.oracle(|oracle| oracle.on_left(me));
+            }
+            Event::Member { peer, change: MemberChange::Failed } => {
+                let sim = &self.sim;
+                // Who goes by links alone has lost a link, no more.
+                let gossips = |m: usize| sim.machines[m].config.gossip.is_some();
+                let machine = sim.oracle(|oracle| oracle.machine_of(peer.id));
+                let lives = |m: usize| gossips(m) && sim.machines[m].inbox.is_up();
+                if gossips(me) && machine.is_some_and(lives) {
+                    sim.oracle(|oracle| oracle.on_false_death(me, peer.id));
+                }
+            }
+            Event::LeaseRenewed { holder, token, until } => {
+                let until = lock(&self.sim.machines[me].clock).true_time(*until);
+                self.sim.oracle(|oracle| oracle.on_lease_renewed(me, (holder, *token), until));
+            }
+            Event::LeaseLost { name, holder, token } => {
+                let seeker = (name.clone(), holder.clone());
+                self.sim.oracle(|oracle| oracle.on_lease_lost(me, seeker, *token));
+            }
+            Event::RingChanged { placement } => self.placement = Some(Arc::clone(placement)),
+            Event::PromiseLost { loss: loss @ Loss::Forgotten { .. }, groups } => {
+                let mut state = lock(&self.sim.machines[me].state);
+                let told = groups.iter().map(|group| (*group, *loss));
+                let new: Vec<_> = told.filter(|told| !state.forgotten.contains(told)).collect();
+                state.forgotten.extend(new);
+            }
+            Event::Member { .. }
+            | Event::LeaderChanged { leader: None, .. }
+            | Event::Gathering { .. }
+            | Event::PeerReconnecting { .. }
+            | Event::PeerFailed { .. }
+            | Event::Ready
+            | Event::NotReady
+            | Event::ReplicationChanged { .. }
+            | Event::Halted { .. }
+            | Event::DirectoryChanged { .. }
+            | Event::Ring(_)
+            | Event::ChangeRefused { .. }
+            | Event::PeerRefused { .. }
+            | Event::PromiseLost { .. }
+            | Event::TopicAhead { .. }
+            | Event::ProcDisabled { .. }
+            | Event::OffsetIgnored { .. }
+            | Event::PeerFault { .. } => {}
+        }
+        self.sim.trace(|trace| trace.line(me, self.now, What::Event(Box::new(event))));
+    }
+
+    fn halt(&mut self, reason: Halt) {
+        self.sim.say(self.me, format!("halts: {reason}"));
+        self.sim.lookout(|lookout| lookout.on_halt(&reason));
+        self.halted = Some(reason);
+    }
+}
+
+/// One connection of a process.
+pub(crate) struct Conn {
+    wire: Wire,
+    encoder: Encoder,
+    decoding: Decoding,
+    flight: Arc<AtomicUsize>,
+    /// Something waits for room on the wire.
+    backlog: bool,
+    staged: bool,
+}
+
+enum Decoding {
+    Stream(Box<Decoder>),
+    Frames(Assembler),
+}
+
+fn decode_stream(
+    decoder: &mut Decoder,
+    parcel: &Parcel,
+    rng: &mut Rng,
+    out: &mut Vec<Message>,
+) -> bool {
+    // Bytes of a stream arrive in pieces of any size.
+    let whole = parcel.bytes.len();
+    let cut = match rng.below(4) {
+        0 => ring_core::ids::len_usize(rng.below(ring_core::ids::len_u64(whole))),
+        _ => whole,
+    };
+    for piece in [&parcel.bytes[..cut], &parcel.bytes[cut..]] {
+        decoder.feed(piece);
+        loop {
+            match decoder.next() {
+                Ok(Some(message)) => {
+                    if matches!(message, Message::Welcome(_)) {
+                        decoder.authenticated();
+                    }
+                    out.push(message);
+                }
+                Ok(None) => break,
+                Err(_) => return false,
+            }
+        }
+    }
+    true
+}
+
+/// What somebody sends again arrives after this.
+const REPLAY_LATE: Nanos = 200_000;
+
+/// How often a connection with a backlog looks for room.
+const PUMP_EVERY: Nanos = 2_000_000;

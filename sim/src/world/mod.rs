@@ -1,0 +1,243 @@
+//! The simulated world: what all machines share, and how one process carries out what its node asks for.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`clock`], [`disk`], [`store`], [`net`] | the resources of a machine, and their faults |
+//! | [`machine`] | the state that outlives a process |
+//! | [`call`], [`inbox`], `due` | the inputs of a process: calls, deliveries, scheduled work |
+//! | [`wal`] | group commit of the WAL on the simulated disk |
+//! | `host` | the implementation of core's `World` |
+//! | `reads`, `requests` | checks of store reads; requests between nodes |
+//! | [`process`] | one node and its event loop |
+//! | [`trace`] | the hash of a run, and its latest events |
+
+pub mod call;
+pub mod clock;
+pub mod disk;
+pub(crate) mod due;
+pub(crate) mod host;
+pub mod inbox;
+pub mod machine;
+pub mod net;
+pub mod process;
+pub(crate) mod reads;
+pub(crate) mod requests;
+pub mod store;
+pub mod trace;
+pub mod wal;
+
+use std::sync::{Arc, Mutex};
+use std::task::Waker;
+
+use madsim::time::TimeHandle;
+use ring_core::ids::{LogIndex, MemberId};
+use ring_core::storage::record::{Batch, Record};
+use ring_core::store::StoreTask;
+use serde::{Deserialize, Serialize};
+
+use crate::coverage::Lookout;
+use crate::lock;
+use crate::oracle::{Oracle, Violation};
+use crate::world::clock::Nanos;
+use crate::world::machine::Machine;
+use crate::world::net::Net;
+use crate::world::trace::{Trace, What};
+
+/// Everything that a run's machines share.
+pub struct Sim {
+    /// True time.
+    pub time: TimeHandle,
+    /// How quick the machines are.
+    pub pace: Pace,
+    /// Founders first, in order of their ids; then those that may join; then machines with clients only.
+    pub machines: Vec<Machine>,
+    /// How many of the machines are members, or may become some.
+    pub members: usize,
+    /// The network.
+    pub net: Net,
+    watch: Mutex<Watch>,
+}
+
+/// How quick machines are; drawn by the plan. Times are in nanoseconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pace {
+    /// A sync of the log takes about this long.
+    pub sync: Nanos,
+    /// A round of store tasks takes about this long.
+    pub store: Nanos,
+    /// Most inputs that a process takes in one turn.
+    pub turn_inputs: usize,
+    /// A connection with more bytes than this on its way or queued is closed.
+    pub queue_bytes: usize,
+    /// Bytes on their way at once on a connection.
+    pub window_bytes: usize,
+    /// One in so many promises is checked by recovering a copy of the disk; 0: none.
+    pub promise_sample: u64,
+    /// Each node asks others about this often; 0: never.
+    #[serde(default)]
+    pub requests: Nanos,
+    /// A member compacts its WAL on request about this often; 0: never.
+    #[serde(default)]
+    pub compactions: Nanos,
+}
+
+impl Pace {
+    /// True when connections carry large bodies and streams beside everything else.
+    pub(crate) fn is_wide(&self) -> bool {
+        self.queue_bytes >= WIDE_QUEUE && self.window_bytes >= WIDE_WINDOW
+    }
+}
+
+/// Requests have a window of 4 MiB on each connection; a queue of less is closed when it is used.
+const WIDE_QUEUE: usize = 4 << 20;
+/// Less would carry no large body in the time that a caller has.
+const WIDE_WINDOW: usize = 64 << 10;
+
+/// What watches the run.
+struct Watch {
+    oracle: Oracle,
+    trace: Trace,
+    lookout: Lookout,
+    supervisor: Option<Waker>,
+}
+
+impl Sim {
+    /// A world of these machines, the first `members` of which are members.
+    #[must_use]
+    pub fn new(
+        machines: Vec<Machine>,
+        members: usize,
+        pace: Pace,
+        seed: u64,
+        aloud: bool,
+    ) -> Arc<Self> {
+        let count = machines.len();
+        Arc::new(Self {
+            time: TimeHandle::current(),
+            pace,
+            machines,
+            members,
+            net: Net::new(count, seed),
+            watch: Mutex::new(Watch {
+                oracle: Oracle::new(members),
+                trace: Trace::new(count, aloud),
+                lookout: Lookout::new(members),
+                supervisor: None,
+            }),
+        })
+    }
+
+    /// True time.
+    #[must_use]
+    pub fn now(&self) -> Nanos {
+        net::nanos(self.time.elapsed())
+    }
+
+    /// Asks or tells the oracle.
+    pub fn oracle<T>(&self, ask: impl FnOnce(&mut Oracle) -> T) -> T {
+        let mut watch = lock(&self.watch);
+        let answer = ask(&mut watch.oracle);
+        if watch.oracle.violation().is_some()
+            && let Some(waker) = watch.supervisor.take()
+        {
+            waker.wake();
+        }
+        answer
+    }
+
+    /// The first rule that was broken, if any; else `waker` is told when one is.
+    pub fn violation(&self, waker: Option<&Waker>) -> Option<Violation> {
+        let mut watch = lock(&self.watch);
+        let violation = watch.oracle.violation().cloned();
+        if violation.is_none()
+            && let Some(waker) = waker
+        {
+            watch.supervisor = Some(waker.clone());
+        }
+        violation
+    }
+
+    /// Adds to the trace.
+    pub fn trace<T>(&self, add: impl FnOnce(&mut Trace) -> T) -> T {
+        add(&mut lock(&self.watch).trace)
+    }
+
+    /// Tells the lookout.
+    pub(crate) fn lookout<T>(&self, tell: impl FnOnce(&mut Lookout) -> T) -> T {
+        tell(&mut lock(&self.watch).lookout)
+    }
+
+    /// A batch goes to a member's log.
+    fn on_append(&self, me: usize, batch: &Batch) {
+        {
+            let Watch { oracle, lookout, .. } = &mut *lock(&self.watch);
+            lookout.on_append(me, batch, |group, index| oracle.written(me, group, index));
+        }
+        self.oracle(|oracle| {
+            oracle.on_append(me, batch);
+            for record in &batch.records {
+                if let Record::Entries { group, entries, .. } = record {
+                    entries.iter().for_each(|entry| oracle.on_shape(me, *group, entry));
+                }
+            }
+        });
+    }
+
+    /// A task goes to a member's store.
+    fn on_task(&self, me: usize, task: &StoreTask) {
+        {
+            let Watch { oracle, lookout, .. } = &mut *lock(&self.watch);
+            let news = match task {
+                StoreTask::Apply { group, .. } => oracle.applied(*group).next(),
+                StoreTask::Create { .. }
+                | StoreTask::Drop { .. }
+                | StoreTask::Read { .. }
+                | StoreTask::CloseCursor { .. }
+                | StoreTask::CloseWatch { .. }
+                | StoreTask::CloseLocked { .. }
+                | StoreTask::CancelRead { .. }
+                | StoreTask::Sent { .. }
+                | StoreTask::Step
+                | StoreTask::Persist
+                | StoreTask::Load { .. }
+                | StoreTask::CloseSnapshot { .. }
+                | StoreTask::Install { .. } => LogIndex(0),
+            };
+            lookout.on_task(me, task, news);
+        }
+        self.oracle(|oracle| oracle.on_task(me, task));
+    }
+
+    /// By machine: whether its process runs and is not stopped.
+    #[must_use]
+    pub(crate) fn running(&self) -> Vec<bool> {
+        self.machines.iter().map(|machine| machine.inbox.runs()).collect()
+    }
+
+    /// The machines whose nodes run and take calls.
+    pub(crate) fn serving(&self) -> Vec<usize> {
+        let serves = |m: &usize| {
+            let machine = &self.machines[*m];
+            machine.inbox.runs() && !machine.state().left && !machine.state().lost
+        };
+        (0..self.machines.len()).filter(serves).collect()
+    }
+
+    /// Keeps a line about a machine.
+    pub fn say(&self, machine: usize, words: String) {
+        let now = self.now();
+        self.trace(|trace| trace.line(machine, now, What::Said(words)));
+    }
+}
+
+/// The member that a machine is.
+#[must_use]
+pub fn member_id(machine: usize) -> MemberId {
+    MemberId(ring_core::ids::len_u64(machine) + 1)
+}
+
+/// The machine that a member is.
+#[must_use]
+pub fn machine_of(member: MemberId) -> usize {
+    ring_core::ids::len_usize(member.0 - 1)
+}

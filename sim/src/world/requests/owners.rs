@@ -1,0 +1,117 @@
+//! Who is to handle a request for a key: judged by the simulator's ring of those who live, as far as the handler knows, and
+//! when all is well of those who do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring_core::Node;
+use ring_core::directory::Standing;
+use ring_core::ids::MemberId;
+use ring_core::request::message::Ask;
+
+use crate::oracle::model::ring::{Ring, Set, slot_of};
+
+/// What a process knows of the owners of keys.
+#[derive(Debug, Default)]
+pub(super) struct Owners {
+    /// Whom the askers have passed over, by number and attempt.
+    skipped: BTreeMap<(u64, u32), Vec<MemberId>>,
+    /// Who lived at the end of the last turn.
+    living: Set,
+    /// Versions of what that follows from.
+    of: Option<(u64, u64)>,
+}
+
+/// Of members that come or go in one turn any part may have been noticed when a request was looked at.
+const CHANGES_MAX: usize = 5;
+
+impl Owners {
+    /// Somebody asks for what is for a key's owner.
+    pub(super) fn on_ask(&mut self, number: u64, ask: &Ask) {
+        if !ask.skipped.is_empty() {
+            self.skipped.insert((number, ask.attempt), ask.skipped.clone());
+        }
+    }
+
+    /// Whether a node may handle such a request: it owns the key, or comes next after those whom the asker could not
+    /// reach. `quiet`: who lives, where all was well when it was asked for.
+    pub(super) fn is_in_line(
+        &self,
+        node: &Node,
+        key: &[u8],
+        name: (u64, u32),
+        quiet: Option<Set>,
+        is_own: bool,
+    ) -> bool {
+        let me = node.view().me();
+        let skipped = self.skipped.get(&name).map_or(&[][..], Vec::as_slice);
+        let owns = |set: &Set| {
+            let line = Ring::of(set).line(slot_of(key));
+            let next = line.iter().find(|member| !skipped.contains(member));
+            line.first() == Some(&me) || next == Some(&me)
+        };
+        if let Some(living) = quiet {
+            return owns(&living);
+        }
+        // Whom this node itself could not reach it does not say.
+        is_own || owns(&self.living) || possible(&self.living, &living(node)).iter().any(owns)
+    }
+
+    /// What was known when a node handled such a request, for people.
+    pub(super) fn describe(&self, name: (u64, u32), node: &Node) -> String {
+        let (before, now, skipped) = (&self.living, living(node), self.skipped.get(&name));
+        format!("before its turn {before:?} lived, now {now:?}; passed over: {skipped:?}")
+    }
+
+    /// A turn ends.
+    pub(super) fn end_turn(&mut self, node: &Node) {
+        let view = node.view();
+        let table = view.directory().map_or(u64::from(view.genesis().is_some()), |t| t.version + 2);
+        let of = Some((view.alive_version(), table));
+        if self.of != of {
+            self.of = of;
+            self.living = living(node);
+        }
+    }
+}
+
+/// Who can own keys as far as a node knows, with their weights: who is registered to stay, and lives.
+fn living(node: &Node) -> Set {
+    let view = node.view();
+    let alive: BTreeSet<MemberId> = view.alive().collect();
+    let registered = view.registered().into_iter();
+    let stays =
+        registered.filter(|one| one.standing == Standing::Active && alive.contains(&one.id));
+    let mut set: Set = stays.map(|member| (member.id, member.weight)).collect();
+    set.sort_unstable();
+    set
+}
+
+/// What may have been known at some moment between two.
+fn possible(before: &Set, after: &Set) -> Vec<Set> {
+    let stay: Set = before.iter().copied().filter(|one| after.contains(one)).collect();
+    let all = before.iter().chain(after).copied();
+    let mut changed: Set = all.filter(|one| !stay.contains(one)).collect();
+    changed.truncate(CHANGES_MAX);
+    let parts = (0..1_usize << changed.len()).map(|part| {
+        let chosen = changed.iter().enumerate().filter(|(bit, _)| part >> bit & 1 == 1);
+        let mut set: Set = stay.iter().copied().chain(chosen.map(|(_, one)| *one)).collect();
+        set.sort_unstable();
+        set
+    });
+    parts.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One comes while another goes: either may have been noticed first.
+    #[test]
+    fn between_two_moments_any_part_may_be_known() {
+        let set = |ids: &[u64]| -> Set { ids.iter().map(|id| (MemberId(*id), 1)).collect() };
+        let mut found = possible(&set(&[1, 2]), &set(&[1, 3]));
+        found.sort();
+        assert_eq!(found, [set(&[1]), set(&[1, 2]), set(&[1, 2, 3]), set(&[1, 3])]);
+        assert_eq!(possible(&set(&[1]), &set(&[1])), [set(&[1])]);
+    }
+}
