@@ -5,7 +5,7 @@ mod common {
     pub(crate) mod seeds;
 }
 
-use sim::coverage::Rare;
+use sim::coverage::CoveragePoint;
 use sim::plan::Plan;
 use sim::swarm::{Options, Suite, run_many};
 
@@ -29,7 +29,7 @@ fn leases_are_held_and_lost() {
         assert!(report.passed(), "{report}");
         held += report.leases.held;
         waited += report.leases.waited;
-        lost += report.reached.count(Rare::LeaseLost);
+        lost += report.reached.count(CoveragePoint::LeaseLost);
         true
     });
     assert!(held > 500 && waited > 50 && lost > 10, "{held} held, {waited} waited, {lost} lost");

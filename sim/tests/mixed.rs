@@ -1,6 +1,6 @@
 //! All workloads on the same few keys, names and shards. `swarm --mixed` runs more seeds.
 
-use sim::coverage::{Rare, Table};
+use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
 
 /// The features work together under faults, in plans that make them meet.
@@ -9,25 +9,25 @@ fn every_seed_passes() {
     let mut table = Table::default();
     // Members join and leave in most of these plans.
     run_many(32..40, 2, &Options { suite: Suite::Mixed, ..Options::default() }, |report| {
-        assert!(report.passed() && report.unjudged.is_empty(), "{report}");
+        assert!(report.passed() && report.unchecked.is_empty(), "{report}");
         table.add(&report.reached);
         true
     });
     let wanted = [
-        Rare::AcquireRepeated,
-        Rare::RepeatFailed,
-        Rare::AcquireCancelled,
-        Rare::OldToken,
-        Rare::OldClaim,
-        Rare::ReleasedAsksAgain,
-        Rare::TxnReleased,
-        Rare::WriteLocked,
-        Rare::ClaimPinned,
-        Rare::HoldMetPart,
-        Rare::SnapshotInstalled,
-        Rare::StoreBehindLog,
-        Rare::RingChangedTwice,
-        Rare::VotersChangedTwice,
+        CoveragePoint::AcquireRepeated,
+        CoveragePoint::RepeatFailed,
+        CoveragePoint::AcquireCancelled,
+        CoveragePoint::OldToken,
+        CoveragePoint::OldClaim,
+        CoveragePoint::ReleasedAsksAgain,
+        CoveragePoint::TxnReleased,
+        CoveragePoint::WriteLocked,
+        CoveragePoint::ClaimPinned,
+        CoveragePoint::HoldMetPart,
+        CoveragePoint::SnapshotInstalled,
+        CoveragePoint::StoreBehindLog,
+        CoveragePoint::RingChangedTwice,
+        CoveragePoint::VotersChangedTwice,
     ];
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }

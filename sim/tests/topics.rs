@@ -4,7 +4,7 @@ mod common {
     pub(crate) mod plans;
 }
 
-use sim::coverage::{Rare, Table};
+use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
 
 /// No log is lost or repeated and each effect happens once, in plans that reach what they are for.
@@ -12,25 +12,25 @@ use sim::swarm::{Options, Suite, run_many};
 fn every_seed_passes() {
     let mut table = Table::default();
     run_many(0..30, 2, &Options { suite: Suite::Topics, ..Options::default() }, |report| {
-        assert!(report.passed() && report.unjudged.is_empty(), "{report}");
+        assert!(report.passed() && report.unchecked.is_empty(), "{report}");
         table.add(&report.reached);
         true
     });
     let wanted = [
-        Rare::ClaimAcked,
-        Rare::ClaimTimedOut,
-        Rare::ClaimPinned,
-        Rare::ClaimUnwanted,
-        Rare::AckRepeated,
-        Rare::AckFenced,
-        Rare::LogBuried,
-        Rare::LogsExpired,
-        Rare::LogsNeeded,
-        Rare::TopicAhead,
-        Rare::TxnMoreShards,
-        Rare::TxnUnknown,
-        Rare::WriteLocked,
-        Rare::SnapshotInstalled,
+        CoveragePoint::ClaimAcked,
+        CoveragePoint::ClaimTimedOut,
+        CoveragePoint::ClaimPinned,
+        CoveragePoint::ClaimUnwanted,
+        CoveragePoint::AckRepeated,
+        CoveragePoint::AckFenced,
+        CoveragePoint::LogBuried,
+        CoveragePoint::LogsExpired,
+        CoveragePoint::LogsNeeded,
+        CoveragePoint::TopicAhead,
+        CoveragePoint::TxnMoreShards,
+        CoveragePoint::TxnUnknown,
+        CoveragePoint::WriteLocked,
+        CoveragePoint::SnapshotInstalled,
     ];
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }

@@ -5,7 +5,7 @@ mod common {
     pub(crate) mod seeds;
 }
 
-use sim::coverage::{Rare, Reached};
+use sim::coverage::{CoveragePoint, Reached};
 use sim::plan::{Fault, Plan};
 use sim::swarm::{Options, Suite, run_many};
 
@@ -27,7 +27,7 @@ fn losses_are_noticed() {
     let mut told = 0;
     run_many(0..10, 2, &torn(), |report| {
         let reached: &Reached = &report.reached;
-        told += reached.count(Rare::EndLost);
+        told += reached.count(CoveragePoint::EndLost);
         true
     });
     assert!(told > 0, "nobody was told to have lost the end of its log");

@@ -5,7 +5,7 @@ mod common {
     pub(crate) mod seeds;
 }
 
-use sim::coverage::{Rare, Table};
+use sim::coverage::{CoveragePoint, Table};
 use sim::swarm::{Options, Suite, run_many};
 
 fn transactions() -> Options {
@@ -28,17 +28,17 @@ fn transactions_meet_locks_and_faults() {
         true
     });
     let wanted = [
-        Rare::TxnOneShard,
-        Rare::TxnMoreShards,
-        Rare::TxnReleased,
-        Rare::TxnConflict,
-        Rare::TxnLocked,
-        Rare::TxnUnknown,
-        Rare::InquiryAborts,
-        Rare::ReadLocked,
-        Rare::WriteLocked,
-        Rare::ScanReserved,
-        Rare::OrderFollowed,
+        CoveragePoint::TxnOneShard,
+        CoveragePoint::TxnMoreShards,
+        CoveragePoint::TxnReleased,
+        CoveragePoint::TxnConflict,
+        CoveragePoint::TxnLocked,
+        CoveragePoint::TxnUnknown,
+        CoveragePoint::InquiryAborts,
+        CoveragePoint::ReadLocked,
+        CoveragePoint::WriteLocked,
+        CoveragePoint::ScanReserved,
+        CoveragePoint::OrderFollowed,
     ];
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }
@@ -51,33 +51,33 @@ fn every_seed_with_backups_passes() {
     // In seed 16 a transaction stays open for longer than a backup waits.
     for seeds in [0..10, 16..17] {
         run_many(seeds, 2, &Options { suite: Suite::Backups, ..Options::default() }, |report| {
-            assert!(report.passed() && report.unjudged.is_empty(), "{report}");
+            assert!(report.passed() && report.unchecked.is_empty(), "{report}");
             table.add(&report.reached);
             true
         });
     }
     let wanted = [
-        Rare::BackupTaken,
-        Rare::BackupByClient,
-        Rare::BackupRepeated,
-        Rare::BackupOverStart,
-        Rare::BackupOpen,
-        Rare::BackupEnded,
-        Rare::BackupOrphaned,
-        Rare::BackupsAtOnce,
-        Rare::BackupDisplaced,
-        Rare::HoldMetPart,
-        Rare::HoldRefused,
-        Rare::HoldExpired,
-        Rare::SalvageAhead,
-        Rare::SalvageBehind,
-        Rare::HeirOfBackup,
-        Rare::HeirOfDisks,
-        Rare::HeirOfTooFewDisks,
-        Rare::Heir16To64,
-        Rare::Heir16To4,
-        Rare::HeirCarriedOut,
-        Rare::HeirDropped,
+        CoveragePoint::BackupTaken,
+        CoveragePoint::BackupByClient,
+        CoveragePoint::BackupRepeated,
+        CoveragePoint::BackupOverStart,
+        CoveragePoint::BackupOpen,
+        CoveragePoint::BackupEnded,
+        CoveragePoint::BackupOrphaned,
+        CoveragePoint::BackupsAtOnce,
+        CoveragePoint::BackupDisplaced,
+        CoveragePoint::HoldMetPart,
+        CoveragePoint::HoldRefused,
+        CoveragePoint::HoldExpired,
+        CoveragePoint::SalvageAhead,
+        CoveragePoint::SalvageBehind,
+        CoveragePoint::HeirOfBackup,
+        CoveragePoint::HeirOfDisks,
+        CoveragePoint::HeirOfTooFewDisks,
+        CoveragePoint::Heir16To64,
+        CoveragePoint::Heir16To4,
+        CoveragePoint::HeirCarriedOut,
+        CoveragePoint::HeirDropped,
     ];
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }

@@ -424,7 +424,7 @@ mod tests {
     use crate::command::serve::Serve;
 
     /// What `ring serve` is told by a file of this text, and by these flags.
-    fn told(text: &[u8], flags: &str) -> Result<(Cli, Serve), Stop> {
+    fn configured(text: &[u8], flags: &str) -> Result<(Cli, Serve), Stop> {
         let words = ["ring", "serve"].into_iter().chain(flags.split_whitespace());
         let words: Vec<OsString> = words.map(OsString::from).collect();
         let typed = args::matches(words.clone())?;
@@ -438,13 +438,13 @@ mod tests {
     }
 
     fn serve(text: &str) -> Serve {
-        told(text.as_bytes(), "").unwrap_or_else(|stop| panic!("{text}: {stop:?}")).1
+        configured(text.as_bytes(), "").unwrap_or_else(|stop| panic!("{text}: {stop:?}")).1
     }
 
     /// Asserts that a file is refused, in one line that names it, the line, and each of these.
     #[track_caller]
     fn refused(text: &str, line: usize, needles: &[&str]) {
-        let stop = told(text.as_bytes(), "").expect_err(text);
+        let stop = configured(text.as_bytes(), "").expect_err(text);
         let Stop::Error { code: Code::Usage, line: said } = &stop else {
             panic!("{text}: {stop:?}")
         };
@@ -478,22 +478,22 @@ mod tests {
     fn the_flags_own_words_are_taken() {
         let text = "no-gossip = true\nreplace-after = 300\nweight = \"2\"\njoin = \"h:1\"\n\
                     tag = \"zone=a\"\nlog = \"info\"\n";
-        let told = serve(text);
-        assert!(told.no_gossip);
-        assert_eq!(told.replace_after, Some(std::time::Duration::from_secs(300)));
-        assert_eq!((told.weight, told.join), (Some(2), vec![String::from("h:1")]));
-        assert_eq!(told.tags, [("zone".into(), "a".into())]);
-        assert_eq!(told.log.log, "info");
+        let configured = serve(text);
+        assert!(configured.no_gossip);
+        assert_eq!(configured.replace_after, Some(std::time::Duration::from_secs(300)));
+        assert_eq!((configured.weight, configured.join), (Some(2), vec![String::from("h:1")]));
+        assert_eq!(configured.tags, [("zone".into(), "a".into())]);
+        assert_eq!(configured.log.log, "info");
 
-        let told = serve("member = [\"a=h:1\", \"b=h:2\"]\n");
-        assert_eq!(told.members, [("a".into(), "h:1".into()), ("b".into(), "h:2".into())]);
+        let configured = serve("member = [\"a=h:1\", \"b=h:2\"]\n");
+        assert_eq!(configured.members, [("a".into(), "h:1".into()), ("b".into(), "h:2".into())]);
         assert!(!serve("gossip = true").no_gossip && serve("gossip = false").no_gossip);
     }
 
     #[test]
     fn what_is_typed_wins() {
         let text = b"data = 'd'\nkeys = 'k'\nlog = 'info'\n[members]\na = 'h:1'\n";
-        let (cli, serve) = told(text, "--memory --join h:2 --log debug").expect("good flags");
+        let (cli, serve) = configured(text, "--memory --join h:2 --log debug").expect("good flags");
         assert_eq!((serve.data, serve.memory), (None, true));
         assert_eq!((serve.members.len(), serve.join), (0, vec![String::from("h:2")]));
         assert_eq!((serve.log.log.as_str(), cli.common.keys), ("debug", Some("k".into())));
@@ -537,7 +537,7 @@ mod tests {
     #[test]
     fn limits_are_read_and_a_typed_one_comes_last() {
         let text = b"[limits]\nhistory-bytes = '16 MiB'\nclients = 2_000\ncursor_ttl = 90\n";
-        let (cli, _) = told(text, "--limits clients=5,reads=7").expect("good limits");
+        let (cli, _) = configured(text, "--limits clients=5,reads=7").expect("good limits");
         let mut read: Vec<_> = cli.common.limits.iter().map(|s| (s.limit.name, s.value)).collect();
         assert_eq!(read.split_off(3), [("clients", 5), ("reads", 7)]);
         read.sort_unstable();
@@ -583,11 +583,11 @@ mod tests {
         ] {
             let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             for bytes in [text.as_bytes(), &wide] {
-                let (_, serve) = told(bytes, "").expect(text);
+                let (_, serve) = configured(bytes, "").expect(text);
                 assert_eq!((serve.name.as_deref(), serve.shards), (Some("a"), Some(8)), "{text:?}");
             }
         }
-        let stop = told(b"name = 'a'\ncluster = '\xe4'", "").expect_err("Latin-1");
+        let stop = configured(b"name = 'a'\ncluster = '\xe4'", "").expect_err("Latin-1");
         assert!(matches!(&stop, Stop::Error { line, .. } if line.contains(":2: ")), "{stop:?}");
     }
 }

@@ -82,7 +82,7 @@ pub(crate) async fn run(
     let mut running = Running { lease: &lease, reserve, what, has_terminal: false, is_lost: false };
     let ended = running.run(command, variables, &mut signals).await;
     let has_terminal = running.has_terminal;
-    give_back(lease).await;
+    release(lease).await;
     match ended? {
         0 => Ok(()),
         code => Err(exit_as(code, has_terminal)),
@@ -128,7 +128,7 @@ fn exit_as(code: u8, had_terminal: bool) -> Stop {
 }
 
 /// Gives a lease back, unless it ends before that has succeeded.
-pub(crate) async fn give_back(lease: Lease) {
+pub(crate) async fn release(lease: Lease) {
     let _ = timeout(lease.left(), lease.release()).await;
 }
 

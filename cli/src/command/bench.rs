@@ -130,9 +130,9 @@ struct Kind {
 
 impl Load {
     fn new(node: &Node, args: &Bench) -> Self {
-        let mut dice = Rng::new(0);
+        let mut rng = Rng::new(0);
         let noise: Vec<u8> =
-            (0..args.value_size + NOISE_OFFSETS).map(|_| dice.next().to_be_bytes()[0]).collect();
+            (0..args.value_size + NOISE_OFFSETS).map(|_| rng.next().to_be_bytes()[0]).collect();
         Self {
             partitions: (0..args.partitions.min(args.key_count))
                 .map(|number| node.partition(&format!("bench-{number}")))
@@ -163,12 +163,12 @@ impl Load {
     }
 
     async fn fill_partition(self: Arc<Self>, number: usize, bar: ProgressBar) -> Result<(), Error> {
-        let mut dice = Rng::new(ring_core::ids::len_u64(number));
+        let mut rng = Rng::new(ring_core::ids::len_u64(number));
         let most = (FILL_BYTES / (self.value_size + 64)).clamp(1, 1000);
         let mut changes = Vec::new();
         let own = (ring_core::ids::len_u64(number)..self.keys).step_by(self.partitions.len());
         for key in own {
-            changes.push(Change { key: key_name(key), value: Some(self.value(&mut dice)) });
+            changes.push(Change { key: key_name(key), value: Some(self.value(&mut rng)) });
             if changes.len() == most {
                 bar.inc(ring_core::ids::len_u64(most));
                 self.partitions[number].batch(std::mem::take(&mut changes)).await?;
@@ -183,15 +183,15 @@ impl Load {
 
     /// One caller: one call after another. A call beyond the right ends the run.
     async fn call_until_end(self: Arc<Self>, number: u32, window: Window) -> Result<(), Stop> {
-        let mut dice = Rng::new(u64::from(number));
+        let mut rng = Rng::new(u64::from(number));
         let place = usize::try_from(number).unwrap_or(0) % self.tallies.len();
         while Instant::now() < window.to {
-            let key = dice.below(self.keys);
+            let key = rng.below(self.keys);
             let partition = &self.partitions[self.place(key)];
-            let is_put = dice.below(100) < self.mix.puts_percent;
+            let is_put = rng.below(100) < self.mix.puts_percent;
             let began = Instant::now();
             let result = if is_put {
-                let value = self.value(&mut dice);
+                let value = self.value(&mut rng);
                 partition.put(key_name(key), value).await.map(drop)
             } else {
                 partition.get(key_name(key)).await.map(drop)
@@ -216,9 +216,9 @@ impl Load {
         ring_core::ids::len_usize(place)
     }
 
-    fn value(&self, dice: &mut Rng) -> Bytes {
+    fn value(&self, rng: &mut Rng) -> Bytes {
         let most = ring_core::ids::len_u64(NOISE_OFFSETS);
-        let from = ring_core::ids::len_usize(dice.below(most));
+        let from = ring_core::ids::len_usize(rng.below(most));
         self.noise.slice(from..from + self.value_size)
     }
 

@@ -88,13 +88,13 @@ fn failure(member: &Member, compacted: &Result<Compaction, Error>) -> Option<Sto
 pub(crate) async fn usage(
     node: &Node,
     members: impl Iterator<Item = MemberId>,
-    patience: Duration,
+    time_limit: Duration,
 ) -> BTreeMap<MemberId, DiskUsage> {
     let mut asked = JoinSet::new();
     for id in members {
         let node = node.clone();
         asked.spawn(async move {
-            Some((id, tokio::time::timeout(patience, node.disk_usage(id)).await.ok()?.ok()?))
+            Some((id, tokio::time::timeout(time_limit, node.disk_usage(id)).await.ok()?.ok()?))
         });
     }
     asked.join_all().await.into_iter().flatten().collect()

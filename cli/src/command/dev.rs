@@ -70,7 +70,7 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
         }
     };
     let published = Published::new(&plan);
-    let ready = plan.how_to_talk(published.is_found(), common.secret_file.as_deref());
+    let ready = plan.usage_hint(published.is_found(), common.secret_file.as_deref());
 
     let all_halted = tokio::select! {
         () = follow_all(&nodes, plan.shape.shards, ready, &mut report) => true,
@@ -218,7 +218,7 @@ impl Plan {
     }
 
     /// Lines to paste into another shell. `found`: other commands find this cluster by themselves.
-    fn how_to_talk(&self, found: bool, secret_file: Option<&Path>) -> String {
+    fn usage_hint(&self, found: bool, secret_file: Option<&Path>) -> String {
         let ring = command_name();
         let mut flags = String::new();
         if !found {
@@ -461,21 +461,21 @@ async fn close_all(nodes: Vec<(String, Node)>) -> Result<(), Stop> {
 /// What a member's follower tells.
 #[derive(Debug)]
 enum News {
-    Event { who: String, event: Event },
-    Halted { who: String, halt: Halt },
+    Event { node_name: String, event: Event },
+    Halted { node_name: String, halt: Halt },
 }
 
 /// Tells what happens to the members, until all have halted. Says that the cluster is `ready` when
 /// every shard has a leader, so that what one types next works.
 async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report: &mut Report) {
     let names = nodes.first().map_or_else(Names::default, |(_, node)| Names::of(&node.members()));
-    let (tell, mut news) = mpsc::channel(256);
+    let (emit, mut news) = mpsc::channel(256);
     let mut followers = JoinSet::new();
     for (name, node) in nodes {
         let events = node.events();
-        followers.spawn(follow_one(name.clone(), node.clone(), events, tell.clone()));
+        followers.spawn(follow_one(name.clone(), node.clone(), events, emit.clone()));
     }
-    drop(tell);
+    drop(emit);
     let mut leaders = Leaders::default();
     let mut ready = Some(ready);
     // The first look is now: there were elections before anyone listened.
@@ -502,7 +502,7 @@ async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report
                 continue;
             }
             () = tokio::time::sleep(events::GATHER), if ready.is_none() && leaders.has_news() => {
-                for line in leaders.tell(&names) {
+                for line in leaders.emit(&names) {
                     report.line(events::LEADER_CHANGED, format!("  {line}"));
                 }
                 continue;
@@ -510,14 +510,16 @@ async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report
         };
         match next {
             None => return,
-            Some(News::Halted { who, halt }) => say(&format!("{who} has halted: {halt}")),
+            Some(News::Halted { node_name, halt }) => {
+                say(&format!("{node_name} has halted: {halt}"))
+            }
             Some(News::Event { event: Event::LeaderChanged { group, term, leader }, .. }) => {
                 leaders.note(group, term, leader);
                 ready = ready.filter(|ready| !announce(ready, &leaders, shards, report));
             }
             Some(News::Event { event: Event::Up { .. }, .. }) => {}
-            Some(News::Event { who, event }) => {
-                if let Some(line) = repeats.line(&who, &event, &names) {
+            Some(News::Event { node_name, event }) => {
+                if let Some(line) = repeats.line(&node_name, &event, &names) {
                     report.event(&indented(line));
                 }
             }
@@ -550,7 +552,7 @@ async fn note_present(nodes: &[(String, Node)], leaders: &mut Leaders) {
     }
 }
 
-async fn follow_one(who: String, node: Node, mut events: Events, tell: mpsc::Sender<News>) {
+async fn follow_one(node_name: String, node: Node, mut events: Events, emit: mpsc::Sender<News>) {
     let halt = loop {
         let event = tokio::select! {
             halt = node.halted() => break halt,
@@ -559,13 +561,13 @@ async fn follow_one(who: String, node: Node, mut events: Events, tell: mpsc::Sen
         let Some(event) = event else {
             break node.halted().await;
         };
-        let who = who.clone();
-        if tell.send(News::Event { who, event }).await.is_err() {
+        let node_name = node_name.clone();
+        if emit.send(News::Event { node_name, event }).await.is_err() {
             return;
         }
     };
     // Nobody listens any more only when the whole cluster is being stopped.
-    drop(tell.send(News::Halted { who, halt }).await);
+    drop(emit.send(News::Halted { node_name, halt }).await);
 }
 
 /// How the user called this command, so that pasted lines work.

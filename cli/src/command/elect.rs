@@ -65,7 +65,7 @@ pub(crate) async fn elect(common: &Common, args: &Elect) -> Result<(), Stop> {
     let mut signals = Signals::catch()?;
     let lease = child::take(&wanted, turn, &mut signals).await?;
     let token = lease.token().0;
-    output::tell(
+    output::emit(
         common.json,
         || format!("leads with token {token}"),
         || json!({ "token": token }),
@@ -76,22 +76,22 @@ pub(crate) async fn elect(common: &Common, args: &Elect) -> Result<(), Stop> {
             return Err(Stop::new(Code::Lost, format!("{} is lost", wanted.what())));
         }
     }
-    child::give_back(lease).await;
+    child::release(lease).await;
     Ok(())
 }
 
 /// Shows who leads, once or at each change.
 pub(crate) async fn leader(common: &Common, args: &Leader) -> Result<(), Stop> {
-    let patience = common.timeout_or(DEADLINE);
-    let node = connect(common, patience).await?;
+    let time_limit = common.timeout_or(DEADLINE);
+    let node = connect(common, time_limit).await?;
     let what = format!("leader of election \"{}\"", args.name);
     let mut observer = node.election(&args.name).observe();
     if !args.watch {
         let late = Err(Error::Failed(Failure::Deadline));
-        let leader = tokio::time::timeout(patience, observer.next()).await.unwrap_or(late);
+        let leader = tokio::time::timeout(time_limit, observer.next()).await.unwrap_or(late);
         let leader = leader.and_then(|leader| leader.ok_or(SemaphoreError::NotFound.into()));
         return match leader {
-            Ok(leader) => output::tell(common.json, || show(&leader), || json(&leader)),
+            Ok(leader) => output::emit(common.json, || show(&leader), || json(&leader)),
             Err(Error::Semaphore(SemaphoreError::NotFound)) => {
                 Err(Stop::new(Code::No, format!("election \"{}\": nobody leads", args.name)))
             }
@@ -104,7 +104,7 @@ pub(crate) async fn leader(common: &Common, args: &Leader) -> Result<(), Stop> {
             _ = tokio::signal::ctrl_c() => return Ok(()),
         };
         match next {
-            Ok(leader) => output::tell(
+            Ok(leader) => output::emit(
                 common.json,
                 || leader.as_ref().map_or_else(|| String::from("(nobody leads)"), show),
                 || leader.as_ref().map_or(Value::Null, json),

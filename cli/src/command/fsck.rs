@@ -55,12 +55,12 @@ pub(crate) fn run(common: &Common, args: &Fsck) -> Result<(), Stop> {
 fn problems(log: &Path, report: &Report, directory: &DirectoryReport) -> Vec<String> {
     let unread = report.segments.iter().find_map(|segment| segment.problem.clone());
     let damage = report.damage.as_ref().map(ToString::to_string).or(unread);
-    let of_log = damage.map(|damage| format!("the log in {}: {damage}", log.display()));
+    let of_wal = damage.map(|damage| format!("the log in {}: {damage}", log.display()));
     let of_directory = directory
         .problems
         .iter()
         .map(|found| format!("{} {}: {}", found.path.display(), found.problem, found.remedy));
-    of_log.into_iter().chain(of_directory).collect()
+    of_wal.into_iter().chain(of_directory).collect()
 }
 
 /// Makes sure that the directory is a member's and that the member does not run.

@@ -239,7 +239,7 @@ impl Caller<'_> {
             None => self.partition.put(key, value).await,
         };
         let revision = written.map_err(|e| Stop::call(&what, &e))?;
-        self.tell(|| format!("revision {}", revision.0), || json!({ "revision": revision.0 }))
+        self.emit(|| format!("revision {}", revision.0), || json!({ "revision": revision.0 }))
     }
 
     async fn delete(&self, key: Bytes) -> Result<(), Stop> {
@@ -248,7 +248,7 @@ impl Caller<'_> {
         if !existed.map_err(|e| Stop::call(&what, &e))? {
             return Err(self.missing(&key));
         }
-        self.tell(|| String::from("deleted"), || json!({ "deleted": true }))
+        self.emit(|| String::from("deleted"), || json!({ "deleted": true }))
     }
 
     async fn compare_and_set(&self, args: &KvCas, value: Option<Bytes>) -> Result<(), Stop> {
@@ -274,7 +274,7 @@ impl Caller<'_> {
             };
             return Err(Stop::new(Code::No, format!("{what}: not as expected: {now}")));
         }
-        self.tell(
+        self.emit(
             || match compared.revision {
                 Revision(0) => String::from("deleted"),
                 Revision(revision) => format!("revision {revision}"),
@@ -302,7 +302,7 @@ impl Caller<'_> {
         let what = format!("batch in partition \"{}\"", self.name);
         let written = self.partition.batch(changes).await;
         let revision = written.map_err(|e| Stop::call(&what, &e))?;
-        self.tell(|| format!("revision {}", revision.0), || json!({ "revision": revision.0 }))
+        self.emit(|| format!("revision {}", revision.0), || json!({ "revision": revision.0 }))
     }
 
     async fn scan(&self, args: &KvScan) -> Result<(), Stop> {
@@ -417,7 +417,7 @@ impl Caller<'_> {
         };
         let leader = leader.map(|leader| self.names.name(leader));
         let replicas: Vec<String> = info.replicas.iter().map(|m| self.names.name(*m)).collect();
-        self.tell(
+        self.emit(
             || {
                 output::table(
                     &["PARTITION", "SHARD", "LEADER", "REPLICAS", "KEYS", "BYTES", "REVISION"],
@@ -467,12 +467,12 @@ impl Caller<'_> {
         None
     }
 
-    fn tell(
+    fn emit(
         &self,
         text: impl FnOnce() -> String,
         json: impl FnOnce() -> Value,
     ) -> Result<(), Stop> {
-        output::tell(self.json, text, json)
+        output::emit(self.json, text, json)
     }
 
     fn what(&self, verb: &str, key: &[u8]) -> String {

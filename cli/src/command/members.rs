@@ -103,7 +103,7 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
     let gives_up =
         if args.force && !common.json { away(&node, &here(&node, &status)) } else { Vec::new() };
     let mut leave = Leaving { node: &node, member, gives_up };
-    let patience = common.timeout_or(Duration::from_secs(10));
+    let time_limit = common.timeout_or(Duration::from_secs(10));
     let mut stuck_since = Instant::now();
     let mut look = tokio::time::interval(LOOK);
     while is_listed(&node, &leave.member) {
@@ -112,15 +112,15 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
             _ = look.tick() => {
                 if leave.goes_on().await? {
                     stuck_since = Instant::now();
-                } else if stuck_since.elapsed() >= patience {
-                    return Err(leave.stuck(patience));
+                } else if stuck_since.elapsed() >= time_limit {
+                    return Err(leave.stuck(time_limit));
                 }
                 continue;
             }
         };
         match event {
             Some(Event::DirectoryChanged { table }) if !common.json => {
-                leave.tell_given_up()?;
+                leave.report_declared_dead()?;
                 output::line(format!(
                     "directory {}: {} on the move",
                     table.version,
@@ -133,7 +133,7 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
             }
         }
     }
-    leave.tell_given_up()?;
+    leave.report_declared_dead()?;
     report_left(common, &node, &leave.member.name, args.force).await
 }
 
@@ -194,7 +194,7 @@ impl Leaving<'_> {
     }
 
     /// Says who was given up, once that is so.
-    fn tell_given_up(&mut self) -> Result<(), Stop> {
+    fn report_declared_dead(&mut self) -> Result<(), Stop> {
         if self.gives_up.is_empty() || !self.is_taken_up() {
             return Ok(());
         }
@@ -210,8 +210,8 @@ impl Leaving<'_> {
     }
 
     /// It was told, and for this long nothing has come of it.
-    fn stuck(&self, patience: Duration) -> Stop {
-        let (name, patience) = (&self.member.name, output::span(patience));
+    fn stuck(&self, time_limit: Duration) -> Stop {
+        let (name, time_limit) = (&self.member.name, output::span(time_limit));
         let here = here(self.node, &MemberStatus::default());
         let away = away(self.node, &here);
         let start = match majority_lost(self.node, &self.member, &here) {
@@ -221,10 +221,10 @@ impl Leaving<'_> {
         };
         let line = match self.is_taken_up() {
             true => format!(
-                "\"{name}\" leaves when it can, but nothing has moved for {patience}: {start}"
+                "\"{name}\" leaves when it can, but nothing has moved for {time_limit}: {start}"
             ),
             false => format!(
-                "\"{name}\" was told to leave, and nobody has decided about it within {patience}: {start}"
+                "\"{name}\" was told to leave, and nobody has decided about it within {time_limit}: {start}"
             ),
         };
         Stop::new(Code::Unknown, line)
@@ -318,19 +318,19 @@ fn silent(node: &Node, member: &Member) -> Stop {
 
 /// A client that knows the directory, if a member can tell it within its patience.
 pub(crate) async fn connect_and_learn(common: &Common) -> Result<Node, Stop> {
-    let patience = common.timeout_or(Duration::from_secs(3));
-    let node = connect(common, patience).await?;
-    await_directory(&node, patience).await;
+    let time_limit = common.timeout_or(Duration::from_secs(3));
+    let node = connect(common, time_limit).await?;
+    await_registry(&node, time_limit).await;
     Ok(node)
 }
 
 /// Waits until this node was told of the directory. Members that have just been started know none before its leader is
 /// elected.
-pub(crate) async fn await_directory(node: &Node, patience: Duration) {
+pub(crate) async fn await_registry(node: &Node, time_limit: Duration) {
     let mut events = node.events();
     let told = async { while node.directory().is_none() && events.next().await.is_some() {} };
     // Without it the founders are shown, as the genesis names them.
-    let _ = tokio::time::timeout(patience, told).await;
+    let _ = tokio::time::timeout(time_limit, told).await;
 }
 
 fn is_listed(node: &Node, member: &Member) -> bool {

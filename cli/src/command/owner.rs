@@ -35,7 +35,7 @@ pub(crate) async fn run(common: &Common, args: &Owner) -> Result<(), Stop> {
     if owners.is_empty() {
         return Err(Stop::new(Code::No, "no member with a weight is alive: nobody owns a key"));
     }
-    tell(common, (key, slot), &owners)
+    emit(common, (key, slot), &owners)
 }
 
 /// Who owns keys, as a member sees it: this client knows only whom it is connected to.
@@ -46,7 +46,7 @@ async fn owning(node: &Node, members: &[Member]) -> Vec<(MemberId, u16)> {
     present.map(|member| (member.id, member.weight)).collect()
 }
 
-fn tell(common: &Common, (key, slot): (&[u8], u16), owners: &[&Member]) -> Result<(), Stop> {
+fn emit(common: &Common, (key, slot): (&[u8], u16), owners: &[&Member]) -> Result<(), Stop> {
     if common.json {
         let owners = owners.iter().map(
             |member| json!({ "name": member.name, "id": member.id.0, "address": member.address }),

@@ -8,7 +8,7 @@ use ring_core::ids::len_usize;
 use serde_json::json;
 
 use crate::command::majority::await_majority;
-use crate::command::members::{LOOK, await_directory, away, here, names};
+use crate::command::members::{LOOK, await_registry, away, here, names};
 use crate::command::status::health;
 use crate::connect::connect;
 use crate::exit::{Code, Stop};
@@ -25,16 +25,16 @@ pub(crate) struct Replicas {
 
 /// Shows the number, after it was set and reached if one is given.
 pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
-    let patience = common.timeout_or(Duration::from_secs(10));
-    let node = connect(common, patience).await?;
+    let time_limit = common.timeout_or(Duration::from_secs(10));
+    let node = connect(common, time_limit).await?;
     let asked = match args.number {
         Some(number) => node.set_replication(number).await.map(|()| number),
         None => node.read_replication().await,
     };
     let replicas = asked.map_err(|error| Stop::call("the number of replicas", &error))?;
-    await_directory(&node, patience).await;
+    await_registry(&node, time_limit).await;
     let Progress { shards, done, missing, .. } = match args.number {
-        Some(_) => await_moves(common, &node, replicas, patience).await?,
+        Some(_) => await_moves(common, &node, replicas, time_limit).await?,
         None => Progress::of(&node, replicas)?,
     };
     if args.number.is_some() {
@@ -68,7 +68,7 @@ async fn await_moves(
     common: &Common,
     node: &Node,
     replicas: u32,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Progress, Stop> {
     let mut events = node.events();
     let (mut shown, mut since) = (None, Instant::now());
@@ -87,13 +87,13 @@ async fn await_moves(
         }
         match awaited(node).filter(|_| !is_news) {
             None => since = Instant::now(),
-            Some(_) if since.elapsed() < patience => {}
+            Some(_) if since.elapsed() < time_limit => {}
             Some(_) if done == shards => return Ok(progress),
             Some(away) => {
                 let line = format!(
                     "the number is {replicas} now, but only {done} of {shards} shards are done, \
                      and no more for {}: start {away}; the replicas then move by themselves",
-                    output::span(patience)
+                    output::span(time_limit)
                 );
                 return Err(Stop::new(Code::Unknown, line));
             }

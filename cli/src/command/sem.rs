@@ -97,7 +97,7 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
             let made = node.semaphore(name, *permits).create().await;
             made.map_err(|e| failed("create", name, &e))?;
             let count = if *permits == 1 { "permit" } else { "permits" };
-            output::tell(
+            output::emit(
                 json,
                 || format!("{}: {permits} {count}", output::show(name.as_bytes())),
                 || json!({ "name": name, "permits": permits }),
@@ -109,12 +109,12 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
             let semaphore = semaphore.with_lease(times.lease).with_wait(times.wait_or(common));
             let wanted = Wanted { node: &node, kind: "semaphore", name, conflict: *conflict };
             let turn = semaphore.acquire_as(holder.clone());
-            tell_holding(json, &holder, child::take(&wanted, turn, &mut Signals::catch()?).await?)
+            print_holding(json, &holder, child::take(&wanted, turn, &mut Signals::catch()?).await?)
         }
         Verb::Renew { held: Held { name, token, holder }, lease } => {
             let (holder, semaphore) = (bytes_of(holder), node.semaphore(name, None));
             let renewed = semaphore.with_lease(*lease).renew(holder.clone(), Token(*token)).await;
-            tell_holding(json, &holder, renewed.map_err(|e| failed("renew", name, &e))?)
+            print_holding(json, &holder, renewed.map_err(|e| failed("renew", name, &e))?)
         }
         Verb::Release(Held { name, token, holder }) => {
             let semaphore = node.semaphore(name, None);
@@ -124,22 +124,22 @@ pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
                 let line = format!("semaphore \"{name}\": \"{holder}\" has no permit");
                 return Err(Stop::new(Code::No, line));
             }
-            output::tell(json, || String::from("released"), || json!({ "released": true }))
+            output::emit(json, || String::from("released"), || json!({ "released": true }))
         }
         Verb::Read { name } => {
             let info =
                 node.semaphore(name, None).read().await.map_err(|e| failed("read", name, &e))?;
-            output::tell(json, || show(&info), || json_of(&info, true))
+            output::emit(json, || show(&info), || json_of(&info, true))
         }
         Verb::Destroy { name } => {
             let removed = node.semaphore(name, None).destroy().await;
             removed.map_err(|e| failed("destroy", name, &e))?;
-            output::tell(json, || String::from("removed"), || json!({ "removed": true }))
+            output::emit(json, || String::from("removed"), || json!({ "removed": true }))
         }
         Verb::List => {
             let contended = node.contended().await;
             let contended = contended.map_err(|e| Stop::call("list of semaphores", &e))?;
-            output::tell(
+            output::emit(
                 json,
                 || match contended.is_empty() {
                     true => String::from("nobody waits"),
@@ -156,8 +156,8 @@ fn failed(call: &str, name: &str, error: &Error) -> Stop {
 }
 
 /// The token first, so that what a script keeps of it can be given back as it is.
-fn tell_holding(json: bool, holder: &Bytes, holding: Holding) -> Result<(), Stop> {
-    output::tell(
+fn print_holding(json: bool, holder: &Bytes, holding: Holding) -> Result<(), Stop> {
+    output::emit(
         json,
         || format!("{}\t{}", holding.token.0, output::show(holder)),
         || {

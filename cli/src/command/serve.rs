@@ -109,7 +109,7 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     raise_descriptor_limit();
     let options = options(common, args)?;
     let mut signals = Signals::new()?;
-    let who = options.name.clone();
+    let node_name = options.name.clone();
     // What is wrong with where it listens is told when it is opened.
     let listening = tokio::select! {
         listening = await_own_name(&options, common.timeout_or(NAME_TIMEOUT)) => listening,
@@ -117,56 +117,57 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     };
     report.line("starting", announcement(&options, listening.as_ref()));
 
-    let what = format!("member \"{who}\"");
+    let what = format!("member \"{node_name}\"");
     let Some(node) = open(options, &mut signals, &mut report).await else {
-        report.line("stopped", format!("{who} stopped before its cluster came up"));
+        report.line("stopped", format!("{node_name} stopped before its cluster came up"));
         return Ok(());
     };
     let node = node.map_err(|e| args.origins.place_open(&e, Stop::open(&what, &e)))?;
     report.line(
         "up",
         format!(
-            "{who} is up: {} of {}",
+            "{node_name} is up: {} of {}",
             node.whoami(),
             output::count(node.members().len(), "member")
         ),
     );
     let chose_port = |at: &Listening| at.addresses.iter().any(|address| address.port() == 0);
     if let Some(address) = node.address().filter(|_| listening.as_ref().is_some_and(chose_port)) {
-        report.line("listening", format!("{who} has the address {address}"));
+        report.line("listening", format!("{node_name} has the address {address}"));
     }
     if let Some(address) = node.metrics_address() {
-        report.line("metrics", format!("{who} tells its metrics at http://{address}/metrics"));
+        report
+            .line("metrics", format!("{node_name} tells its metrics at http://{address}/metrics"));
     }
 
     let ended = tokio::select! {
-        ended = follow_one(&node, &who, &mut report) => ended,
+        ended = follow_one(&node, &node_name, &mut report) => ended,
         () = signals.stop() => None,
     };
     if let Some(halt) = ended {
         return Err(Stop::new(Code::Member, format!("{what} has halted: {halt}")));
     }
-    report.line("stopping", format!("{who} stops"));
+    report.line("stopping", format!("{node_name} stops"));
     tokio::select! {
         closed = node.close() => closed.map_err(|e| Stop::call(&what, &e))?,
         () = signals.insist() => {
             return Err(Stop::new(Code::Member, format!("{what} was stopped before it had closed")));
         }
     }
-    report.line("stopped", format!("{who} has stopped"));
+    report.line("stopped", format!("{node_name} has stopped"));
     Ok(())
 }
 
 /// Where a member listens. Waits for a name that does not resolve yet: an orchestrator may publish
 /// it only after the process has started.
 async fn await_own_name(options: &Options, timeout: Duration) -> Option<Listening> {
-    let (begin, mut is_said) = (Instant::now(), false);
+    let (begin, mut is_reported) = (Instant::now(), false);
     loop {
         match options.listening().await {
             Err(OpenError::Listen { address, .. })
                 if begin.elapsed() < timeout && libring::parse_address(&address).is_ok() =>
             {
-                if !std::mem::replace(&mut is_said, true) {
+                if !std::mem::replace(&mut is_reported, true) {
                     say(&format!(
                         "{address} does not resolve; waiting up to {}",
                         output::span(timeout)
@@ -188,16 +189,16 @@ async fn open(
     signals: &mut Signals,
     report: &mut Report,
 ) -> Option<Result<Node, OpenError>> {
-    let (tell, mut told) = mpsc::unbounded_channel();
-    let who = options.name.clone();
+    let (emit, mut received) = mpsc::unbounded_channel();
+    let node_name = options.name.clone();
     let listener = move |event| {
-        let tells = matches!(
+        let is_shown = matches!(
             event,
             Event::PeerRefused { .. } | Event::ChangeRefused { .. } | Event::Gathering { .. }
         );
-        if tells {
+        if is_shown {
             // When it is up nobody hears it any more.
-            let _: Result<(), mpsc::error::SendError<Event>> = tell.send(event);
+            let _: Result<(), mpsc::error::SendError<Event>> = emit.send(event);
         }
     };
     let mut opening = std::pin::pin!(Node::open_listening(options, listener));
@@ -205,8 +206,8 @@ async fn open(
     loop {
         tokio::select! {
             biased;
-            Some(event) = told.recv() => {
-                if let Some(line) = repeats.line(&who, &event, &Names::default()) {
+            Some(event) = received.recv() => {
+                if let Some(line) = repeats.line(&node_name, &event, &Names::default()) {
                     report.event(&line);
                 }
             }
@@ -217,7 +218,7 @@ async fn open(
 }
 
 /// Tells what happens to a member, until it halts; none when it has left the cluster.
-async fn follow_one(node: &Node, who: &str, report: &mut Report) -> Option<Halt> {
+async fn follow_one(node: &Node, node_name: &str, report: &mut Report) -> Option<Halt> {
     let mut names = Names::of(&node.members());
     let mut events = node.events();
     let mut leaders = Leaders::default();
@@ -230,7 +231,7 @@ async fn follow_one(node: &Node, who: &str, report: &mut Report) -> Option<Halt>
                 continue;
             }
             () = tokio::time::sleep(events::GATHER), if leaders.has_news() => {
-                for line in leaders.tell(&names) {
+                for line in leaders.emit(&names) {
                     report.line(events::LEADER_CHANGED, line);
                 }
                 continue;
@@ -245,7 +246,7 @@ async fn follow_one(node: &Node, who: &str, report: &mut Report) -> Option<Halt>
                 if let Event::DirectoryChanged { table } = &event {
                     names = Names::of_table(table);
                 }
-                if let Some(line) = repeats.line(who, &event, &names) {
+                if let Some(line) = repeats.line(node_name, &event, &names) {
                     report.event(&line);
                 }
                 if event == Event::Left {

@@ -52,13 +52,13 @@ impl Leaders {
             None => true,
             // Within a term a leader only becomes known; that one replica lost sight of it says
             // little.
-            Some((known, who)) => {
-                term > known || (term == known && who.is_none() && leader.is_some())
+            Some((known, node_name)) => {
+                term > known || (term == known && node_name.is_none() && leader.is_some())
             }
         };
         if newer {
             self.known.insert(group, (term, leader));
-            self.changed.entry(group).or_insert(before.and_then(|(_, who)| who));
+            self.changed.entry(group).or_insert(before.and_then(|(_, node_name)| node_name));
         }
     }
 
@@ -73,7 +73,7 @@ impl Leaders {
     }
 
     /// What changed since the last time: a line for each leader.
-    pub(crate) fn tell(&mut self, names: &Names) -> Vec<String> {
+    pub(crate) fn emit(&mut self, names: &Names) -> Vec<String> {
         let mut by_leader: BTreeMap<Option<MemberId>, Vec<GroupId>> = BTreeMap::new();
         for (group, before) in std::mem::take(&mut self.changed) {
             let now = self.known.get(&group).and_then(|(_, leader)| *leader);
@@ -117,8 +117,8 @@ struct Flaps {
 
 impl Repeats {
     /// The line for an event, if it is to be printed now; see [`describe`].
-    pub(crate) fn line(&mut self, who: &str, event: &Event, names: &Names) -> Option<Line> {
-        self.line_at(Instant::now(), who, event, names)
+    pub(crate) fn line(&mut self, node_name: &str, event: &Event, names: &Names) -> Option<Line> {
+        self.line_at(Instant::now(), node_name, event, names)
     }
 
     /// Waits until a withheld line is due, and returns it. Cancel safe.
@@ -134,11 +134,17 @@ impl Repeats {
         line
     }
 
-    fn line_at(&mut self, now: Instant, who: &str, event: &Event, names: &Names) -> Option<Line> {
+    fn line_at(
+        &mut self,
+        now: Instant,
+        node_name: &str,
+        event: &Event,
+        names: &Names,
+    ) -> Option<Line> {
         let (level, kind) = classify(event);
         // The library logs a refusal by a peer only on a connection that it has dialled.
         let is_logged = !matches!(event, Event::PeerRefused { by_us: false, .. });
-        let line = Line { level, kind, is_logged, text: describe(who, event, names)? };
+        let line = Line { level, kind, is_logged, text: describe(node_name, event, names)? };
         let peer = if let Event::PeerConnected { member, .. }
         | Event::PeerDisconnected { member, .. } = event
         {
@@ -150,7 +156,7 @@ impl Repeats {
         };
         self.flaps.retain(|_, flaps| now < flaps.until || flaps.withheld.is_some());
         let new = Flaps { until: now + QUIET, count: 0, withheld: None };
-        let flaps = self.flaps.entry((who.to_owned(), peer)).or_insert(new);
+        let flaps = self.flaps.entry((node_name.to_owned(), peer)).or_insert(new);
         flaps.count += 1;
         if flaps.count <= FLAPS_MAX {
             return Some(line);
@@ -210,7 +216,7 @@ fn classify(event: &Event) -> (Level, &'static str) {
 
 /// What an event says, from the view of the member `who`; none for what [`Leaders`] tells and for
 /// the daily coming and going of clients.
-pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String> {
+pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<String> {
     let peer = |member: &Option<MemberId>| match member {
         Some(member) => names.name(*member),
         None => String::from("somebody"),
@@ -222,25 +228,25 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
     };
     match event {
         Event::Up { genesis } => Some(format!(
-            "{who} is up: cluster \"{}\", {}, {}",
+            "{node_name} is up: cluster \"{}\", {}, {}",
             genesis.name,
             output::count(genesis.members.len(), "member"),
             count_shards(genesis.shards)
         )),
         Event::PeerConnected { member, .. } if !member.is_client() => {
-            Some(format!("{who} is connected to {}", names.name(*member)))
+            Some(format!("{node_name} is connected to {}", names.name(*member)))
         }
         Event::PeerDisconnected { member, .. } if !member.is_client() => {
-            Some(format!("{who} is disconnected from {}", names.name(*member)))
+            Some(format!("{node_name} is disconnected from {}", names.name(*member)))
         }
-        Event::Gathering { found, expect, missing: None } => Some(gathering(who, found, *expect)),
+        Event::Gathering { found, expect, missing: None } => Some(discovery(node_name, found, *expect)),
         Event::Gathering { missing: Some(missing), .. } => Some(format!(
-            "{who} waits for {missing}, which alone knows whether the cluster exists: start it"
+            "{node_name} waits for {missing}, which alone knows whether the cluster exists: start it"
         )),
-        Event::ReplicationChanged { replicas } => Some(format!("{who}: replication is {replicas}")),
-        Event::Ready => Some(format!("{who} reaches a majority")),
+        Event::ReplicationChanged { replicas } => Some(format!("{node_name}: replication is {replicas}")),
+        Event::Ready => Some(format!("{node_name} reaches a majority")),
         Event::NotReady => Some(format!(
-            "{who} reaches no majority: what needs one waits until more members are connected"
+            "{node_name} reaches no majority: what needs one waits until more members are connected"
         )),
         Event::PeerConnected { .. }
         | Event::PeerDisconnected { .. }
@@ -254,11 +260,11 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
         | Event::Ring(_) => None,
         // The lease of a node's living keys has no name.
         Event::LeaseLost { name, .. } if name.is_empty() => {
-            Some(format!("{who} was cut off for too long: its living keys have ended"))
+            Some(format!("{node_name} was cut off for too long: its living keys have ended"))
         }
-        Event::LeaseLost { name, .. } => Some(format!("{who} no longer holds \"{name}\"")),
+        Event::LeaseLost { name, .. } => Some(format!("{node_name} no longer holds \"{name}\"")),
         Event::TopicAhead { topic, ms } => Some(format!(
-            "the ids of topic \"{topic}\" are {} s ahead of the clock of {who}: check all clocks",
+            "the ids of topic \"{topic}\" are {} s ahead of the clock of {node_name}: check all clocks",
             ms / 1000
         )),
         Event::ProcDisabled { topic, name } => Some(libring::explain_disabled(topic, name)),
@@ -268,24 +274,24 @@ pub(crate) fn describe(who: &str, event: &Event, names: &Names) -> Option<String
         Event::PeerRefused { member, address, reason, by_us } => {
             let other = other(member, address);
             let (from, to) =
-                if *by_us { (String::from(who), other) } else { (other, String::from(who)) };
+                if *by_us { (String::from(node_name), other) } else { (other, String::from(node_name)) };
             Some(format!("{from} refused {to}: {}", libring::explain(reason)))
         }
         Event::PromiseLost { loss, groups } => {
             let name = loss.member().map_or_else(String::new, |member| names.name(member));
-            Some(format!("{who}: {}", loss.explain(&name, groups)))
+            Some(format!("{node_name}: {}", loss.explain(&name, groups)))
         }
         Event::PeerFault { member, address, what } => {
-            Some(format!("{who} dropped something from {}: {what}", other(member, address)))
+            Some(format!("{node_name} dropped something from {}: {what}", other(member, address)))
         }
-        Event::DirectoryChanged { table } => Some(format!("{who}: {}", directory(table, names))),
+        Event::DirectoryChanged { table } => Some(format!("{node_name}: {}", directory(table, names))),
         // Named by what it said: this may be the first that is heard of it.
         Event::Member { peer, change } => {
             let is_registered = names.0.contains_key(&peer.id);
-            Some(format!("{who}: {} {}", peer.name, describe_change(change, is_registered)))
+            Some(format!("{node_name}: {} {}", peer.name, describe_change(change, is_registered)))
         }
-        Event::ChangeRefused { reason } => Some(format!("{who} is refused: {reason}")),
-        Event::Left => Some(format!("{who} has left: it holds nothing any more")),
+        Event::ChangeRefused { reason } => Some(format!("{node_name} is refused: {reason}")),
+        Event::Left => Some(format!("{node_name} has left: it holds nothing any more")),
     }
 }
 
@@ -323,15 +329,15 @@ fn directory(table: &Table, names: &Names) -> String {
 }
 
 /// Who is there to found the cluster with.
-fn gathering(who: &str, found: &[String], expect: u16) -> String {
+fn discovery(node_name: &str, found: &[String], expect: u16) -> String {
     let (here, expect) = (found.join(", "), usize::from(expect));
     match expect.saturating_sub(found.len()) {
         0 => format!(
-            "{who} founds the cluster: all {} are here: {here}",
+            "{node_name} founds the cluster: all {} are here: {here}",
             output::count(expect, "member")
         ),
         missing => format!(
-            "{who} waits to found the cluster: {missing} of {} missing; here: {here}",
+            "{node_name} waits to found the cluster: {missing} of {} missing; here: {here}",
             output::count(expect, "member")
         ),
     }
@@ -386,7 +392,7 @@ mod tests {
         }
         assert!(leaders.has_news());
         assert_eq!(leaders.count(), 10);
-        assert_eq!(leaders.tell(&names()), ["a leads 10 shards (1, 2, 3, 4, 5, 6, 7, 8, ...)"]);
+        assert_eq!(leaders.emit(&names()), ["a leads 10 shards (1, 2, 3, 4, 5, 6, 7, 8, ...)"]);
         assert!(!leaders.has_news());
     }
 
@@ -394,7 +400,7 @@ mod tests {
     fn old_news_is_no_news() {
         let mut leaders = Leaders::default();
         leaders.note(GroupId(1), Term(2), Some(MemberId(1)));
-        leaders.tell(&names());
+        leaders.emit(&names());
 
         leaders.note(GroupId(1), Term(1), Some(MemberId(2)));
         leaders.note(GroupId(1), Term(2), None);
@@ -402,13 +408,13 @@ mod tests {
 
         leaders.note(GroupId(1), Term(3), None);
         leaders.note(GroupId(1), Term(3), Some(MemberId(1)));
-        assert_eq!(leaders.tell(&names()), Vec::<String>::new(), "a leads as before");
+        assert_eq!(leaders.emit(&names()), Vec::<String>::new(), "a leads as before");
 
         leaders.note(GroupId(1), Term(4), None);
         assert_eq!(leaders.count(), 0);
-        assert_eq!(leaders.tell(&names()), ["1 shard (1): electing a leader"]);
+        assert_eq!(leaders.emit(&names()), ["1 shard (1): electing a leader"]);
         leaders.note(GroupId(1), Term(4), Some(MemberId(2)));
-        assert_eq!(leaders.tell(&names()), ["b leads 1 shard (1)"]);
+        assert_eq!(leaders.emit(&names()), ["b leads 1 shard (1)"]);
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(crate) fn json(value: &Value) -> Result<(), Stop> {
 }
 
 /// The answer, for programs or for people.
-pub(crate) fn tell(
+pub(crate) fn emit(
     is_json: bool,
     text: impl FnOnce() -> String,
     value: impl FnOnce() -> Value,

@@ -26,7 +26,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match judge(&arguments) {
+    match check_file(&arguments) {
         Ok(code) => ExitCode::from(code),
         Err(problem) => {
             let file = arguments.file.display();
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn judge(arguments: &Arguments) -> Result<u8, Box<dyn std::error::Error>> {
+fn check_file(arguments: &Arguments) -> Result<u8, Box<dyn std::error::Error>> {
     let history = History::read(BufReader::new(File::open(&arguments.file)?))?;
     let mut out = io::stdout().lock();
     for (f, tally) in Tally::of(&history) {

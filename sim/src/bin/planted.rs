@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Output};
 
 use clap::Parser;
-use sim::swarm::unchecked::NOT_ALL_JUDGED;
+use sim::swarm::unchecked::NOT_ALL_CHECKED;
 
 /// Plants known bugs and sees what notices them.
 #[derive(Parser)]
@@ -189,8 +189,8 @@ fn search(program: &Path, suite: Suite, args: &Args) -> Result<Finding, Error> {
         let said = String::from_utf8_lossy(&run.stdout);
         let Some((seed, class, problem)) = said.lines().find_map(failure) else {
             // Nothing was noticed: what was not judged is no failure of the bug's.
-            let is_unjudged = said.lines().any(|line| line == NOT_ALL_JUDGED);
-            if !run.status.success() && !is_unjudged {
+            let is_unchecked = said.lines().any(|line| line == NOT_ALL_CHECKED);
+            if !run.status.success() && !is_unchecked {
                 return Err(died("the simulator", &run));
             }
             finding.seeds += count;

@@ -11,7 +11,7 @@ use clap::Parser;
 use indicatif::{ProgressBar, ProgressStyle};
 use sim::coverage::Table;
 use sim::plan::Plan;
-use sim::swarm::unchecked::{NOT_ALL_JUDGED, Unjudged};
+use sim::swarm::unchecked::{NOT_ALL_CHECKED, Unchecked};
 use sim::swarm::{Options, Report, Suite, run_many, run_plan, shrink_plan};
 
 /// Runs simulated clusters under faults, one for each seed, and judges them.
@@ -179,8 +179,8 @@ struct Total {
     /// what they told, holdings.
     asked: [u64; 10],
     doubt_max: Duration,
-    unjudged: Unjudged,
-    rare: Table,
+    unchecked: Unchecked,
+    coverage: Table,
     failed: Vec<Report>,
 }
 
@@ -209,13 +209,13 @@ fn many(args: &Args, options: &Options) -> io::Result<bool> {
     if let Some(report) = total.failed.last() {
         save(args, report)?;
     }
-    writeln!(out, "{}\n{}", total.rare, total.unjudged)?;
+    writeln!(out, "{}\n{}", total.coverage, total.unchecked)?;
     writeln!(out, "{total} {}", speed(total.simulated, begun.elapsed()))?;
-    let are_judged = total.unjudged.is_empty();
-    if !are_judged {
-        writeln!(out, "{NOT_ALL_JUDGED}")?;
+    let are_checked = total.unchecked.is_empty();
+    if !are_checked {
+        writeln!(out, "{NOT_ALL_CHECKED}")?;
     }
-    Ok(total.failed.is_empty() && are_judged)
+    Ok(total.failed.is_empty() && are_checked)
 }
 
 impl Total {
@@ -237,8 +237,8 @@ impl Total {
             *sum += count;
         }
         self.doubt_max = self.doubt_max.max(report.doubt_max);
-        self.rare.add(&report.reached);
-        self.unjudged.add(&report);
+        self.coverage.add(&report.reached);
+        self.unchecked.add(&report);
         if !report.passed() {
             self.failed.push(report);
         }

@@ -10,7 +10,7 @@ use ring_core::storage::RecoveredGroup;
 
 use super::{Backup, Chaos, What, find};
 use crate::cluster::Cluster;
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::plan::{Change, Name, Who};
 use crate::world::call::Ask;
@@ -58,14 +58,14 @@ impl Chaos {
                 lock(&cluster.sim.machines[m].state).lost = true;
                 lock(&cluster.sim.machines[m].state).gone = true;
                 cluster.sim.oracle(|oracle| oracle.on_lost(m));
-                cluster.sim.lookout(|lookout| lookout.reach(Rare::MemberBuried));
+                cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::MemberBuried));
             }
             Change::Renew(who, long, name, through) => {
                 let Some(m) = self.may_lose(cluster, find(cluster, *who)) else {
                     return false;
                 };
                 self.renew(cluster, m, *name, through);
-                cluster.sim.lookout(|lookout| lookout.reach(Rare::MemberRenewed));
+                cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::MemberRenewed));
                 self.at(now + long, What::Start(m));
             }
             Change::Revive(m) => {
@@ -77,7 +77,7 @@ impl Chaos {
                 }
                 lock(&machine.state).idle = false;
                 cluster.boot(*m);
-                cluster.sim.lookout(|lookout| lookout.reach(Rare::MemberRevived));
+                cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::MemberRevived));
             }
             Change::Abandon(who, long) => return self.abandon(cluster, now + long, *who),
             Change::Replicate(m, replicas) => return replicate(cluster, *m, *replicas),
@@ -113,7 +113,7 @@ impl Chaos {
             return false;
         }
         empty(cluster, m);
-        cluster.sim.lookout(|lookout| lookout.reach(Rare::FounderForgot));
+        cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::FounderForgot));
         self.at(then, What::Start(m));
         true
     }
@@ -181,7 +181,7 @@ impl Chaos {
         lock(&machine.disk).roll_back(&copy.disk, &mut cluster.rng);
         machine.store.roll_back(&copy.store);
         cluster.sim.oracle(|oracle| oracle.on_restored(m));
-        cluster.sim.lookout(|lookout| lookout.reach(Rare::MemberRestored));
+        cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::MemberRestored));
         cluster.boot(m);
         true
     }
@@ -277,7 +277,7 @@ pub(super) fn force(cluster: &Cluster, m: usize, id: MemberId) {
         return;
     }
     cluster.sim.oracle(|oracle| oracle.on_leave_forced(m));
-    cluster.sim.lookout(|lookout| lookout.reach(Rare::LeaveForced));
+    cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::LeaveForced));
     machine.inbox.push(Delivery::Leave { force: true });
 }
 

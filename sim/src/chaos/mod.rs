@@ -138,7 +138,7 @@ impl Chaos {
             cluster.sim.machines[m].inbox.resume();
             self.carry_out(cluster, What::Quick(m));
             lock(&cluster.sim.machines[m].state).uninformed = false;
-            mend(cluster, m);
+            repair(cluster, m);
         }
         self.patrol(cluster);
         cluster.boot_all_that_may();
@@ -195,7 +195,7 @@ impl Chaos {
     /// disk was lost.
     fn patrol(&mut self, cluster: &mut Cluster) {
         cluster.ask_for_shapes();
-        cluster.close_who_left();
+        cluster.close_departed();
         for m in 0..cluster.sim.machines.len() {
             let state = cluster.sim.machines[m].state();
             if let Some(halt) = &state.halted
@@ -253,7 +253,7 @@ impl Chaos {
             }
             Fault::Lose(m, loss) => return self.lose(cluster, now, *m, *loss),
             Fault::Churn(change) => return self.change(cluster, now, change),
-            Fault::Seek(sought, long) => return self.seek(cluster, now, (*sought, *long)),
+            Fault::Seek(scenario, long) => return self.seek(cluster, now, (*scenario, *long)),
             Fault::Crash(who, _)
             | Fault::PowerCut(who, _)
             | Fault::Relapse(who, _, _)
@@ -413,7 +413,7 @@ impl Chaos {
     fn roll_back(&mut self, cluster: &mut Cluster, m: usize, backup: Box<Backup>) {
         let now = cluster.sim.now();
         let others = cluster.sim.members - 1;
-        if cluster.sim.lookout(|lookout| lookout.known_to(m)) < others {
+        if cluster.sim.tracker(|tracker| tracker.known_to(m)) < others {
             return self.at(now + LOOK_EVERY, What::RollBack(m, backup));
         }
         cluster.kill(m, true);
@@ -438,10 +438,10 @@ impl Cluster {
     }
 }
 
-fn mend(cluster: &Cluster, m: usize) {
+fn repair(cluster: &Cluster, m: usize) {
     let disk = &mut *lock(&cluster.sim.machines[m].disk);
     *disk.faults() = crate::world::disk::DiskFaults::default();
-    cluster.sim.machines[m].store.mend();
+    cluster.sim.machines[m].store.repair();
 }
 
 /// Whether a fault is for somebody who sends or receives a snapshot or stands for election, and nobody does.
@@ -450,8 +450,8 @@ fn waits(cluster: &Cluster, fault: &Fault) -> bool {
         // Whoever is lost may be taken for present as long as somebody has a link to it.
         return cluster.sim.oracle(|oracle| oracle.is_lost_linked());
     }
-    if let Fault::Seek(sought, _) = fault {
-        return !targeted::is_there(cluster, *sought);
+    if let Fault::Seek(scenario, _) = fault {
+        return !targeted::is_there(cluster, *scenario);
     }
     let (Fault::Crash(who, _)
     | Fault::PowerCut(who, _)
@@ -475,9 +475,9 @@ fn find(cluster: &Cluster, who: Who) -> Option<usize> {
         Who::Leader(group) => {
             cluster.sim.oracle(|oracle| oracle.machine_of(oracle.leader(group)?))?
         }
-        Who::Sender => cluster.sim.lookout(|lookout| lookout.sender())?,
-        Who::Receiver => cluster.sim.lookout(|lookout| lookout.receiver())?,
-        Who::Candidate => cluster.sim.lookout(|lookout| lookout.candidate())?,
+        Who::Sender => cluster.sim.tracker(|tracker| tracker.sender())?,
+        Who::Receiver => cluster.sim.tracker(|tracker| tracker.receiver())?,
+        Who::Candidate => cluster.sim.tracker(|tracker| tracker.candidate())?,
         Who::Proposer => cluster.sim.oracle(|oracle| oracle.proposer())?,
         Who::Founder => cluster.sim.oracle(|oracle| oracle.founder())?,
         Who::Party(party, phase) => cluster.sim.oracle(|oracle| oracle.party(party, phase))?,

@@ -5,7 +5,7 @@ use ring_core::ids::{GroupId, MemberId, ReplicaId};
 use super::{Chaos, LOOK_EVERY, What};
 use crate::cluster::Cluster;
 use crate::lock;
-use crate::plan::Sought;
+use crate::plan::Scenario;
 use crate::world::clock::Nanos;
 
 /// A leader that is cut off, until a former voter has dropped its replica.
@@ -39,12 +39,12 @@ pub(super) struct Overtaken {
 }
 
 /// Whether its moment has come.
-pub(super) fn is_there(cluster: &Cluster, sought: Sought) -> bool {
-    match sought {
-        Sought::Unseat => cluster.sim.lookout(|lookout| lookout.writing_director()).is_some(),
-        Sought::Strand => leader_to_strand(cluster).is_some(),
+pub(super) fn is_there(cluster: &Cluster, scenario: Scenario) -> bool {
+    match scenario {
+        Scenario::Unseat => cluster.sim.tracker(|tracker| tracker.writing_controller()).is_some(),
+        Scenario::Strand => leader_to_strand(cluster).is_some(),
         // Where a group has three replicas it has them all the time.
-        Sought::Overtake => true,
+        Scenario::Overtake => true,
     }
 }
 
@@ -54,20 +54,20 @@ impl Chaos {
         &mut self,
         cluster: &mut Cluster,
         now: Nanos,
-        (sought, long): (Sought, Nanos),
+        (scenario, long): (Scenario, Nanos),
     ) -> bool {
-        match sought {
-            Sought::Unseat => {
-                let director = cluster.sim.lookout(|lookout| lookout.writing_director());
-                let Some(director) = director else { return false };
+        match scenario {
+            Scenario::Unseat => {
+                let controller = cluster.sim.tracker(|tracker| tracker.writing_controller());
+                let Some(controller) = controller else { return false };
                 let all: Vec<usize> = (0..cluster.sim.machines.len()).collect();
                 let number = cluster.block(&all, &all);
                 self.at(now + long, What::Clear(number));
-                let others: Vec<usize> = all.into_iter().filter(|m| *m != director).collect();
+                let others: Vec<usize> = all.into_iter().filter(|m| *m != controller).collect();
                 let number = cluster.block(&others, &others);
                 self.at(now + 3 * long, What::Clear(number));
             }
-            Sought::Strand => {
+            Scenario::Strand => {
                 let Some((group, leader, former)) = leader_to_strand(cluster) else {
                     return false;
                 };
@@ -82,7 +82,7 @@ impl Chaos {
                 let stranded = Stranded { group, leader, former, alone, long, until };
                 self.at(now + LOOK_EVERY, What::Join(Box::new(stranded)));
             }
-            Sought::Overtake => {
+            Scenario::Overtake => {
                 let Some((group, [leader, behind, next])) = three_replicas(cluster) else {
                     return false;
                 };
@@ -110,7 +110,7 @@ impl Chaos {
         if now > until {
             return;
         }
-        if !cluster.sim.lookout(|lookout| lookout.is_installing(behind, group)) {
+        if !cluster.sim.tracker(|tracker| tracker.is_installing(behind, group)) {
             return self.at(now + LOOK_EVERY, What::Overtake(overtaken));
         }
         self.stall(cluster, behind, now + long);
@@ -124,7 +124,7 @@ impl Chaos {
     pub(super) fn join(&mut self, cluster: &mut Cluster, stranded: Box<Stranded>) {
         let now = cluster.sim.now();
         let Stranded { group, leader, alone, long, until, .. } = *stranded;
-        let leads = cluster.sim.lookout(|lookout| lookout.leads(leader, group));
+        let leads = cluster.sim.tracker(|tracker| tracker.leads(leader, group));
         if !leads || now > until {
             cluster.sim.machines[leader].inbox.resume();
             return cluster.clear(alone);

@@ -39,14 +39,14 @@ impl Checker for SecondOpinion {
     }
 
     fn check(&self, history: &History) -> Verdict {
-        let mut judged = 0;
+        let mut checked = 0;
         let mut left_out = 0;
         for operations in partitions(history).into_values() {
             let (registers, others) = registers(&operations);
             left_out += others;
             for (key, calls) in registers {
                 match self.compare(&calls) {
-                    Opinion::Agree => judged += 1,
+                    Opinion::Agree => checked += 1,
                     Opinion::LeftOut => left_out += 1,
                     Opinion::Broken(mut ours) => {
                         ours.what = format!("{key}: say both checkers: {}", ours.what);
@@ -62,7 +62,7 @@ impl Checker for SecondOpinion {
                 }
             }
         }
-        if judged == 0 && left_out > 0 {
+        if checked == 0 && left_out > 0 {
             return Verdict::Unknown {
                 why: format!("none of {left_out} keys can be given to the other checker"),
             };
@@ -81,7 +81,7 @@ impl SecondOpinion {
             return Opinion::LeftOut;
         };
         let operations: Vec<Operation<'_>> = calls.iter().map(Call::operation).collect();
-        let ours = Linearizable::default().judge_operations(&operations);
+        let ours = Linearizable::default().check_operations(&operations);
         match (&ours, theirs) {
             (Verdict::Unknown { .. }, _) => Opinion::LeftOut,
             (Verdict::Ok, true) => Opinion::Agree,

@@ -8,7 +8,7 @@ use ring_core::io::Halt;
 use ring_core::wire::message::{MemberStatus, Role};
 
 use super::Cluster;
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::world::inbox::Delivery;
 use crate::world::net;
@@ -22,7 +22,7 @@ impl Cluster {
     }
 
     /// Whoever has left is closed for good, and who came back on an old copy and was refused.
-    pub(crate) fn close_who_left(&mut self) {
+    pub(crate) fn close_departed(&mut self) {
         for m in 0..self.sim.members {
             self.close_if_refused(m);
             if self.sim.machines[m].state().left {
@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Who was told only of machines where nobody is any more cannot come in by itself: somebody tells him where the others are.
-    pub(crate) fn tell_the_stranded(&self) {
+    pub(crate) fn redirect_stranded(&self) {
         let table = self.sim.oracle(|oracle| oracle.newest_table().cloned());
         let registered = table.iter().flat_map(|table| &table.members);
         let there: BTreeMap<String, MemberId> = registered
@@ -59,7 +59,7 @@ impl Cluster {
         if state.restored && !state.gone && matches!(state.halted, Some(Halt::RolledBack { .. })) {
             (state.lost, state.gone) = (true, true);
             self.sim.oracle(|oracle| oracle.on_lost(m));
-            self.sim.lookout(|lookout| lookout.reach(Rare::RestoredRefused));
+            self.sim.tracker(|tracker| tracker.reach(CoveragePoint::RestoredRefused));
         }
     }
 

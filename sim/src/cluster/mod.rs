@@ -296,7 +296,7 @@ impl Cluster {
         let state = machine.state();
         if machine.inbox.is_up() || state.starting {
             let starting = !machine.inbox.is_up();
-            sim.lookout(|lookout| lookout.on_death(m, starting, state.founded));
+            sim.tracker(|tracker| tracker.on_death(m, starting, state.founded));
         }
         machine.inbox.close();
         sim.oracle(|oracle| {
@@ -468,8 +468,8 @@ impl Cluster {
                 return Ok(());
             };
             self.ask_for_shapes();
-            self.close_who_left();
-            self.tell_the_stranded();
+            self.close_departed();
+            self.redirect_stranded();
             self.poll(end, || format!("not settled in {long:?}: {problem}")).await?;
         }
     }
@@ -483,7 +483,7 @@ impl Cluster {
             let Some(problem) = self.sim.oracle(|oracle| oracle.views(&there)) else {
                 return Ok(());
             };
-            self.close_who_left();
+            self.close_departed();
             self.poll(end, || format!("views differ after {long:?}: {problem}")).await?;
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ring_core::directory::{Standing, Table};
 use ring_core::ids::{GroupId, MemberId};
 
-use super::{Lookout, Rare};
+use super::{CoveragePoint, CoverageTracker};
 use crate::world::member_id;
 
 /// What is known of who is a member.
@@ -35,7 +35,7 @@ impl Churn {
     }
 }
 
-impl Lookout {
+impl CoverageTracker {
     /// A process begins.
     pub(crate) fn on_started(&mut self, machine: usize, id: MemberId) {
         self.churn.ids.insert(machine, id);
@@ -44,8 +44,8 @@ impl Lookout {
     /// A replica is made.
     pub(super) fn on_made(&mut self, machine: usize, group: GroupId) {
         let again = !self.churn.had.insert((machine, group));
-        self.reached.add_if(Rare::ReplicaRemade, again);
-        self.reached.add_if(Rare::ReplicaMade, !again && self.churn.newest.is_some());
+        self.reached.add_if(CoveragePoint::ReplicaRemade, again);
+        self.reached.add_if(CoveragePoint::ReplicaMade, !again && self.churn.newest.is_some());
     }
 
     /// A node has a table.
@@ -61,18 +61,18 @@ impl Lookout {
             let was = before.member(member.id).map(|before| before.standing);
             let lost = was == Some(Standing::Active) && member.standing == Standing::Lost;
             let back = was == Some(Standing::Lost) && member.standing == Standing::Active;
-            self.reached.add_if(Rare::MemberLost, lost);
-            self.reached.add_if(Rare::MemberReturned, back);
+            self.reached.add_if(CoveragePoint::MemberLost, lost);
+            self.reached.add_if(CoveragePoint::MemberReturned, back);
         }
         for group in &table.groups {
             let Some(was) = before.group(group.group) else { continue };
             let superseded = was.order < group.order && !was.settled;
-            self.reached.add_if(Rare::OrderSuperseded, superseded);
+            self.reached.add_if(CoveragePoint::OrderSuperseded, superseded);
             let lost = |member: MemberId| {
                 table.member(member).is_some_and(|member| member.standing == Standing::Lost)
             };
             let retires = group.order > was.order && group.retiring.iter().any(|r| lost(r.member));
-            self.reached.add_if(Rare::Replaced, retires);
+            self.reached.add_if(CoveragePoint::Replaced, retires);
         }
         self.churn.newest = Some(table.clone());
     }

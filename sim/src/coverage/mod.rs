@@ -18,15 +18,15 @@ use ring_core::store::{StoreDone, StoreState, StoreTask};
 use ring_core::wire::Message;
 use ring_core::wire::message::AskError;
 
-macro_rules! rare {
+macro_rules! coverage_points {
     ($($name:ident: $words:literal,)*) => {
         /// A state that runs should reach.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Rare {
+        pub enum CoveragePoint {
             $(#[doc = $words] $name,)*
         }
 
-        impl Rare {
+        impl CoveragePoint {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
@@ -41,7 +41,7 @@ macro_rules! rare {
     };
 }
 
-rare! {
+coverage_points! {
     SnapshotSent: "snapshot: sending begun",
     SnapshotChunks: "snapshot: more than one chunk",
     SnapshotRepeated: "snapshot: a chunk sent again",
@@ -202,37 +202,37 @@ rare! {
 
 /// How often a run (or many) reached each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reached(BTreeMap<Rare, u64>);
+pub struct Reached(BTreeMap<CoveragePoint, u64>);
 
 /// Of many runs, how many reached each, and how often all together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     runs: u64,
-    rows: BTreeMap<Rare, (u64, u64)>,
+    rows: BTreeMap<CoveragePoint, (u64, u64)>,
 }
 
 impl Reached {
     /// How often it was reached.
     #[must_use]
-    pub fn count(&self, rare: Rare) -> u64 {
-        self.0.get(&rare).copied().unwrap_or(0)
+    pub fn count(&self, point: CoveragePoint) -> u64 {
+        self.0.get(&point).copied().unwrap_or(0)
     }
 
-    pub(crate) fn add(&mut self, rare: Rare) {
-        self.add_times(rare, 1);
+    pub(crate) fn add(&mut self, point: CoveragePoint) {
+        self.add_times(point, 1);
     }
 
-    pub(crate) fn add_if(&mut self, rare: Rare, reached: bool) {
-        self.add_times(rare, u64::from(reached));
+    pub(crate) fn add_if(&mut self, point: CoveragePoint, reached: bool) {
+        self.add_times(point, u64::from(reached));
     }
 
     pub(crate) fn add_all(&mut self, more: &Self) {
-        more.0.iter().for_each(|(rare, times)| self.add_times(*rare, *times));
+        more.0.iter().for_each(|(point, times)| self.add_times(*point, *times));
     }
 
-    pub(crate) fn add_times(&mut self, rare: Rare, times: u64) {
+    pub(crate) fn add_times(&mut self, point: CoveragePoint, times: u64) {
         if times > 0 {
-            *self.0.entry(rare).or_insert(0) += times;
+            *self.0.entry(point).or_insert(0) += times;
         }
     }
 }
@@ -241,26 +241,26 @@ impl Table {
     /// Adds a run.
     pub fn add(&mut self, reached: &Reached) {
         self.runs += 1;
-        for (rare, count) in &reached.0 {
-            let row = self.rows.entry(*rare).or_default();
+        for (point, count) in &reached.0 {
+            let row = self.rows.entry(*point).or_default();
             row.0 += 1;
             row.1 += count;
         }
     }
 
     /// What no run reached.
-    pub fn missed(&self) -> impl Iterator<Item = Rare> + '_ {
-        Rare::ALL.iter().copied().filter(|rare| !self.rows.contains_key(rare))
+    pub fn missed(&self) -> impl Iterator<Item = CoveragePoint> + '_ {
+        CoveragePoint::ALL.iter().copied().filter(|point| !self.rows.contains_key(point))
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "reached in … of {} seeds (and how often in all of them):", self.runs)?;
-        for rare in Rare::ALL {
-            let (runs, times) = self.rows.get(rare).copied().unwrap_or_default();
+        for point in CoveragePoint::ALL {
+            let (runs, times) = self.rows.get(point).copied().unwrap_or_default();
             let mark = if runs == 0 { "!" } else { " " };
-            writeln!(f, "{mark} {runs:>6} {times:>9}  {}", rare.words())?;
+            writeln!(f, "{mark} {runs:>6} {times:>9}  {}", point.words())?;
         }
         Ok(())
     }
@@ -271,7 +271,7 @@ mod targeted;
 
 /// Looks at what passes between the nodes and their worlds.
 #[derive(Debug, Default)]
-pub(crate) struct Lookout {
+pub(crate) struct CoverageTracker {
     pub(crate) reached: Reached,
     members: Vec<Seen>,
     churn: churn::Churn,
@@ -299,20 +299,20 @@ struct Life {
     leads: BTreeMap<GroupId, Term>,
     receiving: BTreeMap<GroupId, SnapshotId>,
     sending: BTreeMap<SnapshotId, u64>,
-    heirs: BTreeMap<GroupId, Term>,
+    restores: BTreeMap<GroupId, Term>,
     /// Groups whose last membership in this member's log is joint, and those in which it has no vote.
     joint: BTreeMap<GroupId, LogIndex>,
     outside: BTreeSet<GroupId>,
-    sought: targeted::Life,
+    targeted: targeted::Life,
 }
 
-impl Lookout {
+impl CoverageTracker {
     pub(crate) fn new(members: usize) -> Self {
         Self { members: (0..members).map(|_| Seen::default()).collect(), ..Self::default() }
     }
 
-    pub(crate) fn reach(&mut self, rare: Rare) {
-        self.reached.add(rare);
+    pub(crate) fn reach(&mut self, point: CoveragePoint) {
+        self.reached.add(point);
     }
 
     /// A member that sends a snapshot.
@@ -338,21 +338,21 @@ impl Lookout {
     /// What a member that was started found.
     pub(crate) fn on_boot(&mut self, me: usize, log: &Recovered, store: &[StoreState], torn: bool) {
         self.members[me].alive = Life::default();
-        self.reached.add_if(Rare::TornTail, torn);
+        self.reached.add_if(CoveragePoint::TornTail, torn);
         let behind = store.iter().any(|state| {
             log.groups.get(&state.group).is_some_and(|group| state.index < group.commit)
         });
-        self.reached.add_if(Rare::StoreBehindLog, behind);
+        self.reached.add_if(CoveragePoint::StoreBehindLog, behind);
     }
 
     /// A process ends, whichever way.
     pub(crate) fn on_death(&mut self, me: usize, starting: bool, founded: bool) {
         let Some(seen) = self.members.get_mut(me) else { return };
         let life = std::mem::take(&mut seen.alive);
-        self.reached.add_if(Rare::RecoveryInterrupted, starting);
-        self.reached.add_if(Rare::UnfoundedDeath, !founded);
-        self.reached.add_if(Rare::InstallInterrupted, !life.receiving.is_empty());
-        self.reached.add_if(Rare::SenderInterrupted, !life.sending.is_empty());
+        self.reached.add_if(CoveragePoint::RecoveryInterrupted, starting);
+        self.reached.add_if(CoveragePoint::UnfoundedDeath, !founded);
+        self.reached.add_if(CoveragePoint::InstallInterrupted, !life.receiving.is_empty());
+        self.reached.add_if(CoveragePoint::SenderInterrupted, !life.sending.is_empty());
     }
 
     /// A message goes out.
@@ -364,23 +364,25 @@ impl Lookout {
                 if let Some(seen) = self.members.get_mut(me) {
                     let opened = seen.openings.entry(*group).or_default();
                     let again = opened.insert(*nonce) && opened.len() > 2;
-                    reached.add_if(Rare::SessionReopened, again);
+                    reached.add_if(CoveragePoint::SessionReopened, again);
                 }
             }
             Message::Proposed { outcomes, .. } => {
                 for (_, outcome) in outcomes {
                     match outcome {
-                        ItemOutcome::Gap { .. } => reached.add(Rare::Gap),
-                        ItemOutcome::Expired => reached.add(Rare::Expired),
-                        ItemOutcome::Forgotten => reached.add(Rare::Forgotten),
+                        ItemOutcome::Gap { .. } => reached.add(CoveragePoint::Gap),
+                        ItemOutcome::Expired => reached.add(CoveragePoint::Expired),
+                        ItemOutcome::Forgotten => reached.add(CoveragePoint::Forgotten),
                         ItemOutcome::Opened(_) | ItemOutcome::Done(_) => {}
                     }
                 }
             }
-            Message::Busy { .. } => reached.add(Rare::ProposeBusy),
-            Message::Answer { result: Err(AskError::Busy), .. } => reached.add(Rare::ReadBusy),
+            Message::Busy { .. } => reached.add(CoveragePoint::ProposeBusy),
+            Message::Answer { result: Err(AskError::Busy), .. } => {
+                reached.add(CoveragePoint::ReadBusy)
+            }
             Message::Answer { result: Err(AskError::NoLeader), .. } => {
-                reached.add(Rare::ReadNoLeader);
+                reached.add(CoveragePoint::ReadNoLeader);
             }
             Message::Answer { .. }
             | Message::LocalAnswer { .. }
@@ -425,31 +427,33 @@ impl Lookout {
                 let shape = self.shapes.get(&group);
                 let id = self.churn.id_of(me);
                 let removed = shape.is_some_and(|shape| !has_vote(shape, id));
-                reached.add_if(Rare::RemovedStands, removed);
+                reached.add_if(CoveragePoint::RemovedStands, removed);
             }
-            Body::PreVoteAnswer { granted } => reached.add_if(Rare::PreVoteRefused, !granted),
-            Body::VoteAnswer { granted } => reached.add_if(Rare::VoteRefused, !granted),
+            Body::PreVoteAnswer { granted } => {
+                reached.add_if(CoveragePoint::PreVoteRefused, !granted)
+            }
+            Body::VoteAnswer { granted } => reached.add_if(CoveragePoint::VoteRefused, !granted),
             Body::Vote { .. } => {
                 let other = *self.candidates.entry((group, term)).or_insert(me);
-                reached.add_if(Rare::VoteSplit, other != me);
+                reached.add_if(CoveragePoint::VoteSplit, other != me);
             }
-            Body::Rejected { .. } => reached.add(Rare::AppendRejected),
+            Body::Rejected { .. } => reached.add(CoveragePoint::AppendRejected),
             Body::Snapshot { id, chunk, last, .. } => {
                 let before = life.sending.insert(*id, *chunk);
-                reached.add_if(Rare::SnapshotSent, before.is_none());
-                reached.add_if(Rare::SnapshotChunks, *chunk == 1 && before == Some(0));
-                reached.add_if(Rare::SnapshotRepeated, before == Some(*chunk));
+                reached.add_if(CoveragePoint::SnapshotSent, before.is_none());
+                reached.add_if(CoveragePoint::SnapshotChunks, *chunk == 1 && before == Some(0));
+                reached.add_if(CoveragePoint::SnapshotRepeated, before == Some(*chunk));
                 if *last {
                     life.sending.remove(id);
                 }
             }
-            Body::SnapshotNext { chunk: 0, .. } => reached.add(Rare::SnapshotRestarted),
+            Body::SnapshotNext { chunk: 0, .. } => reached.add(CoveragePoint::SnapshotRestarted),
             Body::TimeoutNow => {
-                reached.add(Rare::TransferBegun);
-                let before = life.heirs.insert(group, term);
-                reached.add_if(Rare::TransferLost, before == Some(term));
+                reached.add(CoveragePoint::TransferBegun);
+                let before = life.restores.insert(group, term);
+                reached.add_if(CoveragePoint::TransferLost, before == Some(term));
             }
-            Body::ReadIndex { .. } => reached.add(Rare::FollowerRead),
+            Body::ReadIndex { .. } => reached.add(CoveragePoint::FollowerRead),
             Body::SnapshotNext { .. }
             | Body::Append { .. }
             | Body::Accepted { .. }
@@ -472,22 +476,22 @@ impl Lookout {
             matches!(record, Record::Vote { replica, vote, .. } if *vote == Some(*replica))
         });
         let releases = |record: &Record| matches!(record, Record::Released);
-        self.reached.add_if(Rare::GenesisReleased, batch.records.iter().any(releases));
-        self.reached.add_if(Rare::SegmentFull, batch.opens.is_some() && life.batches > 1);
+        self.reached.add_if(CoveragePoint::GenesisReleased, batch.records.iter().any(releases));
+        self.reached.add_if(CoveragePoint::SegmentFull, batch.opens.is_some() && life.batches > 1);
         for record in &batch.records {
             match record {
                 Record::Entries { group, entries, .. } => {
                     let first = &entries[0];
                     let before = replaced(*group, first.index);
-                    self.reached.add_if(Rare::Rewritten, before == Some(first.term));
+                    self.reached.add_if(CoveragePoint::Rewritten, before == Some(first.term));
                     let truncated = before.is_some_and(|term| term != first.term);
-                    self.reached.add_if(Rare::Truncated, truncated);
+                    self.reached.add_if(CoveragePoint::Truncated, truncated);
                     self.on_memberships(me, *group, entries);
                     self.seek_in_entries(me, *group, entries);
                 }
-                Record::Cut { .. } => self.reached.add(Rare::LogCut),
+                Record::Cut { .. } => self.reached.add(CoveragePoint::LogCut),
                 Record::Replica { group, .. } => self.on_made(me, *group),
-                Record::Dropped { .. } => self.reached.add(Rare::ReplicaDropped),
+                Record::Dropped { .. } => self.reached.add(CoveragePoint::ReplicaDropped),
                 Record::Birth { .. }
                 | Record::Genesis(_)
                 | Record::Founded
@@ -504,11 +508,11 @@ impl Lookout {
     fn on_memberships(&mut self, me: usize, group: GroupId, entries: &[Entry]) {
         let life = &mut self.members[me].alive;
         let changes = entries.iter().filter(|entry| matches!(entry.body, EntryBody::Membership(_)));
-        self.reached.add_if(Rare::VotersChangedTwice, changes.count() > 1);
+        self.reached.add_if(CoveragePoint::VotersChangedTwice, changes.count() > 1);
         // A joint configuration that is overwritten is over.
         if life.joint.get(&group).is_some_and(|at| entries[0].index <= *at) {
             life.joint.remove(&group);
-            self.reached.add(Rare::ChangeTruncated);
+            self.reached.add(CoveragePoint::ChangeTruncated);
         }
         for entry in entries {
             let EntryBody::Membership(membership) = &entry.body else { continue };
@@ -519,13 +523,13 @@ impl Lookout {
             }
             let id = self.churn.id_of(me);
             let learns = membership.learners.iter().any(|r| r.member == id);
-            self.reached.add_if(Rare::LearnerAdded, learns);
+            self.reached.add_if(CoveragePoint::LearnerAdded, learns);
             if membership.is_joint() {
                 life.joint.insert(group, entry.index);
-                self.reached.add(Rare::JointEntered);
+                self.reached.add(CoveragePoint::JointEntered);
             } else {
                 let before = life.joint.remove(&group);
-                self.reached.add_if(Rare::JointFinished, before.is_some());
+                self.reached.add_if(CoveragePoint::JointFinished, before.is_some());
             }
         }
     }
@@ -538,7 +542,7 @@ impl Lookout {
                 let leads = life.leads.get(group).copied();
                 for entry in entries.iter().filter(|entry| entry.index >= news) {
                     let old = leads.is_some_and(|term| entry.term < term);
-                    self.reached.add_if(Rare::OldTermCommitted, old);
+                    self.reached.add_if(CoveragePoint::OldTermCommitted, old);
                     self.on_first_applied(*group, entry);
                 }
                 if let Some(last) = entries.last() {
@@ -548,7 +552,7 @@ impl Lookout {
             StoreTask::Install { group, id, last, .. } => {
                 let before = life.receiving.insert(*group, *id);
                 let replaced = before.is_some_and(|before| before != *id);
-                self.reached.add_if(Rare::SnapshotReplaced, replaced);
+                self.reached.add_if(CoveragePoint::SnapshotReplaced, replaced);
                 if *last {
                     life.receiving.remove(group);
                     self.on_whole_snapshot(me, *group);
@@ -559,8 +563,9 @@ impl Lookout {
             }
             StoreTask::Read { query, group, .. } => {
                 let in_install = life.receiving.contains_key(group);
-                self.reached.add_if(Rare::ReadInInstall, in_install);
-                self.reached.add_if(Rare::ScanPages, matches!(query, Query::ScanNext { .. }));
+                self.reached.add_if(CoveragePoint::ReadInInstall, in_install);
+                self.reached
+                    .add_if(CoveragePoint::ScanPages, matches!(query, Query::ScanNext { .. }));
             }
             StoreTask::Create { .. }
             | StoreTask::Drop { .. }
@@ -579,14 +584,14 @@ impl Lookout {
         if let EntryBody::Membership(membership) = &entry.body {
             let before = self.shapes.insert(group, (**membership).clone());
             let order = before.map_or(0, |before| before.order);
-            self.reached.add_if(Rare::OrderFollowed, membership.order > order);
+            self.reached.add_if(CoveragePoint::OrderFollowed, membership.order > order);
         }
         let EntryBody::Data(data) = &entry.body else { return };
         let Some((payload, _)) = Payload::decode(data) else { return };
         for item in payload.items {
             if let Item::Command { session, seq, .. } = item {
                 let fresh = self.applied.insert((group, session, seq));
-                self.reached.add_if(Rare::Duplicate, !fresh);
+                self.reached.add_if(CoveragePoint::Duplicate, !fresh);
             }
         }
     }
@@ -596,15 +601,15 @@ impl Lookout {
         match done {
             StoreDone::Installed { state, .. } => {
                 self.on_installed(me, state.group);
-                self.reached.add(Rare::SnapshotInstalled);
-                self.reached.add_if(Rare::SnapshotInSplit, split());
+                self.reached.add(CoveragePoint::SnapshotInstalled);
+                self.reached.add_if(CoveragePoint::SnapshotInSplit, split());
             }
-            StoreDone::Locked { .. } => self.reached.add(Rare::ReadLocked),
-            StoreDone::Deferred { .. } => self.reached.add(Rare::ReadDeferred),
-            StoreDone::Cancelled { .. } => self.reached.add(Rare::ReadCancelled),
-            StoreDone::InstallRefused { .. } => self.reached.add(Rare::SnapshotRefused),
+            StoreDone::Locked { .. } => self.reached.add(CoveragePoint::ReadLocked),
+            StoreDone::Deferred { .. } => self.reached.add(CoveragePoint::ReadDeferred),
+            StoreDone::Cancelled { .. } => self.reached.add(CoveragePoint::ReadCancelled),
+            StoreDone::InstallRefused { .. } => self.reached.add(CoveragePoint::SnapshotRefused),
             StoreDone::Read { answer: Answer::NoCursor, .. } => {
-                self.reached.add(Rare::CursorLost);
+                self.reached.add(CoveragePoint::CursorLost);
             }
             StoreDone::Dropped { .. }
             | StoreDone::Read { .. }
@@ -621,8 +626,8 @@ impl Lookout {
     /// A call has failed.
     pub(crate) fn on_failure(&mut self, failure: &Failure) {
         match failure {
-            Failure::OutcomeUnknown => self.reached.add(Rare::OutcomeUnknown),
-            Failure::Interrupted => self.reached.add(Rare::ScanInterrupted),
+            Failure::OutcomeUnknown => self.reached.add(CoveragePoint::OutcomeUnknown),
+            Failure::Interrupted => self.reached.add(CoveragePoint::ScanInterrupted),
             Failure::Deadline
             | Failure::Older
             | Failure::Locked
@@ -637,8 +642,8 @@ impl Lookout {
             Event::LeaderChanged { group, term, leader } => {
                 self.on_leader_changed(me, *group, *term, *leader);
             }
-            Event::PeerRefused { .. } => self.reached.add(Rare::PeerRefused),
-            Event::PeerFault { .. } => self.reached.add(Rare::PeerFault),
+            Event::PeerRefused { .. } => self.reached.add(CoveragePoint::PeerRefused),
+            Event::PeerFault { .. } => self.reached.add(CoveragePoint::PeerFault),
             Event::PeerConnected { member, .. }
                 if !member.is_client() && me < self.members.len() =>
             {
@@ -647,18 +652,22 @@ impl Lookout {
                 }
             }
             Event::ChangeRefused { reason } => {
-                self.reached.add(Rare::ChangeRefused);
+                self.reached.add(CoveragePoint::ChangeRefused);
                 let is_kept = *reason == ChangeRefused::NoMajority;
-                self.reached.add_if(Rare::LeaveRefused, is_kept);
+                self.reached.add_if(CoveragePoint::LeaveRefused, is_kept);
             }
-            Event::Left => self.reached.add(Rare::MemberLeft),
+            Event::Left => self.reached.add(CoveragePoint::MemberLeft),
             Event::LeaseLost { name, .. } => {
-                self.reached.add(if name.is_empty() { Rare::LifeLost } else { Rare::LeaseLost });
+                self.reached.add(if name.is_empty() {
+                    CoveragePoint::LifeLost
+                } else {
+                    CoveragePoint::LeaseLost
+                });
             }
             Event::PromiseLost { loss, .. } => self.reached.add(match loss {
-                Loss::End { .. } => Rare::EndLost,
-                Loss::Waits { .. } => Rare::LastWritesAway,
-                Loss::Forgotten { .. } => Rare::GroupForgot,
+                Loss::End { .. } => CoveragePoint::EndLost,
+                Loss::Waits { .. } => CoveragePoint::LastWritesAway,
+                Loss::Forgotten { .. } => CoveragePoint::GroupForgot,
             }),
             Event::Up { .. }
             | Event::Gathering { .. }
@@ -695,38 +704,39 @@ impl Lookout {
         let life = &mut self.members[me].alive;
         if leader == Some(self.churn.id_of(me)) {
             let moving = self.churn.on_lead(group);
-            self.reached.add_if(Rare::MovingHeadless, moving);
+            self.reached.add_if(CoveragePoint::MovingHeadless, moving);
             life.leads.insert(group, term);
-            self.reached.add_if(Rare::JointInherited, life.joint.contains_key(&group));
+            self.reached.add_if(CoveragePoint::JointInherited, life.joint.contains_key(&group));
             let others = self.members.iter().enumerate().filter(|(other, _)| *other != me);
             let two = others.filter(|(_, other)| other.alive.leads.contains_key(&group)).count();
-            self.reached.add_if(Rare::TwoLeaders, two > 0);
+            self.reached.add_if(CoveragePoint::TwoLeaders, two > 0);
             return;
         }
         let led = life.leads.remove(&group);
         if led == Some(term) && leader.is_none() {
             let outside = life.outside.contains(&group);
-            let why = if outside { Rare::LeaderRemoved } else { Rare::CheckQuorum };
+            let why =
+                if outside { CoveragePoint::LeaderRemoved } else { CoveragePoint::CheckQuorum };
             self.reached.add(why);
         }
     }
 
     /// A member stops for good.
     pub(crate) fn on_halt(&mut self, halt: &Halt) {
-        let rare = match halt {
-            Halt::Log { problem } if problem.contains("no space") => Rare::DiskFull,
-            Halt::Log { problem } if problem.contains("sync") => Rare::LogSyncFailed,
-            Halt::Log { .. } => Rare::LogWriteFailed,
-            Halt::Store { .. } => Rare::StoreFailed,
-            Halt::Wiped => Rare::WipedNoticed,
-            Halt::RolledBack { .. } => Rare::RollbackNoticed,
+        let point = match halt {
+            Halt::Log { problem } if problem.contains("no space") => CoveragePoint::DiskFull,
+            Halt::Log { problem } if problem.contains("sync") => CoveragePoint::LogSyncFailed,
+            Halt::Log { .. } => CoveragePoint::LogWriteFailed,
+            Halt::Store { .. } => CoveragePoint::StoreFailed,
+            Halt::Wiped => CoveragePoint::WipedNoticed,
+            Halt::RolledBack { .. } => CoveragePoint::RollbackNoticed,
             Halt::Twin
             | Halt::OtherCluster { .. }
             | Halt::Agreement
             | Halt::Contradiction { .. }
             | Halt::Defect { .. } => return,
         };
-        self.reached.add(rare);
+        self.reached.add(point);
     }
 }
 
@@ -743,17 +753,17 @@ mod tests {
     #[test]
     fn the_table_counts_runs_and_times() {
         let mut reached = Reached::default();
-        reached.add(Rare::Gap);
-        reached.add(Rare::Gap);
+        reached.add(CoveragePoint::Gap);
+        reached.add(CoveragePoint::Gap);
         let mut table = Table::default();
         table.add(&reached);
         table.add(&Reached::default());
 
         let text = table.to_string();
         assert!(text.contains("of 2 seeds"), "{text}");
-        let line = text.lines().find(|line| line.ends_with(Rare::Gap.words()));
+        let line = text.lines().find(|line| line.ends_with(CoveragePoint::Gap.words()));
         let words: Vec<&str> = line.expect("every state has a line").split_whitespace().collect();
         assert_eq!(words[..2], ["1", "2"], "{text}");
-        assert_eq!(table.missed().count(), Rare::ALL.len() - 1);
+        assert_eq!(table.missed().count(), CoveragePoint::ALL.len() - 1);
     }
 }

@@ -1,12 +1,12 @@
 //! Situations in which bugs have hidden and that hardly come about by themselves; plans seek them
-//! ([`Sought`](crate::plan::Sought)).
+//! ([`Scenario`](crate::plan::Scenario)).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::ids::{GroupId, LogIndex, MemberId, Term};
 use ring_core::raft::message::{Entry, EntryBody};
 
-use super::{Lookout, Rare};
+use super::{CoveragePoint, CoverageTracker};
 
 /// What was seen of a process.
 #[derive(Debug, Default)]
@@ -22,18 +22,18 @@ pub(super) struct Life {
     alive: BTreeSet<MemberId>,
 }
 
-impl Lookout {
+impl CoverageTracker {
     /// Who leads the directory and has changed it, and does not know yet whether that is committed.
-    pub(crate) fn writing_director(&self) -> Option<usize> {
+    pub(crate) fn writing_controller(&self) -> Option<usize> {
         let writes = |life: &super::Life| {
-            life.sought.writes.is_some() && life.leads.contains_key(&GroupId::DIRECTORY)
+            life.targeted.writes.is_some() && life.leads.contains_key(&GroupId::DIRECTORY)
         };
         self.members.iter().position(|seen| writes(&seen.alive))
     }
 
     /// Whether a machine's store has a whole snapshot of a group that it has not installed.
     pub(crate) fn is_installing(&self, machine: usize, group: GroupId) -> bool {
-        self.members[machine].alive.sought.installing.contains_key(&group)
+        self.members[machine].alive.targeted.installing.contains_key(&group)
     }
 
     /// Whether the process on a machine takes itself for a group's leader.
@@ -49,57 +49,57 @@ impl Lookout {
             && life.leads.contains_key(&group)
             && let Some(last) = entries.iter().rev().find(changes)
         {
-            (life.sought.writes, life.sought.is_unseated) = (Some(last.index), false);
+            (life.targeted.writes, life.targeted.is_unseated) = (Some(last.index), false);
         }
-        let term = life.sought.terms.get(&group);
-        let sent_in = life.sought.installing.get(&group);
+        let term = life.targeted.terms.get(&group);
+        let sent_in = life.targeted.installing.get(&group);
         let is_overtaken = sent_in.zip(term).is_some_and(|(sent_in, term)| term > sent_in);
         if is_overtaken {
-            life.sought.installing.remove(&group);
+            life.targeted.installing.remove(&group);
         }
-        self.reached.add_if(Rare::SnapshotOvertaken, is_overtaken);
+        self.reached.add_if(CoveragePoint::SnapshotOvertaken, is_overtaken);
     }
 
     /// A member's store is given a group's entries up to this one.
     pub(super) fn seek_in_applied(&mut self, me: usize, group: GroupId, last: LogIndex) {
-        let sought = &mut self.members[me].alive.sought;
-        if group == GroupId::DIRECTORY && sought.writes.is_some_and(|index| index <= last) {
-            (sought.writes, sought.is_unseated) = (None, false);
+        let targeted = &mut self.members[me].alive.targeted;
+        if group == GroupId::DIRECTORY && targeted.writes.is_some_and(|index| index <= last) {
+            (targeted.writes, targeted.is_unseated) = (None, false);
         }
     }
 
     /// A member's store is given the last part of a snapshot.
     pub(super) fn on_whole_snapshot(&mut self, me: usize, group: GroupId) {
-        let sought = &mut self.members[me].alive.sought;
-        let term = sought.terms.get(&group).copied().unwrap_or_default();
-        sought.installing.insert(group, term);
+        let targeted = &mut self.members[me].alive.targeted;
+        let term = targeted.terms.get(&group).copied().unwrap_or_default();
+        targeted.installing.insert(group, term);
     }
 
     /// It has installed it.
     pub(super) fn on_installed(&mut self, me: usize, group: GroupId) {
-        self.members[me].alive.sought.installing.remove(&group);
+        self.members[me].alive.targeted.installing.remove(&group);
     }
 
     /// A member hears who leads; `leads`: it is the one.
     pub(super) fn seek_in_leaders(&mut self, me: usize, group: GroupId, term: Term, leads: bool) {
-        let sought = &mut self.members[me].alive.sought;
-        sought.terms.insert(group, term);
-        if group != GroupId::DIRECTORY || sought.writes.is_none() {
+        let targeted = &mut self.members[me].alive.targeted;
+        targeted.terms.insert(group, term);
+        if group != GroupId::DIRECTORY || targeted.writes.is_none() {
             return;
         }
-        let returns = leads && sought.is_unseated;
-        sought.is_unseated = !leads;
-        self.reached.add_if(Rare::DirectorReturned, returns);
+        let returns = leads && targeted.is_unseated;
+        targeted.is_unseated = !leads;
+        self.reached.add_if(CoveragePoint::DirectorReturned, returns);
     }
 
     /// A member thinks that these are alive.
     pub(crate) fn on_alive(&mut self, me: usize, alive: &BTreeSet<MemberId>) {
-        let before = &mut self.members[me].alive.sought.alive;
+        let before = &mut self.members[me].alive.targeted.alive;
         let swapped = !before.is_subset(alive) && !alive.is_subset(before);
         // A process that has just started learns of all others at once.
         let twice = before.len() > 1 && before.symmetric_difference(alive).count() > 1;
         before.clone_from(alive);
-        self.reached.add_if(Rare::RingChangedTwice, twice);
-        self.reached.add_if(Rare::RingSwapped, swapped);
+        self.reached.add_if(CoveragePoint::RingChangedTwice, twice);
+        self.reached.add_if(CoveragePoint::RingSwapped, swapped);
     }
 }

@@ -198,14 +198,14 @@ impl Member {
         }
         for (_, promise) in fx.promises {
             if self.unstored.is_empty() {
-                self.check_promise(&promise)?;
+                self.check_acknowledgement(&promise)?;
                 sent.messages.push(promise);
             } else {
                 self.held.push((count(self.unstored.len()), promise));
             }
         }
         for (_, message) in fx.sends {
-            self.check_promise(&message)?;
+            self.check_acknowledgement(&message)?;
             sent.messages.push(message);
         }
         let answered = |(read, index): (u64, Option<LogIndex>)| index.map(|index| (read, index));
@@ -223,7 +223,7 @@ impl Member {
             if batch > 1 {
                 self.held.push((batch - 1, promise));
             } else {
-                self.check_promise(&promise)?;
+                self.check_acknowledgement(&promise)?;
                 sent.messages.push(promise);
             }
         }
@@ -261,7 +261,7 @@ impl Member {
 
     /// PROMISE: what leaves now would be true if this member's power failed now. Every message is looked at,
     /// whichever way it leaves: a promise among those that need not wait is a defect.
-    fn check_promise(&self, message: &Message) -> Result<(), String> {
+    fn check_acknowledgement(&self, message: &Message) -> Result<(), String> {
         let Disk { term, vote, log } = &self.disk;
         if *term > message.term {
             return Ok(()); // What it promised ended with its term, and that this ended is durable.

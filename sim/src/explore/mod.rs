@@ -5,7 +5,7 @@
 //! | `mod.rs` | bounds and report |
 //! | `search.rs` | what can happen in a state, and the search |
 //! | `member.rs` | one replica with its disk and store, and what a step of it does |
-//! | `judge.rs` | what must hold in every state |
+//! | `invariants.rs` | what must hold in every state |
 //! | `table.rs` | distinct things and their numbers |
 //! | `configurations.rs` | the bounds that are searched |
 //!
@@ -29,7 +29,7 @@
 //! - Where all replicas begin alike, the first to act is the first: the others are the same under another name.
 
 mod configurations;
-mod judge;
+mod invariants;
 mod member;
 mod search;
 mod table;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use ring_core::ids::{LogIndex, ReplicaId, Term};
 use ring_core::raft::message::{Body, Message};
 
-use super::judge::{Past, Seen, check_match};
+use super::invariants::{Past, Seen, check_match};
 use super::member::{self, Held, Input, Member};
 use super::table::{QuickBuilder, Table, fingerprint, place};
 use super::{Bounds, Broken, Times};
@@ -106,7 +106,7 @@ pub(super) struct Search<'a> {
     pasts: Table<Past>,
     runs: HashMap<(u32, u32), Run, QuickBuilder>,
     /// The past that follows: by the replicas' faces, which of them changed, the past before.
-    judged: HashMap<Vec<u32>, u32, QuickBuilder>,
+    checked: HashMap<Vec<u32>, u32, QuickBuilder>,
     matched: HashSet<(u32, u32), QuickBuilder>,
     visited: HashSet<u128, QuickBuilder>,
     ways: Vec<Way>,
@@ -128,7 +128,7 @@ impl<'a> Search<'a> {
             flying: Vec::new(),
             pasts: Table::new(),
             runs: HashMap::default(),
-            judged: HashMap::default(),
+            checked: HashMap::default(),
             matched: HashSet::default(),
             visited: HashSet::default(),
             ways: Vec::new(),
@@ -263,7 +263,7 @@ impl<'a> Search<'a> {
         let mut after = state.clone();
         after.left = left;
         after.members[action.at] = outcome.member;
-        let past = self.judge(&after, action, before, &outcome.reads);
+        let past = self.check_step(&after, action, before, &outcome.reads);
         after.past = past.map_err(|what| self.broken(number, action, what))?;
         let mut messages = std::mem::take(&mut after.messages);
         if !action.repeated {
@@ -396,7 +396,7 @@ impl<'a> Search<'a> {
     }
 
     /// The past of a state in which one replica is another than before.
-    fn judge(
+    fn check_step(
         &mut self,
         state: &State,
         action: &Action,
@@ -420,7 +420,7 @@ impl<'a> Search<'a> {
         let mut key: Vec<u32> = state.members.iter().map(|&member| face(member)).collect();
         key.push(past);
         key.push(u32::try_from(changed).expect("few replicas"));
-        if let Some(&next) = self.judged.get(&key) {
+        if let Some(&next) = self.checked.get(&key) {
             return Ok(next);
         }
         let mut next = Past::clone(self.pasts.thing(past));
@@ -441,7 +441,7 @@ impl<'a> Search<'a> {
             }
         }
         let next = self.pasts.number(next);
-        self.judged.insert(key, next);
+        self.checked.insert(key, next);
         Ok(next)
     }
 

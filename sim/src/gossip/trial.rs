@@ -223,12 +223,12 @@ impl Trial {
         while self.world.now < end {
             let step = end.since(self.world.now).min(PERIOD);
             self.world.run(step);
-            self.judge()?;
+            self.check_invariants()?;
         }
         Ok(())
     }
 
-    fn judge(&mut self) -> Result<(), String> {
+    fn check_invariants(&mut self) -> Result<(), String> {
         if let Some(violation) = self.world.violations.pop() {
             return Err(violation);
         }
@@ -245,8 +245,8 @@ impl Trial {
         }
         for (at, who, event) in std::mem::take(&mut self.world.events) {
             match event {
-                Event::Failed(member) => self.judge_failure(at, who, member.id)?,
-                Event::Joined(member) => self.judge_arrival(at, who, member.id)?,
+                Event::Failed(member) => self.check_failure(at, who, member.id)?,
+                Event::Joined(member) => self.check_arrival(at, who, member.id)?,
                 Event::Suspected(_)
                 | Event::Recovered(_)
                 | Event::Left(_)
@@ -263,7 +263,7 @@ impl Trial {
     }
 
     /// Whoever runs has been heard. A process that was stopped may read late what was true when it was sent.
-    fn judge_failure(&self, at: Instant, who: usize, id: MemberId) -> Result<(), String> {
+    fn check_failure(&self, at: Instant, who: usize, id: MemberId) -> Result<(), String> {
         let owner = (0..self.members).find(|place| self.world.id(*place) == id);
         let Some(place) = owner.filter(|place| self.world.is_up(*place)) else { return Ok(()) };
         let (from, until) = self.stopped[who];
@@ -275,7 +275,7 @@ impl Trial {
         Ok(())
     }
 
-    fn judge_arrival(&self, at: Instant, who: usize, id: MemberId) -> Result<(), String> {
+    fn check_arrival(&self, at: Instant, who: usize, id: MemberId) -> Result<(), String> {
         let teller = self.world.id(who);
         let owner = (0..self.members).find(|place| self.world.id(*place) == id);
         if owner.is_some_and(|place| self.world.cluster(place) != self.world.cluster(who)) {

@@ -377,7 +377,7 @@ impl World {
             self.sent.sync_bytes += len_u64(bytes.len());
             let peer = self.hosts.get(place_of(to));
             let same = peer.is_some_and(|peer| peer.cluster == self.hosts[place].cluster);
-            if same && self.can_talk(place, place_of(to)) {
+            if same && self.can_reach(place, place_of(to)) {
                 let at = now + self.delay.1;
                 self.schedule(at, Happening::Sync { to, from: id, bytes });
             }
@@ -392,7 +392,7 @@ impl World {
         self.sent.bytes += len_u64(bytes.len());
         let SocketAddr::V4(to) = to else { return };
         let to = len_usize(u64::from(to.ip().to_bits() & 0xff_ffff));
-        if to >= self.hosts.len() || !self.can_talk(from, to) {
+        if to >= self.hosts.len() || !self.can_reach(from, to) {
             return;
         }
         if self.rng.chance(self.repeats, 1000) {
@@ -405,7 +405,7 @@ impl World {
         }
     }
 
-    fn can_talk(&self, one: usize, other: usize) -> bool {
+    fn can_reach(&self, one: usize, other: usize) -> bool {
         self.split.is_none_or(|first| (one < first) == (other < first))
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Answers {
 #[derive(Debug, Default)]
 struct Known {
     /// The greatest revision that somebody was told of who asked for the truth.
-    told: u64,
+    reported: u64,
     /// When which revision was acknowledged to its writer; both rise.
     acknowledged: Vec<(Nanos, u64)>,
     /// When a caller was last told, rightly, that something is forgotten.
@@ -92,7 +92,7 @@ impl Oracle {
     #[must_use]
     pub fn on_question(&self, partition: &str, now: Nanos) -> Question {
         let group = self.home_of(partition);
-        let least = self.answers.known.get(&group).map_or(0, |known| known.told);
+        let least = self.answers.known.get(&group).map_or(0, |known| known.reported);
         Question { group, at: now, least, stuck: self.writes_failed(group) }
     }
 
@@ -101,7 +101,7 @@ impl Oracle {
     }
 
     /// An entry is applied for the first time.
-    pub(super) fn on_truth(&mut self, group: GroupId, entry: &Entry) {
+    pub(super) fn apply_to_model(&mut self, group: GroupId, entry: &Entry) {
         let shard = self.answers.shards.entry(group).or_default();
         if let Err(problem) = shard.apply(group, entry) {
             return self.fail("TRUTH", format!("{group} {}: {problem}", entry.index));
@@ -110,7 +110,7 @@ impl Oracle {
             self.on_step(group, &step);
         }
         if group == GroupId::DIRECTORY {
-            self.judge_replicas();
+            self.check_replicas();
         }
     }
 
@@ -131,7 +131,7 @@ impl Oracle {
         if self.members[member].lost || dropping {
             return;
         }
-        match shard.judge_outcomes(*index, outcomes) {
+        match shard.check_outcomes(*index, outcomes) {
             Ok(false) => {}
             Ok(true) => {
                 self.answers.known.entry(*group).or_default().forgotten = Some(now);
@@ -155,7 +155,7 @@ impl Oracle {
         }
         let nothing = Shard::default();
         let shard = self.answers.shards.get(&group).unwrap_or(&nothing);
-        if let Err(problem) = shard.judge_read(group, applied, query, answer) {
+        if let Err(problem) = shard.check_read(group, applied, query, answer) {
             self.fail("TRUTH", format!("{}: {group}: {problem}", name(member)));
         }
     }
@@ -184,7 +184,7 @@ impl Oracle {
         }
         let known = self.answers.known.entry(group).or_default();
         if !local {
-            known.told = known.told.max(revision_of(done));
+            known.reported = known.reported.max(revision_of(done));
         }
     }
 

@@ -54,7 +54,7 @@ impl Oracle {
     }
 
     /// Judges the file that the try `id` has made. `begun` was committed before its first call.
-    pub(crate) fn judge_backup(
+    pub(crate) fn check_backup(
         &self,
         id: u64,
         begun: &[LogIndex],
@@ -65,17 +65,17 @@ impl Oracle {
             let pin = self.answers.shard(group).and_then(|shard| shard.backups().pinned_at(id));
             let pin = pin.filter(|pin| *pin > begun.0);
             let pin = pin.ok_or_else(|| format!("{group} was not pinned after {begun}"))?;
-            let shard = self.judge_pieces(group, len_usize(pin), file)?;
+            let shard = self.check_pieces(group, len_usize(pin), file)?;
             if let Some(txn) = shard.parts().prepared().next() {
                 return Err(format!("{group} i{pin}: {txn} is prepared"));
             }
             legacy.shards.insert(group, shard);
         }
-        legacy.judge_transactions().map(|()| legacy)
+        legacy.check_transactions().map(|()| legacy)
     }
 
     /// Judges what was found on some disks just now.
-    pub(crate) fn judge_salvage(
+    pub(crate) fn check_salvage(
         &self,
         found: &BTreeMap<GroupId, Salvage>,
         pieces: &[Piece],
@@ -87,7 +87,7 @@ impl Oracle {
                 continue;
             };
             let stored = len_usize(index.0) - tail.len();
-            *shard = self.judge_pieces(group, stored, pieces)?;
+            *shard = self.check_pieces(group, stored, pieces)?;
             if *is_complete && !tail.starts_with(&self.entries(group)[stored..]) {
                 let last = self.applied(group);
                 return Err(format!("{group} {index} is called complete and lacks {last}"));
@@ -95,13 +95,13 @@ impl Oracle {
             tail.iter().try_for_each(|entry| shard.apply(group, entry))?;
         }
         if self.shards().all(|group| found.get(&group).is_some_and(|found| found.is_complete)) {
-            legacy.judge_transactions()?;
+            legacy.check_transactions()?;
         }
         Ok(legacy)
     }
 
     /// Returns the state after `count` entries, if the shard's pieces list exactly that.
-    fn judge_pieces(&self, group: GroupId, count: usize, pieces: &[Piece]) -> Found<Shard> {
+    fn check_pieces(&self, group: GroupId, count: usize, pieces: &[Piece]) -> Found<Shard> {
         let entries = self.entries(group).get(..count);
         let entries = entries.ok_or_else(|| format!("{group} i{count} is not committed"))?;
         let shard = Shard::replay(group, entries)?;
@@ -139,7 +139,7 @@ impl Legacy {
     }
 
     /// The parts that get written must be exactly those of the tries that have committed.
-    fn judge_transactions(&mut self) -> Found {
+    fn check_transactions(&mut self) -> Found {
         let (mut due, mut written) = (BTreeSet::new(), self.parts(true));
         for (group, shard) in &mut self.shards {
             written.extend(shard.parts().written().map(|txn| (txn, *group)));

@@ -20,7 +20,7 @@ use super::{Oracle, name};
 
 /// What is known of how the cluster is created.
 #[derive(Debug, Default)]
-pub(super) struct Births {
+pub(super) struct Bootstraps {
     /// So many are to found it, where they find each other.
     expected: Option<usize>,
     /// By machine.
@@ -58,7 +58,7 @@ impl Held {
     }
 }
 
-impl Births {
+impl Bootstraps {
     fn on_append(&mut self, machine: usize, me: MemberId, batch: &Batch) -> Found {
         let log = self.logs.entry(machine).or_default();
         let mut next = log.written.clone();
@@ -176,18 +176,18 @@ impl Oracle {
     /// A batch goes to a member's log.
     pub(super) fn on_birth_written(&mut self, machine: usize, batch: &Batch) {
         let written = self.births.on_append(machine, self.id_of(machine), batch);
-        self.judge_birth(machine, written);
+        self.check_birth(machine, written);
     }
 
     pub(super) fn on_birth_stored(&mut self, machine: usize, upto: LogSeq) {
         let stored = self.births.on_stored(machine, self.id_of(machine), upto);
-        self.judge_birth(machine, stored);
+        self.check_birth(machine, stored);
     }
 
     /// A member says where its birth stands.
     pub(super) fn on_gather(&mut self, machine: usize, said: &Gather) {
         let said = self.births.on_said(machine, self.id_of(machine), said);
-        self.judge_birth(machine, said);
+        self.check_birth(machine, said);
     }
 
     /// A member was started: what it found is what was written, up to some batch.
@@ -212,7 +212,7 @@ impl Oracle {
         self.births.logs.remove(&machine);
     }
 
-    fn judge_birth(&mut self, machine: usize, found: Found) {
+    fn check_birth(&mut self, machine: usize, found: Found) {
         if let Err(problem) = found {
             self.fail("BIRTH", format!("{}: {problem}", name(machine)));
         }

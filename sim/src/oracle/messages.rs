@@ -59,12 +59,12 @@ impl Oracle {
 
     fn on_send_raft(&mut self, member: usize, message: &RaftMessage) -> bool {
         let RaftMessage { group, from, to, term, ref body } = *message;
-        let is_promise = matches!(
+        let is_acknowledgement = matches!(
             body,
             Body::Vote { .. } | Body::VoteAnswer { granted: true } | Body::Accepted { .. }
         );
-        if is_promise {
-            self.on_promise_of(member, group, from);
+        if is_acknowledgement {
+            self.on_acknowledgement_of(member, group, from);
         }
         match body {
             Body::Append { .. } | Body::Beat(_) | Body::Snapshot { .. } | Body::TimeoutNow => {

@@ -78,12 +78,12 @@ mod watches;
 use answers::Answers;
 pub use answers::{Age, Question};
 pub(crate) use backup::Legacy;
-use bootstrap::Births;
+use bootstrap::Bootstraps;
 use leave::Leaves;
 use member::Views;
 use mirror::{Fact, LogMirror};
-use registry::Directory;
 pub use registry::GoesBy;
+use registry::Registry;
 use requests::Requests;
 pub use requests::{Asked, Asking, RequestCounts};
 pub use semaphore::LeaseCounts;
@@ -111,8 +111,8 @@ pub struct Oracle {
     genesis: Option<Genesis>,
     groups: BTreeMap<GroupId, GroupFacts>,
     members: Vec<MemberFacts>,
-    directory: Directory,
-    births: Births,
+    directory: Registry,
+    births: Bootstraps,
     leases: Leases,
     leaves: Leaves,
     views: Views,
@@ -239,7 +239,7 @@ impl Oracle {
     /// A member says that the cluster exists.
     pub fn on_up(&mut self, member: usize, genesis: &Genesis) {
         if let Some(known) = &self.genesis {
-            if known != genesis && !self.is_told_by_heir(genesis) {
+            if known != genesis && !self.is_restored_genesis(genesis) {
                 let problem = format!("{} has another genesis: {genesis:?}", name(member));
                 self.fail("ELECT", problem);
             }

@@ -24,7 +24,7 @@ use crate::world::member_id;
 
 /// What is known of the directory and of replicas as such.
 #[derive(Debug, Default)]
-pub(super) struct Directory {
+pub(super) struct Registry {
     /// Where members live or lived.
     machines: BTreeMap<MemberId, usize>,
     tables: BTreeMap<u64, Table>,
@@ -56,7 +56,7 @@ pub struct GoesBy<'a> {
 
 type Found = Result<(), String>;
 
-impl Directory {
+impl Registry {
     /// A record goes to a member's log; `mirror` is what the log says of the group so far.
     pub(super) fn on_fact(&self, fact: &Fact, mirror: Option<&LogMirror>) -> Found {
         match fact {
@@ -241,7 +241,7 @@ impl Oracle {
     }
 
     /// A replica says something that binds it.
-    pub(super) fn on_promise_of(&mut self, member: usize, group: GroupId, from: ReplicaId) {
+    pub(super) fn on_acknowledgement_of(&mut self, member: usize, group: GroupId, from: ReplicaId) {
         if self.members[member].lost {
             return; // another check is about those
         }

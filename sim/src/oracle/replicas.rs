@@ -21,7 +21,7 @@ impl Oracle {
     }
 
     /// An entry of the directory's group was applied for the first time.
-    pub(super) fn judge_replicas(&mut self) {
+    pub(super) fn check_replicas(&mut self) {
         let mut settings = self.stored().map(|(_, set)| set);
         let (last, before) = (settings.next().flatten(), settings.next().flatten());
         drop(settings);

@@ -94,7 +94,7 @@ pub struct RequestCounts {
 }
 
 /// Whoever waits for less is not promised an answer.
-const PATIENCE_MIN: Nanos = 2_000_000_000;
+const TIMEOUT_MIN: Nanos = 2_000_000_000;
 
 impl Oracle {
     /// A number for the next request.
@@ -131,7 +131,7 @@ impl Oracle {
         let is_due = requests.quiet_since.is_some()
             && asking.prompt
             && asking.kind != Kind::OneWay
-            && asking.patience >= PATIENCE_MIN;
+            && asking.patience >= TIMEOUT_MIN;
         let due = is_due.then_some(asking.at + asking.patience / 2);
         let facts = Facts {
             asking,

@@ -56,7 +56,7 @@ impl Oracle {
             legacy.shards = Shard::reshard(legacy.shards, genesis.shards);
         }
         for (group, mut shard) in legacy.shards {
-            shard.refound(group, &decided, wall_ms)?;
+            shard.restore(group, &decided, wall_ms)?;
             let is_ahead = |old: &Shard| {
                 shard.revision() < old.revision() || shard.queues().last() < old.queues().last()
             };
@@ -71,7 +71,7 @@ impl Oracle {
     }
 
     /// A restore knows no address. The founder tells the genesis with the one at which it runs.
-    pub(super) fn is_told_by_heir(&self, genesis: &Genesis) -> bool {
+    pub(super) fn is_restored_genesis(&self, genesis: &Genesis) -> bool {
         let Some(mut told) = self.genesis.clone().filter(|_| !self.former.is_empty()) else {
             return false;
         };

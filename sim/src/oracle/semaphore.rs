@@ -40,7 +40,7 @@ pub(super) struct Leases {
     calls: BTreeMap<(usize, RequestId), Asked>,
     claims: Vec<Claim>,
     /// Of each name, what tokens somebody was told of, and when.
-    told: BTreeMap<String, Vec<Told>>,
+    reported: BTreeMap<String, Vec<Told>>,
     /// Who does not want a place any more, and since when.
     left: BTreeMap<Seeker, Left>,
     acquires: failures::Acquires,
@@ -354,7 +354,7 @@ impl Oracle {
                 leases.counts.waited += u64::from(now > asked.at + SECOND);
                 let (seeker, keep) = (wish.seeker.clone(), wish.keep);
                 let claim = Claim { machine, seeker, token, want, keep, until };
-                self.judge_token(&claim, (asked.order, wish.again));
+                self.check_token(&claim, (asked.order, wish.again));
                 if !wish.has_place {
                     self.note_overtaken(&claim, asked.at, now);
                 }
@@ -370,21 +370,22 @@ impl Oracle {
         (place.name == name.as_bytes() && place.holder == holder).then_some(place.want)
     }
 
-    fn judge_token(&mut self, claim: &Claim, (asked, again): (u64, bool)) {
+    fn check_token(&mut self, claim: &Claim, (asked, again): (u64, bool)) {
         if self.want_of(&claim.seeker, claim.token).is_none() {
             return self.fail("LEASE", format!("nobody gave {claim:?} its place"));
         }
         let leases = &mut self.leases;
         let alone = claim.is_alone();
-        let told = leases.told.entry(claim.seeker.0.clone()).or_default();
-        let is_late = |told: &&Told| {
-            told.token > claim.token && (told.alone || alone || (!again && told.order < asked))
+        let reported = leases.reported.entry(claim.seeker.0.clone()).or_default();
+        let is_late = |reported: &&Told| {
+            reported.token > claim.token
+                && (reported.alone || alone || (!again && reported.order < asked))
         };
-        let problem = told.iter().find(is_late).map(|told| {
-            format!("{claim:?} was asked for at {asked}, and has a lower token than {told:?}")
+        let problem = reported.iter().find(is_late).map(|reported| {
+            format!("{claim:?} was asked for at {asked}, and has a lower token than {reported:?}")
         });
         leases.order += 1;
-        told.push(Told { order: leases.order, token: claim.token, alone });
+        reported.push(Told { order: leases.order, token: claim.token, alone });
         if let Some(problem) = problem {
             self.fail("LEASE", problem);
         }
@@ -409,11 +410,11 @@ impl Oracle {
     fn on_claim(&mut self, claim: Claim, (now, runs): (Nanos, &[bool])) {
         let name = claim.seeker.0.clone();
         self.leases.claims.push(claim);
-        self.judge_claims(&name, (now, runs));
+        self.check_claims(&name, (now, runs));
     }
 
     /// Whether all who take themselves to hold something of this name can.
-    fn judge_claims(&mut self, name: &str, (now, runs): (Nanos, &[bool])) {
+    fn check_claims(&mut self, name: &str, (now, runs): (Nanos, &[bool])) {
         let claims = self.leases.claims.iter();
         let held: Vec<&Claim> =
             claims.filter(|claim| claim.seeker.0 == name && claim.counts(now, runs)).collect();
@@ -479,7 +480,7 @@ impl Oracle {
         let claims = self.leases.claims.iter().filter(|claim| claim.machine == machine);
         let names: BTreeSet<String> = claims.map(|claim| claim.seeker.0.clone()).collect();
         for name in names {
-            self.judge_claims(&name, (now, runs));
+            self.check_claims(&name, (now, runs));
         }
     }
 
@@ -585,7 +586,7 @@ impl Oracle {
             });
             let is_held = matches!(place.stage(), Stage::Held { .. });
             let has_left = leases.left.get(&seeker).is_some_and(|left| {
-                left.at >= quiet && !(left.has_failed && leases.is_told(&seeker.0, token))
+                left.at >= quiet && !(left.has_failed && leases.is_reported(&seeker.0, token))
             });
             if !(waits && is_held || has_left) {
                 continue;

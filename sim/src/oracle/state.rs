@@ -122,7 +122,7 @@ impl Oracle {
                     return self.fail("ORDER", format!("{}: {problem}", name(member)));
                 }
                 self.on_first_applied(member, group, entry);
-                self.on_truth(group, entry);
+                self.apply_to_model(group, entry);
             }
             None => {
                 let problem = format!("{}: {group}: a gap before {}", name(member), entry.index);

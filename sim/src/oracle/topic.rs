@@ -28,7 +28,7 @@ use ring_core::shard::transaction::command::{Op, TxnId};
 use super::Oracle;
 use super::model::topic::{Fate, State, Topics};
 use super::transaction::home_name;
-use crate::coverage::{Rare, Reached};
+use crate::coverage::{CoveragePoint, Reached};
 use crate::world::call::Ended;
 use crate::world::clock::{Clock, Nanos};
 
@@ -156,7 +156,7 @@ impl Oracle {
     }
 
     /// The id of the last log of a topic.
-    pub(crate) fn last_log(&self, topic: &Bytes) -> Option<LogId> {
+    pub(crate) fn last_record(&self, topic: &Bytes) -> Option<LogId> {
         self.topics_of(topic).all(topic).last().map(|(log, _)| log.id)
     }
 
@@ -273,18 +273,18 @@ impl Oracle {
         match refusal_in(reply) {
             // An ack that is prepared in another shard may not be written yet.
             None => {
-                reached.add(Rare::ClaimAcked);
+                reached.add(CoveragePoint::ClaimAcked);
                 let is_first = held
                     .get_mut(&key)
                     .is_some_and(|held| !std::mem::replace(&mut held.is_acked, true));
                 is_first && matches!(fate, Some(Fate::Acked | Fate::Open))
             }
             Some(TopicError::Acked) => {
-                reached.add(Rare::AckRepeated);
+                reached.add(CoveragePoint::AckRepeated);
                 fate == Some(Fate::Acked)
             }
             Some(error) => {
-                reached.add(Rare::AckFenced);
+                reached.add(CoveragePoint::AckFenced);
                 matches!(error, TopicError::Fenced | TopicError::NoProc) && fate != Some(Fate::Open)
             }
         }

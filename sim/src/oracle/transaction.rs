@@ -27,7 +27,7 @@ use ring_core::shard::transaction::command::{Op, TransactionCommand, Transaction
 use super::model::transaction::{Step, written};
 use super::{Health, Oracle};
 use crate::check::history::{self, Key};
-use crate::coverage::{Rare, Reached};
+use crate::coverage::{CoveragePoint, Reached};
 use crate::plan::{Party, Phase};
 use crate::world::call::Ended;
 use crate::world::clock::Nanos;
@@ -106,7 +106,7 @@ impl Oracle {
                 !call.written.is_empty()
             }
             Ended::Answered(Ok(Reply::Conflict(conflict))) => {
-                reached.add(Rare::TxnConflict);
+                reached.add(CoveragePoint::TxnConflict);
                 call.is_denied = true;
                 call.ops.get(len_usize(conflict.op.into())).is_some_and(|(_, op)| {
                     let (partition, key) = op.subject();
@@ -121,7 +121,11 @@ impl Oracle {
             Ended::Answered(Ok(_)) => false,
             Ended::Answered(Err(_)) | Ended::Refused(_) | Ended::Lost { .. } => {
                 call.is_denied = ended.certainly_not();
-                reached.add(if call.is_denied { Rare::TxnFailed } else { Rare::TxnUnknown });
+                reached.add(if call.is_denied {
+                    CoveragePoint::TxnFailed
+                } else {
+                    CoveragePoint::TxnUnknown
+                });
                 true
             }
         };
@@ -163,7 +167,7 @@ impl Oracle {
 
     /// A committed transaction has read all accounts. They began empty, and may be overdrawn.
     pub(crate) fn on_balances(&mut self, balances: &[i64]) {
-        self.transactions.reached.add(Rare::TxnAudited);
+        self.transactions.reached.add(CoveragePoint::TxnAudited);
         if balances.iter().sum::<i64>() != 0 {
             self.fail("BANK", format!("the accounts hold {balances:?}"));
         }
@@ -199,7 +203,7 @@ impl Oracle {
             for (group, doubt) in parts {
                 *doubt = if is_well { *doubt + passed } else { 0 };
                 *doubt_max = (*doubt).max(*doubt_max);
-                if *doubt > DOUBT_MAX {
+                if *doubt > IN_DOUBT_MAX {
                     broken = Some(("DOUBT", format!("{group}: {txn} is still in doubt at {now}")));
                 }
             }
@@ -226,7 +230,7 @@ impl Oracle {
     }
 
     /// Whether any part is prepared.
-    pub(crate) fn has_doubts(&self) -> bool {
+    pub(crate) fn has_prepared(&self) -> bool {
         self.transactions.open.values().any(|open| !open.parts.is_empty())
     }
 
@@ -259,8 +263,8 @@ impl Oracle {
     pub(crate) fn count_transactions(&self, reached: &mut Reached) {
         reached.add_all(&self.transactions.reached);
         for shard in self.groups.keys().filter_map(|group| self.answers.shard(*group)) {
-            reached.add_times(Rare::WriteLocked, shard.parts().writes_waited);
-            reached.add_times(Rare::WriteStuck, shard.parts().writes_failed);
+            reached.add_times(CoveragePoint::WriteLocked, shard.parts().writes_waited);
+            reached.add_times(CoveragePoint::WriteStuck, shard.parts().writes_failed);
         }
     }
 }
@@ -298,7 +302,11 @@ impl Transactions {
                 self.resolve(*txn, (group, step.revision), *commits)?;
             }
             TransactionCommand::Inquire { txn } => {
-                self.reached.add(if commits { Rare::InquiryCommits } else { Rare::InquiryAborts });
+                self.reached.add(if commits {
+                    CoveragePoint::InquiryCommits
+                } else {
+                    CoveragePoint::InquiryAborts
+                });
                 self.open.entry(*txn).and_modify(|open| open.is_inquired = true);
             }
             TransactionCommand::Forget { txns } => {
@@ -307,7 +315,7 @@ impl Transactions {
                     return Err(format!("the decision is still needed by {open:?}"));
                 }
             }
-            TransactionCommand::Reserve { .. } => self.reached.add(Rare::ScanReserved),
+            TransactionCommand::Reserve { .. } => self.reached.add(CoveragePoint::ScanReserved),
             TransactionCommand::Probe => {}
         }
         Ok(())
@@ -341,8 +349,8 @@ impl Transactions {
         if let TransactionOutcome::Conflict { op } = said {
             call.conflicts.push(ops[len_usize(op.into())].clone());
         }
-        self.reached.add_if(Rare::TxnLocked, said == TransactionOutcome::Locked);
-        self.reached.add_if(Rare::TxnBarred, said == TransactionOutcome::Aborted);
+        self.reached.add_if(CoveragePoint::TxnLocked, said == TransactionOutcome::Locked);
+        self.reached.add_if(CoveragePoint::TxnBarred, said == TransactionOutcome::Aborted);
         Ok(number)
     }
 
@@ -361,13 +369,14 @@ impl Transactions {
         }
         call.written.insert(group, revision);
         self.reached.add(match prepared.len() {
-            0 => Rare::TxnOneShard,
-            1 => Rare::TxnTwoShards,
-            _ => Rare::TxnMoreShards,
+            0 => CoveragePoint::TxnOneShard,
+            1 => CoveragePoint::TxnTwoShards,
+            _ => CoveragePoint::TxnMoreShards,
         });
         let releases = call.ops.iter().any(|(_, op)| matches!(op, Op::Release { .. }));
-        self.reached.add_if(Rare::TxnReleased, releases);
-        self.reached.add_if(Rare::TxnLate, !call.is_own && !self.unanswered.contains_key(&number));
+        self.reached.add_if(CoveragePoint::TxnReleased, releases);
+        self.reached
+            .add_if(CoveragePoint::TxnLate, !call.is_own && !self.unanswered.contains_key(&number));
         Ok(())
     }
 
@@ -427,7 +436,7 @@ pub(super) fn home_name(name: &Bytes) -> Bytes {
 }
 
 /// The longest time in doubt while all is well.
-const DOUBT_MAX: Nanos = 5_000_000_000;
+const IN_DOUBT_MAX: Nanos = 5_000_000_000;
 /// Time is counted from look to look, so a call may seem this much longer than it is.
 const LOOKS: Nanos = 300_000_000;
 

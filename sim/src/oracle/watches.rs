@@ -30,7 +30,7 @@ pub(super) struct Watches {
     known: BTreeMap<String, BTreeMap<(u64, Key), Option<Value>>>,
     /// What clients have tried to write.
     written: BTreeSet<(Key, Value)>,
-    told: u64,
+    reported: u64,
     compacted: u64,
     /// Something changes also when all is well.
     always_news: bool,
@@ -41,7 +41,7 @@ struct Watch {
     from: Key,
     to: Option<Key>,
     covered: Vec<RangeInclusive<u64>>,
-    told: BTreeSet<(u64, Key)>,
+    reported: BTreeSet<(u64, Key)>,
     /// It has covered everything up to there since it began anew.
     upto: Option<u64>,
     /// There was nothing more to tell then, and all was well.
@@ -63,8 +63,14 @@ impl Watch {
 impl Oracle {
     /// Somebody begins to watch a range.
     pub fn on_watch_begun(&mut self, from: Key, to: Option<Key>) -> WatchId {
-        let watch =
-            Watch { from, to, covered: Vec::new(), told: BTreeSet::new(), upto: None, well: false };
+        let watch = Watch {
+            from,
+            to,
+            covered: Vec::new(),
+            reported: BTreeSet::new(),
+            upto: None,
+            well: false,
+        };
         self.watches.all.push(watch);
         WatchId(self.watches.all.len() - 1)
     }
@@ -159,7 +165,7 @@ impl Oracle {
         known.insert(place.clone(), value.cloned());
         let mut all = self.watches.all.iter();
         let left_out = all.find(|watch| {
-            watch.is_for(key) && watch.has_covered(revision) && !watch.told.contains(&place)
+            watch.is_for(key) && watch.has_covered(revision) && !watch.reported.contains(&place)
         });
         if let Some(watch) = left_out {
             let problem = format!("{key} at {revision} was not told to {}", watch.name());
@@ -181,8 +187,8 @@ impl Oracle {
         let mut problem = (facts.upto != Some(after) || upto < after)
             .then(|| format!("goes on after {after}, up to {upto}; it was at {:?}", facts.upto));
         for (revision, key, _) in changes {
-            let is_told = !facts.told.insert((*revision, key.clone()));
-            if is_told || *revision < least || *revision > upto || !facts.is_for(key) {
+            let is_reported = !facts.reported.insert((*revision, key.clone()));
+            if is_reported || *revision < least || *revision > upto || !facts.is_for(key) {
                 let words = format!("is told {key} at {revision} after {after}, up to {upto}");
                 problem.get_or_insert(words);
             }
@@ -196,12 +202,12 @@ impl Oracle {
                 None => facts.covered.push(after + 1..=upto),
             }
         }
-        self.watches.told += ring_core::ids::len_u64(changes.len());
+        self.watches.reported += ring_core::ids::len_u64(changes.len());
         let facts = &self.watches.all[watch.0];
         let missing = self.watches.known.get(facts.from.partition()).and_then(|known| {
             let new = (after + 1, facts.from.clone())..;
             let mut new = known.range(new).take_while(|((revision, _), _)| *revision <= upto);
-            new.find(|(place, _)| facts.is_for(&place.1) && !facts.told.contains(place))
+            new.find(|(place, _)| facts.is_for(&place.1) && !facts.reported.contains(place))
         });
         if let Some(((revision, key), value)) = missing {
             problem.get_or_insert(format!("is not told {key} = {value:?} at {revision}"));
@@ -255,7 +261,7 @@ impl Oracle {
     #[must_use]
     pub fn watches(&self) -> (u64, u64, u64) {
         let count = ring_core::ids::len_u64(self.watches.all.len());
-        (count, self.watches.told, self.watches.compacted)
+        (count, self.watches.reported, self.watches.compacted)
     }
 }
 

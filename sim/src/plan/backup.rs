@@ -52,7 +52,7 @@ impl Plan {
     /// The plan of a cluster that one machine founds from what this one has left. Others join it,
     /// processes die, and the founder may leave. Unless all transactions are whole, neither the
     /// bank nor the pipeline can go on.
-    pub(crate) fn heir(&self, origin: Origin) -> Self {
+    pub(crate) fn restored(&self, origin: Origin) -> Self {
         let is_whole = origin != Origin::TooFewDisks;
         let rng = &mut Rng::new(self.seed).fork(93);
         let mut plan = Self { members: 1, chaos: Duration::from_secs(5), ..self.clone() }.calm();

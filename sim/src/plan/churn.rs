@@ -311,10 +311,10 @@ fn change(plan: &Plan, theme: Theme, rng: &mut Rng) -> Change {
         Theme::Exodus => [1, 6, 2, 1, 0],
         Theme::Losses => [1, 0, 1, 2, 6],
     };
-    let mut dice = rng.below(weights.iter().sum());
+    let mut roll = rng.below(weights.iter().sum());
     let kind = weights.iter().position(|weight| {
-        let hit = dice < *weight;
-        dice = dice.saturating_sub(*weight);
+        let hit = roll < *weight;
+        roll = roll.saturating_sub(*weight);
         hit
     });
     let who = anyone(plan, rng);

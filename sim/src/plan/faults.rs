@@ -144,7 +144,7 @@ impl Theme {
 pub(super) fn faults(
     plan: &Plan,
     theme: Theme,
-    sought: Vec<Scheduled>,
+    targeted_faults: Vec<Scheduled>,
     rng: &mut Rng,
 ) -> Vec<Scheduled> {
     if matches!(theme, Theme::Torn) {
@@ -159,7 +159,7 @@ pub(super) fn faults(
         lose_disks(plan, rng, &mut faults);
     }
     faults.retain(|fault| outages.admit(fault));
-    faults.extend(sought.into_iter().filter(|fault| outages.admit(fault)));
+    faults.extend(targeted_faults.into_iter().filter(|fault| outages.admit(fault)));
     let end = crate::world::net::nanos(plan.chaos);
     // Some clusters are founded in peace, others by members that die meanwhile.
     let mut at = if rng.chance(1, 2) { 0 } else { 5 * SECOND };

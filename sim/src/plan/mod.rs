@@ -35,7 +35,7 @@ mod transaction;
 
 pub use bootstrap::Birth;
 pub use churn::{Change, Name};
-pub use targeted::Sought;
+pub use targeted::Scenario;
 pub use transaction::{Party, Phase};
 
 /// Everything about a run that its seed decides.
@@ -221,7 +221,7 @@ pub enum Fault {
     /// Who is a member changes.
     Churn(Change),
     /// A rare situation is waited for, and lasts about so long.
-    Seek(Sought, Nanos),
+    Seek(Scenario, Nanos),
 }
 
 /// How a disk is lost.

@@ -7,7 +7,7 @@
 
 use ring_core::ids::{GroupId, len_u64, len_usize};
 
-use super::{Fault, Plan, Scheduled, Sought, Who, genesis};
+use super::{Fault, Plan, Scenario, Scheduled, Who, genesis};
 use crate::world::clock::Nanos;
 use crate::world::machine_of;
 
@@ -119,8 +119,8 @@ impl Outages {
                 vec![(Takes::Shape(*group, voters.clone()), *long)]
             }
             Fault::Lose(member, _) => vec![(Takes::One(Some(*member)), self.end)],
-            Fault::Seek(Sought::Unseat, long) => vec![(Takes::All, 3 * long)],
-            Fault::Seek(Sought::Strand | Sought::Overtake, long) => {
+            Fault::Seek(Scenario::Unseat, long) => vec![(Takes::All, 3 * long)],
+            Fault::Seek(Scenario::Strand | Scenario::Overtake, long) => {
                 vec![(Takes::One(None), *long)]
             }
             Fault::Storm(..)

@@ -169,7 +169,7 @@ impl fmt::Display for Fault {
             }
             Self::Lose(m, loss) => write!(f, "disk of n{} {loss:?}", m + 1),
             Self::Churn(change) => change.fmt(f),
-            Self::Seek(sought, long) => write!(f, "{sought}, for {}", s(long)),
+            Self::Seek(scenario, long) => write!(f, "{scenario}, for {}", s(long)),
         }
     }
 }

@@ -95,18 +95,18 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     {
         (plan.workload.holders, plan.workload.keepers) = (0, 0);
     }
-    let mut sought = Vec::new();
+    let mut targeted_faults = Vec::new();
     let mut rng = root.fork(57);
     if plan.chaos >= OUTLASTING {
         plan.clients = plan.clients.max(1);
         plan.clocks.resize(plan.members + plan.clients, (0, 0));
-        sought = targeted::outlast(&mut plan, &mut rng);
+        targeted_faults = targeted::outlast(&mut plan, &mut rng);
     } else if matches!(theme, Theme::Snapshots | Theme::Resets) {
-        sought = targeted::overtaken_snapshots(&plan, &mut rng);
+        targeted_faults = targeted::overtaken_snapshots(&plan, &mut rng);
     } else if rng.chance(1, 12) {
-        sought = targeted::swaps(&plan, &mut rng);
+        targeted_faults = targeted::swaps(&plan, &mut rng);
     }
-    plan.faults = faults(&plan, theme, sought, &mut root.fork(5));
+    plan.faults = faults(&plan, theme, targeted_faults, &mut root.fork(5));
     plan
 }
 

@@ -12,7 +12,7 @@ use crate::world::net::nanos;
 
 /// What is waited for, and done then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Sought {
+pub enum Scenario {
     /// The director has a write under way. Nobody can talk to anybody; then for a while the others only to it, so that it
     /// is elected again.
     Unseat,
@@ -24,7 +24,7 @@ pub enum Sought {
     Overtake,
 }
 
-impl fmt::Display for Sought {
+impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unseat => "director loses its post in the middle of a write",
@@ -40,7 +40,7 @@ pub(super) fn among_changes(plan: &mut Plan, rng: &mut Rng) {
         0 | 1 => {
             // Longer than an election time-out, or nobody is deposed.
             let (least, most) = (nanos(plan.timers.election_max), SECOND);
-            seek(plan, Sought::Unseat, (least, most), 2 * SECOND, rng)
+            seek(plan, Scenario::Unseat, (least, most), 2 * SECOND, rng)
         }
         2 => stranded(plan, rng),
         _ => Vec::new(),
@@ -51,7 +51,7 @@ pub(super) fn among_changes(plan: &mut Plan, rng: &mut Rng) {
 /// Leaders that are left with a former voter, while somebody joins and leaves again and again: replicas move from who
 /// stays to who comes.
 fn stranded(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
-    let mut faults = seek(plan, Sought::Strand, (SECOND, 4 * SECOND), 3 * SECOND, rng);
+    let mut faults = seek(plan, Scenario::Strand, (SECOND, 4 * SECOND), 3 * SECOND, rng);
     let guest = plan.members;
     let joins = |at: u64| {
         let join = Change::Join(guest, Name::Own, (0..plan.members).collect());
@@ -70,7 +70,7 @@ fn stranded(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 /// Again and again the same, for so long and up to so much more.
 fn seek(
     plan: &Plan,
-    sought: Sought,
+    scenario: Scenario,
     (least, more): (u64, u64),
     gap: u64,
     rng: &mut Rng,
@@ -80,7 +80,7 @@ fn seek(
     let mut faults = Vec::new();
     while at < end {
         let long = least + rng.below(more);
-        faults.push(Scheduled { at, fault: Fault::Seek(sought, long) });
+        faults.push(Scheduled { at, fault: Fault::Seek(scenario, long) });
         at += long + gap + rng.below(4 * SECOND);
     }
     faults
@@ -88,7 +88,7 @@ fn seek(
 
 /// Leaders that change while slow stores install their snapshots.
 pub(super) fn overtaken_snapshots(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
-    seek(plan, Sought::Overtake, (2 * SECOND, 3 * SECOND), 10 * SECOND, rng)
+    seek(plan, Scenario::Overtake, (2 * SECOND, 3 * SECOND), 10 * SECOND, rng)
 }
 
 /// One member is dead to all and comes back, and another dies, while others are stopped and hear of both at once.

@@ -15,21 +15,22 @@ use super::{Failure, topic};
 use crate::cluster::Cluster;
 use crate::lock;
 use crate::plan::Origin;
-use crate::workload::backup::{Estate, Operator};
+use crate::workload::backup::{Operator, RestoreSource};
 use crate::world::call::Ask;
 use crate::world::clock::Nanos;
 
 /// The operators of a run.
 pub(super) struct Operators {
     crowd: NodeHandle,
-    estates: Arc<Mutex<Vec<Estate>>>,
+    restore_sources: Arc<Mutex<Vec<RestoreSource>>>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl Operators {
     /// They take backups until `end`, and one more recovers.
     pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
-        let mut all = Self { crowd: crowd.clone(), estates: Arc::default(), tasks: Vec::new() };
+        let mut all =
+            Self { crowd: crowd.clone(), restore_sources: Arc::default(), tasks: Vec::new() };
         let count = cluster.plan().workload.operators;
         for number in 0..count {
             all.tasks.push(crowd.spawn(all.operator(cluster, number).back_up(end)));
@@ -59,7 +60,7 @@ impl Operators {
     }
 
     /// Waits until no store keeps a snapshot. Returns what a new cluster is to be founded from.
-    pub(super) async fn finish(self, cluster: &Cluster) -> Result<Option<Estate>, Failure> {
+    pub(super) async fn finish(self, cluster: &Cluster) -> Result<Option<RestoreSource>, Failure> {
         if self.tasks.is_empty() {
             return Ok(None);
         }
@@ -77,19 +78,20 @@ impl Operators {
         };
         none_left(cluster, "snapshots", EXPIRY_MAX, pinned).await?;
 
-        let (mut estates, mut rng) = (lock(&self.estates), Rng::new(seed).fork(92));
+        let (mut restore_sources, mut rng) = (lock(&self.restore_sources), Rng::new(seed).fork(92));
         let origin = ORIGINS[len_usize(seed) % ORIGINS.len()];
-        estates.retain(|estate| estate.origin == origin);
-        let is_rare = |estate: &Estate| !estate.legacy.parts(true).is_empty();
-        if estates.iter().any(is_rare) {
-            estates.retain(is_rare);
+        restore_sources.retain(|restore_source| restore_source.origin == origin);
+        let is_rare =
+            |restore_source: &RestoreSource| !restore_source.legacy.parts(true).is_empty();
+        if restore_sources.iter().any(is_rare) {
+            restore_sources.retain(is_rare);
         }
-        let count = len_u64(estates.len());
-        Ok((count > 0).then(|| estates.swap_remove(len_usize(rng.below(count)))))
+        let count = len_u64(restore_sources.len());
+        Ok((count > 0).then(|| restore_sources.swap_remove(len_usize(rng.below(count)))))
     }
 
     fn operator(&self, cluster: &Cluster, number: usize) -> Operator {
-        Operator::new(&cluster.sim, &self.estates, cluster.plan(), number)
+        Operator::new(&cluster.sim, &self.restore_sources, cluster.plan(), number)
     }
 }
 

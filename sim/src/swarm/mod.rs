@@ -26,15 +26,15 @@ use crate::check::{
     Verdict,
 };
 use crate::cluster::{Cluster, Stuck};
-use crate::coverage::{Rare, Reached};
+use crate::coverage::{CoveragePoint, Reached};
 use crate::lock;
 use crate::oracle::{LeaseCounts, RequestCounts, Violation};
 use crate::panics;
 use crate::plan::shrink::{Shrunk, shrink};
 use crate::plan::{Plan, Workload};
-use crate::workload::backup::Estate;
+use crate::workload::backup::RestoreSource;
 use crate::workload::kv::{Client, Keys, partition_name};
-use crate::workload::stale_read::Peeker;
+use crate::workload::stale_read::StaleReader;
 use crate::workload::transaction::Notes;
 use crate::workload::ttl;
 use crate::workload::watch::Watcher;
@@ -101,7 +101,7 @@ pub struct Report {
     /// The longest time for which a part of a transaction was in doubt while all was well.
     pub doubt_max: Duration,
     /// Checkers that could not judge the history, and why.
-    pub unjudged: Vec<String>,
+    pub unchecked: Vec<String>,
     /// What the clients saw.
     pub history: History,
     /// The last events of each machine; empty when all went well.
@@ -140,7 +140,7 @@ struct Remains {
     notes: Arc<Mutex<Notes>>,
     faults: (u64, u64),
     /// At first what the cluster is founded from, in the end what it leaves to the next.
-    estate: Option<Estate>,
+    restore_source: Option<RestoreSource>,
 }
 
 /// After the faults every call must have ended by then, beyond its own time-out...
@@ -214,26 +214,30 @@ fn run_bounded(plan: &Plan) -> Report {
 /// Runs a plan, and then the cluster that is founded from what its operators have saved.
 #[must_use]
 pub fn run_plan(plan: &Plan, options: &Options) -> Report {
-    let mut estate = None;
-    let (mut report, _) = run_world(plan, options, &mut estate);
-    if let Some(estate) = estate.filter(|_| report.passed()) {
-        restored::run(&mut report, estate, options);
+    let mut restore_source = None;
+    let (mut report, _) = run_world(plan, options, &mut restore_source);
+    if let Some(restore_source) = restore_source.filter(|_| report.passed()) {
+        restored::run(&mut report, restore_source, options);
     }
     report
 }
 
 /// Runs a plan; also hands out what all its machines shared, which nothing holds any more.
-fn run_world(plan: &Plan, options: &Options, estate: &mut Option<Estate>) -> (Report, Weak<Sim>) {
+fn run_world(
+    plan: &Plan,
+    options: &Options,
+    restore_source: &mut Option<RestoreSource>,
+) -> (Report, Weak<Sim>) {
     let remains =
         Arc::new(Mutex::new(Remains { recorder: Recorder::new(meta(plan)), ..Remains::default() }));
-    lock(&remains).estate = estate.take();
+    lock(&remains).restore_source = restore_source.take();
     let runtime = Runtime::with_seed_and_config(plan.seed, madsim::Config::default());
     let result = panics::catch(AssertUnwindSafe(|| {
         runtime.block_on(live(plan.clone(), options.clone(), Arc::clone(&remains)))
     }));
     let buried = panics::catch(AssertUnwindSafe(|| bury(&runtime, &remains)));
     buried.expect("what is killed does nothing any more");
-    *estate = lock(&remains).estate.take();
+    *restore_source = lock(&remains).restore_source.take();
     let remains = lock(&remains);
     // What a check has noticed before an assertion failed in the same turn says more than that.
     let noticed = || remains.sim.as_ref().and_then(|sim| sim.violation(None));
@@ -247,12 +251,13 @@ fn run_world(plan: &Plan, options: &Options, estate: &mut Option<Estate>) -> (Re
     };
     let history = remains.recorder.history();
     let counts = remains.recorder.counts();
-    let (sim, mut unjudged) = (remains.sim.as_ref(), Vec::new());
+    let (sim, mut unchecked) = (remains.sim.as_ref(), Vec::new());
     if failure.is_none() {
         let lists = &lock(&remains.notes).lists;
         let committed =
             |key: &Key, value: &Value| sim?.oracle(|oracle| oracle.committed_at(key, value));
-        failure = judge((&history, &committed), lists, plan.faults.is_empty(), &mut unjudged);
+        failure =
+            check_history((&history, &committed), lists, plan.faults.is_empty(), &mut unchecked);
     }
     let applied = sim.map_or(0, |sim| {
         let groups = (1..=plan.shards).map(ring_core::ids::GroupId);
@@ -266,7 +271,7 @@ fn run_world(plan: &Plan, options: &Options, estate: &mut Option<Estate>) -> (Re
         faults: remains.faults,
         applied,
         reached: sim.map_or_else(Reached::default, |sim| {
-            let mut reached = sim.lookout(|lookout| lookout.reached.clone());
+            let mut reached = sim.tracker(|tracker| tracker.reached.clone());
             sim.oracle(|oracle| oracle.count_transactions(&mut reached));
             sim.oracle(|oracle| oracle.count_topics(&mut reached));
             sim.oracle(|oracle| oracle.count_backups(&mut reached));
@@ -283,11 +288,11 @@ fn run_world(plan: &Plan, options: &Options, estate: &mut Option<Estate>) -> (Re
             _ => String::new(),
         },
         failure,
-        unjudged,
+        unchecked,
         history,
     };
-    if let Some((sim, estate)) = sim.zip(estate.as_mut()) {
-        sim.oracle(|oracle| oracle.bequeath(&mut estate.legacy));
+    if let Some((sim, restore_source)) = sim.zip(restore_source.as_mut()) {
+        sim.oracle(|oracle| oracle.bequeath(&mut restore_source.legacy));
     }
     (report, sim.map_or_else(Weak::new, Arc::downgrade))
 }
@@ -327,8 +332,8 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     let recorder = lock(&remains).recorder.clone();
     let mut cluster = Cluster::new(plan.clone(), recorder, options.aloud);
     lock(&remains).sim = Some(Arc::clone(&cluster.sim));
-    let estate = lock(&remains).estate.take();
-    restored::boot(&mut cluster, estate).await?;
+    let restore_source = lock(&remains).restore_source.take();
+    restored::boot(&mut cluster, restore_source).await?;
 
     let end = cluster.sim.now() + nanos(plan.chaos);
     let keys = Arc::new(Mutex::new(Keys::new(&plan.workload)));
@@ -386,8 +391,8 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     operators.work_quietly(&cluster);
     transactors.finish(&cluster).await?;
     topic_users.finish(&cluster).await?;
-    let estate = operators.finish(&cluster).await?;
-    lock(&remains).estate = estate;
+    let restore_source = operators.finish(&cluster).await?;
+    lock(&remains).restore_source = restore_source;
     restored::audit(&cluster).await?;
     cluster.pass(quiet_until).await.map_err(broken)?;
     let now = cluster.sim.now();
@@ -397,7 +402,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
         oracle.on_answers_over();
     });
     if cluster.sim.oracle(|oracle| oracle.strays()) > 0 {
-        cluster.sim.lookout(|lookout| lookout.reach(Rare::CallStrayed));
+        cluster.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallStrayed));
     }
     cluster.settled(SETTLE_MAX).await.map_err(stuck)?;
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
@@ -411,7 +416,7 @@ fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
     let rng = Rng::new(plan.seed).fork(56);
     for n in 0..plan.workload.peekers {
         let sim = Arc::clone(&cluster.sim);
-        crowd.spawn(Peeker::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
+        crowd.spawn(StaleReader::new(sim, rng.fork(len_u64(n)), &plan.workload).work(end));
     }
     let Workload { holders, repeaters, keepers, .. } = plan.workload;
     let Workload { transactors, topic_users, operators, .. } = plan.workload;
@@ -557,11 +562,11 @@ async fn read_everything(
 }
 
 /// Lets every checker judge the history, of a run without faults more strictly.
-fn judge(
+fn check_history(
     (history, committed): (&History, Committed<'_>),
     lists: &Lists,
     calm: bool,
-    unjudged: &mut Vec<String>,
+    unchecked: &mut Vec<String>,
 ) -> Option<Failure> {
     let outcomes = if calm { Outcomes::CALM } else { Outcomes::default() };
     let linearizable = Linearizable::default();
@@ -575,7 +580,7 @@ fn judge(
     for (name, verdict) in verdicts.chain([("lists", lists.check())]) {
         match verdict {
             Verdict::Ok => {}
-            Verdict::Unknown { why } => unjudged.push(format!("{name}: {why}")),
+            Verdict::Unknown { why } => unchecked.push(format!("{name}: {why}")),
             Verdict::Violation(violation) => {
                 return Some(Failure {
                     class: Class::Safety,
@@ -677,7 +682,7 @@ impl Report {
             watches: (0, 0, 0),
             leases: LeaseCounts::default(),
             doubt_max: Duration::ZERO,
-            unjudged: Vec::new(),
+            unchecked: Vec::new(),
             history: History::default(),
             last_events: String::new(),
         }
@@ -752,7 +757,7 @@ impl fmt::Display for Report {
             self.applied,
             self.trace_hash
         )?;
-        for why in &self.unjudged {
+        for why in &self.unchecked {
             write!(f, "\n  not judged: {why}")?;
         }
         Ok(())

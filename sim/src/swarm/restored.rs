@@ -17,51 +17,58 @@ use ring_core::store::{Store, WriteBatch};
 use super::{Failure, Options, Report, SETTLE_MAX, broken, run_world, stuck};
 use crate::check::history::{Done, Op};
 use crate::cluster::Cluster;
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::oracle::Violation;
 use crate::plan::Origin;
-use crate::workload::backup::Estate;
+use crate::workload::backup::RestoreSource;
 use crate::workload::kv::partition_name;
 use crate::world::call::{Ask, Ended};
 use crate::world::machine::Joins;
-use crate::world::wal::{begin_log, recover_disk};
+use crate::world::wal::{begin_wal, recover_disk};
 
 /// Runs the new cluster, and adds what comes of it to the report of the old one.
-pub(super) fn run(report: &mut Report, estate: Estate, options: &Options) {
-    let Estate { origin, ref legacy, .. } = estate;
+pub(super) fn run(report: &mut Report, restore_source: RestoreSource, options: &Options) {
+    let RestoreSource { origin, ref legacy, .. } = restore_source;
     report.reached.add(match origin {
-        Origin::Backup => Rare::HeirOfBackup,
-        Origin::Disks => Rare::HeirOfDisks,
-        Origin::TooFewDisks => Rare::HeirOfTooFewDisks,
+        Origin::Backup => CoveragePoint::HeirOfBackup,
+        Origin::Disks => CoveragePoint::HeirOfDisks,
+        Origin::TooFewDisks => CoveragePoint::HeirOfTooFewDisks,
     });
-    report.reached.add_if(Rare::HeirCarriedOut, !legacy.parts(true).is_empty());
-    report.reached.add_if(Rare::HeirDropped, !legacy.parts(false).is_empty());
-    let plan = report.plan.heir(origin);
+    report.reached.add_if(CoveragePoint::HeirCarriedOut, !legacy.parts(true).is_empty());
+    report.reached.add_if(CoveragePoint::HeirDropped, !legacy.parts(false).is_empty());
+    let plan = report.plan.restored(origin);
     if let Some(old) = plan.former_shards {
         let is_split = plan.shards.is_multiple_of(old);
-        report.reached.add(if is_split { Rare::HeirSplit } else { Rare::HeirMerged });
-        report.reached.add_if(Rare::Heir16To64, (old, plan.shards) == (16, 64));
-        report.reached.add_if(Rare::Heir16To4, (old, plan.shards) == (16, 4));
+        report.reached.add(if is_split {
+            CoveragePoint::HeirSplit
+        } else {
+            CoveragePoint::HeirMerged
+        });
+        report.reached.add_if(CoveragePoint::Heir16To64, (old, plan.shards) == (16, 64));
+        report.reached.add_if(CoveragePoint::Heir16To4, (old, plan.shards) == (16, 4));
     }
-    let (heir, _) = run_world(&plan, options, &mut Some(estate));
-    report.trace_hash ^= heir.trace_hash;
-    report.simulated += heir.simulated;
-    report.unjudged.extend(heir.unjudged);
-    if let Some(Failure { class, problem }) = heir.failure {
+    let (restored, _) = run_world(&plan, options, &mut Some(restore_source));
+    report.trace_hash ^= restored.trace_hash;
+    report.simulated += restored.simulated;
+    report.unchecked.extend(restored.unchecked);
+    if let Some(Failure { class, problem }) = restored.failure {
         let problem = format!("{problem}\nin the new cluster, from {origin:?}: {plan}");
         report.failure = Some(Failure { class, problem });
-        (report.history, report.last_events) = (heir.history, heir.last_events);
+        (report.history, report.last_events) = (restored.history, restored.last_events);
     }
 }
 
 /// Starts all machines. With an estate, the first one founds the cluster from it.
-pub(super) async fn boot(cluster: &mut Cluster, estate: Option<Estate>) -> Result<(), Failure> {
-    let Some(estate) = estate else {
+pub(super) async fn boot(
+    cluster: &mut Cluster,
+    restore_source: Option<RestoreSource>,
+) -> Result<(), Failure> {
+    let Some(restore_source) = restore_source else {
         cluster.boot_all();
         return Ok(());
     };
-    restore(cluster, estate).map_err(wrong)?;
+    restore(cluster, restore_source).map_err(wrong)?;
     record_keys(cluster);
     cluster.boot_all();
     cluster.founded(SETTLE_MAX).await.map_err(stuck)?;
@@ -90,7 +97,7 @@ pub(super) async fn audit(cluster: &Cluster) -> Result<(), Failure> {
 }
 
 /// Makes the directory of the first machine.
-fn restore(cluster: &mut Cluster, estate: Estate) -> Result<(), String> {
+fn restore(cluster: &mut Cluster, restore_source: RestoreSource) -> Result<(), String> {
     let machine = &cluster.sim.machines[0];
     let new = NewCluster {
         cluster: machine.config.cluster.clone(),
@@ -102,18 +109,20 @@ fn restore(cluster: &mut Cluster, estate: Estate) -> Result<(), String> {
         wall_ms: cluster.rng.below(2) * lock(&machine.clock).now(0).wall_ms,
     };
     let batches = match cluster.plan().former_shards.filter(|old| *old != new.shards) {
-        Some(old) => reshard(&estate.pieces, old, new.shards).map_err(|error| error.to_string())?,
-        None => vec![batch_of(&estate.pieces)],
+        Some(old) => {
+            reshard(&restore_source.pieces, old, new.shards).map_err(|error| error.to_string())?
+        }
+        None => vec![batch_of(&restore_source.pieces)],
     };
     let (mut store, disk) = (machine.store.open(), &mut *lock(&machine.disk));
     batches.into_iter().try_for_each(|batch| store.write(batch)).map_err(|error| error.0)?;
-    let founded = found(&mut store, &new, estate.tails).map_err(|error| error.0)?;
+    let founded = found(&mut store, &new, restore_source.tails).map_err(|error| error.0)?;
     store.cut(&mut cluster.rng);
-    begin_log(disk, founded.log, &mut cluster.rng).map_err(|error| error.to_string())?;
+    begin_wal(disk, founded.log, &mut cluster.rng).map_err(|error| error.to_string())?;
     let log = recover_disk(disk).map_err(|error| error.to_string())?;
     let made = (&log.genesis.ok_or("the log names no cluster")?, &founded.shards[..]);
     *lock(&machine.joins) = Some(Joins { name: new.name, through: Vec::new() });
-    cluster.sim.oracle(|oracle| oracle.inherit(estate.legacy, made, new.wall_ms))
+    cluster.sim.oracle(|oracle| oracle.inherit(restore_source.legacy, made, new.wall_ms))
 }
 
 /// The writes that fill the store of a cluster with another number of shards.

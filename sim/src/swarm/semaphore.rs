@@ -9,9 +9,9 @@ use ring_core::rng::Rng;
 
 use crate::cluster::Cluster;
 use crate::plan::Plan;
-use crate::workload::named_holder::Repeater;
+use crate::workload::named_holder::NamedHolder;
 use crate::workload::semaphore::Holder;
-use crate::workload::ttl::Keeper;
+use crate::workload::ttl::TtlClient;
 use crate::world::clock::Nanos;
 
 /// Starts the clients that hold something, and those whose keys expire. They work until `end`.
@@ -32,7 +32,7 @@ pub(super) fn hold(
     }
     let rng = Rng::new(plan.seed).fork(60).fork(end);
     for n in 0..len_u64(plan.workload.keepers) {
-        let keeper = Keeper::new(Arc::clone(sim), rng.fork(n), n, &plan.workload);
+        let keeper = TtlClient::new(Arc::clone(sim), rng.fork(n), n, &plan.workload);
         all.push(crowd.spawn(keeper.work(end)));
     }
     let rng = Rng::new(plan.seed).fork(151).fork(end);
@@ -40,7 +40,7 @@ pub(super) fn hold(
         // Every second one uses the last machine, whose answers the plans drop.
         let home = if n % 2 == 0 { sim.machines.len() - 1 } else { n % sim.machines.len() };
         let (rng, mark) = (rng.fork(len_u64(n)), format!("r{end}.{n}"));
-        let repeater = Repeater::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
+        let repeater = NamedHolder::new(Arc::clone(sim), rng, names(plan, &REPEATED), home, mark);
         all.push(crowd.spawn(repeater.work(end)));
     }
     all

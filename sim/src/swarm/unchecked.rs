@@ -7,9 +7,9 @@ use crate::swarm::Report;
 
 /// Of a suite's histories, those that were not judged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Unjudged {
+pub struct Unchecked {
     histories: u64,
-    unjudged: u64,
+    unchecked: u64,
     /// How many were not, by checker.
     checkers: BTreeMap<String, u64>,
     /// The first of them.
@@ -17,17 +17,17 @@ pub struct Unjudged {
 }
 
 /// What a suite says that fails by it alone.
-pub const NOT_ALL_JUDGED: &str = "FAILED: not all histories were judged";
+pub const NOT_ALL_CHECKED: &str = "FAILED: not all histories were judged";
 
-impl Unjudged {
+impl Unchecked {
     /// Adds the history of a run.
     pub fn add(&mut self, report: &Report) {
-        self.add_reasons(report.plan.seed, &report.unjudged);
+        self.add_reasons(report.plan.seed, &report.unchecked);
     }
 
     fn add_reasons(&mut self, seed: u64, reasons: &[String]) {
         self.histories += 1;
-        self.unjudged += u64::from(!reasons.is_empty());
+        self.unchecked += u64::from(!reasons.is_empty());
         for reason in reasons {
             let checker = reason.split(':').next().unwrap_or_default();
             *self.checkers.entry(checker.to_owned()).or_default() += 1;
@@ -38,13 +38,13 @@ impl Unjudged {
     /// True when every history was judged.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.unjudged == 0
+        self.unchecked == 0
     }
 }
 
-impl fmt::Display for Unjudged {
+impl fmt::Display for Unchecked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} histories not judged", self.unjudged, self.histories)?;
+        write!(f, "{} of {} histories not judged", self.unchecked, self.histories)?;
         for (checker, count) in &self.checkers {
             write!(f, "; by {checker}: {count}")?;
         }
@@ -61,12 +61,12 @@ mod tests {
 
     #[test]
     fn histories_are_counted_by_who_gave_up() {
-        let mut unjudged = Unjudged::default();
-        unjudged.add_reasons(0, &[]);
-        assert!(unjudged.is_empty());
-        unjudged.add_reasons(1, &[String::from("linearizable: too much effort")]);
-        assert!(!unjudged.is_empty());
-        let words = unjudged.to_string();
+        let mut unchecked = Unchecked::default();
+        unchecked.add_reasons(0, &[]);
+        assert!(unchecked.is_empty());
+        unchecked.add_reasons(1, &[String::from("linearizable: too much effort")]);
+        assert!(!unchecked.is_empty());
+        let words = unchecked.to_string();
         assert!(words.starts_with("1 of 2 histories not judged; by linearizable: 1"), "{words}");
         assert!(words.ends_with("seed 1: linearizable: too much effort"), "{words}");
     }

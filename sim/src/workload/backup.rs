@@ -14,7 +14,7 @@ use ring_core::ids::{GroupId, len_u64};
 use ring_core::raft::message::Entry;
 use ring_core::rng::Rng;
 
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::oracle::Legacy;
 use crate::plan::{Origin, Plan};
@@ -28,15 +28,15 @@ mod take;
 pub(crate) struct Operator {
     sim: Arc<Sim>,
     rng: Rng,
-    estates: Arc<Mutex<Vec<Estate>>>,
+    restore_sources: Arc<Mutex<Vec<RestoreSource>>>,
     /// The longest pause between two of its jobs.
     rest: Duration,
     round_trip: Duration,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 /// What a new cluster can be founded from.
-pub(crate) struct Estate {
+pub(crate) struct RestoreSource {
     pub(crate) origin: Origin,
     pub(crate) pieces: Vec<Piece>,
     /// The entries that follow the pieces.
@@ -48,17 +48,17 @@ impl Operator {
     /// What passes its judges is added to `estates`.
     pub(crate) fn new(
         sim: &Arc<Sim>,
-        estates: &Arc<Mutex<Vec<Estate>>>,
+        restore_sources: &Arc<Mutex<Vec<RestoreSource>>>,
         plan: &Plan,
         number: usize,
     ) -> Self {
         Self {
             sim: Arc::clone(sim),
             rng: Rng::new(plan.seed).fork(91).fork(sim.now()).fork(len_u64(number)),
-            estates: Arc::clone(estates),
+            restore_sources: Arc::clone(restore_sources),
             rest: plan.chaos / 5,
             round_trip: 2 * plan.latency.1 + Duration::from_nanos(plan.pace.sync),
-            patience: plan.workload.timeout,
+            time_limit: plan.workload.timeout,
         }
     }
 
@@ -67,7 +67,7 @@ impl Operator {
         let left = Duration::from_nanos(until.saturating_sub(self.sim.now()));
         self.sim.time.sleep(self.rng.duration(Duration::ZERO, self.rest).min(left)).await;
         for _ in 0..self.rng.below(800) {
-            if self.sim.oracle(|oracle| oracle.has_doubts()) {
+            if self.sim.oracle(|oracle| oracle.has_prepared()) {
                 break;
             }
             self.sim.time.sleep(Duration::from_millis(1)).await;
@@ -80,14 +80,14 @@ impl Operator {
         self.sim.time.sleep(self.rng.duration(Duration::ZERO, most)).await;
     }
 
-    fn keep(&self, check: &'static str, judged: Result<Estate, String>) {
-        match judged {
-            Ok(estate) => lock(&self.estates).push(estate),
+    fn keep(&self, check: &'static str, checked: Result<RestoreSource, String>) {
+        match checked {
+            Ok(restore_source) => lock(&self.restore_sources).push(restore_source),
             Err(problem) => self.sim.oracle(|oracle| oracle.fail(check, problem)),
         }
     }
 
-    fn count(&self, rare: Rare, is_reached: bool) {
-        self.sim.lookout(|lookout| lookout.reached.add_if(rare, is_reached));
+    fn count(&self, point: CoveragePoint, is_reached: bool) {
+        self.sim.tracker(|tracker| tracker.reached.add_if(point, is_reached));
     }
 }

@@ -11,7 +11,7 @@ use ring_core::shard::command::{Change, Expect, Page};
 use serde_json::Value as Json;
 
 use crate::check::history::{Done, Key, Op, ProcessId, Recorder, Value, name_of, parse};
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::plan::Workload;
 use crate::world::Sim;
@@ -121,10 +121,10 @@ impl Keys {
     fn draw(&mut self, workload: &Workload, rng: &mut Rng) -> Op {
         let place = len_usize(rng.below(len_u64(self.slots.len())));
         let local = rng.chance(workload.local, 100);
-        let mut dice = rng.below(workload.mix.iter().sum());
+        let mut roll = rng.below(workload.mix.iter().sum());
         let kind = workload.mix.iter().position(|weight| {
-            let hit = dice < *weight;
-            dice = dice.saturating_sub(*weight);
+            let hit = roll < *weight;
+            roll = roll.saturating_sub(*weight);
             hit
         });
         match kind {
@@ -277,7 +277,7 @@ impl Client {
         let ended = self.ask(machine, partition, action).await;
         let answered = self.sim.now();
         if answered - begun > SESSION_MEMORY {
-            self.sim.lookout(|lookout| lookout.reach(Rare::CallOutlasts));
+            self.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallOutlasts));
         }
         let (age, done) = match ended {
             // The node's lease had ended, to which a key was to be bound: nothing happened.

@@ -16,14 +16,14 @@ use ring_core::io::{Action, Reply, SemaphoreAction};
 use ring_core::rng::Rng;
 use ring_core::shard::semaphore::command::{SemaphoreOutcome, Want};
 
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::workload::semaphore::a_want;
 use crate::world::Sim;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
 
 /// A holder that names itself and renews by itself. It makes one call at a time.
-pub(crate) struct Repeater {
+pub(crate) struct NamedHolder {
     sim: Arc<Sim>,
     rng: Rng,
     names: Vec<String>,
@@ -53,7 +53,7 @@ enum Acquired {
     Unknown,
 }
 
-impl Repeater {
+impl NamedHolder {
     pub(crate) fn new(
         sim: Arc<Sim>,
         rng: Rng,
@@ -99,10 +99,10 @@ impl Repeater {
                 1 => self.use_old_token(seeker, token).await,
                 _ => match self.acquire(seeker).await {
                     Acquired::Held(again) => {
-                        self.count_if(Rare::AcquireRepeated, again == token);
+                        self.count_if(CoveragePoint::AcquireRepeated, again == token);
                         token = again;
                     }
-                    Acquired::Failed => self.count_if(Rare::RepeatFailed, true),
+                    Acquired::Failed => self.count_if(CoveragePoint::RepeatFailed, true),
                     Acquired::Unknown => {
                         self.release(seeker, None).await;
                         return false;
@@ -155,7 +155,7 @@ impl Repeater {
         }
         let ended = self.call(machine, "", SemaphoreAction::Cancel(request), TIMEOUT).await;
         let is_taken = matches!(ended, Ended::Answered(Ok(_)));
-        self.count_if(Rare::AcquireCancelled, is_taken);
+        self.count_if(CoveragePoint::AcquireCancelled, is_taken);
         Some(if is_taken { Acquired::Failed } else { Acquired::Unknown })
     }
 
@@ -192,7 +192,7 @@ impl Repeater {
         let Ended::Answered(Ok(reply)) = self.ask(&seeker.name, action.clone()).await else {
             return;
         };
-        self.count_if(Rare::OldToken, true);
+        self.count_if(CoveragePoint::OldToken, true);
         if !matches!(reply, Reply::Semaphore(SemaphoreOutcome::NotHeld | SemaphoreOutcome::Fenced))
         {
             let problem = format!("{}: {action:?} of an old token: {reply:?}", seeker.name);
@@ -265,8 +265,8 @@ impl Repeater {
         self.sim.time.sleep(pause).await;
     }
 
-    fn count_if(&self, rare: Rare, is_reached: bool) {
-        self.sim.lookout(|lookout| lookout.reached.add_if(rare, is_reached));
+    fn count_if(&self, point: CoveragePoint, is_reached: bool) {
+        self.sim.tracker(|tracker| tracker.reached.add_if(point, is_reached));
     }
 }
 

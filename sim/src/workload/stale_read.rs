@@ -18,7 +18,7 @@ use crate::world::call::{Ask, Ended};
 use crate::world::clock::Nanos;
 
 /// A client that only looks.
-pub(crate) struct Peeker {
+pub(crate) struct StaleReader {
     sim: Arc<Sim>,
     rng: Rng,
     client: Client,
@@ -30,7 +30,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2_500), Duration::fr
 /// So many questions at most in a round.
 const ROUND_MAX: u64 = 8;
 
-impl Peeker {
+impl StaleReader {
     pub(crate) fn new(sim: Arc<Sim>, rng: Rng, workload: &Workload) -> Self {
         let recorder = Recorder::new(Map::new());
         let client = Client::new(Arc::clone(&sim), recorder, rng.clone(), 0, workload);
@@ -58,7 +58,7 @@ impl Peeker {
 
     /// Who receives a snapshot, if anybody does; else anybody.
     fn home(&mut self) -> usize {
-        let receiver = self.sim.lookout(|lookout| lookout.receiver());
+        let receiver = self.sim.tracker(|tracker| tracker.receiver());
         let any = len_usize(self.rng.below(len_u64(self.sim.machines.len())));
         receiver.filter(|_| self.rng.chance(3, 4)).unwrap_or(any)
     }

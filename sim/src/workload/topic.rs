@@ -58,7 +58,7 @@ pub(crate) struct Scene {
     burst_every: Nanos,
     round_trip: Duration,
     /// Whether some commits fill several blocks.
-    has_large_logs: bool,
+    has_large_records: bool,
     /// Other kinds of clients write its keys too, and old claims are used again.
     is_mixed: bool,
     /// The first claims of the run.
@@ -100,7 +100,7 @@ impl Scene {
             bursts: rng.fork(1),
             burst_every: burst_every(plan, BURSTS),
             round_trip,
-            has_large_logs: plan.limits.log_bytes > 1 << 20 && rng.chance(1, 3),
+            has_large_records: plan.limits.log_bytes > 1 << 20 && rng.chance(1, 3),
             is_mixed: plan.workload.is_mixed,
             old_claims: Mutex::default(),
             last_number: Mutex::new(plan.workload.first_value),
@@ -127,8 +127,8 @@ impl TopicUser {
             }
             self.sim.time.sleep(Duration::from_nanos(burst * every - self.sim.now())).await;
             self.pause(6).await;
-            let mut dice = self.scene.bursts.fork(burst);
-            let (place, name) = (len_usize(dice.below(7) % 5), dice.below(2));
+            let mut burst_rng = self.scene.bursts.fork(burst);
+            let (place, name) = (len_usize(burst_rng.below(7) % 5), burst_rng.below(2));
             let topic = self.scene.topics[place].clone();
             for _ in 0..2 {
                 self.roam();
@@ -201,7 +201,7 @@ impl TopicUser {
             0 => TopicQuery::Info,
             1 | 2 => {
                 let end =
-                    self.sim.oracle(|oracle| oracle.last_log(topic)).map_or(0, |id| id.seq + 1);
+                    self.sim.oracle(|oracle| oracle.last_record(topic)).map_or(0, |id| id.seq + 1);
                 let from = if self.rng.chance(1, 3) { end } else { self.rng.below(end + 1) };
                 TopicQuery::Tail { from, limit }
             }
@@ -337,7 +337,7 @@ impl TopicUser {
 
     /// A place at a log, beside it, or a little in the future.
     fn a_position(&mut self, topic: &Bytes) -> Position {
-        let last = self.sim.oracle(|oracle| oracle.last_log(topic)).unwrap_or_default();
+        let last = self.sim.oracle(|oracle| oracle.last_record(topic)).unwrap_or_default();
         let seq = self.rng.below(last.seq + 4);
         let near = self.sim.oracle(|oracle| oracle.log_at(topic, seq)).unwrap_or(last);
         let ms = near.ms.saturating_add_signed(pick(&mut self.rng, &[0, 0, 0, -1, 1, 2_000]));
@@ -348,7 +348,7 @@ impl TopicUser {
     }
 
     fn bodies(&mut self) -> Vec<Bytes> {
-        let is_large = self.scene.has_large_logs && self.rng.chance(1, 20);
+        let is_large = self.scene.has_large_records && self.rng.chance(1, 20);
         let (count, most) = if is_large { (4, 36_000) } else { (1 + self.rng.below(3), 20) };
         let body = |_| {
             let padding = ".".repeat(len_usize(self.rng.below(most)));

@@ -24,7 +24,7 @@ use ring_core::shard::transaction::command::Op as TxnOp;
 
 use crate::check::history::{Done, Key, Op, Recorder, Value, name_of};
 use crate::check::{Access, Lists};
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::plan::{Plan, Workload};
 use crate::workload::kv::Client;
@@ -311,7 +311,7 @@ impl Transactor {
     /// Asks for a lock that a transaction has just released, maybe in a part that is in doubt.
     async fn acquire_again(&mut self, name: String, holder: Bytes) -> Option<()> {
         self.roam();
-        self.sim.lookout(|lookout| lookout.reach(Rare::ReleasedAsksAgain));
+        self.sim.tracker(|tracker| tracker.reach(CoveragePoint::ReleasedAsksAgain));
         let (name, holder, token) = self.acquire_as(name, holder).await?;
         let release = SemaphoreAction::Release { holder, token: Some(token) };
         self.ask(&name, Action::Semaphore(release)).await;

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(900);
 const STAY: Duration = Duration::from_secs(12);
 
 /// A client with a key of its own.
-pub(crate) struct Keeper {
+pub(crate) struct TtlClient {
     sim: Arc<Sim>,
     rng: Rng,
     client: Client,
@@ -40,7 +40,7 @@ pub(crate) fn partition_of(number: u64) -> String {
     format!("t{}", number % PARTITIONS)
 }
 
-impl Keeper {
+impl TtlClient {
     pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &Workload) -> Self {
         // Nobody had a key of this name before.
         let generation = sim.now();

@@ -60,7 +60,7 @@ impl Ended {
 
 /// The node's end of a call. Dropped without an answer, the call is lost.
 #[derive(Debug)]
-pub(crate) struct Promise {
+pub(crate) struct ReplySender {
     slot: Arc<Mutex<Slot>>,
 }
 
@@ -79,13 +79,13 @@ struct Slot {
 }
 
 /// Both ends of a new call.
-pub(crate) fn call() -> (Promise, Pending) {
+pub(crate) fn call() -> (ReplySender, Pending) {
     let slot = Arc::new(Mutex::new(Slot::default()));
-    let promise = Promise { slot: Arc::clone(&slot) };
+    let promise = ReplySender { slot: Arc::clone(&slot) };
     (promise, Pending { slot })
 }
 
-impl Promise {
+impl ReplySender {
     /// The node has taken the call.
     pub(crate) fn taken(&self, request: RequestId) {
         lock(&self.slot).request = Some(request);
@@ -96,7 +96,7 @@ impl Promise {
     }
 }
 
-impl Drop for Promise {
+impl Drop for ReplySender {
     fn drop(&mut self) {
         let slot = &mut *lock(&self.slot);
         slot.ended.get_or_insert(Ended::Lost { taken: slot.request.is_some() });

@@ -5,12 +5,12 @@ use ring_core::store::{StoreDone, StoreTask};
 
 use crate::world::clock::Nanos;
 use crate::world::inbox::Delivery;
-use crate::world::requests::Chore;
-use crate::world::wal::LogEvent;
+use crate::world::requests::RequestTask;
+use crate::world::wal::WalEvent;
 
 /// What is due in a process at some moment.
 pub(crate) enum Due {
-    Log(LogEvent),
+    Log(WalEvent),
     /// The store thread begins with these.
     StoreRun(Vec<StoreTask>),
     /// The store thread has answered.
@@ -23,7 +23,7 @@ pub(crate) enum Due {
     /// An operator, or an idle store, asks for a compaction of the WAL.
     CompactWal,
     /// It does something about its requests.
-    Chore(Chore),
+    RequestTask(RequestTask),
 }
 
 /// Something due, in the order of time and then of asking.

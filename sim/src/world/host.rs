@@ -19,15 +19,15 @@ use ring_core::storage::record::Batch;
 use ring_core::store::StoreTask;
 use ring_core::wire::{Assembler, Decoder, Encoder, Message};
 
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
-use crate::world::call::{Ended, Promise};
+use crate::world::call::{Ended, ReplySender};
 use crate::world::clock::Nanos;
 use crate::world::due::{Due, Timed};
 use crate::world::inbox::Delivery;
 use crate::world::net::{self, Parcel, Wire};
 use crate::world::trace::{Brief, What};
-use crate::world::wal::LogWriter;
+use crate::world::wal::WalWriter;
 use crate::world::{Sim, requests};
 
 /// Carries out what one node asks for. The process around it is [`crate::world::process`].
@@ -42,19 +42,19 @@ pub(crate) struct SimWorld {
     to_ship: Vec<ConnId>,
     pub(crate) due: BinaryHeap<Reverse<Timed>>,
     dues: u64,
-    pub(crate) log: LogWriter,
+    pub(crate) log: WalWriter,
     pub(crate) tasks: Vec<StoreTask>,
     pub(crate) store_busy: bool,
     /// The store has a sync under way, which the store thread will hear of.
     pub(crate) syncing: bool,
-    pub(crate) promises: BTreeMap<RequestId, Promise>,
+    pub(crate) promises: BTreeMap<RequestId, ReplySender>,
     /// What core said of requests in this turn.
     pub(crate) effects: Vec<Effect>,
     pub(crate) halted: Option<Halt>,
     /// Members to which the node has a link.
     pub(crate) linked: BTreeSet<MemberId>,
     /// When a leader of this process last showed itself.
-    pub(crate) beats_at: Nanos,
+    pub(crate) heartbeat_at: Nanos,
     /// The ring, as the node told of it last; only if it was to.
     pub(crate) placement: Option<Arc<Placement>>,
 }
@@ -71,7 +71,7 @@ impl SimWorld {
             to_ship: Vec::new(),
             due: BinaryHeap::new(),
             dues: 0,
-            log: LogWriter::default(),
+            log: WalWriter::default(),
             tasks: Vec::new(),
             store_busy: false,
             syncing: false,
@@ -79,7 +79,7 @@ impl SimWorld {
             effects: Vec::new(),
             halted: None,
             linked: BTreeSet::new(),
-            beats_at: 0,
+            heartbeat_at: 0,
             placement: None,
         }
     }
@@ -115,7 +115,7 @@ impl SimWorld {
         for conn in mem::take(&mut self.to_ship) {
             self.pump(conn);
         }
-        self.start_log();
+        self.start_wal();
         if !self.store_busy && (self.syncing || !self.tasks.is_empty()) {
             self.store_busy = true;
             let tasks = mem::take(&mut self.tasks);
@@ -243,15 +243,15 @@ impl World for SimWorld {
     fn send(&mut self, conn: ConnId, message: Message) {
         let (me, now) = (self.me, self.now);
         if matches!(message, Message::Beats(_)) {
-            self.beats_at = now;
+            self.heartbeat_at = now;
         }
         if let Some((number, attempt)) = requests::sent(&message) {
             self.sim.oracle(|oracle| oracle.on_request_sent(number, attempt));
         }
         let promise = self.is_member() && self.sim.oracle(|oracle| oracle.on_send(me, &message));
-        self.sim.lookout(|lookout| lookout.on_send(me, &message));
+        self.sim.tracker(|tracker| tracker.on_send(me, &message));
         if promise {
-            self.sample_promise();
+            self.sample_acknowledgement();
         }
         self.sim.trace(|trace| trace.line(me, now, What::Sent(conn, Brief::of(&message))));
         let Some(open) = self.conns.get_mut(&conn) else {
@@ -308,8 +308,8 @@ impl World for SimWorld {
 
     fn discard(&mut self, below: SegmentId) {
         let machine = &self.sim.machines[self.me];
-        LogWriter::discard(&mut lock(&machine.disk), below);
-        self.sim.lookout(|lookout| lookout.reach(Rare::SegmentDeleted));
+        WalWriter::discard(&mut lock(&machine.disk), below);
+        self.sim.tracker(|tracker| tracker.reach(CoveragePoint::SegmentDeleted));
         self.sim.trace(|trace| trace.mix(below.0));
     }
 
@@ -322,7 +322,7 @@ impl World for SimWorld {
     fn reply(&mut self, request: RequestId, result: Result<Reply, Failure>) {
         self.sim.trace(|trace| trace.mix(request.0 ^ u64::from(result.is_ok()) << 63));
         if let Err(failure) = &result {
-            self.sim.lookout(|lookout| lookout.on_failure(failure));
+            self.sim.tracker(|tracker| tracker.on_failure(failure));
         }
         if let Ok(Reply::Held { .. } | Reply::Semaphore(_)) = &result {
             self.sim.say(self.me, format!("{request}: {result:?}"));
@@ -344,7 +344,7 @@ impl World for SimWorld {
 
     fn event(&mut self, event: Event) {
         let me = self.me;
-        self.sim.lookout(|lookout| lookout.on_event(me, &event));
+        self.sim.tracker(|tracker| tracker.on_event(me, &event));
         match &event {
             Event::Up { genesis } => {
                 lock(&self.sim.machines[me].state).founded = true;
@@ -414,7 +414,7 @@ impl World for SimWorld {
 
     fn halt(&mut self, reason: Halt) {
         self.sim.say(self.me, format!("halts: {reason}"));
-        self.sim.lookout(|lookout| lookout.on_halt(&reason));
+        self.sim.tracker(|tracker| tracker.on_halt(&reason));
         self.halted = Some(reason);
     }
 }

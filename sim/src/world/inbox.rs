@@ -9,7 +9,7 @@ use ring_core::ids::{ConnId, GroupId, MemberId};
 use ring_core::io::Dial;
 
 use crate::lock;
-use crate::world::call::{Ask, Pending, Promise, call};
+use crate::world::call::{Ask, Pending, ReplySender, call};
 use crate::world::clock::Nanos;
 use crate::world::net::{Parcel, Wire};
 
@@ -57,7 +57,7 @@ pub(crate) enum Delivery {
 /// A call on its way into a node.
 pub(crate) struct Submission {
     pub(crate) ask: Ask,
-    pub(crate) promise: Promise,
+    pub(crate) promise: ReplySender,
 }
 
 /// The queue before a process.

@@ -35,7 +35,7 @@ use ring_core::storage::record::{Batch, Record};
 use ring_core::store::StoreTask;
 use serde::{Deserialize, Serialize};
 
-use crate::coverage::Lookout;
+use crate::coverage::CoverageTracker;
 use crate::lock;
 use crate::oracle::{Oracle, Violation};
 use crate::world::clock::Nanos;
@@ -97,7 +97,7 @@ const WIDE_WINDOW: usize = 64 << 10;
 struct Watch {
     oracle: Oracle,
     trace: Trace,
-    lookout: Lookout,
+    tracker: CoverageTracker,
     supervisor: Option<Waker>,
 }
 
@@ -121,7 +121,7 @@ impl Sim {
             watch: Mutex::new(Watch {
                 oracle: Oracle::new(members),
                 trace: Trace::new(count, aloud),
-                lookout: Lookout::new(members),
+                tracker: CoverageTracker::new(members),
                 supervisor: None,
             }),
         })
@@ -163,15 +163,15 @@ impl Sim {
     }
 
     /// Tells the lookout.
-    pub(crate) fn lookout<T>(&self, tell: impl FnOnce(&mut Lookout) -> T) -> T {
-        tell(&mut lock(&self.watch).lookout)
+    pub(crate) fn tracker<T>(&self, update: impl FnOnce(&mut CoverageTracker) -> T) -> T {
+        update(&mut lock(&self.watch).tracker)
     }
 
     /// A batch goes to a member's log.
     fn on_append(&self, me: usize, batch: &Batch) {
         {
-            let Watch { oracle, lookout, .. } = &mut *lock(&self.watch);
-            lookout.on_append(me, batch, |group, index| oracle.written(me, group, index));
+            let Watch { oracle, tracker, .. } = &mut *lock(&self.watch);
+            tracker.on_append(me, batch, |group, index| oracle.written(me, group, index));
         }
         self.oracle(|oracle| {
             oracle.on_append(me, batch);
@@ -186,7 +186,7 @@ impl Sim {
     /// A task goes to a member's store.
     fn on_task(&self, me: usize, task: &StoreTask) {
         {
-            let Watch { oracle, lookout, .. } = &mut *lock(&self.watch);
+            let Watch { oracle, tracker, .. } = &mut *lock(&self.watch);
             let news = match task {
                 StoreTask::Apply { group, .. } => oracle.applied(*group).next(),
                 StoreTask::Create { .. }
@@ -203,7 +203,7 @@ impl Sim {
                 | StoreTask::CloseSnapshot { .. }
                 | StoreTask::Install { .. } => LogIndex(0),
             };
-            lookout.on_task(me, task, news);
+            tracker.on_task(me, task, news);
         }
         self.oracle(|oracle| oracle.on_task(me, task));
     }

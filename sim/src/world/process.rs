@@ -23,7 +23,7 @@ use ring_core::store::{StoreDone, StoreTask};
 use ring_core::wire::Message;
 use ring_core::{Input, Node, Outbox, Restored, carry_out};
 
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::oracle::GoesBy;
 use crate::oracle::model::ring::Ring;
@@ -33,10 +33,10 @@ use crate::world::due::{Due, Timed};
 use crate::world::host::SimWorld;
 use crate::world::inbox::{Delivery, Look, Submission};
 use crate::world::reads::StoreReads;
-use crate::world::requests::{Chore, Traffic};
+use crate::world::requests::{RequestTask, Traffic};
 use crate::world::store::SimStore;
 use crate::world::trace::{Brief, What};
-use crate::world::wal::{LogAnswer, recover_disk, settle_disk};
+use crate::world::wal::{WalResponse, recover_disk, settle_disk};
 use crate::world::{Sim, member_id, net};
 
 /// A node in its world.
@@ -57,7 +57,7 @@ struct Process {
     /// What the failure detector had counted when its view was looked at last, and which members were alive.
     viewed: Option<Viewed>,
     /// Its ring was judged when these members were alive, by their version.
-    ring_judged: Option<u64>,
+    ring_checked: Option<u64>,
     scratch: Scratch,
 }
 
@@ -144,7 +144,7 @@ async fn boot(
                 let len = lock(&machine.disk).len(&segment_name(last));
                 len.is_some_and(|len| len > log.tail.last_len)
             });
-            sim.lookout(|lookout| lookout.on_boot(me, &log, &store, torn));
+            sim.tracker(|tracker| tracker.on_boot(me, &log, &store, torn));
             sim.oracle(|oracle| oracle.on_boot(me, &log, &store));
             sim.say(me, format!("starts: boot {} seen, next {}", log.boot, log.tail.next_seq));
             let forgotten = machine.state().forgotten;
@@ -159,7 +159,7 @@ async fn boot(
 
 fn give_up(sim: &Sim, me: usize, problem: String) {
     sim.say(me, format!("cannot start: {problem}"));
-    sim.lookout(|lookout| lookout.reach(Rare::Unrecoverable));
+    sim.tracker(|tracker| tracker.reach(CoveragePoint::Unrecoverable));
     lock(&sim.machines[me].state).unrecoverable = Some(problem);
 }
 
@@ -187,7 +187,7 @@ impl Process {
                 oracle.on_started(me, id);
                 oracle.on_view_begun(me);
             });
-            sim.lookout(|lookout| lookout.on_started(me, id));
+            sim.tracker(|tracker| tracker.on_started(me, id));
         }
         let mut traffic = Traffic::new(rng.fork(41), sim.pace.is_wide());
         let mut world = SimWorld::new(Arc::clone(sim), me, endpoint, rng);
@@ -198,8 +198,8 @@ impl Process {
         if sim.pace.compactions > 0 {
             world.at(sim.now() + sim.pace.compactions, Due::CompactWal);
         }
-        for (wait, chore) in traffic.chores() {
-            world.at(sim.now() + net::nanos(wait), Due::Chore(chore));
+        for (wait, request_task) in traffic.request_tasks() {
+            world.at(sim.now() + net::nanos(wait), Due::RequestTask(request_task));
         }
         Ok(Self {
             node,
@@ -213,7 +213,7 @@ impl Process {
             requests: 0,
             leads_since: None,
             viewed: None,
-            ring_judged: None,
+            ring_checked: None,
             scratch: Scratch::default(),
         })
     }
@@ -271,12 +271,12 @@ impl Process {
                     oracle.on_done(self.world.me, done);
                     oracle.on_outcomes(self.world.me, self.world.now, done);
                 });
-                sim.lookout(|lookout| {
-                    lookout.on_done(self.world.me, done, || sim.net.is_split());
+                sim.tracker(|tracker| {
+                    tracker.on_done(self.world.me, done, || sim.net.is_split());
                 });
             }
             let end = self.end_behind_snapshot(&input);
-            self.traffic.judge_early(&self.node);
+            self.traffic.check_early(&self.node);
             if let Input::Message { conn, message } = &input {
                 self.traffic.on_message(&self.node, *conn, message);
             }
@@ -284,7 +284,7 @@ impl Process {
             self.watch_end(end);
         }
         self.scratch.inputs = inputs;
-        self.traffic.judge_early(&self.node);
+        self.traffic.check_early(&self.node);
         self.submit(now);
         self.node.flush(now, &mut self.outbox);
         self.node.check();
@@ -294,7 +294,7 @@ impl Process {
         self.watch_memberships();
         self.watch_view();
         self.watch_ring();
-        self.watch_beats();
+        self.check_heartbeats();
         if self.machine().inbox.on_turn() {
             let (now, runs) = (self.world.now, self.world.sim.running());
             self.world.sim.oracle(|oracle| oracle.on_went_on(self.world.me, now, &runs));
@@ -311,24 +311,24 @@ impl Process {
         for effect in std::mem::take(&mut self.world.effects) {
             self.traffic.on_effect(&sim, self.world.me, &self.node, effect);
         }
-        self.plan_chores();
+        self.plan_request_tasks();
         // Who halts has said nothing more, and its world ends what was open.
         if self.world.halted.is_none() {
             self.traffic.check(&sim, self.world.me, &self.node, now.instant);
         }
     }
 
-    fn plan_chores(&mut self) {
-        for (wait, chore) in self.traffic.chores() {
-            self.world.at(self.world.now + net::nanos(wait), Due::Chore(chore));
+    fn plan_request_tasks(&mut self) {
+        for (wait, request_task) in self.traffic.request_tasks() {
+            self.world.at(self.world.now + net::nanos(wait), Due::RequestTask(request_task));
         }
     }
 
-    fn on_chore(&mut self, chore: Chore) {
+    fn on_request_task(&mut self, request_task: RequestTask) {
         let sim = Arc::clone(&self.world.sim);
         let now = lock(&self.machine().clock).now(self.world.now);
-        self.traffic.carry_out(&sim, self.world.me, &mut self.node, now, chore);
-        self.plan_chores();
+        self.traffic.carry_out(&sim, self.world.me, &mut self.node, now, request_task);
+        self.plan_request_tasks();
     }
 
     /// The end of a log that holds the last entry of a snapshot which its store has installed.
@@ -358,7 +358,7 @@ impl Process {
         }
         let table = view.directory().filter(|_| me < self.world.sim.members);
         if let Some(table) = table {
-            self.world.sim.lookout(|lookout| lookout.on_table(table));
+            self.world.sim.tracker(|tracker| tracker.on_table(table));
         }
         let mut trusts_former = false;
         self.world.sim.oracle(|oracle| {
@@ -386,7 +386,7 @@ impl Process {
             }
         });
         if trusts_former {
-            self.world.sim.lookout(|lookout| lookout.reach(Rare::FormerVoter));
+            self.world.sim.tracker(|tracker| tracker.reach(CoveragePoint::FormerVoter));
         }
     }
 
@@ -406,18 +406,18 @@ impl Process {
         }
         self.viewed = Some(mark);
         let alive = view.alive().collect();
-        self.world.sim.lookout(|lookout| lookout.on_alive(me, &alive));
+        self.world.sim.tracker(|tracker| tracker.on_alive(me, &alive));
         self.world.sim.oracle(|oracle| oracle.on_view(me, view.me(), alive, view.gossip()));
     }
 
     /// When all is well every member's ring is the one of those who live.
     fn watch_ring(&mut self) {
         let (version, me) = (self.node.view().alive_version(), self.world.me);
-        if self.ring_judged == Some(version) || me >= self.world.sim.members {
+        if self.ring_checked == Some(version) || me >= self.world.sim.members {
             return;
         }
         let Some(living) = self.world.sim.oracle(|oracle| oracle.living().cloned()) else { return };
-        self.ring_judged = Some(version);
+        self.ring_checked = Some(version);
         let ring = Ring::of(&living);
         let asked = Arc::clone(self.node.ring().placement());
         // Who watches the ring is told of each change; what it was told last counts.
@@ -433,7 +433,7 @@ impl Process {
     }
 
     /// A leader shows itself with each tick, whatever its disk, its store and its other groups do.
-    fn watch_beats(&mut self) {
+    fn check_heartbeats(&mut self) {
         let (now, linked) = (self.world.now, &self.world.linked);
         let view = self.node.view();
         let leads = view.groups().any(|(_, group)| {
@@ -445,8 +445,8 @@ impl Process {
             return;
         }
         let since = *self.leads_since.get_or_insert(now);
-        let silent = now - since.max(self.world.beats_at);
-        if silent > BEATS_LOST_MAX * net::nanos(self.machine().config.timers.heartbeat) {
+        let silent = now - since.max(self.world.heartbeat_at);
+        if silent > HEARTBEATS_LOST_MAX * net::nanos(self.machine().config.timers.heartbeat) {
             let me = member_id(self.world.me);
             let problem = format!("{me}: leads and has been silent for {silent} ns");
             self.world.sim.oracle(|oracle| oracle.fail("BEAT", problem));
@@ -489,10 +489,10 @@ impl Process {
 
     fn on_due(&mut self, due: Due) {
         match due {
-            Due::Log(event) => match self.world.on_log(event) {
-                LogAnswer::Nothing => {}
-                LogAnswer::Stored(upto) => self.scratch.inputs.push(Input::Stored { upto }),
-                LogAnswer::Failed(error) => {
+            Due::Log(event) => match self.world.on_wal(event) {
+                WalResponse::Nothing => {}
+                WalResponse::Stored(upto) => self.scratch.inputs.push(Input::Stored { upto }),
+                WalResponse::Failed(error) => {
                     self.world.sim.say(self.world.me, format!("log failed: {error}"));
                     let problem = error.to_string();
                     self.scratch.inputs.push(Input::LogFailed { problem });
@@ -515,7 +515,7 @@ impl Process {
                 let wait = 1 + self.world.rng.below(2 * self.world.sim.pace.compactions);
                 self.world.at(self.world.now + wait, Due::CompactWal);
             }
-            Due::Chore(chore) => self.on_chore(chore),
+            Due::RequestTask(request_task) => self.on_request_task(request_task),
         }
     }
 
@@ -629,7 +629,7 @@ impl Process {
                     self.world.promises.insert(request, promise);
                 }
                 Err(refused) => {
-                    self.world.sim.lookout(|lookout| lookout.reach(Rare::CallRefused));
+                    self.world.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallRefused));
                     promise.end(Ended::Refused(refused));
                 }
             }
@@ -680,7 +680,7 @@ fn trace_done(done: &StoreDone) -> u64 {
 }
 
 /// So many ticks without a sign of life of a leader are a defect, and not the drift of its clock.
-const BEATS_LOST_MAX: u64 = 3;
+const HEARTBEATS_LOST_MAX: u64 = 3;
 
 /// True when a member that stopped for this reason may be started again on the same directory.
 #[must_use]

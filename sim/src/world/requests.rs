@@ -40,7 +40,7 @@ pub(crate) struct Traffic {
     handling: BTreeMap<HandleId, Handling>,
     ends: Ends,
     /// What it is to do, and after how long.
-    later: Vec<(Duration, Chore)>,
+    later: Vec<(Duration, RequestTask)>,
     /// Requests of others that came in this turn for a member or a leader, which the node was when they came.
     responsible: Vec<u64>,
     /// Requests on connections that are not up yet: the node looks whether it is the one when they are.
@@ -52,7 +52,7 @@ pub(crate) struct Traffic {
 
 /// Something that a process does by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Chore {
+pub(crate) enum RequestTask {
     /// It asks somebody something.
     Ask,
     /// It wants no answer any more.
@@ -154,11 +154,11 @@ impl Traffic {
     /// It will ask, if requests come about this often.
     pub(crate) fn begin(&mut self, usual: Nanos) {
         let pause = usual / 2 + self.rng.below(usual.max(1));
-        self.later.push((Duration::from_nanos(pause), Chore::Ask));
+        self.later.push((Duration::from_nanos(pause), RequestTask::Ask));
     }
 
     /// What is to be done later that was not told yet.
-    pub(crate) fn chores(&mut self) -> std::vec::Drain<'_, (Duration, Chore)> {
+    pub(crate) fn request_tasks(&mut self) -> std::vec::Drain<'_, (Duration, RequestTask)> {
         self.later.drain(..)
     }
 
@@ -168,22 +168,22 @@ impl Traffic {
         me: usize,
         node: &mut Node,
         now: Now,
-        chore: Chore,
+        request_task: RequestTask,
     ) {
-        match chore {
-            Chore::Ask => {
+        match request_task {
+            RequestTask::Ask => {
                 self.ask(sim, me, node, now);
                 self.ends.show(sim);
                 self.begin(sim.pace.requests);
             }
-            Chore::Cancel(request) => node.cancel_request(request),
-            Chore::Answer(handle) => self.answer(sim, me, node, handle),
-            Chore::Write(stream) => {
+            RequestTask::Cancel(request) => node.cancel_request(request),
+            RequestTask::Answer(handle) => self.answer(sim, me, node, handle),
+            RequestTask::Write(stream) => {
                 let more = self.ends.write(sim, node, stream, &mut self.rng);
                 self.later.extend(more);
             }
-            Chore::Take(stream, bytes) => self.ends.take(sim, node, stream, bytes),
-            Chore::Leave(stream, half) => self.ends.leave(sim, node, stream, half),
+            RequestTask::Take(stream, bytes) => self.ends.take(sim, node, stream, bytes),
+            RequestTask::Leave(stream, half) => self.ends.leave(sim, node, stream, half),
         }
     }
 
@@ -241,7 +241,7 @@ impl Traffic {
         self.open_ends(sim, me, Side::Caller(request), number, (0, &ways));
         if cancelled {
             let wait = self.rng.duration(Duration::ZERO, Duration::from_secs(2));
-            self.later.push((wait, Chore::Cancel(request)));
+            self.later.push((wait, RequestTask::Cancel(request)));
         }
     }
 
@@ -280,9 +280,9 @@ impl Traffic {
                 }
                 let pipe = Pipe { number, index, upward };
                 let writes = upward == matches!(side, Side::Caller(_));
-                let chores =
+                let request_tasks =
                     self.ends.open(sim, me, (stream, pipe), writes, self.wide, &mut self.rng);
-                self.later.extend(chores);
+                self.later.extend(request_tasks);
             }
         }
     }
@@ -302,7 +302,7 @@ impl Traffic {
     }
 
     /// Something happens to the node, or has happened: it may be the one for what came early now.
-    pub(crate) fn judge_early(&mut self, node: &Node) {
+    pub(crate) fn check_early(&mut self, node: &Node) {
         for (_, ask) in &self.early {
             if is_responsible(node, &ask.target) {
                 self.responsible.push(number_of(&ask.body));
@@ -320,12 +320,12 @@ impl Traffic {
             Effect::Gone { why: Gone::Caller, .. } => {}
             Effect::Answered { request, result } => self.on_answered(sim, me, request, result),
             Effect::Data { stream, data, last } => {
-                let chores = self.ends.on_data(sim, stream, &data, last, &mut self.rng);
-                self.later.extend(chores);
+                let request_tasks = self.ends.on_data(sim, stream, &data, last, &mut self.rng);
+                self.later.extend(request_tasks);
             }
             Effect::Credit { stream, upto } => {
-                let chores = self.ends.on_credit(sim, stream, upto, &mut self.rng);
-                self.later.extend(chores);
+                let request_tasks = self.ends.on_credit(sim, stream, upto, &mut self.rng);
+                self.later.extend(request_tasks);
             }
             Effect::Broken { stream, half, .. } => self.ends.on_broken(sim, stream, half),
         }
@@ -368,7 +368,7 @@ impl Traffic {
         );
         self.open_ends(sim, me, Side::Handler(handle.handle), number, (0, &ways));
         if let Conduct::Answer(wait) | Conduct::Fail(wait) = conduct {
-            self.later.push((Duration::from_millis(wait), Chore::Answer(handle.handle)));
+            self.later.push((Duration::from_millis(wait), RequestTask::Answer(handle.handle)));
         }
     }
 

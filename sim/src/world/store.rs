@@ -90,7 +90,7 @@ impl SimStore {
         content.undo_after(ends[kept]);
         content.unsynced.clear();
         content.syncing.clear();
-        content.mend();
+        content.repair();
     }
 
     /// A handle for a new process. What the last one wrote after its last whole batch was in its memory only.
@@ -117,7 +117,7 @@ impl SimStore {
         content.drop_loose();
         content.unsynced.clear();
         content.syncing.clear();
-        content.mend();
+        content.repair();
         *lock(&self.content) = content;
     }
 
@@ -137,8 +137,8 @@ impl SimStore {
     }
 
     /// Whatever was to fail does not.
-    pub fn mend(&self) {
-        lock(&self.content).mend();
+    pub fn repair(&self) {
+        lock(&self.content).repair();
     }
 
     /// How many syncs have succeeded.
@@ -187,7 +187,7 @@ impl Content {
         assert!(whole, "a sync follows a whole batch");
     }
 
-    fn mend(&mut self) {
+    fn repair(&mut self) {
         self.write_fails = false;
         self.sync_fails = false;
         self.reads_fail = false;

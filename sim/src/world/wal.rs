@@ -21,14 +21,14 @@ use crate::world::host::SimWorld;
 
 /// What waits for the disk, and what is on its way to it.
 #[derive(Default)]
-pub(crate) struct LogWriter {
+pub(crate) struct WalWriter {
     queue: VecDeque<Batch>,
     busy: bool,
     failed: bool,
 }
 
 /// A step of a round.
-pub(crate) enum LogEvent {
+pub(crate) enum WalEvent {
     /// The batches that wait are written.
     Write,
     /// The sync ends.
@@ -43,13 +43,13 @@ pub(crate) enum LogEvent {
 }
 
 /// What the node is to be told.
-pub(crate) enum LogAnswer {
+pub(crate) enum WalResponse {
     Nothing,
     Stored(LogSeq),
     Failed(DiskError),
 }
 
-impl LogWriter {
+impl WalWriter {
     pub(crate) fn append(&mut self, batch: Batch) {
         self.queue.push_back(batch);
     }
@@ -67,7 +67,7 @@ impl LogWriter {
     }
 
     /// Writes what waits, up to the end of a segment.
-    fn write(&mut self, disk: &mut Disk) -> Result<Option<LogEvent>, DiskError> {
+    fn write(&mut self, disk: &mut Disk) -> Result<Option<WalEvent>, DiskError> {
         let mut round: Option<(SegmentId, LogSeq, bool)> = None;
         while let Some(batch) = self.queue.front() {
             let new = batch.opens.is_some();
@@ -86,7 +86,7 @@ impl LogWriter {
             let was_new = round.is_some_and(|(_, _, new)| new);
             round = Some((batch.segment, batch.seq, new || was_new));
         }
-        Ok(round.map(|(segment, upto, new)| LogEvent::Synced {
+        Ok(round.map(|(segment, upto, new)| WalEvent::Synced {
             name: segment_name(segment),
             new,
             mark: disk.mark(),
@@ -97,7 +97,7 @@ impl LogWriter {
 
 impl SimWorld {
     /// Begins a round if none is under way and something waits.
-    pub(crate) fn start_log(&mut self) {
+    pub(crate) fn start_wal(&mut self) {
         if self.log.busy || self.log.failed || self.log.queue.is_empty() {
             return;
         }
@@ -106,43 +106,43 @@ impl SimWorld {
             true => self.latency(self.sim.pace.sync / 4),
             false => 0,
         };
-        self.at(self.now + wait, Due::Log(LogEvent::Write));
+        self.at(self.now + wait, Due::Log(WalEvent::Write));
     }
 
     /// A step of a round is due.
-    pub(crate) fn on_log(&mut self, event: LogEvent) -> LogAnswer {
+    pub(crate) fn on_wal(&mut self, event: WalEvent) -> WalResponse {
         let sim = std::sync::Arc::clone(&self.sim);
         let disk = &mut *lock(&sim.machines[self.me].disk);
         let result = match event {
-            LogEvent::Write => match self.log.write(disk) {
+            WalEvent::Write => match self.log.write(disk) {
                 Ok(Some(synced)) => {
                     let wait = self.latency(self.sim.pace.sync);
                     self.at(self.now + wait, Due::Log(synced));
-                    return LogAnswer::Nothing;
+                    return WalResponse::Nothing;
                 }
                 Ok(None) => Ok(None),
                 Err(error) => Err(error),
             },
-            LogEvent::Synced { name, new, mark, upto } => {
+            WalEvent::Synced { name, new, mark, upto } => {
                 sync(disk, &name, new, mark, &mut self.rng).map(|()| Some(upto))
             }
         };
         self.log.busy = false;
         match result {
-            Ok(None) => LogAnswer::Nothing,
+            Ok(None) => WalResponse::Nothing,
             Ok(Some(upto)) => {
                 sim.oracle(|oracle| oracle.on_stored(self.me, upto));
-                LogAnswer::Stored(upto)
+                WalResponse::Stored(upto)
             }
             Err(error) => {
                 self.log.failed = true;
-                LogAnswer::Failed(error)
+                WalResponse::Failed(error)
             }
         }
     }
 
     /// Now and then recovers a copy of the disk, as a power cut at this moment would leave it.
-    pub(crate) fn sample_promise(&mut self) {
+    pub(crate) fn sample_acknowledgement(&mut self) {
         let every = self.sim.pace.promise_sample;
         if every == 0 || !self.rng.chance(1, every) {
             return;
@@ -176,8 +176,8 @@ fn sync(
 }
 
 /// Makes one batch the durable log of an empty disk.
-pub(crate) fn begin_log(disk: &mut Disk, batch: Batch, rng: &mut Rng) -> Result<(), DiskError> {
-    LogWriter { queue: [batch].into(), ..LogWriter::default() }.write(disk)?;
+pub(crate) fn begin_wal(disk: &mut Disk, batch: Batch, rng: &mut Rng) -> Result<(), DiskError> {
+    WalWriter { queue: [batch].into(), ..WalWriter::default() }.write(disk)?;
     settle_disk(disk, rng)
 }
 

@@ -24,6 +24,6 @@ pub(crate) fn every_plan_passes(kind: &str) {
         let report = run_plan(&plan, &Options::default());
         let replay = format!("swarm --plan-file {}", path.display());
         assert!(report.passed(), "{report}\nreplay: {replay}");
-        assert!(report.unjudged.is_empty(), "{replay}: {:?}", report.unjudged);
+        assert!(report.unchecked.is_empty(), "{replay}: {:?}", report.unchecked);
     }
 }

@@ -1,6 +1,6 @@
 //! What the suites of many seeds share.
 
-use sim::swarm::unchecked::Unjudged;
+use sim::swarm::unchecked::Unchecked;
 use sim::swarm::{Options, run_many};
 
 /// Runs as many seeds as the variable says, from `SIM_FIRST` on; three failures are enough.
@@ -9,12 +9,12 @@ pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {
     let seeds = number(seeds.0, seeds.1);
     let mut failed = Vec::new();
     let mut runs = 0;
-    let mut unjudged = Unjudged::default();
+    let mut unchecked = Unchecked::default();
     let (mut asked, mut answered) = (0, 0);
     let (mut ended, mut told) = (0, 0);
     run_many(first..first + seeds, 2, options, |report| {
         runs += 1;
-        unjudged.add(&report);
+        unchecked.add(&report);
         asked += report.requests.asked;
         answered += report.requests.answered;
         ended += report.streams.1;
@@ -27,7 +27,7 @@ pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {
     let reports: Vec<String> = failed.iter().map(ToString::to_string).collect();
     assert!(failed.is_empty(), "{} of {runs} seeds:\n{}", failed.len(), reports.join("\n\n"));
     assert_eq!(runs, seeds);
-    assert!(unjudged.is_empty(), "{unjudged}");
+    assert!(unchecked.is_empty(), "{unchecked}");
     // Safety alone would hold in a world in which nothing is ever answered.
     assert!(answered * 100 >= asked * ANSWERED_MIN, "{answered} of {asked} requests answered");
     assert!(ended > 0 && told > 0, "{ended} streams ended well, {told} changes told");

@@ -80,7 +80,7 @@ fn sync_stdout() -> Result<(), Stop> {
 pub(crate) async fn check(common: &Common, file: &Path) -> Result<(), Stop> {
     let source = source(file)?;
     let summary = watched(file.display(), |control| backup::check(source, control)).await?;
-    output::tell(common.json, || format!("sound: {}", text(&summary)), || json!(summary))
+    output::emit(common.json, || format!("sound: {}", text(&summary)), || json!(summary))
 }
 
 async fn list(common: &Common, file: &Path) -> Result<(), Stop> {

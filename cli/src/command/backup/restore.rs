@@ -85,7 +85,7 @@ pub(crate) async fn restore(common: &Common, args: &Restore) -> Result<(), Stop>
         true => String::new(),
         false => format!("the number of shards has changed from {old} to {shards}\n"),
     };
-    output::tell(
+    output::emit(
         common.json,
         || {
             format!(
@@ -108,7 +108,7 @@ async fn restore_partition(common: &Common, args: &Restore) -> Result<(), Stop> 
     let how = PartitionRestore { from: args.partition.clone(), replace: args.replace };
     let (partition, what) = (node.partition(into), format!("restore {}", args.file.display()));
     let keys = watched(what, |control| partition.restore(&args.file, how, control)).await?;
-    output::tell(
+    output::emit(
         common.json,
         || format!("restored {} into \"{into}\"", count(keys, "key")),
         || json!({ "partition": into, "keys": keys }),

@@ -128,7 +128,7 @@ fn new(common: &Common, args: &KeysNew) -> Result<(), Stop> {
     }
     make(&args.dir, &cluster, &args.names)?;
     let dir = args.dir.display();
-    tell(
+    emit(
         common,
         &args.dir,
         &args.names,
@@ -147,7 +147,7 @@ fn add(common: &Common, args: &KeysAdd) -> Result<(), Stop> {
     let mut authority = Authority::named(common, &args.dir)?;
     authority.issue_all(&args.dir, &args.names)?;
     let text = format!("added to cluster \"{}\"", authority.cluster);
-    tell(common, &args.dir, &args.names, &text)
+    emit(common, &args.dir, &args.names, &text)
 }
 
 fn renew(common: &Common, KeysAdd { dir, names }: &KeysAdd) -> Result<(), Stop> {
@@ -167,7 +167,7 @@ fn renew(common: &Common, KeysAdd { dir, names }: &KeysAdd) -> Result<(), Stop> 
     }
     let text = "renewed: bring each directory below to its machine; a running node takes it\n  \
                 the old certificates stay valid: `ring keys revoke --replaced` ends them";
-    tell(common, dir, names, text)
+    emit(common, dir, names, text)
 }
 
 fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
@@ -203,7 +203,7 @@ fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
 }
 
 /// Says what was made.
-fn tell(common: &Common, dir: &Path, names: &Names, text: &str) -> Result<(), Stop> {
+fn emit(common: &Common, dir: &Path, names: &Names, text: &str) -> Result<(), Stop> {
     let places = |role, names: &[String]| -> Vec<PathBuf> {
         names.iter().map(|name| place(dir, role, name)).collect()
     };

@@ -74,10 +74,10 @@ impl State {
 
 impl Report {
     /// Asks all members at once; those that lag are asked again a moment later.
-    pub(crate) async fn of(node: &Node, patience: Duration) -> Self {
+    pub(crate) async fn of(node: &Node, time_limit: Duration) -> Self {
         let asked = node.clone();
         let contended = tokio::spawn(async move { asked.contended().await });
-        let (asked, time) = (node.clone(), patience / 3);
+        let (asked, time) = (node.clone(), time_limit / 3);
         let transactions = tokio::spawn(async move { asked.open_transactions(time).await });
         let disabled = tokio::spawn(Disabled::of(node.clone(), time));
         let listed = node.members();
@@ -88,7 +88,7 @@ impl Report {
             let status = match answer {
                 Some(Ok(status)) => Ok(status),
                 None | Some(Err(Error::Failed(Failure::Deadline))) => {
-                    Err(format!("no answer within {}", output::span(patience)))
+                    Err(format!("no answer within {}", output::span(time_limit)))
                 }
                 Some(Err(error)) => Err(error.to_string()),
             };
@@ -265,7 +265,7 @@ impl Report {
                 }
             }
         }
-        problems.extend(self.doubts());
+        problems.extend(self.data_loss_problems());
         problems.extend(self.behind.iter().map(|(member, groups)| {
             let (name, shards) = (self.names.name(*member), events::shards(groups));
             format!(
@@ -278,16 +278,16 @@ impl Report {
     }
 
     /// Whom others do not take for alive though it answers here.
-    fn doubts(&self) -> Vec<String> {
+    fn data_loss_problems(&self) -> Vec<String> {
         let reached = self.members.iter().filter(|(_, status)| status.is_ok());
-        let doubt = |(member, _): &(Member, Result<MemberStatus, String>)| {
-            let doubts = |said: &MemberStatus| {
+        let data_loss_problem = |(member, _): &(Member, Result<MemberStatus, String>)| {
+            let data_loss_problems = |said: &MemberStatus| {
                 let thought = said.members.iter().find(|(id, _)| *id == member.id)?;
                 let is_doubted = !matches!(thought.1, MemberState::Alive | MemberState::Left);
                 is_doubted.then(|| self.names.name(said.member))
             };
             let said = self.members.iter().filter_map(|(_, status)| status.as_ref().ok());
-            let doubters: Vec<String> = said.filter_map(doubts).collect();
+            let doubters: Vec<String> = said.filter_map(data_loss_problems).collect();
             (!doubters.is_empty()).then(|| {
                 let (name, doubters) = (&member.name, doubters.join(", "));
                 format!(
@@ -296,7 +296,7 @@ impl Report {
                 )
             })
         };
-        reached.filter_map(doubt).collect()
+        reached.filter_map(data_loss_problem).collect()
     }
 
     /// How many members are missing for as many replicas as are asked for.
@@ -321,7 +321,7 @@ impl Report {
                 few.push(group.group);
             }
         }
-        let tell = |groups: &[GroupId], what: &str| {
+        let emit = |groups: &[GroupId], what: &str| {
             let list = events::shards(groups);
             (!groups.is_empty()).then(|| format!("{list}: {what}"))
         };
@@ -335,9 +335,9 @@ impl Report {
              are back; {RECOVER}"
         );
         [
-            tell(&stuck, &back),
-            tell(&thin, "not all replicas can be asked: the loss of more members may stop it"),
-            tell(&few, &more),
+            emit(&stuck, &back),
+            emit(&thin, "not all replicas can be asked: the loss of more members may stop it"),
+            emit(&few, &more),
         ]
         .into_iter()
         .flatten()

@@ -11,7 +11,7 @@ use clap::Args;
 use libring::{Assignment, DiskUsage, GroupId, MemberId, Replica, SLOTS, Standing};
 use serde_json::{Value, json};
 
-use crate::command::members::await_directory;
+use crate::command::members::await_registry;
 use crate::command::status::health::{Report, Shard};
 use crate::command::status::in_doubt::Open;
 use crate::command::{compact, sem};
@@ -34,15 +34,15 @@ pub(crate) struct Status {
 
 /// Shows the cluster once, or until interrupted.
 pub(crate) async fn run(common: &Common, args: &Status) -> Result<(), Stop> {
-    let patience = common.timeout_or(Duration::from_secs(3));
-    let node = connect(common, patience).await?;
-    await_directory(&node, patience).await;
+    let time_limit = common.timeout_or(Duration::from_secs(3));
+    let node = connect(common, time_limit).await?;
+    await_registry(&node, time_limit).await;
     let mut every = tokio::time::interval(Duration::from_secs(1));
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let mut report = Report::of(&node, patience).await;
+        let mut report = Report::of(&node, time_limit).await;
         let up = report.members.iter().filter(|(_, status)| status.is_ok());
-        report.disk = compact::usage(&node, up.map(|(member, _)| member.id), patience).await;
+        report.disk = compact::usage(&node, up.map(|(member, _)| member.id), time_limit).await;
         if common.json {
             output::json(&report.json())?;
         } else if args.watch && io::stdout().is_terminal() {
@@ -123,12 +123,15 @@ impl Report {
     }
 
     fn member_table(&self) -> String {
-        let members = self.members.iter().map(|(founder, status)| {
-            let mut row =
-                vec![founder.name.clone(), founder.id.to_string(), founder.address.clone()];
+        let members = self.members.iter().map(|(registered, status)| {
+            let mut row = vec![
+                registered.name.clone(),
+                registered.id.to_string(),
+                registered.address.clone(),
+            ];
             match status {
                 Ok(status) => row.extend([
-                    String::from(match founder.standing {
+                    String::from(match registered.standing {
                         Standing::Active | Standing::Lost => "up",
                         Standing::Leaving => "leaving",
                     }),
@@ -137,16 +140,16 @@ impl Report {
                     self.name_all(&status.connected),
                     status.clients.to_string(),
                     output::bytes(status.log_bytes),
-                    self.leads(founder.id).to_string(),
+                    self.leads(registered.id).to_string(),
                 ]),
                 Err(_) => {
                     row.push(String::from("no answer"));
                     row.extend((0..6).map(|_| String::from("-")));
                 }
             }
-            row.push(self.holds(founder.id).to_string());
-            row.push(format!("{:.1} %", self.share(founder.id)));
-            let disk = self.disk.get(&founder.id);
+            row.push(self.holds(registered.id).to_string());
+            row.push(format!("{:.1} %", self.share(registered.id)));
+            let disk = self.disk.get(&registered.id);
             row.push(disk.map_or_else(|| String::from("-"), |disk| output::bytes(disk.bytes())));
             row
         });
@@ -206,27 +209,27 @@ impl Report {
     }
 
     fn json(&self) -> Value {
-        let members = self.members.iter().map(|(founder, status)| match status {
+        let members = self.members.iter().map(|(registered, status)| match status {
             Ok(status) => json!({
-                "name": founder.name,
-                "id": founder.id.0,
-                "address": founder.address,
+                "name": registered.name,
+                "id": registered.id.0,
+                "address": registered.address,
                 "up": true,
                 "boot": status.boot.count(),
                 "uptime_ms": status.uptime / 1_000_000,
                 "connected": status.connected.iter().map(|m| m.0).collect::<Vec<_>>(),
                 "clients": status.clients,
                 "log_bytes": status.log_bytes,
-                "store_bytes": self.disk.get(&founder.id).map(|disk| disk.store_bytes),
-                "disk_bytes": self.disk.get(&founder.id).map(DiskUsage::bytes),
-                "leads": self.leads(founder.id),
-                "holds": self.holds(founder.id),
-                "slots": self.ring.load(founder.id),
+                "store_bytes": self.disk.get(&registered.id).map(|disk| disk.store_bytes),
+                "disk_bytes": self.disk.get(&registered.id).map(DiskUsage::bytes),
+                "leads": self.leads(registered.id),
+                "holds": self.holds(registered.id),
+                "slots": self.ring.load(registered.id),
             }),
             Err(why) => json!({
-                "name": founder.name,
-                "id": founder.id.0,
-                "address": founder.address,
+                "name": registered.name,
+                "id": registered.id.0,
+                "address": registered.address,
                 "up": false,
                 "why": why,
             }),

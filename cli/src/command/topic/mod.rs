@@ -160,7 +160,7 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
                 None => node.topics().await.map_err(|e| Stop::call("list of topics", &e))?,
             };
             let value = || json!({ "topics": all.iter().map(json_of).collect::<Value>() });
-            output::tell(json, || table(&all), value)
+            output::emit(json, || table(&all), value)
         }
         Verb::Gc { topic, limits, .. } => {
             let removed = match topic {
@@ -169,14 +169,14 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
                 }
                 None => node.gc(limits.into()).await.map_err(|e| Stop::call("gc", &e))?,
             };
-            output::tell(json, || format!("removed {removed}"), || json!({ "removed": removed }))
+            output::emit(json, || format!("removed {removed}"), || json!({ "removed": removed }))
         }
         Verb::Retain { topic, limits, interval } => {
             node.topic(topic)
                 .retain(limits.into(), *interval)
                 .await
                 .map_err(failed("retain of", topic))?;
-            output::tell(
+            output::emit(
                 json,
                 || format!("keeps {}", kept(limits.into())),
                 || json!({ "set": true }),
@@ -246,8 +246,10 @@ async fn print(topic: &str, mut logs: Logs, follows: bool, json: bool) -> Result
     let mut page = String::new();
     loop {
         match logs.next().await {
-            Ok(Some(log)) if json => page += &format!("{}\n", text::json_text(&json_of_log(&log))),
-            Ok(Some(log)) => page += &format!("{}\n", show_log(&log)),
+            Ok(Some(log)) if json => {
+                page += &format!("{}\n", text::json_text(&json_of_record(&log)))
+            }
+            Ok(Some(log)) => page += &format!("{}\n", show_record(&log)),
             Ok(None) => return Ok(()),
             Err(error) if follows && crate::exit::is_transient(&error) => {
                 exit::aside("ring: the topic's shard does not answer: still trying");
@@ -261,11 +263,11 @@ async fn print(topic: &str, mut logs: Logs, follows: bool, json: bool) -> Result
     }
 }
 
-fn show_log(log: &Log) -> String {
+fn show_record(log: &Log) -> String {
     format!("{}\t{}", log.id, output::show(&log.body))
 }
 
-fn json_of_log(log: &Log) -> Value {
+fn json_of_record(log: &Log) -> Value {
     let mut object = Map::from_iter([(String::from("id"), Value::from(log.id.to_string()))]);
     output::put_bytes(&mut object, "body", &log.body);
     Value::from(object)

@@ -7,7 +7,7 @@ use libring::{ClaimToken, Error, Node, OnMaxReclaims, ProcInfo, ProcOptions, Top
 use serde_json::{Value, json};
 
 use super::options::ProcFlags;
-use super::{failed, json_of_log, show_log};
+use super::{failed, json_of_record, show_record};
 use crate::exit::{Code, Stop};
 use crate::flags::time::parse_wait;
 use crate::{output, text};
@@ -97,7 +97,7 @@ pub(super) async fn run(node: &Node, verb: &Verb, json: bool) -> Result<(), Stop
         Verb::Procs { .. } | Verb::Claim(_) => "proc",
     };
     result.map_err(|e| refused(call, name, &e))?;
-    output::tell(json, || String::from(done), || json!({ done: true }))
+    output::emit(json, || String::from(done), || json!({ done: true }))
 }
 
 impl Named {
@@ -126,10 +126,10 @@ async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
         return Err(Stop::new(Code::No, text));
     };
     let (token, logs) = (claim.token.to_string(), || claim.logs.iter());
-    output::tell(
+    output::emit(
         json,
-        || logs().fold(text::escape(&token), |text, log| text + "\n" + &show_log(log)),
-        || json!({ "token": token, "logs": logs().map(json_of_log).collect::<Value>() }),
+        || logs().fold(text::escape(&token), |text, log| text + "\n" + &show_record(log)),
+        || json!({ "token": token, "logs": logs().map(json_of_record).collect::<Value>() }),
     )
 }
 
@@ -152,7 +152,7 @@ async fn list(node: &Node, topic: Option<&str>, json: bool) -> Result<(), Stop> 
         ]
     };
     let head = ["TOPIC", "PROC", "STATUS", "NEXT", "LAG", "RECLAIMS", "CLAIM"];
-    output::tell(
+    output::emit(
         json,
         || output::table(&head, all.iter().map(row).collect()).trim_end().to_owned(),
         || json!({ "procs": all.iter().map(json_of).collect::<Value>() }),

@@ -13,7 +13,7 @@ pub type Committed<'a> = &'a dyn Fn(&Key, &Value) -> Option<u64>;
 
 impl Linearizable {
     /// Checks the operations of one partition, with the outcomes of unknown writes filled in.
-    pub(super) fn judge_with_hints(
+    pub(super) fn check_with_hints(
         &self,
         operations: &[Operation<'_>],
         committed: Committed<'_>,
@@ -28,7 +28,7 @@ impl Linearizable {
                 Operation { outcome: Outcome::Ok(done), completed: None, ..*operation }
             }
         });
-        self.judge_operations(&resolved.collect::<Vec<_>>())
+        self.check_operations(&resolved.collect::<Vec<_>>())
     }
 }
 

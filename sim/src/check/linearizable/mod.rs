@@ -64,9 +64,9 @@ impl Linearizable {
     pub fn check_with(&self, history: &History, committed: Option<Committed<'_>>) -> Verdict {
         let mut unknown = Vec::new();
         for (partition, operations) in partitions(history) {
-            let mut verdict = self.judge_operations(&operations);
+            let mut verdict = self.check_operations(&operations);
             if let (Verdict::Unknown { .. }, Some(committed)) = (&verdict, committed) {
-                verdict = self.judge_with_hints(&operations, committed);
+                verdict = self.check_with_hints(&operations, committed);
             }
             match verdict {
                 Verdict::Ok => {}
@@ -81,19 +81,19 @@ impl Linearizable {
     }
 
     /// Judges operations of one partition.
-    pub(super) fn judge_operations(&self, operations: &[Operation<'_>]) -> Verdict {
+    pub(super) fn check_operations(&self, operations: &[Operation<'_>]) -> Verdict {
         let mut case = Case { operations, names: Names::of(operations), budget: self.budget };
         let mut beliefs = vec![Belief::Whole; operations.len()];
-        match case.judge(&beliefs, None) {
-            Judged::Legal => Verdict::Ok,
-            Judged::Exhausted => Verdict::Unknown {
+        match case.check_beliefs(&beliefs, None) {
+            Checked::Legal => Verdict::Ok,
+            Checked::Exhausted => Verdict::Unknown {
                 why: format!(
                     "{} operations are not judged within {} steps",
                     operations.len(),
                     self.budget
                 ),
             },
-            Judged::Broken(broken) => {
+            Checked::Broken(broken) => {
                 let broken = case.reduce(&mut beliefs, broken);
                 let involved = broken.operations.iter().map(|&at| &operations[at]);
                 Verdict::Violation(Violation::new(broken.what, involved))
@@ -139,7 +139,7 @@ struct Case<'a, 'h> {
     budget: u64,
 }
 
-enum Judged {
+enum Checked {
     Legal,
     Exhausted,
     Broken(Broken),
@@ -157,39 +157,39 @@ struct Broken {
 
 impl Case<'_, '_> {
     /// Judges what is believed of the operations, on some keys or (none) on all.
-    fn judge(&mut self, beliefs: &[Belief], focus: Option<&[usize]>) -> Judged {
+    fn check_beliefs(&mut self, beliefs: &[Belief], focus: Option<&[usize]>) -> Checked {
         let mut tasks = Vec::with_capacity(self.operations.len());
         for (at, operation) in self.operations.iter().enumerate() {
             tasks.extend(self.names.task(at, operation, beliefs[at]));
         }
         if let Err(Conflict { what, operations }) = deduce(&mut tasks, &self.names) {
-            return Judged::Broken(Broken { what, operations, keys: Vec::new(), plain: true });
+            return Checked::Broken(Broken { what, operations, keys: Vec::new(), plain: true });
         }
         if let Some(keys) = focus {
-            return self.judge_keys(&tasks, keys, self.budget);
+            return self.check_keys(&tasks, keys, self.budget);
         }
-        let mut judged = Judged::Legal;
+        let mut checked = Checked::Legal;
         for keys in components(&tasks, self.names.len()) {
-            match self.judge_keys(&tasks, &keys, self.budget) {
-                Judged::Legal => {}
-                broken @ Judged::Broken(_) => return broken,
-                Judged::Exhausted => match self.judge_parts(&tasks, &keys) {
-                    broken @ Judged::Broken(_) => return broken,
-                    Judged::Legal | Judged::Exhausted => judged = Judged::Exhausted,
+            match self.check_keys(&tasks, &keys, self.budget) {
+                Checked::Legal => {}
+                broken @ Checked::Broken(_) => return broken,
+                Checked::Exhausted => match self.check_parts(&tasks, &keys) {
+                    broken @ Checked::Broken(_) => return broken,
+                    Checked::Legal | Checked::Exhausted => checked = Checked::Exhausted,
                 },
             }
         }
-        judged
+        checked
     }
 
-    fn judge_keys(&self, tasks: &[Task], keys: &[usize], budget: u64) -> Judged {
+    fn check_keys(&self, tasks: &[Task], keys: &[usize], budget: u64) -> Checked {
         let part = project(tasks, keys, self.names.len());
         match search(&part, keys.len(), budget) {
-            Found::Order => Judged::Legal,
-            Found::Exhausted => Judged::Exhausted,
+            Found::Order => Checked::Legal,
+            Found::Exhausted => Checked::Exhausted,
             Found::Stuck(stuck) => {
                 let involved = part.iter().filter(|task| task.mandatory);
-                Judged::Broken(Broken {
+                Checked::Broken(Broken {
                     what: self.explain(&part, keys, &stuck),
                     operations: involved.map(|task| task.operation).collect(),
                     keys: keys.to_vec(),
@@ -200,9 +200,9 @@ impl Case<'_, '_> {
     }
 
     /// Too much together: keys alone, then in pairs. What is wrong there is wrong.
-    fn judge_parts(&self, tasks: &[Task], keys: &[usize]) -> Judged {
+    fn check_parts(&self, tasks: &[Task], keys: &[usize]) -> Checked {
         if keys.len() < 2 {
-            return Judged::Exhausted;
+            return Checked::Exhausted;
         }
         let mut parts: Vec<Vec<usize>> = keys.iter().map(|&key| vec![key]).collect();
         for (at, &one) in keys.iter().enumerate() {
@@ -211,12 +211,12 @@ impl Case<'_, '_> {
         }
         parts.truncate(PARTS_MAX);
         for part in parts {
-            let judged = self.judge_keys(tasks, &part, self.budget / 10);
-            if matches!(judged, Judged::Broken(_)) {
-                return judged;
+            let checked = self.check_keys(tasks, &part, self.budget / 10);
+            if matches!(checked, Checked::Broken(_)) {
+                return checked;
             }
         }
-        Judged::Exhausted
+        Checked::Exhausted
     }
 
     fn explain(&self, part: &[Task], keys: &[usize], stuck: &Stuck) -> String {
@@ -254,7 +254,7 @@ impl Case<'_, '_> {
                     continue;
                 }
                 tries += 1;
-                if let Judged::Broken(smaller) = self.judge(&weaker, Some(&focus)) {
+                if let Checked::Broken(smaller) = self.check_beliefs(&weaker, Some(&focus)) {
                     *beliefs = weaker;
                     broken = smaller;
                     if broken.plain {
@@ -284,13 +284,13 @@ impl Case<'_, '_> {
         while low < high {
             let middle = low + (high - low) / 2;
             let cut = self.prefix(ends[middle]);
-            match self.judge(&cut, None) {
-                Judged::Broken(shorter) => {
+            match self.check_beliefs(&cut, None) {
+                Checked::Broken(shorter) => {
                     *beliefs = cut;
                     *broken = shorter;
                     high = middle;
                 }
-                Judged::Legal | Judged::Exhausted => low = middle + 1,
+                Checked::Legal | Checked::Exhausted => low = middle + 1,
             }
         }
     }
@@ -317,7 +317,7 @@ impl Case<'_, '_> {
         }
         parts.truncate(PARTS_MAX);
         for part in parts {
-            if let Judged::Broken(smaller) = self.judge(beliefs, Some(&part)) {
+            if let Checked::Broken(smaller) = self.check_beliefs(beliefs, Some(&part)) {
                 *broken = smaller;
                 return part;
             }

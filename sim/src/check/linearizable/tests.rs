@@ -1,6 +1,6 @@
 use proptest::prelude::{ProptestConfig, any, proptest};
 
-use super::super::testing::random::{self, Dice, Shape};
+use super::super::testing::random::{self, Shape, SplitMix};
 use super::super::testing::{Script, absent, batch, cas, cas_rev, del, get, page, put, scan};
 use super::Linearizable;
 use crate::check::history::{Done, History, Key, Op, Phase, Value, What};
@@ -327,7 +327,7 @@ fn hints_give_an_exhausted_search_its_verdict() {
 }
 
 /// Replaces one answer by another one that might have been.
-fn mutate(history: &mut History, dice: &mut Dice) {
+fn mutate(history: &mut History, rng: &mut SplitMix) {
     let values: Vec<Value> = history
         .operations()
         .iter()
@@ -348,21 +348,21 @@ fn mutate(history: &mut History, dice: &mut Dice) {
         return;
     }
     let count = u64::try_from(done.len()).expect("small");
-    let at = usize::try_from(dice.below(count)).expect("small");
+    let at = usize::try_from(rng.below(count)).expect("small");
     let shift = |revision: &mut Option<u64>, by: u64| {
         *revision = revision.map(|revision| (revision + by).saturating_sub(2));
     };
     match &mut *done[at] {
-        Done::Written { revision } => shift(revision, dice.below(5)),
+        Done::Written { revision } => shift(revision, rng.below(5)),
         Done::Deleted { existed, .. } => *existed = existed.map(|existed| !existed),
         Done::Compared { swapped, .. } => *swapped = !*swapped,
-        Done::Value(found) => match (dice.below(3), &mut *found, values.as_slice()) {
-            (0, Some((_, revision)), _) => shift(revision, dice.below(5)),
+        Done::Value(found) => match (rng.below(3), &mut *found, values.as_slice()) {
+            (0, Some((_, revision)), _) => shift(revision, rng.below(5)),
             (1, found, [first, ..]) => *found = Some((first.clone(), None)),
             (_, found, _) => *found = None,
         },
-        Done::Page { items, revision, .. } => match dice.below(2) {
-            0 => shift(revision, dice.below(5)),
+        Done::Page { items, revision, .. } => match rng.below(2) {
+            0 => shift(revision, rng.below(5)),
             _ => drop(items.pop()),
         },
         Done::Other(_) => {}
@@ -400,7 +400,7 @@ proptest! {
             let shape = Shape { operations: 6, processes: 3, info_permille: 300, ..shape };
             let mut history = random::history(seed, shape);
             if wrong {
-                mutate(&mut history, &mut Dice(seed ^ 1));
+                mutate(&mut history, &mut SplitMix(seed ^ 1));
             }
             agree(&history);
         }
@@ -433,7 +433,7 @@ fn one_wrong_answer_is_mostly_found() {
         for shape in shapes() {
             let shape = Shape { operations: 6, processes: 2, info_permille: 200, ..shape };
             let mut history = random::history(seed, shape);
-            mutate(&mut history, &mut Dice(seed));
+            mutate(&mut history, &mut SplitMix(seed));
             agree(&history);
             let broken = Linearizable::default().check(&history).is_violation();
             let legal = brute::is_legal(&history);
@@ -448,7 +448,7 @@ fn one_wrong_answer_is_mostly_found() {
     let (mut found, mut unknown) = (0, 0);
     for seed in 0..200 {
         let mut history = random::history(seed, shapes()[3]);
-        mutate(&mut history, &mut Dice(seed));
+        mutate(&mut history, &mut SplitMix(seed));
         let verdict = Linearizable::default().check(&history);
         found += u32::from(verdict.is_violation());
         unknown += u32::from(matches!(verdict, Verdict::Unknown { .. }));

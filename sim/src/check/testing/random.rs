@@ -67,9 +67,9 @@ pub(crate) fn history(seed: u64, shape: Shape) -> History {
 }
 
 /// SplitMix64.
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct SplitMix(pub(crate) u64);
 
-impl Dice {
+impl SplitMix {
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut x = self.0;
@@ -90,7 +90,7 @@ impl Dice {
 
 struct Run {
     shape: Shape,
-    dice: Dice,
+    rng: SplitMix,
     recorder: Recorder,
     idle: Vec<ProcessId>,
     flying: Vec<Flying>,
@@ -123,7 +123,7 @@ impl Run {
         let recorder = Recorder::new(Map::new());
         Self {
             shape,
-            dice: Dice(seed),
+            rng: SplitMix(seed),
             idle: (0..shape.processes).map(|_| recorder.process()).collect(),
             recorder,
             flying: Vec::new(),
@@ -141,7 +141,7 @@ impl Run {
         let mut left = self.shape.operations;
         while left > 0 || !self.flying.is_empty() {
             self.time += 1;
-            match self.dice.below(3) {
+            match self.rng.below(3) {
                 0 if left > 0 && !self.idle.is_empty() => {
                     left -= 1;
                     self.begin();
@@ -167,12 +167,12 @@ impl Run {
     }
 
     fn begin(&mut self) {
-        let at = self.dice.pick(self.idle.len());
+        let at = self.rng.pick(self.idle.len());
         let process = self.idle.swap_remove(at);
         let op = self.draw();
-        let fate = if self.dice.chance(self.shape.info_permille) {
+        let fate = if self.rng.chance(self.shape.info_permille) {
             Fate::Info
-        } else if self.dice.chance(self.shape.fail_permille) {
+        } else if self.rng.chance(self.shape.fail_permille) {
             Fate::Fail
         } else {
             Fate::Ok
@@ -182,8 +182,8 @@ impl Run {
     }
 
     fn take_effect(&mut self) {
-        if !self.limbo.is_empty() && self.dice.chance(100) {
-            let at = self.dice.pick(self.limbo.len());
+        if !self.limbo.is_empty() && self.rng.chance(100) {
+            let at = self.rng.pick(self.limbo.len());
             let op = self.limbo.swap_remove(at);
             self.apply(&op);
             return;
@@ -191,7 +191,7 @@ impl Run {
         if self.flying.is_empty() {
             return;
         }
-        let at = self.dice.pick(self.flying.len());
+        let at = self.rng.pick(self.flying.len());
         if self.flying[at].done.is_none() && self.flying[at].fate != Fate::Fail {
             let op = self.flying[at].op.clone();
             self.flying[at].done = Some(self.apply(&op));
@@ -202,7 +202,7 @@ impl Run {
         if self.flying.is_empty() {
             return;
         }
-        let at = self.dice.pick(self.flying.len());
+        let at = self.rng.pick(self.flying.len());
         if self.flying[at].fate == Fate::Ok && self.flying[at].done.is_none() {
             return;
         }
@@ -227,27 +227,27 @@ impl Run {
     }
 
     fn draw(&mut self) -> Op {
-        let partition = self.dice.below(self.shape.partitions);
+        let partition = self.rng.below(self.shape.partitions);
         let key = self.draw_key(partition);
-        match self.dice.below(if self.shape.several { 12 } else { 10 }) {
+        match self.rng.below(if self.shape.several { 12 } else { 10 }) {
             0..=2 => Op::Put { key, value: self.draw_value() },
             3..=5 => Op::Get { key, local: false },
             6 => Op::Delete { key },
             7 | 8 => {
                 let old = self.state.get(&key).map(|(value, _)| value.clone());
-                let new = (!self.dice.chance(200)).then(|| self.draw_value());
+                let new = (!self.rng.chance(200)).then(|| self.draw_value());
                 Op::Cas { key, old, new }
             }
             9 if self.shape.by_revision => {
                 let now = self.state.get(&key).map_or(0, |(_, revision)| *revision);
-                let new = (!self.dice.chance(200)).then(|| self.draw_value());
+                let new = (!self.rng.chance(200)).then(|| self.draw_value());
                 Op::CasRev { key, revision: now, new }
             }
             10 => {
                 let mut changes = Vec::new();
-                for _ in 0..=self.dice.below(3) {
+                for _ in 0..=self.rng.below(3) {
                     let key = self.draw_key(partition);
-                    let value = (!self.dice.chance(300)).then(|| self.draw_value());
+                    let value = (!self.rng.chance(300)).then(|| self.draw_value());
                     changes.push((key, value));
                 }
                 Op::Batch { changes }
@@ -257,9 +257,9 @@ impl Run {
                 let to = self.draw_key(partition);
                 Op::Scan {
                     from: Key::new(&prefix, ""),
-                    to: self.dice.chance(300).then_some(to),
-                    limit: 1 + self.dice.below(20),
-                    reverse: self.dice.chance(300),
+                    to: self.rng.chance(300).then_some(to),
+                    limit: 1 + self.rng.below(20),
+                    reverse: self.rng.chance(300),
                     local: false,
                 }
             }
@@ -268,7 +268,7 @@ impl Run {
     }
 
     fn draw_key(&mut self, partition: u64) -> Key {
-        let slot = self.dice.below(self.shape.keys);
+        let slot = self.rng.below(self.shape.keys);
         let (writes, generation) = self.writes.entry((partition, slot)).or_default();
         *writes += 1;
         if *writes > self.shape.writes_per_key * 2 {
@@ -301,7 +301,7 @@ impl Run {
     }
 
     fn rise(&mut self) -> Option<u64> {
-        self.revision += 1 + self.dice.below(2);
+        self.revision += 1 + self.rng.below(2);
         self.told(self.revision)
     }
 

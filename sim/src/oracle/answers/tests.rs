@@ -56,9 +56,9 @@ fn entry(index: u64, seconds: u64, items: Vec<Item<Bytes>>) -> Entry {
 fn committed() -> Oracle {
     let mut oracle = Oracle::new(2);
     let commands = [put("a", 1), put("b", 2), swap("a", "1", 3), delete("b"), put("c", 5)];
-    oracle.on_truth(G, &entry(1, 1, vec![open()]));
+    oracle.apply_to_model(G, &entry(1, 1, vec![open()]));
     for (number, command) in (1..).zip(&commands) {
-        oracle.on_truth(G, &entry(number + 1, 1, vec![item(1, number, 1, command)]));
+        oracle.apply_to_model(G, &entry(number + 1, 1, vec![item(1, number, 1, command)]));
     }
     assert_eq!(oracle.violation(), None);
     oracle
@@ -225,7 +225,7 @@ fn nobody_gives_up_early_for_no_reason() {
     let fails = |failure: &Failure, waited: Nanos, forgets: bool| {
         let mut oracle = committed();
         if forgets {
-            oracle.on_truth(G, &entry(7, 62, vec![item(1, 5, 1, &put("c", 5))]));
+            oracle.apply_to_model(G, &entry(7, 62, vec![item(1, 5, 1, &put("c", 5))]));
             oracle.on_outcomes(0, SECOND, &applied(7, vec![ItemOutcome::Expired]));
         }
         let question = oracle.on_question("p", 2 * SECOND);
@@ -246,8 +246,8 @@ fn nothing_is_forgotten_early() {
     // Command 3 comes again after command 5 has said that the answers before `first` have arrived.
     let again = |first: u64, seconds: u64, outcome: ItemOutcome| {
         let mut oracle = committed();
-        oracle.on_truth(G, &entry(7, 1, vec![item(1, 6, first, &put("d", 6))]));
-        oracle.on_truth(G, &entry(8, seconds, vec![item(1, 3, 3, &swap("a", "1", 3))]));
+        oracle.apply_to_model(G, &entry(7, 1, vec![item(1, 6, first, &put("d", 6))]));
+        oracle.apply_to_model(G, &entry(8, seconds, vec![item(1, 3, 3, &swap("a", "1", 3))]));
         oracle.on_outcomes(0, 0, &applied(8, vec![outcome]));
         (oracle.violation().is_none(), oracle.strays())
     };
@@ -266,8 +266,8 @@ fn nothing_is_forgotten_early() {
 #[test]
 fn a_value_that_is_set_twice_is_noticed() {
     let mut oracle = committed();
-    oracle.on_truth(G, &entry(7, 1, vec![open()]));
-    oracle.on_truth(G, &entry(8, 1, vec![item(2, 1, 1, &put("a", 1))]));
+    oracle.apply_to_model(G, &entry(7, 1, vec![open()]));
+    oracle.apply_to_model(G, &entry(8, 1, vec![item(2, 1, 1, &put("a", 1))]));
     assert_eq!(oracle.violation().map(|violation| violation.check), Some("TRUTH"));
 }
 
@@ -297,7 +297,7 @@ fn a_table_that_nobody_agreed_on_is_noticed() {
         value: Bytes::from(table(2).encode()),
     };
     let items = vec![open(), item(1, 1, 1, &command)];
-    oracle.on_truth(GroupId::DIRECTORY, &entry(1, 1, items));
+    oracle.apply_to_model(GroupId::DIRECTORY, &entry(1, 1, items));
     oracle.on_table(0, &table(2));
     assert_eq!(oracle.violation(), None);
     oracle.on_table(0, &table(3));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ring_core::shard::backup::command::BackupStep;
 use ring_core::shard::transaction::command::TransactionOutcome;
 
-use crate::coverage::{Rare, Reached};
+use crate::coverage::{CoveragePoint, Reached};
 
 /// All backups that one shard has heard of.
 #[derive(Debug, Default)]
@@ -42,7 +42,11 @@ impl Backups {
         (self.index, self.stamp) = (index, stamp);
         for (id, _) in self.ends().filter(|(_, until)| *until <= stamp).collect::<Vec<_>>() {
             let is_held = self.holds.contains_key(&id);
-            self.reached.add(if is_held { Rare::HoldExpired } else { Rare::PinExpired });
+            self.reached.add(if is_held {
+                CoveragePoint::HoldExpired
+            } else {
+                CoveragePoint::PinExpired
+            });
             self.end(id);
         }
     }
@@ -61,9 +65,9 @@ impl Backups {
             BackupStep::Hold if !is_held && !is_pinned => {
                 self.make_room();
                 self.holds.insert(id, self.stamp + HELD_FOR);
-                self.reached.add_if(Rare::BackupsAtOnce, self.holds.len() > 1);
+                self.reached.add_if(CoveragePoint::BackupsAtOnce, self.holds.len() > 1);
                 if has_parts {
-                    self.reached.add(Rare::HoldMetPart);
+                    self.reached.add(CoveragePoint::HoldMetPart);
                     return TransactionOutcome::Locked;
                 }
             }
@@ -81,8 +85,10 @@ impl Backups {
     /// Whether a `Prepare` or a `Decide` is refused now.
     pub(super) fn refuses(&mut self) -> bool {
         let refuses = self.is_held() || self.pins.values().any(|(at, _)| *at == self.index);
-        self.reached
-            .add_if(if self.is_held() { Rare::HoldRefused } else { Rare::PinRefused }, refuses);
+        self.reached.add_if(
+            if self.is_held() { CoveragePoint::HoldRefused } else { CoveragePoint::PinRefused },
+            refuses,
+        );
         refuses
     }
 
@@ -96,7 +102,7 @@ impl Backups {
         let is_full = self.holds.len() + self.snapshots.len() >= AT_ONCE;
         let among = if self.snapshots.is_empty() { &self.holds } else { &self.snapshots };
         if let Some((&id, _)) = among.iter().min_by_key(|(_, until)| **until).filter(|_| is_full) {
-            self.reached.add(Rare::BackupDisplaced);
+            self.reached.add(CoveragePoint::BackupDisplaced);
             self.end(id);
         }
     }

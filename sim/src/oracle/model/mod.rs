@@ -272,7 +272,7 @@ impl Shard {
 
     /// A store has applied entries up to an index, and says what became of their items. True when somebody is told that what
     /// it wants to know is forgotten, and it is.
-    pub(super) fn judge_outcomes(
+    pub(super) fn check_outcomes(
         &self,
         last: LogIndex,
         outcomes: &[Vec<ItemOutcome>],
@@ -297,7 +297,7 @@ impl Shard {
     }
 
     /// A store that has applied everything up to an index was asked something.
-    pub(super) fn judge_read(
+    pub(super) fn check_read(
         &self,
         group: GroupId,
         applied: LogIndex,

@@ -45,7 +45,7 @@ impl Shard {
     }
 
     /// Makes it the state after the first entry of a cluster that is founded at `wall_ms`.
-    pub(in crate::oracle) fn refound(
+    pub(in crate::oracle) fn restore(
         &mut self,
         group: GroupId,
         decided: &BTreeSet<TxnId>,
@@ -60,8 +60,8 @@ impl Shard {
             turn.step(&mut self.content, SessionId(0), resolve)?;
         }
         self.sessions.iter_mut().for_each(|session| session.is_over = true);
-        self.content.queues.refound(raised);
-        self.content.topics.refound(raised);
+        self.content.queues.restore(raised);
+        self.content.topics.restore(raised);
         (self.content.parts, self.content.backups, self.entries) = Default::default();
         turn.end_keys(&mut self.content)?;
         (self.revisions, self.stamps) = (vec![turn.revision], vec![turn.stamp]);

@@ -102,7 +102,7 @@ impl Ring {
         let mut ring = Self { members: members.collect(), owners: Vec::new() };
         if !ring.members.is_empty() {
             ring.give_to_the_nearest();
-            if ring.is_somebody_full() {
+            if ring.is_any_full() {
                 ring.give_by_distance();
             }
         }
@@ -118,7 +118,7 @@ impl Ring {
         self.owners = (0..SLOT_COUNT).map(nearest).collect();
     }
 
-    fn is_somebody_full(&self) -> bool {
+    fn is_any_full(&self) -> bool {
         (0..self.members.len()).any(|place| self.load(place) >= self.members[place].bound)
     }
 

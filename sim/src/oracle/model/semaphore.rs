@@ -15,7 +15,7 @@ use ring_core::shard::semaphore::command::{
 /// A place in a queue lasts this long unless it is kept, in nanoseconds of shard time.
 const PLACE: u64 = 10_000_000_000;
 /// Most holders, and most busy names, that an answer tells of.
-const TOLD_MAX: (usize, usize) = (256, 16);
+const REPORTED_MAX: (usize, usize) = (256, 16);
 /// Most acquires of one place that can be withdrawn.
 const CALLS_MAX: usize = 16;
 
@@ -129,7 +129,7 @@ impl Queues {
     }
 
     /// Only the semaphores stay, as the state after the first entry of a new cluster.
-    pub(super) fn refound(&mut self, raised: impl Fn(u64) -> u64) {
+    pub(super) fn restore(&mut self, raised: impl Fn(u64) -> u64) {
         let permits = self.semaphores().map(|(name, permits)| (name.clone(), vec![(1, permits)]));
         *self = Self { base: raised(self.last()), permits: permits.collect(), ..Self::default() };
     }
@@ -327,8 +327,8 @@ impl Queues {
         if let Some(place) = self.of_holder(name, holder) {
             return self.acquire_again(place, (want, lease, waits), call);
         }
-        let nobody_waits = self.of(name).all(|place| self.places[place].stage().is_held());
-        let is_free = nobody_waits && self.fits(name, want);
+        let has_no_waiters = self.of(name).all(|place| self.places[place].stage().is_held());
+        let is_free = has_no_waiters && self.fits(name, want);
         if !is_free && !waits {
             return SemaphoreOutcome::Taken;
         }
@@ -397,7 +397,7 @@ impl Queues {
                 let infos = names.into_iter().filter_map(|name| self.info(name, index, 0));
                 let mut busy: Vec<_> = infos.filter(|info| info.waiting > 0).collect();
                 busy.sort_by_key(|info| std::cmp::Reverse(info.waiting));
-                busy.truncate(TOLD_MAX.1);
+                busy.truncate(REPORTED_MAX.1);
                 busy.iter_mut().for_each(|info| info.holders.clear());
                 SemaphoreAnswer::Busiest(busy)
             }
@@ -433,7 +433,11 @@ impl Queues {
             },
             active: count(&held),
             waiting: count(&waiting),
-            holders: held.into_iter().take(TOLD_MAX.0).map(|held| self.holder(held, now)).collect(),
+            holders: held
+                .into_iter()
+                .take(REPORTED_MAX.0)
+                .map(|held| self.holder(held, now))
+                .collect(),
         })
     }
 

@@ -16,7 +16,7 @@ use ring_core::shard::topic::query::{Log, ProcInfo};
 use ring_core::shard::transaction::command::Op;
 
 use super::restore::GAP;
-use crate::coverage::{Rare, Reached};
+use crate::coverage::{CoveragePoint, Reached};
 
 mod answers;
 mod restore;
@@ -150,20 +150,20 @@ impl Topics {
                 let proc = self.proc(key);
                 (proc.claim_ends, proc.lease_ends) =
                     (later(proc.claim_ends), later(proc.lease_ends));
-                self.reached.add(Rare::ClaimPinned);
+                self.reached.add(CoveragePoint::ClaimPinned);
             } else if is_due(proc.lease_ends) {
                 self.destroy(key);
-                self.reached.add(Rare::SubscriptionEnded);
+                self.reached.add(CoveragePoint::SubscriptionEnded);
             } else {
                 self.end_claim(key, Fate::Failed);
-                self.reached.add(Rare::ClaimTimedOut);
+                self.reached.add(CoveragePoint::ClaimTimedOut);
             }
             self.on_changed(&key.0);
         }
         for (name, topic) in before.topics.iter().filter(|(_, topic)| is_due(topic.collected_at)) {
             let Retention { excess, interval } = topic.retention.expect("it is due");
             let removed = self.collect(name, excess);
-            self.reached.add_if(Rare::LogsExpired, removed > 0);
+            self.reached.add_if(CoveragePoint::LogsExpired, removed > 0);
             let first = self.now.kept(name).start;
             let free =
                 self.all(name).get(len_usize(first)).filter(|_| !self.is_needed(name, first));
@@ -228,8 +228,8 @@ impl Topics {
             return (!matches!(op, ProcOp::Create { .. })).then_some(TopicError::NoProc);
         };
         let is_next = |id, count| {
-            let has_logs = proc.info.next + count <= self.now.kept(topic).end;
-            id == proc.next_claim && proc.info.claim.is_none() && has_logs
+            let has_records = proc.info.next + count <= self.now.kept(topic).end;
+            id == proc.next_claim && proc.info.claim.is_none() && has_records
         };
         let fenced_unless = |holds: bool| (!holds).then_some(TopicError::Fenced);
         let (id, holder) = match *op {
@@ -310,13 +310,13 @@ impl Topics {
             ProcOp::Bury(_) => {
                 self.grant(key, 1, 0);
                 self.end_claim(key, Fate::Buried);
-                self.reached.add(Rare::LogBuried);
+                self.reached.add(CoveragePoint::LogBuried);
             }
             ProcOp::Ack(_) => self.end_claim(key, Fate::Acked),
             ProcOp::Reclaim(_) => self.end_claim(key, Fate::Failed),
             ProcOp::Return { holder, .. } => {
                 self.end_claim(key, Fate::Returned);
-                self.reached.add_if(Rare::ClaimUnwanted, holder.is_some());
+                self.reached.add_if(CoveragePoint::ClaimUnwanted, holder.is_some());
             }
         }
     }
@@ -399,7 +399,7 @@ impl Topics {
 
     fn append(&mut self, topic: &Bytes, ms: Option<u64>, bodies: &[Bytes]) -> LogId {
         let first = self.next_id(topic, ms);
-        self.reached.add_if(Rare::TopicAhead, first.ms > self.wall_ms + YEAR_MS);
+        self.reached.add_if(CoveragePoint::TopicAhead, first.ms > self.wall_ms + YEAR_MS);
         for body in bodies.iter().cloned() {
             let id = self.next_id(topic, ms);
             self.logs.entry(topic.clone()).or_default().push((Log { id, body }, self.stamp));
@@ -422,7 +422,7 @@ impl Topics {
                 || excess.count.is_some_and(|count| kept.end - seq > count)
                 || excess.bytes.is_some_and(|bytes| self.bytes(topic, &(seq..kept.end)) > bytes);
             if !is_excess || self.is_needed(topic, seq) {
-                self.reached.add_if(Rare::LogsNeeded, is_excess);
+                self.reached.add_if(CoveragePoint::LogsNeeded, is_excess);
                 break;
             }
             self.topic(topic).kept.start += 1;

@@ -56,7 +56,7 @@ impl Acquires {
 
 impl Leases {
     /// Whether any caller has received this token and not cancelled its call.
-    pub(super) fn is_told(&self, name: &str, token: Token) -> bool {
+    pub(super) fn is_reported(&self, name: &str, token: Token) -> bool {
         self.acquires.received.get(&(name.to_owned(), token)).is_some_and(|calls| *calls > 0)
     }
 
@@ -68,7 +68,7 @@ impl Leases {
         }
         let Some((name, token)) = self.acquires.granted.remove(&call) else { return };
         self.acquires.received.entry((name.clone(), token)).and_modify(|calls| *calls -= 1);
-        if !self.is_told(&name, token) {
+        if !self.is_reported(&name, token) {
             self.claims.retain(|claim| (&claim.seeker.0, claim.token) != (&name, token));
         }
     }
@@ -104,7 +104,7 @@ impl Oracle {
             let mut calls = leases.calls.values().filter_map(|asked| asked.what.as_ref());
             if !can_undo
                 || leases.acquires.excused.contains(&seeker)
-                || leases.is_told(&seeker.0, token)
+                || leases.is_reported(&seeker.0, token)
                 || calls.any(|wish| wish.seeker == seeker && matches!(wish.kind, Kind::Acquire(_)))
             {
                 continue;

@@ -33,7 +33,7 @@ impl World {
         let data = Bytes::from(postcard::to_allocvec(&payload).expect("it is plain data"));
         let body = EntryBody::Data(data);
         let entry = Entry { index: LogIndex(self.index), term: Term(1), body };
-        self.oracle.on_truth(G, &entry);
+        self.oracle.apply_to_model(G, &entry);
     }
 
     fn command(&mut self, seconds: u64, command: SemaphoreCommand<Bytes>) {

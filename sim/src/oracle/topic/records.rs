@@ -64,11 +64,11 @@ impl Commit {
             firsts.push(first);
         }
         let is_whole = firsts.len() == self.parts.len();
-        let is_as_told = match &self.told {
+        let is_as_reported = match &self.told {
             Some((_, ids)) => is_whole && *ids == firsts,
             None => firsts.is_empty() || (is_whole && !self.is_denied),
         };
-        if is_as_told {
+        if is_as_reported {
             Ok(firsts)
         } else {
             Err(format!("a commit stands at {firsts:?}: {self:?}"))
@@ -79,16 +79,16 @@ impl Commit {
 impl Oracle {
     /// No call and no transaction is left. Each stage is a proc and the topic of its outputs.
     pub(crate) fn on_topics_over(&mut self, stages: &[(Source, Bytes)], dead_letters: &Bytes) {
-        if let Err(problem) = self.judge_commits(dead_letters) {
+        if let Err(problem) = self.check_commits(dead_letters) {
             self.fail("LOG", problem);
         }
-        let effects = stages.iter().try_for_each(|(source, to)| self.judge_stage(source, to));
-        if let Err(problem) = effects.and_then(|()| self.judge_dead_letters(dead_letters)) {
+        let effects = stages.iter().try_for_each(|(source, to)| self.check_stage(source, to));
+        if let Err(problem) = effects.and_then(|()| self.check_dead_letters(dead_letters)) {
             self.fail("EFFECT", problem);
         }
     }
 
-    fn judge_commits(&self, dead_letters: &Bytes) -> Found {
+    fn check_commits(&self, dead_letters: &Bytes) -> Found {
         let mut places = Places::new();
         let topics = self.all_topics().flat_map(|topics| &topics.logs);
         for (topic, logs) in topics.filter(|(topic, _)| *topic != dead_letters) {
@@ -124,7 +124,7 @@ impl Oracle {
     }
 
     /// The body of an output begins with the `seq` of its input and `>`.
-    fn judge_stage(&self, Source { topic, name, .. }: &Source, to: &Bytes) -> Found {
+    fn check_stage(&self, Source { topic, name, .. }: &Source, to: &Bytes) -> Found {
         let proc =
             self.topics_of(topic).now.proc(topic, name).ok_or("a stage has lost its proc")?;
         let mut inputs: Vec<u64> =
@@ -143,7 +143,7 @@ impl Oracle {
         }
     }
 
-    fn judge_dead_letters(&self, topic: &Bytes) -> Found {
+    fn check_dead_letters(&self, topic: &Bytes) -> Found {
         let mut buried: Vec<&Bytes> = self.buried().map(|(_, log)| &log.body).collect();
         let mut found: Vec<&Bytes> =
             self.topics_of(topic).all(topic).iter().map(|(log, _)| &log.body).collect();

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use ring_core::backup::{Remains, Salvage};
 use ring_core::ids::{GroupId, LogIndex};
 
-use super::{Estate, Operator, Origin};
-use crate::coverage::Rare;
+use super::{Operator, Origin, RestoreSource};
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::world::clock::Nanos;
 use crate::world::disk::DiskFaults;
@@ -41,7 +41,7 @@ impl Operator {
         log.founded.then_some(Remains { log, store })
     }
 
-    fn salvage(&self, mut remains: Vec<Remains<SimStore>>) -> Result<Estate, String> {
+    fn salvage(&self, mut remains: Vec<Remains<SimStore>>) -> Result<RestoreSource, String> {
         let (mut found, mut pieces, mut origin) = (BTreeMap::new(), Vec::new(), Origin::Disks);
         for (shard, last) in (1..).map(GroupId).zip(self.sim.oracle(|oracle| oracle.committed())) {
             let newest = Salvage::of(&mut remains, shard).map_err(|(_, error)| error.0)?;
@@ -49,8 +49,8 @@ impl Operator {
                 origin = Origin::TooFewDisks;
             }
             let index = newest.as_ref().map_or(LogIndex(0), |newest| newest.index);
-            self.count(Rare::SalvageAhead, index > last);
-            self.count(Rare::SalvageBehind, index < last);
+            self.count(CoveragePoint::SalvageAhead, index > last);
+            self.count(CoveragePoint::SalvageBehind, index < last);
             let Some(mut newest) = newest else { continue };
             let store = &remains[newest.source].store;
             while let Some(piece) = newest.next_piece(store).map_err(|error| error.0)? {
@@ -58,9 +58,9 @@ impl Operator {
             }
             found.insert(shard, newest);
         }
-        let legacy = self.sim.oracle(|oracle| oracle.judge_salvage(&found, &pieces))?;
-        self.count(Rare::SalvageComplete, origin == Origin::Disks);
+        let legacy = self.sim.oracle(|oracle| oracle.check_salvage(&found, &pieces))?;
+        self.count(CoveragePoint::SalvageComplete, origin == Origin::Disks);
         let tails = found.into_iter().map(|(shard, newest)| (shard, newest.tail)).collect();
-        Ok(Estate { origin, pieces, tails, legacy })
+        Ok(RestoreSource { origin, pieces, tails, legacy })
     }
 }

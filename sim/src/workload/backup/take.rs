@@ -12,8 +12,8 @@ use ring_core::ids::{LogIndex, len_u64, len_usize};
 use ring_core::io::{Action, Failure};
 use ring_core::time::Now;
 
-use super::{Estate, Operator, Origin};
-use crate::coverage::Rare;
+use super::{Operator, Origin, RestoreSource};
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
@@ -49,24 +49,24 @@ impl Operator {
             if self.rng.chance(1, 6) {
                 job.replies_max = self.rng.below(5 * len_u64(job.begun.len()));
             }
-            let rare = match self.run(&mut job).await {
-                Some(Ok(_)) => Rare::BackupTaken,
-                Some(Err(TakeError::Silent(_))) => Rare::BackupSilent,
-                Some(Err(TakeError::Open(_))) => Rare::BackupOpen,
-                Some(Err(TakeError::Lost(_))) => Rare::BackupLost,
+            let point = match self.run(&mut job).await {
+                Some(Ok(_)) => CoveragePoint::BackupTaken,
+                Some(Err(TakeError::Silent(_))) => CoveragePoint::BackupSilent,
+                Some(Err(TakeError::Open(_))) => CoveragePoint::BackupOpen,
+                Some(Err(TakeError::Lost(_))) => CoveragePoint::BackupLost,
                 Some(Err(error @ TakeError::Failed(Failure::Malformed))) => {
                     return self.keep("BACKUP", Err(error.to_string()));
                 }
-                Some(Err(_)) => Rare::BackupEnded,
-                None => Rare::BackupOrphaned,
+                Some(Err(_)) => CoveragePoint::BackupEnded,
+                None => CoveragePoint::BackupOrphaned,
             };
-            self.count(rare, true);
+            self.count(point, true);
         }
     }
 
     /// When all is well a backup succeeds, and leaves no hold and no snapshot.
     pub(crate) async fn back_up_quietly(mut self) {
-        self.patience = QUIET_PATIENCE;
+        self.time_limit = QUIET_TIMEOUT;
         self.pause(Duration::from_secs(1)).await;
         let mut job = self.new_job().expect("the cluster has settled");
         let outcome = self.run(&mut job).await;
@@ -91,7 +91,7 @@ impl Operator {
             replication: genesis.replication,
             begun_ms: now.wall_ms,
         };
-        let taker = Taker::new(now.instant, header, self.rng.next() / 2, self.patience);
+        let taker = Taker::new(now.instant, header, self.rng.next() / 2, self.time_limit);
         let (begun, starts) = (self.sim.oracle(|oracle| oracle.committed()), self.starts());
         let (calls, file, ids, hitch) = Default::default();
         Some(Job { taker, home, calls, file, ids, begun, starts, hitch, replies_max: u64::MAX })
@@ -102,7 +102,9 @@ impl Operator {
         let outcome = self.take(job).await;
         self.sim.say(job.home, format!("backup {:?}: {outcome:?}", job.ids));
         match (&outcome, read(job.file.concat().into())) {
-            (Some(Ok(told)), Ok((pieces, summary))) if *told == summary => self.judge(job, pieces),
+            (Some(Ok(told)), Ok((pieces, summary))) if *told == summary => {
+                self.check_file(job, pieces)
+            }
             // Its caller may have died after the last byte.
             (None | Some(Err(_)), Err(FileError::CutOff { .. })) | (None, Ok(_)) => {}
             (_, read) => {
@@ -173,14 +175,14 @@ impl Operator {
         Some((job.calls.remove(place).0, ended))
     }
 
-    fn judge(&self, job: &Job, pieces: Vec<Piece>) {
-        self.count(Rare::BackupRepeated, job.ids.len() > 1);
-        self.count(Rare::BackupByClient, job.home >= self.sim.members);
-        self.count(Rare::BackupOverStart, self.starts() > job.starts);
+    fn check_file(&self, job: &Job, pieces: Vec<Piece>) {
+        self.count(CoveragePoint::BackupRepeated, job.ids.len() > 1);
+        self.count(CoveragePoint::BackupByClient, job.home >= self.sim.members);
+        self.count(CoveragePoint::BackupOverStart, self.starts() > job.starts);
         let id = *job.ids.last().expect("it has made calls");
-        let legacy = self.sim.oracle(|oracle| oracle.judge_backup(id, &job.begun, &pieces));
+        let legacy = self.sim.oracle(|oracle| oracle.check_backup(id, &job.begun, &pieces));
         let (origin, tails) = (Origin::Backup, BTreeMap::new());
-        self.keep("BACKUP", legacy.map(|legacy| Estate { origin, pieces, tails, legacy }));
+        self.keep("BACKUP", legacy.map(|legacy| RestoreSource { origin, pieces, tails, legacy }));
     }
 
     fn starts(&self) -> u64 {
@@ -202,4 +204,4 @@ fn read(mut file: Bytes) -> Result<(Vec<Piece>, Summary), FileError> {
 }
 
 /// How long a step may take when all is well.
-const QUIET_PATIENCE: Duration = Duration::from_secs(10);
+const QUIET_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};
 use ring_core::shard::transaction::command::Op;
 
 use super::{TopicUser, append, pick};
-use crate::coverage::Rare;
+use crate::coverage::CoveragePoint;
 use crate::lock;
 use crate::world::call::Ended;
 use crate::world::clock::Nanos;
@@ -112,7 +112,7 @@ impl TopicUser {
         let Source { topic, name, .. } = source;
         match self.rng.below(12) {
             0..6 => self.ask(&name, TopicQuery::Find).await,
-            dice => self.ask(&topic, TopicQuery::Proc { name, waits: dice == 6 }).await,
+            roll => self.ask(&topic, TopicQuery::Proc { name, waits: roll == 6 }).await,
         };
     }
 
@@ -165,7 +165,7 @@ impl TopicUser {
             3 => self.end_claim(token, ProcOp::Return { id, holder: None }).await,
             _ => return,
         };
-        self.sim.lookout(|lookout| lookout.reach(Rare::OldClaim));
+        self.sim.tracker(|tracker| tracker.reach(CoveragePoint::OldClaim));
     }
 
     /// Drops a claim, fails it, gives it back, or acks it. An ack without an answer is repeated.

@@ -9,7 +9,7 @@ use ring_core::ids::len_u64;
 use ring_core::request::{Half, STREAM_CHUNK_MAX, StreamId};
 use ring_core::rng::Rng;
 
-use super::Chore;
+use super::RequestTask;
 use crate::oracle::Pipe;
 use crate::world::Sim;
 
@@ -54,10 +54,10 @@ struct Reader {
     enough: Option<u64>,
 }
 
-type Chores = Vec<(Duration, Chore)>;
+type RequestTasks = Vec<(Duration, RequestTask)>;
 
 /// Whoever is willing waits for this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Most bytes of a stream, over which its window opens again and again.
 const TOTAL_MAX: u64 = 1_300_000;
 
@@ -71,12 +71,12 @@ impl Ends {
         writes: bool,
         wide: bool,
         rng: &mut Rng,
-    ) -> Chores {
+    ) -> RequestTasks {
         let half = if writes { Half::Write } else { Half::Read };
         let hasty = rng.chance(1, 6);
         let patience = match hasty {
             true => rng.duration(Duration::from_millis(200), Duration::from_secs(8)),
-            false => PATIENCE,
+            false => TIMEOUT,
         };
         let willing = if writes {
             let writer = Writer::draw(pipe, wide, rng);
@@ -91,19 +91,19 @@ impl Ends {
         };
         let now = sim.now();
         sim.oracle(|oracle| oracle.on_end_opened(me, pipe, half, willing && !hasty, now));
-        let mut chores = vec![(patience, Chore::Leave(stream, half))];
+        let mut request_tasks = vec![(patience, RequestTask::Leave(stream, half))];
         if writes {
-            chores.extend(self.stir(stream, rng));
+            request_tasks.extend(self.stir(stream, rng));
         }
-        chores
+        request_tasks
     }
 
     /// The writer goes on soon, unless it does already.
-    fn stir(&mut self, stream: StreamId, rng: &mut Rng) -> Option<(Duration, Chore)> {
+    fn stir(&mut self, stream: StreamId, rng: &mut Rng) -> Option<(Duration, RequestTask)> {
         let writer = self.writers.get_mut(&stream).filter(|writer| !writer.busy)?;
         writer.busy = true;
         let wait = rng.duration(Duration::ZERO, Duration::from_millis(4));
-        Some((wait, Chore::Write(stream)))
+        Some((wait, RequestTask::Write(stream)))
     }
 
     /// The writer may write up to there.
@@ -113,7 +113,7 @@ impl Ends {
         stream: StreamId,
         upto: u64,
         rng: &mut Rng,
-    ) -> Option<(Duration, Chore)> {
+    ) -> Option<(Duration, RequestTask)> {
         let Some(writer) = self.writers.get_mut(&stream) else {
             self.over(sim, stream, Half::Write, "credit");
             return None;
@@ -134,7 +134,7 @@ impl Ends {
         node: &mut Node,
         stream: StreamId,
         rng: &mut Rng,
-    ) -> Option<(Duration, Chore)> {
+    ) -> Option<(Duration, RequestTask)> {
         let writer = self.writers.get_mut(&stream)?;
         writer.busy = false;
         let left = writer.total - writer.sent;
@@ -190,7 +190,7 @@ impl Ends {
         data: &[u8],
         last: bool,
         rng: &mut Rng,
-    ) -> Option<(Duration, Chore)> {
+    ) -> Option<(Duration, RequestTask)> {
         let Some(reader) = self.readers.get_mut(&stream) else {
             self.over(sim, stream, Half::Read, "data");
             return None;
@@ -210,11 +210,11 @@ impl Ends {
             return None;
         }
         if reader.enough.is_some_and(|enough| reader.came >= enough) {
-            return Some((Duration::ZERO, Chore::Leave(stream, Half::Read)));
+            return Some((Duration::ZERO, RequestTask::Leave(stream, Half::Read)));
         }
         let pace = reader.pace?;
         let wait = rng.duration(pace / 2, pace);
-        Some((wait, Chore::Take(stream, len_u64(data.len()))))
+        Some((wait, RequestTask::Take(stream, len_u64(data.len()))))
     }
 
     pub(super) fn take(&mut self, sim: &Sim, node: &mut Node, stream: StreamId, bytes: u64) {

@@ -52,7 +52,7 @@ impl Topics {
     }
 
     /// Ends all claims and subscriptions. What is left is the state after the first entry.
-    pub(in crate::oracle) fn refound(&mut self, raised: impl Fn(u64) -> u64) {
+    pub(in crate::oracle) fn restore(&mut self, raised: impl Fn(u64) -> u64) {
         // The dead letters are still judged by their claims.
         self.claims.retain(|_, claim| claim.fate == Fate::Buried);
         self.claims.values_mut().for_each(|claim| claim.index = 0);
