@@ -465,31 +465,8 @@ fn is_sound(page: &Page, cursor: Option<CursorId>) -> bool {
 
 /// How old a read says that it can be, if it does.
 fn age_of(reply: &Reply) -> Option<Option<Duration>> {
-    match reply {
-        Reply::Local { age, .. } | Reply::Page { age, .. } => Some(*age),
-        Reply::Written { .. }
-        | Reply::Deleted { .. }
-        | Reply::Compared { .. }
-        | Reply::Value(_)
-        | Reply::Changes { .. }
-        | Reply::Compacted { .. }
-        | Reply::Info { .. }
-        | Reply::Status(_)
-        | Reply::Held { .. }
-        | Reply::Semaphore(_)
-        | Reply::SemaphoreAnswer(_)
-        | Reply::Committed
-        | Reply::Conflict(_)
-        | Reply::Transactions(_)
-        | Reply::Placed { .. }
-        | Reply::Appended(_)
-        | Reply::Topic(_)
-        | Reply::TopicAnswer(_)
-        | Reply::Replication(_)
-        | Reply::Claimed(_)
-        | Reply::Pairs { .. }
-        | Reply::Step(_) => None,
-    }
+    let (Reply::Local { age, .. } | Reply::Page { age, .. }) = reply else { return None };
+    Some(*age)
 }
 
 fn is_local(op: &Op) -> bool {

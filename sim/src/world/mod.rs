@@ -187,21 +187,10 @@ impl Sim {
     fn on_task(&self, me: usize, task: &StoreTask) {
         {
             let Watch { oracle, tracker, .. } = &mut *lock(&self.watch);
-            let news = match task {
-                StoreTask::Apply { group, .. } => oracle.applied(*group).next(),
-                StoreTask::Create { .. }
-                | StoreTask::Drop { .. }
-                | StoreTask::Read { .. }
-                | StoreTask::CloseCursor { .. }
-                | StoreTask::CloseWatch { .. }
-                | StoreTask::CloseLocked { .. }
-                | StoreTask::CancelRead { .. }
-                | StoreTask::Sent { .. }
-                | StoreTask::Step
-                | StoreTask::Persist
-                | StoreTask::Load { .. }
-                | StoreTask::CloseSnapshot { .. }
-                | StoreTask::Install { .. } => LogIndex(0),
+            let news = if let StoreTask::Apply { group, .. } = task {
+                oracle.applied(*group).next()
+            } else {
+                LogIndex(0)
             };
             tracker.on_task(me, task, news);
         }
