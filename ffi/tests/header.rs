@@ -36,8 +36,18 @@ fn the_list_of_exports_is_what_the_header_declares() {
 
 fn header() -> String {
     let mut builder = Builder::new().with_config(config());
-    let types = ["status", "types", "topic/types", "backup/types"];
-    let exports = ["abi", "limits", "cq", "node", "backup/exports", "transport/exports", "sans"];
+    let types = ["header/status", "header/types", "header/topic", "header/backup"];
+    let exports = [
+        "export/abi",
+        "header/limits",
+        "export/limits",
+        "export/cq",
+        "export/node",
+        "export/backup",
+        "header/transport",
+        "export/transport",
+        "export/sans_io",
+    ];
     for module in types.into_iter().chain(exports) {
         let file = format!("src/{module}.rs");
         builder = builder.with_src(Path::new(env!("CARGO_MANIFEST_DIR")).join(file));
@@ -47,14 +57,15 @@ fn header() -> String {
     let text = String::from_utf8(text).expect("a header is text");
     let end = text.rfind("#ifdef __cplusplus").expect("the end of extern \"C\"");
     let (head, tail) = text.split_at(end);
-    format!("{head}{}\n{tail}", include_str!("../src/trailer.txt"))
+    format!("{head}{}\n{tail}", include_str!("../src/header/trailer.txt"))
 }
 
 /// The constants, structs and functions of the header alone: no comments, no directives, no inline
 /// functions.
 fn declarations(header: &str) -> String {
     let (_, body) = header.split_once("#ifndef RING_H").expect("the header has a guard");
-    let inline = include_str!("../src/trailer.txt").lines().next().expect("it has a first line");
+    let inline =
+        include_str!("../src/header/trailer.txt").lines().next().expect("it has a first line");
     let (body, _) = body.split_once(inline).expect("inline functions follow the others");
     let mut bare = String::new();
     for part in body.split("/*") {
@@ -85,7 +96,7 @@ fn config() -> Config {
     let mut config = Config {
         language: Language::C,
         cpp_compat: true,
-        header: Some(include_str!("../src/guide.txt").trim_end().into()),
+        header: Some(include_str!("../src/header/guide.txt").trim_end().into()),
         include_guard: Some("RING_H".into()),
         no_includes: true,
         sys_includes: vec!["stddef.h".into(), "stdint.h".into(), "string.h".into()],

@@ -1,0 +1,123 @@
+//! Exports: backups, restores and recoveries.
+
+#![expect(unsafe_code, reason = "pointers of C")]
+
+use libring::backup::{NewMember, PartitionRestore};
+
+use super::cq::{self, ring_cq_t};
+use super::node::{node, read_texts, ring_node_t};
+use crate::error::Fault;
+use crate::header::backup::{
+    RING_BACKUP_CHECK, RING_BACKUP_LIST, RING_BACKUP_RECOVER, RING_BACKUP_RESTORE,
+    RING_BACKUP_RESTORE_PARTITION, RING_BACKUP_TAKE, RING_REPLACE, ring_backup_t,
+};
+use crate::header::status::ring_status_t;
+use crate::header::types::{ring_error_t, ring_id_t};
+use crate::op::backup::Job;
+use crate::op::backup::work::{Kind, Work};
+use crate::sys::{guard, raw};
+
+/// Begins a job: a backup, a check, a list, a restore or a recovery. Its events come to `cq`.
+/// RING_BACKUP_TAKE and RING_BACKUP_RESTORE_PARTITION need `n`; the others ignore it.
+/// `job` and all it points to are copied. *id names it for ring_backup_cancel() alone; may be NULL.
+/// Any thread but a callback's; does not block.
+/// RING_OK: exactly one RING_EV_DONE follows. Else nothing happened: RING_INVALID, RING_CLOSED,
+/// RING_IO (no thread is left), RING_FORKED, RING_MISUSE, RING_PANICKED.
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_backup_start(
+    n: *mut ring_node_t,
+    cq: *mut ring_cq_t,
+    job: *const ring_backup_t,
+    id: *mut ring_id_t,
+    err: *mut ring_error_t,
+) -> ring_status_t {
+    let start = || {
+        // SAFETY: the caller's handle, and its struct, as long as it says.
+        let (queue, job) = unsafe { (cq::queue(cq)?, raw::read(job, "ring_backup_t")?) };
+        // SAFETY: the caller's handle and views.
+        let begun = Job::start(queue, job.tag, unsafe { read(n, &job)? })?;
+        // SAFETY: the caller's place, or NULL.
+        unsafe { raw::offer(id, begun) };
+        Ok(())
+    };
+    guard::run(err, |_| {}, start)
+}
+
+/// Ends a job of this queue early. Its DONE comes when it has cleaned up, and says RING_CANCELLED;
+/// or RING_OUTCOME_UNKNOWN if it has begun to change a partition. It may also just succeed.
+/// Owns nothing.
+/// Any thread but a callback's; does not block.
+/// RING_OK, RING_INVALID (no such job, or it has ended), RING_FORKED, RING_MISUSE.
+// SAFETY: as for ring_abi().
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ring_backup_cancel(cq: *mut ring_cq_t, id: ring_id_t) -> ring_status_t {
+    // SAFETY: the caller's handle.
+    guard::run(std::ptr::null_mut(), |_| {}, || unsafe { cq::queue(cq)? }.jobs.cancel(id))
+}
+
+/// # Safety
+/// `n` is as [`node`] asks, and every view in `job` as [`raw::bytes`] asks.
+unsafe fn read(n: *const ring_node_t, job: &ring_backup_t) -> Result<Work, Fault> {
+    // SAFETY: the caller's.
+    let handle = || unsafe { node(n) }.cloned();
+    // SAFETY: the caller's.
+    let text = |view, what| unsafe { raw::text(view, what) }.map(str::to_owned);
+    let given = |view, what| text(view, what).map(|text| (!text.is_empty()).then_some(text));
+    let first = || -> Result<NewMember, Fault> {
+        let defaults = NewMember::at(text(job.data_dir, "data_dir")?);
+        Ok(NewMember {
+            name: given(job.name, "name")?.unwrap_or(defaults.name),
+            cluster: given(job.cluster, "cluster")?,
+            replication: (job.replication != 0).then_some(job.replication),
+            data: defaults.data,
+        })
+    };
+    let kind = match job.kind {
+        RING_BACKUP_TAKE => Kind::Take(handle()?),
+        RING_BACKUP_CHECK => Kind::Check,
+        RING_BACKUP_LIST => Kind::List,
+        RING_BACKUP_RESTORE => Kind::Restore(first()?, (job.shards != 0).then_some(job.shards)),
+        RING_BACKUP_RESTORE_PARTITION => {
+            let (from, replace) = (given(job.source, "source")?, job.flags & RING_REPLACE != 0);
+            let into = text(job.partition, "partition")?;
+            Kind::RestorePartition(handle()?, into, PartitionRestore { from, replace })
+        }
+        RING_BACKUP_RECOVER => {
+            // SAFETY: the caller's.
+            Kind::Recover(unsafe { read_texts(job.dirs, job.n_dirs, "dirs")? }, first()?)
+        }
+        unknown => return Err(Fault::invalid(format!("kind {unknown}: not known"))),
+    };
+    check_fields(job)?;
+    Ok(Work { file: text(job.file, "file")?.into(), kind })
+}
+
+/// A job has the fields that its kind needs, and none that it would ignore.
+fn check_fields(job: &ring_backup_t) -> Result<(), Fault> {
+    let recovers = job.kind == RING_BACKUP_RECOVER;
+    let founds = recovers || job.kind == RING_BACKUP_RESTORE;
+    let fills = job.kind == RING_BACKUP_RESTORE_PARTITION;
+    let text = if (job.file.len == 0) != recovers {
+        "file: needed by all but a recovery, which takes none"
+    } else if (job.n_dirs != 0) != recovers {
+        "dirs: needed by a recovery, and only there"
+    } else if (job.data_dir.len != 0) != founds {
+        "data_dir: needed to found a cluster, and only there"
+    } else if (job.partition.len != 0) != fills {
+        "partition: needed to restore a partition, and only there"
+    } else if !founds && (job.name.len != 0 || job.cluster.len != 0 || job.replication != 0) {
+        "name, cluster, replication: only to found a cluster"
+    } else if job.kind != RING_BACKUP_RESTORE && job.shards != 0 {
+        "shards: only to restore a whole backup"
+    } else if job.reserved != 0 {
+        "reserved: must be 0"
+    } else if !fills && (job.source.len != 0 || job.flags != 0) {
+        "source, flags: only to restore a partition"
+    } else if job.flags & !RING_REPLACE != 0 {
+        "flags: RING_REPLACE or 0"
+    } else {
+        return Ok(());
+    };
+    Err(Fault::invalid(text))
+}

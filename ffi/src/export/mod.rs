@@ -1,0 +1,19 @@
+//! The exported C functions. Each validates its arguments and calls into a lower layer.
+//!
+//! | module | functions for |
+//! |---|---|
+//! | `abi` | the version and ABI of the library |
+//! | `limits` | limits that a host sets by name |
+//! | `cq` | completion queues |
+//! | `node` | nodes and their operations |
+//! | `backup` | backup, restore and recovery |
+//! | `transport` | connections that the host opens and accepts |
+//! | `sans_io` | a member whose I/O the host performs |
+
+mod abi;
+mod backup;
+mod cq;
+mod limits;
+mod node;
+mod sans_io;
+pub(crate) mod transport;

@@ -1,0 +1,250 @@
+//! Events: made from what a node tells, and from the ends of operations.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libring::{
+    Error, Event as NodeEvent, Failure, Halt, MemberChange, MemberId, Operation, Reply, Revision,
+    RingEvent,
+};
+use ring_core::ids::len_u64;
+use serde_json::{Value, json};
+
+use crate::error::Fault;
+use crate::header::status::{self, ring_status_t};
+use crate::header::topic::RING_EV_PROC_DISABLED;
+use crate::header::types::{
+    RING_EV_DONE, RING_EV_FAULT, RING_EV_GATHERING, RING_EV_HALTED, RING_EV_LEADER,
+    RING_EV_LEASE_LOST, RING_EV_LEFT, RING_EV_LOST, RING_EV_MEMBER, RING_EV_MOVE, RING_EV_READY,
+    RING_EV_RECONNECTING, RING_EV_REFUSED, RING_EV_REFUSED_BY, RING_EV_STATE, RING_EV_STAYS,
+    RING_EV_STEAL, RING_EV_TOPIC_AHEAD, RING_EV_UNREACHABLE, RING_MEMBER_FAILED,
+    RING_MEMBER_JOINED, RING_MEMBER_LEFT, RING_MEMBER_RECOVERED, RING_MEMBER_SUSPECT,
+    RING_MEMBER_UPDATED,
+};
+use crate::op::semaphore;
+use crate::op::topic::answers;
+use crate::op::transaction;
+use crate::queue::Event;
+
+/// The end of an operation that did not succeed.
+pub(crate) fn failed(tag: u64, id: u64, fault: &Fault) -> Event {
+    let data = match &fault.text {
+        Cow::Borrowed(text) => Bytes::from_static(text.as_bytes()),
+        Cow::Owned(text) => Bytes::copy_from_slice(text.as_bytes()),
+    };
+    Event { tag, id, kind: RING_EV_DONE, status: fault.code, data, ..Event::default() }
+}
+
+impl Event {
+    /// Puts the call and its subject before the text of a failure. Other data stays: a handler's
+    /// own text, and the key at which a scan resumes.
+    pub(crate) fn name_failure(&mut self, operation: &Operation) {
+        let has_text = !matches!(
+            self.status,
+            status::RING_OK | status::RING_HANDLER_ERROR | status::RING_INTERRUPTED
+        );
+        if has_text && !self.data.is_empty() {
+            self.data = format!("{operation}: {}", String::from_utf8_lossy(&self.data)).into();
+        }
+    }
+}
+
+/// The end of an operation that is no scan.
+pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
+    let event = Event { tag, id, kind: RING_EV_DONE, ..Event::default() };
+    match answer {
+        Ok(Reply::Written { revision }) => Event { a: revision.0, ..event },
+        Ok(Reply::Deleted { existed, revision }) => {
+            Event { a: revision.0, b: u64::from(existed), ..event }
+        }
+        Ok(Reply::Compared { swapped, revision }) => {
+            let status = if swapped { status::RING_OK } else { status::RING_CONFLICT };
+            Event { status, a: revision.0, ..event }
+        }
+        Ok(Reply::Value(found)) => value(event, found),
+        Ok(Reply::Local { found, age }) => Event { b: staleness(age), ..value(event, found) },
+        Ok(Reply::Info { info, replicas, leader }) => {
+            let replicas: Vec<u64> = replicas.iter().map(|member| member.0).collect();
+            let data = json!({
+                "shard": info.group.0,
+                "replicas": replicas,
+                "leader": leader.map(|member| member.0),
+                "keys": info.keys,
+                "bytes": info.bytes,
+                "revision": info.revision.0,
+                "applied": info.applied.0,
+                "applied_term": info.applied_term.0,
+            });
+            let (a, b) = (info.revision.0, info.keys);
+            Event { a, b, data: data.to_string().into(), ..event }
+        }
+        Ok(Reply::Status(status)) => match serde_json::to_vec(&status) {
+            Ok(data) => Event { a: status.member.0, data: data.into(), ..event },
+            Err(e) => failed(tag, id, &Fault::new(status::RING_IO, e.to_string())),
+        },
+        // What a host may rely on is known where the clock is.
+        Ok(Reply::Held { token, until }) => Event { a: token.0, b: until.0, ..event },
+        Ok(Reply::Semaphore(outcome)) => semaphore::done(event, &outcome),
+        Ok(Reply::SemaphoreAnswer(answer)) => semaphore::found(event, &answer),
+        Ok(Reply::Committed) => event,
+        Ok(Reply::Replication(replicas)) => Event { a: replicas.into(), ..event },
+        Ok(Reply::Appended(ids)) => answers::appended(event, &ids),
+        Ok(Reply::Topic(outcome)) => answers::done(event, outcome),
+        Ok(Reply::TopicAnswer(answer)) => answers::found(event, &answer),
+        Ok(Reply::Claimed(None)) => answers::unclaimed(tag, id),
+        Ok(Reply::Conflict(conflict)) => transaction::conflict(tag, id, conflict),
+        Ok(
+            Reply::Page { .. }
+            | Reply::Changes { .. }
+            | Reply::Compacted { .. }
+            | Reply::Transactions(_)
+            | Reply::Placed { .. }
+            | Reply::Pairs { .. }
+            | Reply::Claimed(Some(_))
+            | Reply::Step(_),
+        ) => {
+            let fault = Fault::new(status::RING_PANICKED, "a reply of the wrong kind");
+            failed(tag, id, &fault)
+        }
+        // Told to whoever abandoned a read.
+        Err(Error::Failed(Failure::Interrupted)) => {
+            let fault = Fault::new(status::RING_CANCELLED, "cancelled; it did not happen");
+            failed(tag, id, &fault)
+        }
+        Err(error) => failed(tag, id, &error.into()),
+    }
+}
+
+fn value(event: Event, found: Option<(Bytes, Revision)>) -> Event {
+    match found {
+        Some((data, revision)) => Event { a: revision.0, data, ..event },
+        None => Event { status: status::RING_NOT_FOUND, ..event },
+    }
+}
+
+/// How stale a read can be, as the header has it.
+pub(crate) fn staleness(age: Option<Duration>) -> u64 {
+    age.map_or(u64::MAX, |age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX - 1))
+}
+
+/// What of a node's events a host is told.
+pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
+    let at = |address: &Option<String>| address.as_deref().map_or_else(Bytes::new, bytes_of);
+    let id = |member: &Option<MemberId>| member.map_or(0, |member| member.0);
+    let made = |kind, a, b, data| Some(Event { kind, a, b, data, ..Event::default() });
+    match event {
+        NodeEvent::PeerConnected { member, address } => {
+            made(RING_EV_MEMBER, member.0, 1, at(address))
+        }
+        NodeEvent::PeerDisconnected { member, address } => {
+            made(RING_EV_MEMBER, member.0, 0, at(address))
+        }
+        NodeEvent::PeerReconnecting { member, address } => {
+            made(RING_EV_RECONNECTING, member.0, 0, bytes_of(address))
+        }
+        NodeEvent::PeerFailed { member, address } => {
+            made(RING_EV_UNREACHABLE, id(member), 0, bytes_of(address))
+        }
+        NodeEvent::PeerRefused { member, address, reason, by_us } => {
+            let kind = if *by_us { RING_EV_REFUSED } else { RING_EV_REFUSED_BY };
+            let address = address.as_deref().unwrap_or_default();
+            let data = Bytes::from(format!("{address}{}", libring::explain(reason)));
+            made(kind, id(member), len_u64(address.len()), data)
+        }
+        NodeEvent::PeerFault { member, address, what } => {
+            let address = address.as_deref().unwrap_or_default();
+            let data = Bytes::from(format!("{address}{what}"));
+            made(RING_EV_FAULT, id(member), len_u64(address.len()), data)
+        }
+        NodeEvent::PromiseLost { loss, groups } => {
+            let name = loss.member().map_or_else(String::new, |member| member.to_string());
+            let data = bytes_of(loss.explain(&name, groups));
+            made(RING_EV_LOST, id(&loss.member()), len_u64(groups.len()), data)
+        }
+        NodeEvent::LeaseLost { name, holder, token } => {
+            let data = [name.as_bytes(), holder].concat();
+            made(RING_EV_LEASE_LOST, token.0, len_u64(name.len()), data.into())
+        }
+        NodeEvent::LeaderChanged { group, leader, .. } => {
+            made(RING_EV_LEADER, u64::from(group.0), id(leader), Bytes::new())
+        }
+        NodeEvent::Member { peer, change } => {
+            made(RING_EV_STATE, peer.id.0, code_of(*change), bytes_of(&peer.name))
+        }
+        NodeEvent::TopicAhead { topic, ms } => made(RING_EV_TOPIC_AHEAD, *ms, 0, bytes_of(topic)),
+        NodeEvent::ProcDisabled { topic, name } => {
+            made(RING_EV_PROC_DISABLED, 0, len_u64(name.len()), format!("{name}{topic}").into())
+        }
+        NodeEvent::Ready => made(RING_EV_READY, 0, 1, Bytes::new()),
+        NodeEvent::NotReady => made(RING_EV_READY, 0, 0, Bytes::new()),
+        NodeEvent::Gathering { found, expect, .. } => {
+            let data = Bytes::from(Value::from(found.clone()).to_string());
+            made(RING_EV_GATHERING, len_u64(found.len()), u64::from(*expect), data)
+        }
+        NodeEvent::ChangeRefused { reason } => {
+            made(RING_EV_STAYS, 0, 0, Bytes::from(reason.to_string()))
+        }
+        NodeEvent::Left => made(RING_EV_LEFT, 0, 0, Bytes::new()),
+        NodeEvent::Halted { reason } => {
+            let status = code_of_halt(reason);
+            let data = Bytes::from(reason.to_string());
+            Some(Event { kind: RING_EV_HALTED, status, data, ..Event::default() })
+        }
+        NodeEvent::Ring(RingEvent::Move { to, slots }) => Some(slots_of(RING_EV_MOVE, *to, slots)),
+        NodeEvent::Ring(RingEvent::Steal { from, slots }) => {
+            Some(slots_of(RING_EV_STEAL, *from, slots))
+        }
+        // Told by RING_OP_TRACK; by ring_node_open(); by what RING_OP_MEMBERS, RING_OP_OWNERS and
+        // RING_OP_REPLICATION say.
+        NodeEvent::Ring(
+            RingEvent::Left { .. } | RingEvent::NextChanged { .. } | RingEvent::Came { .. },
+        )
+        | NodeEvent::LeaseRenewed { .. }
+        | NodeEvent::Up { .. }
+        | NodeEvent::DirectoryChanged { .. }
+        | NodeEvent::ReplicationChanged { .. }
+        | NodeEvent::RingChanged { .. } => None,
+        // Only a warning in the log output.
+        NodeEvent::OffsetIgnored { .. } => None,
+    }
+}
+
+fn bytes_of(text: impl AsRef<str>) -> Bytes {
+    Bytes::copy_from_slice(text.as_ref().as_bytes())
+}
+
+fn code_of_halt(reason: &Halt) -> ring_status_t {
+    match reason {
+        Halt::Defect { .. } => status::RING_PANICKED,
+        Halt::Log { .. }
+        | Halt::Store { .. }
+        | Halt::RolledBack { .. }
+        | Halt::Wiped
+        | Halt::Twin
+        | Halt::OtherCluster { .. }
+        | Halt::Agreement
+        | Halt::Contradiction { .. } => status::RING_HALTED,
+    }
+}
+
+/// Slots that went or came, and the member at the other end.
+fn slots_of(kind: u32, member: Option<MemberId>, slots: &[Range<u32>]) -> Event {
+    let data = slots.iter().flat_map(|range| [range.start, range.end]).flat_map(u32::to_ne_bytes);
+    let data: Vec<u8> = data.collect();
+    let count: u64 = slots.iter().map(|range| u64::from(range.end - range.start)).sum();
+    let a = member.map_or(0, |member| member.0);
+    Event { kind, a, b: count, data: data.into(), ..Event::default() }
+}
+
+fn code_of(change: MemberChange) -> u64 {
+    match change {
+        MemberChange::Joined => RING_MEMBER_JOINED,
+        MemberChange::Suspect => RING_MEMBER_SUSPECT,
+        MemberChange::Recovered => RING_MEMBER_RECOVERED,
+        MemberChange::Failed => RING_MEMBER_FAILED,
+        MemberChange::Left => RING_MEMBER_LEFT,
+        MemberChange::Updated => RING_MEMBER_UPDATED,
+    }
+}

@@ -1,0 +1,598 @@
+//! A node: its life and its operations.
+//!
+//! Invariants:
+//! 1. Every operation that was accepted ends with exactly one DONE, pushed before it stops counting
+//!    as in flight.
+//! 2. When CLOSED is pushed nothing is in flight, and nothing is accepted any more.
+//!
+//! No lock is held while something is pushed into a queue.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `pending` | operations, streams and requests that are open outside core |
+//! | `event` | conversion of node events and operation results to C events |
+//! | `logger` | log output, passed to the host's callback |
+//! | `transport` | connections that the host opens and accepts |
+//! | `sans_io` | a member whose I/O the host performs |
+
+pub(crate) mod event;
+pub(crate) mod logger;
+pub(crate) mod pending;
+pub(crate) mod sans_io;
+pub(crate) mod transport;
+
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex, Weak};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use libring::{
+    Action, Error, Event as NodeEvent, Keys, Member, Node, Options, Refused, Reply, RequestId,
+    SemaphoreAction, TransactionAction,
+};
+use ring_core::config::{LIMITS, Scope};
+use tracing::Dispatch;
+use tracing::dispatcher::with_default;
+
+use self::event::{done, event_from, failed};
+use self::pending::{OWN, Own};
+use crate::error::{Fault, code_of};
+use crate::header::status;
+use crate::header::types::{RING_EV_CLOSED, RING_EV_DONE};
+use crate::op::backup::Jobs;
+use crate::op::pager::Pager;
+use crate::op::request::handler::Route;
+use crate::op::{Listed, Op, There, What, answered};
+use crate::queue::sink::{OneEvent, Sink, Target};
+use crate::queue::{Event, Queue, User};
+use crate::sys::guard;
+use crate::sys::sync::{lock, wait_until};
+
+/// A node and all that it owes.
+pub(crate) struct Handle {
+    forks: u32,
+    pub(crate) node: Node,
+    in_flight: AtomicUsize,
+    pub(crate) closing: AtomicBool,
+    /// Whoever closes waits no longer for what is in flight.
+    hurry: AtomicBool,
+    /// For who waits for `in_flight` or `hurry`.
+    turn: Mutex<()>,
+    changed: Condvar,
+    pub(crate) own: Own,
+    pub(crate) jobs: Jobs,
+    /// Told of the node's own events.
+    audience: Option<Arc<Audience>>,
+    /// Of operations that do not say.
+    pub(crate) deadline: Duration,
+    /// Most operations of `own`.
+    pub(crate) requests_max: usize,
+    pub(crate) tracks_max: usize,
+    closer: Mutex<Option<JoinHandle<()>>>,
+    /// Where the threads of this layer log, as the node's do.
+    logger: Option<Dispatch>,
+}
+
+/// Where a node's own events go.
+struct Audience {
+    queue: Arc<Queue>,
+    /// The last event was told: that the node halted.
+    is_halt_told: AtomicBool,
+}
+
+impl Audience {
+    fn tell(&self, event: &NodeEvent) {
+        if let NodeEvent::Halted { .. } = event
+            && self.is_halt_told.swap(true, Ordering::SeqCst)
+        {
+            return;
+        }
+        event_from(event).into_iter().for_each(|event| self.queue.push(event));
+    }
+}
+
+impl Handle {
+    /// Opens a node, with the keys of this directory if one is named; blocks until it is up.
+    pub(crate) fn open(
+        mut options: Options,
+        keys_dir: Option<String>,
+        timeout: Option<Duration>,
+        events: Option<Arc<Queue>>,
+    ) -> Result<Arc<Self>, Fault> {
+        let logger = options.logger.clone();
+        let (requests_max, deadline) = (options.limits.requests, options.deadline);
+        let tracks_max = options.limits.tracks;
+        let audience = events.map(|queue| {
+            let is_halt_told = AtomicBool::new(false);
+            Arc::new(Audience { queue, is_halt_told })
+        });
+        let told = audience.clone();
+        let open = move || -> Result<Node, Fault> {
+            warn_of_unused(&options);
+            if let Some(dir) = keys_dir {
+                let keys =
+                    Keys::read(&dir).map_err(|e| Fault::invalid(format!("keys_dir: {e}")))?;
+                options.keys = Some(keys);
+            }
+            wait_until_up(options, told, timeout)
+        };
+        let opened = spawn("ring-open", &logger, open).map_err(system)?.join();
+        let node = opened.map_err(|panic| {
+            let text = guard::panic_text(&*panic);
+            guard::let_go(panic);
+            Fault::panicked(&text)
+        })??;
+        Ok(Arc::new(Self {
+            forks: guard::forks(),
+            node,
+            in_flight: AtomicUsize::new(0),
+            closing: AtomicBool::new(false),
+            hurry: AtomicBool::new(false),
+            turn: Mutex::new(()),
+            changed: Condvar::new(),
+            own: Own::default(),
+            jobs: Jobs::default(),
+            audience,
+            deadline,
+            requests_max,
+            tracks_max,
+            closer: Mutex::new(None),
+            logger,
+        }))
+    }
+
+    /// The node has ended. Who listens ended with it, perhaps before it heard why.
+    fn tell_halt(&self) {
+        if let (Some(audience), Some(reason)) = (&self.audience, self.node.halt()) {
+            audience.tell(&NodeEvent::Halted { reason });
+        }
+    }
+
+    /// Whether this process made it.
+    pub(crate) fn same_process(&self) -> Result<(), Fault> {
+        guard::same_process(self.forks)
+    }
+
+    /// Begins an operation.
+    pub(crate) fn submit(self: &Arc<Self>, op: Op<'_>, target: Target) -> Result<u64, Fault> {
+        let operation = op.operation();
+        let begun = self.begin_one().and_then(|()| {
+            self.begin(op, Sink { target, operation }).inspect_err(|_| self.end_one())
+        });
+        begun.map_err(|fault| fault.of(&operation))
+    }
+
+    /// Makes an operation and waits for its end. Returns the event, and the failure in it.
+    pub(crate) fn call(self: &Arc<Self>, op: Op<'_>) -> Result<(Event, Option<Fault>), Fault> {
+        let (one, operation) = (Arc::new(OneEvent::default()), op.operation());
+        self.submit(op, Target::Call(Arc::clone(&one)))?;
+        let event = one.wait();
+        let fault = match (event.status, &*event.data) {
+            (status::RING_OK, _) => None,
+            // The events of a get and of a compare-and-set have no text.
+            (code @ status::RING_NOT_FOUND, []) => {
+                Some(Fault::new(code, "there is no such key").of(&operation))
+            }
+            (code @ status::RING_CONFLICT, []) => {
+                Some(Fault::new(code, "the key is not as expected").of(&operation))
+            }
+            (code, text) => Some(Fault::new(code, String::from_utf8_lossy(text).into_owned())),
+        };
+        Ok((event, fault))
+    }
+
+    /// Ends an operation for its submitter.
+    pub(crate) fn cancel(self: &Arc<Self>, id: u64) -> Result<(), Fault> {
+        let found = if id >= OWN { self.cancel_own(id) } else { self.node.abandon(RequestId(id)) };
+        if found { Ok(()) } else { Err(Fault::invalid("no such operation, or it has ended")) }
+    }
+
+    /// Begins to close: refuses what comes, and pushes CLOSED when nothing is in flight any more, or
+    /// when `timeout` has passed.
+    pub(crate) fn close(
+        self: &Arc<Self>,
+        queue: Arc<Queue>,
+        tag: u64,
+        timeout: Option<Duration>,
+    ) -> Result<(), Fault> {
+        let mut closer = lock(&self.closer);
+        if self.closing.swap(true, Ordering::SeqCst) {
+            return Err(Fault::closed());
+        }
+        let this = Arc::clone(self);
+        let thread = spawn("ring-close", &self.logger, move || {
+            this.cancel_lasting();
+            this.wait_for_flights(timeout);
+            let gone = this.node.shut_down(!this.hurry.load(Ordering::SeqCst));
+            this.end_own();
+            this.tell_halt();
+            let status = if gone { status::RING_OK } else { status::RING_OUTCOME_UNKNOWN };
+            queue.push(Event { tag, kind: RING_EV_CLOSED, status, ..Event::default() });
+        });
+        match thread {
+            Ok(thread) => *closer = Some(thread),
+            Err(error) => {
+                self.closing.store(false, Ordering::SeqCst);
+                return Err(system(error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops at once and waits for it. Everything in flight ends.
+    pub(crate) fn stop(self: Arc<Self>) {
+        let mut closer = lock(&self.closer);
+        self.closing.store(true, Ordering::SeqCst);
+        self.hurry.store(true, Ordering::SeqCst);
+        drop(lock(&self.turn));
+        self.changed.notify_all();
+        let this = Arc::clone(&self);
+        let thread = closer.take().map_or_else(
+            || {
+                spawn("ring-free", &self.logger, move || {
+                    this.cancel_lasting();
+                    this.node.shut_down(false);
+                    this.end_own();
+                    this.tell_halt();
+                })
+            },
+            Ok,
+        );
+        drop(closer);
+        match thread {
+            Ok(thread) => {
+                if let Err(panic) = thread.join() {
+                    guard::let_go(panic);
+                }
+            }
+            // No thread is left for it: its own threads end, nobody waits for them.
+            Err(_) => self.node.fail_stop(),
+        }
+    }
+
+    /// A defect was met in this layer: the node halts, and says so from now on.
+    pub(crate) fn defect(&self, text: &str) {
+        self.node.halt_on_defect(text);
+        drop(lock(&self.turn)); // the closer is before its look, or waits
+        self.changed.notify_all();
+    }
+
+    /// Does something on a thread of the node: a panic is a defect.
+    pub(crate) fn safely(&self, act: impl FnOnce()) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(act)) {
+            let text = guard::panic_text(&*panic);
+            guard::let_go(panic);
+            self.defect(&text);
+        }
+    }
+
+    /// A task of this layer on a node's thread. None: it panicked, which is a defect, and the node halts.
+    pub(crate) async fn task<T>(handle: Weak<Self>, task: impl Future<Output = T>) -> Option<T> {
+        let mut task = Box::pin(task);
+        poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
+            Ok(polled) => polled.map(Some),
+            Err(panic) => {
+                let text = guard::panic_text(&*panic);
+                guard::let_go(panic);
+                if let Some(handle) = handle.upgrade() {
+                    handle.defect(&text);
+                }
+                Poll::Ready(None)
+            }
+        })
+        .await
+    }
+
+    /// Runs such a task on the node's own threads.
+    pub(crate) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        let task = Self::task(Arc::downgrade(self), task);
+        self.node.spawn(async {
+            let _: Option<()> = task.await;
+        });
+    }
+
+    /// What `error` is for a host that must know of defects.
+    pub(crate) fn fault(&self, error: Error) -> Fault {
+        let text = self.node.diagnostics().explain(&error);
+        let fault = Fault::new(code_of(&error), text);
+        if fault.code != status::RING_CLOSED
+            && fault.code != status::RING_HALTED
+            && fault.code != status::RING_OUTCOME_UNKNOWN
+        {
+            return fault;
+        }
+        if let Some(what) = self.node.defect() {
+            return Fault::panicked(what);
+        }
+        match self.node.halt() {
+            Some(halt) if fault.code == status::RING_HALTED => {
+                Fault::new(status::RING_HALTED, halt.to_string())
+            }
+            Some(_) | None => fault,
+        }
+    }
+
+    pub(crate) fn begin_one(&self) -> Result<(), Fault> {
+        if let Some(what) = self.node.defect() {
+            return Err(Fault::panicked(what));
+        }
+        // Counted first: a closer that has not seen this one is seen here.
+        self.in_flight.fetch_add(1, Ordering::SeqCst);
+        if self.closing.load(Ordering::SeqCst) {
+            self.end_one();
+            return Err(Fault::closed());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn end_one(&self) {
+        let before = self.in_flight.fetch_sub(1, Ordering::SeqCst);
+        if before == 1 && self.closing.load(Ordering::SeqCst) {
+            drop(lock(&self.turn)); // the closer is before its look, or waits
+            self.changed.notify_all();
+        }
+    }
+
+    fn begin(self: &Arc<Self>, op: Op<'_>, sink: Sink) -> Result<u64, Fault> {
+        let (partition, tag, timeout) = (op.partition, op.tag, op.timeout);
+        if let (Target::Queue(queue), true) = (&sink.target, op.what.outlives_its_submission()) {
+            let this: Weak<Self> = Arc::downgrade(self);
+            let this: Weak<dyn User> = this;
+            queue.join(&this);
+        }
+        let action = match op.what {
+            What::Call(action) => action,
+            What::Topic(call) => return self.begin_topic((tag, timeout), *call, sink),
+            What::Job(job) => return self.begin_job((tag, partition, timeout), *job, sink),
+            What::Hold(hold) => return self.begin_hold((tag, partition, timeout), *hold, sink),
+            What::Contended => return self.begin_contended((tag, timeout), sink),
+            What::Status(member) => {
+                Action::Status { member: member.unwrap_or_else(|| self.node.whoami()) }
+            }
+            What::Leave { member, force } => {
+                let member = member.unwrap_or_else(|| self.node.whoami());
+                Action::Leave { member, force }
+            }
+            What::Ask(question) => {
+                let listed = |m: Member| {
+                    let Member { id, name, address, weight, standing, state, tags, connected } = m;
+                    Listed { id, name, address, weight, standing, state, tags, connected }
+                };
+                let there = || {
+                    let view = self.node.view();
+                    let members = view.members.into_iter().map(listed).collect();
+                    There { members, clients: view.clients }
+                };
+                let ids = (self.node.whoami(), Some(self.node.cluster_id()));
+                sink.push(answered(tag, &question, ids, &self.node.ring(), there));
+                self.end_one();
+                return Ok(0);
+            }
+            What::Pages(pages) => {
+                return Pager::begin(self, sink, (tag, partition, timeout), pages);
+            }
+            What::Request(ask) => return self.begin_request((tag, partition, timeout), *ask, sink),
+            What::Respond(reply) => return self.begin_respond(tag, *reply, sink),
+            What::Handle(wish) => return Route::begin(self, tag, wish, sink),
+            What::Track(key, awaited) => return self.begin_track(tag, key, awaited, sink),
+            What::Join(address) => return self.begin_join((tag, timeout), address, sink),
+            What::Metrics => return self.begin_metrics((tag, timeout), sink),
+            What::Serve => {
+                self.node.serve();
+                sink.push(Event { tag, kind: RING_EV_DONE, ..Event::default() });
+                self.end_one();
+                return Ok(0);
+            }
+            #[cfg(feature = "test-ops")]
+            What::Echo(data) => {
+                let kind = RING_EV_DONE;
+                sink.push(Event { tag, kind, data, ..Event::default() });
+                self.end_one();
+                return Ok(0);
+            }
+            #[cfg(feature = "test-ops")]
+            #[expect(clippy::panic, reason = "that is what it is for")]
+            What::PanicHere => panic!("asked for, in a call"),
+            #[cfg(feature = "test-ops")]
+            What::PanicThere => return self.begin_panic(tag, sink),
+        };
+        self.begin_call((tag, partition, timeout), action, sink)
+    }
+
+    /// Begins a call of core's.
+    pub(crate) fn begin_call(
+        self: &Arc<Self>,
+        (tag, partition, timeout): (u64, &str, Option<Duration>),
+        action: Action,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let this = Arc::clone(self);
+        let holder = holder_of(&action);
+        if let Action::Semaphore(SemaphoreAction::Release { holder, .. }) = &action {
+            self.node.note_released(holder);
+        }
+        let told = move |request: RequestId, answer| match (answer, holder) {
+            (Ok(Reply::Held { token, until }), Some(holder)) => {
+                let left = this.node.note_held(holder.clone(), token, until);
+                let b = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
+                let (id, a, data) = (request.0, token.0, holder);
+                sink.push(Event { tag, id, kind: RING_EV_DONE, a, b, data, ..Event::default() });
+                this.end_one();
+            }
+            (answer, _) => this.end(tag, request, answer, &sink),
+        };
+        self.submit_action(partition, action, timeout, told)
+    }
+
+    /// Hands a call to the node, and says its id.
+    pub(crate) fn submit_action(
+        &self,
+        partition: &str,
+        action: Action,
+        timeout: Option<Duration>,
+        told: impl FnOnce(RequestId, Result<Reply, Error>) + Send + 'static,
+    ) -> Result<u64, Fault> {
+        let begun = if let Action::Transaction(TransactionAction::Commit { ops }) = action {
+            self.node.submit_transaction(ops, timeout, told)
+        } else {
+            self.node.submit(partition, action, timeout, told)
+        };
+        begun.map(|request| request.0).map_err(|error| self.fault(error))
+    }
+
+    /// An operation has ended. Never unwinds: the thread is the node's.
+    fn end(&self, tag: u64, request: RequestId, answer: Result<Reply, Error>, sink: &Sink) {
+        sink.push(self.event_of(tag, request.0, answer));
+        self.end_one();
+    }
+
+    /// The end of a call of core's. Never unwinds.
+    pub(crate) fn event_of(&self, tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
+        let made = catch_unwind(AssertUnwindSafe(|| self.done(tag, id, answer)));
+        made.unwrap_or_else(|panic| self.event_of_panic(tag, id, panic))
+    }
+
+    fn done(&self, tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
+        match answer {
+            Err(error @ (Error::Refused(Refused::Halted) | Error::Failed(_)))
+                if !matches!(error, Error::Failed(libring::Failure::Interrupted)) =>
+            {
+                failed(tag, id, &self.fault(error))
+            }
+            answer => done(tag, id, answer),
+        }
+    }
+
+    pub(crate) fn event_of_panic(
+        &self,
+        tag: u64,
+        id: u64,
+        panic: Box<dyn std::any::Any + Send>,
+    ) -> Event {
+        let text = guard::panic_text(&*panic);
+        guard::let_go(panic);
+        self.defect(&text);
+        failed(tag, id, &Fault::panicked(&text))
+    }
+
+    #[cfg(feature = "test-ops")]
+    fn begin_panic(self: &Arc<Self>, tag: u64, sink: Sink) -> Result<u64, Fault> {
+        let this = Arc::clone(self);
+        let action = Action::Status { member: self.node.whoami() };
+        #[expect(clippy::panic, reason = "that is what it is for")]
+        let told = move |request: RequestId, _| {
+            let made = catch_unwind(|| -> Event { panic!("asked for, in a completion") });
+            let event = made.unwrap_or_else(|panic| this.event_of_panic(tag, request.0, panic));
+            sink.push(event);
+            this.end_one();
+        };
+        let begun = self.node.submit("", action, None, told);
+        begun.map(|request| request.0).map_err(|error| self.fault(error))
+    }
+
+    fn wait_for_flights(&self, timeout: Option<Duration>) {
+        let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let mut turn = lock(&self.turn);
+        // An operation that a panic met may never be counted as ended; all others end with their node.
+        let is_awaited = || {
+            self.in_flight.load(Ordering::SeqCst) > 0
+                && !self.hurry.load(Ordering::SeqCst)
+                && self.node.defect().is_none()
+        };
+        while is_awaited() {
+            turn = match wait_until(&self.changed, turn, until) {
+                Ok(turn) => turn,
+                Err(_) => return,
+            };
+        }
+    }
+}
+
+/// Opens a node on this thread. With an audience, its queue can cancel that.
+fn wait_until_up(
+    options: Options,
+    audience: Option<Arc<Audience>>,
+    timeout: Option<Duration>,
+) -> Result<Node, Fault> {
+    let late = || {
+        let text = "the node was not up in time: does a majority of its members run?";
+        Fault::new(status::RING_TIMEOUT, text)
+    };
+    let Some(audience) = audience else {
+        return Ok(block_on(Node::open(options), timeout).ok_or_else(late)??);
+    };
+    let cancelled = || Fault::new(status::RING_CANCELLED, "the open was cancelled");
+    let mut cancels = audience.queue.cancels_opens.subscribe();
+    if *cancels.borrow() {
+        return Err(cancelled());
+    }
+    let cancel = async move { drop(cancels.wait_for(|cancels| *cancels).await) };
+    let opening = Node::open_until(options, move |event| audience.tell(&event), cancel);
+    block_on(opening, timeout).ok_or_else(late)??.ok_or_else(cancelled)
+}
+
+/// Who will hold something when this has succeeded.
+fn holder_of(action: &Action) -> Option<Bytes> {
+    if let Action::Semaphore(SemaphoreAction::Renew { holder, .. }) = action {
+        Some(holder.clone())
+    } else {
+        None
+    }
+}
+
+/// Logs each limit that a client has changed although only members apply it.
+fn warn_of_unused(options: &Options) {
+    for limit in LIMITS.iter().filter(|limit| options.client && limit.scope == Scope::Member) {
+        if limit.value(&options.limits, &options.timers) != limit.default_value() {
+            tracing::warn!("limits.{} has no effect on a client: set it on members", limit.name);
+        }
+    }
+}
+
+pub(crate) fn system(error: std::io::Error) -> Fault {
+    Fault::new(status::RING_IO, format!("the system refused what a node needs: {error}"))
+}
+
+/// Starts a thread of this layer.
+fn spawn<T: Send + 'static>(
+    name: &str,
+    logger: &Option<Dispatch>,
+    body: impl FnOnce() -> T + Send + 'static,
+) -> std::io::Result<JoinHandle<T>> {
+    match logger.clone() {
+        Some(logger) => guard::spawn(name, move || with_default(&logger, body)),
+        None => guard::spawn(name, body),
+    }
+}
+
+/// Waits for a future on this thread; none: it took too long, and was dropped.
+pub(crate) fn block_on<F: Future>(future: F, timeout: Option<Duration>) -> Option<F::Output> {
+    #[derive(Default)]
+    struct Signal {
+        ready: Mutex<bool>,
+        came: Condvar,
+    }
+    impl Wake for Signal {
+        fn wake(self: Arc<Self>) {
+            *lock(&self.ready) = true;
+            self.came.notify_one();
+        }
+    }
+    let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+    let signal = Arc::new(Signal::default());
+    let waker = Waker::from(Arc::clone(&signal));
+    let mut future = std::pin::pin!(future);
+    loop {
+        if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Some(done);
+        }
+        let mut ready = lock(&signal.ready);
+        while !std::mem::take(&mut *ready) {
+            ready = wait_until(&signal.came, ready, until).ok()?;
+        }
+    }
+}

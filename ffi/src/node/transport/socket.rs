@@ -1,0 +1,105 @@
+//! A socket of the host as a connection of a node.
+
+#![expect(unsafe_code, reason = "descriptors of the system")]
+
+use std::io;
+use std::mem::{size_of, zeroed};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use libring::Connection;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+use crate::error::Fault;
+use crate::node::system;
+
+/// The library's own descriptor of a connected stream socket of any family.
+pub(crate) struct Socket(OwnedFd);
+
+impl Socket {
+    /// Checks the host's descriptor and duplicates it. The host's stays open in every case.
+    pub(crate) fn duplicate(fd: RawFd) -> Result<Self, Fault> {
+        check(fd).map_err(|problem| {
+            Fault::invalid(format!("fd {fd}: a connected stream socket is needed: {problem}"))
+        })?;
+        // Above the standard streams, which a daemon may have closed and still write to.
+        // SAFETY: no pointers.
+        let copy = unsafe { libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, libc::STDERR_FILENO + 1) };
+        if copy < 0 {
+            return Err(system(io::Error::last_os_error()));
+        }
+        // SAFETY: just opened, and not shared.
+        Ok(Self(unsafe { OwnedFd::from_raw_fd(copy) }))
+    }
+
+    /// Registers it with the runtime of the calling task.
+    pub(super) fn register(self) -> io::Result<Box<dyn Connection>> {
+        // `TcpStream` only needs `recv` and `send`, which work for every family.
+        let stream = std::net::TcpStream::from(self.0);
+        stream.set_nonblocking(true)?;
+        // Fails for other families, which do not delay small writes.
+        let _: io::Result<()> = stream.set_nodelay(true);
+        Ok(Box::new(Registered(TcpStream::from_std(stream)?)))
+    }
+}
+
+fn check(fd: RawFd) -> io::Result<()> {
+    let length_of = |size| libc::socklen_t::try_from(size).map_err(io::Error::other);
+    let succeeded = |result| if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
+    let (mut kind, mut length): (libc::c_int, _) = (0, length_of(size_of::<libc::c_int>())?);
+    // SAFETY: both places are ours, and `length` is the size of `kind`.
+    succeeded(unsafe {
+        let kind = (&raw mut kind).cast();
+        libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_TYPE, kind, &raw mut length)
+    })?;
+    if kind != libc::SOCK_STREAM {
+        return Err(io::Error::other("its type is not SOCK_STREAM"));
+    }
+    let mut length = length_of(size_of::<libc::sockaddr_storage>())?;
+    // SAFETY: zeros are a valid address, and `length` is its size.
+    succeeded(unsafe {
+        let mut peer: libc::sockaddr_storage = zeroed();
+        libc::getpeername(fd, (&raw mut peer).cast(), &raw mut length)
+    })
+}
+
+/// It has no vectored write: that of `TcpStream` raises SIGPIPE, and the host's threads write too.
+struct Registered(TcpStream);
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        // The peer must see the end even if the host, or a child of it, still has a descriptor.
+        // SAFETY: no pointers; the descriptor is open.
+        unsafe { libc::shutdown(self.0.as_raw_fd(), libc::SHUT_RDWR) };
+    }
+}
+
+impl AsyncRead for Registered {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Registered {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,644 @@
+//! Operations: from the header's struct to core's actions.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `scan`, `pager` | the pages of scans and watches; scans and watches in progress |
+//! | `semaphore` | semaphores, locks and elections |
+//! | `transaction` | the steps of a transaction, and its conflict |
+//! | `topic` | topics and procs |
+//! | `request` | requests, handlers, streams and tracked keys |
+//! | `backup` | backup, restore and recovery jobs |
+
+#![expect(unsafe_code, reason = "views of the host")]
+
+#[deny(unsafe_code)]
+pub(crate) mod backup;
+#[deny(unsafe_code)]
+pub(crate) mod pager;
+#[deny(unsafe_code)]
+pub(crate) mod request;
+#[deny(unsafe_code)]
+pub(crate) mod scan;
+pub(crate) mod semaphore;
+#[deny(unsafe_code)]
+pub(crate) mod topic;
+pub(crate) mod transaction;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use libring::{
+    Action, ClusterId, Consistency, HandlerError, KeyLife, MemberId, MemberState, Operation,
+    Placement, Range, Revision, Standing, Way, slot_of,
+};
+use ring_core::ids::len_u64;
+use ring_core::request::{HEADERS_MAX, STREAMS_MAX};
+use ring_core::shard::command::{Change, Expect, WATCH_WAIT};
+use serde_json::{Value, json};
+
+use self::request::handler::{Reply, Wish};
+use self::request::{Ask, Awaited, Parts, To};
+use self::scan::{Changes, Pages, Paging};
+use self::semaphore::Hold;
+use crate::error::Fault;
+use crate::header::topic::{RING_OP_COMMIT, RING_OP_WAIT_FOR_PROCS};
+use crate::header::types::{
+    RING_AFTER, RING_BY_HAND, RING_CODE_DROPPED, RING_CODE_PANICKED, RING_CODE_TOO_LARGE,
+    RING_DOWN, RING_ERROR, RING_EV_DONE, RING_EXCLUSIVE, RING_FORCE, RING_IF_VALUE, RING_LEAD,
+    RING_LOCAL, RING_NEXT, RING_ONCE, RING_ONE_WAY, RING_OP_ACQUIRE, RING_OP_BATCH, RING_OP_CAS,
+    RING_OP_CLUSTER_ID, RING_OP_CREATE, RING_OP_DELETE, RING_OP_DESTROY, RING_OP_GET,
+    RING_OP_HANDLE, RING_OP_HOLDERS, RING_OP_INFO, RING_OP_JOIN, RING_OP_LEAVE, RING_OP_MEMBERS,
+    RING_OP_METRICS, RING_OP_OBSERVE, RING_OP_OWNERS, RING_OP_PUT, RING_OP_RELEASE, RING_OP_RENEW,
+    RING_OP_REPLICA, RING_OP_REPLICATION, RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_SCAN,
+    RING_OP_SERVE, RING_OP_SET_REPLICATION, RING_OP_SLOT_OWNERS, RING_OP_STATUS, RING_OP_TRACK,
+    RING_OP_TRANSACT, RING_OP_WATCH, RING_PREFIX, RING_REMOVE, RING_REST, RING_REVERSE,
+    RING_SHARED, RING_STREAMS, RING_TO_LEADER, RING_TO_MEMBER, RING_TRY, RING_UP, RING_WHILE_UP,
+    RING_WITH_CLIENTS, ring_bytes_t, ring_change_t, ring_op_t, ring_pair_t, ring_stream_t,
+};
+use crate::queue::Event;
+use crate::sys::raw;
+
+/// An operation, read whole: nothing in it points to the host's memory but the partition's name.
+pub(crate) struct Op<'a> {
+    pub(crate) tag: u64,
+    pub(crate) partition: &'a str,
+    /// None: as the node's options say.
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) what: What,
+}
+
+/// What an operation does.
+pub(crate) enum What {
+    Call(Action),
+    Topic(Box<topic::Call>),
+    Job(Box<topic::jobs::Job>),
+    /// Something to hold.
+    Hold(Box<Hold>),
+    /// For what most wait.
+    Contended,
+    /// The status of a member; none: of this one.
+    Status(Option<MemberId>),
+    /// A member is to leave; none: this one.
+    Leave {
+        member: Option<MemberId>,
+        /// Also where too many others are away.
+        force: bool,
+    },
+    Pages(Paging),
+    /// Answered at once.
+    Ask(Question),
+    Request(Box<Ask>),
+    Respond(Box<Reply>),
+    Handle(Wish),
+    Track(Bytes, Awaited),
+    /// An address more to dial.
+    Join(String),
+    Metrics,
+    /// All handlers are there.
+    Serve,
+    #[cfg(feature = "test-ops")]
+    Echo(Bytes),
+    /// Panics in the call.
+    #[cfg(feature = "test-ops")]
+    PanicHere,
+    /// Panics in the completion, on a thread of the library.
+    #[cfg(feature = "test-ops")]
+    PanicThere,
+}
+
+impl What {
+    /// Whether it gives its host something that must be taken back when the queue is freed.
+    pub(crate) fn outlives_its_submission(&self) -> bool {
+        match self {
+            Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
+            Self::Handle(_) | Self::Track(..) | Self::Hold(_) | Self::Job(_) => true,
+            Self::Topic(call) => call.wait().is_some(),
+            Self::Call(_) | Self::Status(_) | Self::Leave { .. } | Self::Ask(_) => false,
+            Self::Join(_) | Self::Metrics | Self::Serve | Self::Contended => false,
+            #[cfg(feature = "test-ops")]
+            Self::Echo(_) | Self::PanicHere | Self::PanicThere => false,
+        }
+    }
+}
+
+/// What a node knows by itself.
+pub(crate) enum Question {
+    Owners { key: Bytes, count: usize },
+    SlotOwners { slot: u16, count: usize },
+    Members { with_clients: bool },
+    ClusterId,
+}
+
+/// The answer to a question: who is in line for a key, or who is registered.
+pub(crate) fn answered(
+    tag: u64,
+    question: &Question,
+    (me, cluster): (MemberId, Option<ClusterId>),
+    ring: &Placement,
+    there: impl FnOnce() -> There,
+) -> Event {
+    let event = Event { tag, kind: RING_EV_DONE, ..Event::default() };
+    let owners = |slot, count, event| {
+        let owners = ring.owners(slot, count);
+        let data: Vec<u8> = owners.iter().flat_map(|id| id.0.to_ne_bytes()).collect();
+        let a = owners.first().map_or(0, |owner| owner.0);
+        Event { a, b: len_u64(owners.len()), data: data.into(), ..event }
+    };
+    match question {
+        Question::Owners { key, count } => owners(slot_of(key), *count, event),
+        Question::SlotOwners { slot, count } => owners(*slot, *count, event),
+        Question::ClusterId => Event { a: cluster.map_or(0, |cluster| cluster.0), ..event },
+        Question::Members { with_clients } => {
+            let There { members, clients } = there();
+            let mut listed: Vec<Value> = members.into_iter().map(Listed::json).collect();
+            if *with_clients {
+                let client = |id: MemberId| json!({ "id": id.0, "client": true });
+                listed.extend(clients.into_iter().map(client));
+            }
+            let b = len_u64(listed.len());
+            Event { a: me.0, b, data: Value::from(listed).to_string().into(), ..event }
+        }
+    }
+}
+
+/// Who is there.
+pub(crate) struct There {
+    pub(crate) members: Vec<Listed>,
+    /// Those that are connected to this node.
+    pub(crate) clients: Vec<MemberId>,
+}
+
+/// A registered member, and what is thought of it.
+pub(crate) struct Listed {
+    pub(crate) id: MemberId,
+    pub(crate) name: String,
+    pub(crate) address: String,
+    pub(crate) weight: u16,
+    pub(crate) standing: Standing,
+    pub(crate) state: Option<MemberState>,
+    pub(crate) tags: Vec<(String, String)>,
+    pub(crate) connected: bool,
+}
+
+impl Listed {
+    fn json(self) -> Value {
+        let standing = match self.standing {
+            Standing::Active => "Active",
+            Standing::Leaving => "Leaving",
+            Standing::Lost => "Lost",
+        };
+        let state = self.state.map(|state| match state {
+            MemberState::Alive => "alive",
+            MemberState::Suspect => "suspect",
+            MemberState::Dead => "failed",
+            MemberState::Left => "left",
+        });
+        let tags: serde_json::Map<String, Value> =
+            self.tags.into_iter().map(|(key, value)| (key, Value::from(value))).collect();
+        json!({
+            "id": self.id.0,
+            "name": self.name,
+            "address": self.address,
+            "weight": self.weight,
+            "standing": standing,
+            "state": state,
+            "tags": tags,
+            "connected": self.connected,
+        })
+    }
+}
+
+impl Op<'_> {
+    /// Its name for error messages.
+    pub(crate) fn operation(&self) -> Operation {
+        match &self.what {
+            What::Call(action) => Operation::of(self.partition, action),
+            What::Topic(call) => Operation::of(&call.topic, &call.action),
+            What::Job(job) => job.operation(self.partition),
+            What::Hold(hold) => Operation::acquire(self.partition, hold.want),
+            What::Contended => Operation::new("list of semaphores"),
+            &What::Status(Some(member)) => Operation::of("", &Action::Status { member }),
+            What::Status(None) => Operation::new("status of this member"),
+            &What::Leave { member: Some(member), force } => {
+                Operation::of("", &Action::Leave { member, force })
+            }
+            What::Leave { member: None, .. } => Operation::new("leave of this member"),
+            What::Pages(pages) => Operation::of(self.partition, &pages.ask()),
+            What::Ask(Question::Owners { key, .. }) => Operation::on("owners of key", key),
+            What::Ask(Question::SlotOwners { .. }) => Operation::new("owners of a slot"),
+            What::Ask(Question::ClusterId) => Operation::new("id of the cluster"),
+            What::Ask(Question::Members { .. }) => Operation::new("list of members"),
+            What::Request(ask) => Operation::on("request to route", &ask.route),
+            What::Respond(_) => Operation::new("response to a request"),
+            What::Handle(Wish { route: Some(route), .. }) => {
+                Operation::on("handler of route", route)
+            }
+            What::Handle(Wish { route: None, .. }) => Operation::new("handler of all other routes"),
+            What::Track(key, _) => Operation::on("track of key", key),
+            What::Join(address) => Operation::on("join of", address),
+            What::Metrics => Operation::new("metrics"),
+            What::Serve => Operation::new("serve"),
+            #[cfg(feature = "test-ops")]
+            What::Echo(_) | What::PanicHere | What::PanicThere => Operation::new("test"),
+        }
+    }
+
+    /// Reads an operation.
+    ///
+    /// # Safety
+    /// As ring_submit() says of its `op`.
+    pub(crate) unsafe fn read<'a>(op: *const ring_op_t) -> Result<Op<'a>, Fault> {
+        // SAFETY: the caller's.
+        let op = unsafe { raw::read(op, "ring_op_t")? };
+        if op.reserved != 0 || op.reserved2 != 0 {
+            return Err(Fault::invalid("reserved: 0"));
+        }
+        let known = match op.op {
+            RING_OP_ACQUIRE => RING_EXCLUSIVE | RING_SHARED | RING_LEAD | RING_TRY | RING_BY_HAND,
+            RING_OP_PUT => RING_WHILE_UP,
+            other => topic::read::flags_of(other),
+        };
+        if op.more_flags & !known != 0 {
+            let unknown = op.more_flags & !known;
+            let text = format!("op {}: unknown further flags {unknown:#x}", op.op);
+            return Err(Fault::invalid(text));
+        }
+        if op.lease_ns != 0 && !matches!(op.op, RING_OP_ACQUIRE | RING_OP_RENEW | RING_OP_PUT) {
+            return Err(Fault::invalid("lease_ns: only to acquire, to renew and to put"));
+        }
+        topic::read::check_fields(&op)?;
+        if op.n_steps != 0 && op.op != RING_OP_TRANSACT {
+            return Err(Fault::invalid("steps: only with RING_OP_TRANSACT"));
+        }
+        if op.code != 0 && (op.op != RING_OP_RESPOND || op.flags & RING_ERROR == 0) {
+            return Err(Fault::invalid("code: only with RING_OP_RESPOND and RING_ERROR"));
+        }
+        // SAFETY: the caller vouches for every view in it.
+        let partition = unsafe { raw::text(op.partition, "partition")? };
+        // SAFETY: as above.
+        let what = unsafe { read_what(&op)? };
+        let mut timeout = nanos(op.timeout_ns);
+        if let What::Pages(Paging::Watch(_) | Paging::Election(_)) = &what {
+            // An answer that says nothing takes half as long.
+            timeout = timeout.map(|timeout| timeout.max(WATCH_PAGE_MIN));
+        }
+        Ok(Op { tag: op.tag, partition, timeout, what })
+    }
+}
+
+/// A member of the header; 0 is none.
+fn member(id: u64) -> Option<MemberId> {
+    Some(MemberId(id)).filter(|member| member.0 != 0)
+}
+
+/// A time of the header; none when it is not positive.
+pub(crate) fn nanos(ns: i64) -> Option<Duration> {
+    u64::try_from(ns).ok().filter(|ns| *ns > 0).map(Duration::from_nanos)
+}
+
+/// # Safety
+/// Every view in `op` is as [`raw::bytes`] asks.
+unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
+    // SAFETY: the caller's.
+    let copy =
+        |view: ring_bytes_t, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
+    let known = |flags: u16| check_flags(op, flags);
+    let consistency = match op.flags & RING_LOCAL {
+        0 => Consistency::Linearizable,
+        _ => Consistency::Local,
+    };
+    let call = match op.op {
+        RING_OP_GET => {
+            known(RING_LOCAL)?;
+            Action::Get { key: copy(op.key, "key")?, consistency }
+        }
+        RING_OP_PUT => {
+            known(0)?;
+            put(op, copy(op.key, "key")?, copy(op.value, "value")?)?
+        }
+        RING_OP_DELETE => {
+            known(0)?;
+            Action::Delete { key: copy(op.key, "key")? }
+        }
+        RING_OP_CAS => {
+            known(RING_IF_VALUE | RING_REMOVE)?;
+            let expect = match op.flags & RING_IF_VALUE {
+                0 => Expect::Revision(Revision(op.expect)),
+                _ => Expect::Value(Some(copy(op.compare, "compare")?)),
+            };
+            let value = match op.flags & RING_REMOVE {
+                0 => Some(copy(op.value, "value")?),
+                _ => None,
+            };
+            Action::CompareAndSet { key: copy(op.key, "key")?, expect, value }
+        }
+        RING_OP_BATCH => {
+            known(0)?;
+            // SAFETY: the caller's.
+            Action::Batch { changes: unsafe { read_changes(op)? } }
+        }
+        // SAFETY: the caller's.
+        RING_OP_TRANSACT => return known(0).and_then(|()| unsafe { transaction::read(op) }),
+        // SAFETY: the caller's.
+        RING_OP_COMMIT..=RING_OP_WAIT_FOR_PROCS => return unsafe { topic::read::read(op) },
+        RING_OP_SCAN => {
+            known(RING_PREFIX | RING_REVERSE | RING_LOCAL)?;
+            return scan(op, copy(op.key, "key")?, copy(op.value, "value")?, consistency);
+        }
+        RING_OP_STATUS => {
+            known(0)?;
+            return Ok(What::Status(member(op.target)));
+        }
+        RING_OP_LEAVE => {
+            known(RING_FORCE)?;
+            let force = op.flags & RING_FORCE != 0;
+            return Ok(What::Leave { member: member(op.target), force });
+        }
+        RING_OP_INFO => known(0).map(|()| Action::Info)?,
+        RING_OP_REPLICATION => known(0).map(|()| Action::Replication)?,
+        RING_OP_SET_REPLICATION => {
+            known(0)?;
+            Action::SetReplication { replicas: u32::try_from(op.limit).unwrap_or(u32::MAX) }
+        }
+        RING_OP_OWNERS | RING_OP_SLOT_OWNERS | RING_OP_MEMBERS | RING_OP_CLUSTER_ID => {
+            // SAFETY: the caller's.
+            return unsafe { read_question(op) }.map(What::Ask);
+        }
+        RING_OP_WATCH | RING_OP_REQUEST | RING_OP_RESPOND | RING_OP_HANDLE | RING_OP_TRACK
+        | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_ACQUIRE
+        | RING_OP_RENEW | RING_OP_RELEASE | RING_OP_CREATE | RING_OP_DESTROY | RING_OP_HOLDERS
+        | RING_OP_OBSERVE => {
+            // SAFETY: the caller's.
+            return unsafe { read_own(op) };
+        }
+        #[cfg(feature = "test-ops")]
+        TEST_ECHO => return Ok(What::Echo(copy(op.value, "value")?)),
+        #[cfg(feature = "test-ops")]
+        TEST_PANIC_HERE => return Ok(What::PanicHere),
+        #[cfg(feature = "test-ops")]
+        TEST_PANIC_THERE => return Ok(What::PanicThere),
+        unknown => return Err(Fault::invalid(format!("op {unknown}: not known"))),
+    };
+    Ok(What::Call(call))
+}
+
+/// A key that lives for ever, for a while, or as long as the node.
+fn put(op: &ring_op_t, key: Bytes, value: Bytes) -> Result<Action, Fault> {
+    let life = match (op.more_flags & RING_WHILE_UP != 0, nanos(op.lease_ns)) {
+        (false, None) => return Ok(Action::Put { key, value }),
+        (true, None) => KeyLife::WithNode,
+        (false, Some(time)) => KeyLife::For(time),
+        (true, Some(_)) => return Err(Fault::invalid("lease_ns: not with RING_WHILE_UP")),
+    };
+    Ok(Action::PutLiving { key, value, life })
+}
+
+/// # Safety
+/// As for [`read_what`].
+unsafe fn read_question(op: &ring_op_t) -> Result<Question, Fault> {
+    check_flags(op, if op.op == RING_OP_MEMBERS { RING_WITH_CLIENTS } else { 0 })?;
+    let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
+    Ok(match op.op {
+        RING_OP_OWNERS => {
+            // SAFETY: the caller's.
+            let key = Bytes::copy_from_slice(unsafe { raw::bytes(op.key, "key")? });
+            Question::Owners { key, count }
+        }
+        RING_OP_SLOT_OWNERS => {
+            let wrong = |_| Fault::invalid(format!("target: {}; a slot is 0 to 65,535", op.target));
+            Question::SlotOwners { slot: u16::try_from(op.target).map_err(wrong)?, count }
+        }
+        RING_OP_MEMBERS => Question::Members { with_clients: op.flags & RING_WITH_CLIENTS != 0 },
+        _ => Question::ClusterId,
+    })
+}
+
+/// An operation of this layer, not of core.
+///
+/// # Safety
+/// As for [`read_what`].
+unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
+    // SAFETY: the caller's.
+    let copy =
+        |view: ring_bytes_t, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
+    let known = |flags: u16| check_flags(op, flags);
+    match op.op {
+        RING_OP_WATCH => {
+            known(RING_PREFIX | RING_AFTER)?;
+            let (from, to) = range(op.flags, copy(op.key, "key")?, copy(op.value, "value")?)?;
+            let after = (op.flags & RING_AFTER != 0).then_some(Revision(op.expect));
+            Ok(What::Pages(Paging::Watch(Changes::new(from, to, after))))
+        }
+        RING_OP_REQUEST => {
+            known(RING_TO_MEMBER | RING_TO_LEADER | RING_ONE_WAY | RING_ONCE | RING_STREAMS)?;
+            // SAFETY: the caller's.
+            Ok(What::Request(Box::new(unsafe { read_ask(op)? })))
+        }
+        RING_OP_RESPOND => {
+            known(RING_ERROR)?;
+            // SAFETY: the caller's.
+            Ok(What::Respond(Box::new(unsafe { read_reply(op)? })))
+        }
+        RING_OP_HANDLE => {
+            known(RING_REST)?;
+            // SAFETY: the caller's.
+            Ok(What::Handle(unsafe { read_wish(op)? }))
+        }
+        RING_OP_TRACK => {
+            known(RING_NEXT)?;
+            let awaited = match op.flags {
+                0 => Awaited::Leaving,
+                _ => Awaited::LeavingOrNext,
+            };
+            Ok(What::Track(copy(op.key, "key")?, awaited))
+        }
+        RING_OP_REPLICA => {
+            known(0)?;
+            Ok(What::Track(copy(op.key, "key")?, Awaited::Coming))
+        }
+        RING_OP_METRICS => {
+            known(0)?;
+            Ok(What::Metrics)
+        }
+        RING_OP_SERVE => {
+            known(0)?;
+            Ok(What::Serve)
+        }
+        RING_OP_JOIN => {
+            known(0)?;
+            // SAFETY: the caller's.
+            let address = unsafe { raw::text(op.value, "value")? };
+            Ok(What::Join(address.to_owned()))
+        }
+        _ => {
+            known(0)?;
+            // SAFETY: the caller's.
+            unsafe { semaphore::read(op) }
+        }
+    }
+}
+
+pub(crate) fn check_flags(op: &ring_op_t, flags: u16) -> Result<(), Fault> {
+    match op.flags & !flags {
+        0 => Ok(()),
+        unknown => Err(Fault::invalid(format!("op {}: unknown flags {unknown:#x}", op.op))),
+    }
+}
+
+/// # Safety
+/// Every change is readable, and every view in them.
+unsafe fn read_changes(op: &ring_op_t) -> Result<Vec<Change<Bytes>>, Fault> {
+    // SAFETY: the caller's.
+    let changes: &[ring_change_t] =
+        unsafe { raw::array(op.changes, op.n_changes, CHANGES_MAX, "changes")? };
+    let change = |change: &ring_change_t| {
+        // SAFETY: the caller's.
+        let key = Bytes::copy_from_slice(unsafe { raw::bytes(change.key, "a change's key")? });
+        let put = match change.op {
+            op if op == u32::from(RING_OP_PUT) => true,
+            op if op == u32::from(RING_OP_DELETE) => false,
+            op => return Err(Fault::invalid(format!("a change's op {op}: not known"))),
+        };
+        if !put {
+            return Ok(Change { key, value: None });
+        }
+        // SAFETY: the caller's.
+        let value = unsafe { raw::bytes(change.value, "a change's value")? };
+        Ok(Change { key, value: Some(Bytes::copy_from_slice(value)) })
+    };
+    changes.iter().map(change).collect()
+}
+
+fn scan(op: &ring_op_t, key: Bytes, value: Bytes, consistency: Consistency) -> Result<What, Fault> {
+    let reverse = op.flags & RING_REVERSE != 0;
+    let limit = Some(op.limit).filter(|limit| *limit != 0);
+    let (from, to) = range(op.flags, key, value)?;
+    let pages = Pages::new(from, to, reverse, limit, consistency);
+    Ok(What::Pages(Paging::Scan(pages)))
+}
+
+/// The keys of a scan, a watch or a condition.
+pub(crate) fn range(flags: u16, key: Bytes, value: Bytes) -> Result<(Bytes, Option<Bytes>), Fault> {
+    if flags & RING_PREFIX == 0 {
+        return Ok((key, Some(value).filter(|to| !to.is_empty())));
+    }
+    if !value.is_empty() {
+        return Err(Fault::invalid("`value` is no end of a range with RING_PREFIX"));
+    }
+    let to = Range::after_prefix(&key);
+    Ok((key, to))
+}
+
+/// # Safety
+/// Every view in `op` is as [`raw::bytes`] asks.
+unsafe fn read_ask(op: &ring_op_t) -> Result<Ask, Fault> {
+    let to = match op.flags & (RING_TO_MEMBER | RING_TO_LEADER) {
+        // SAFETY: the caller's.
+        0 => To::Owner(Bytes::copy_from_slice(unsafe { raw::bytes(op.key, "key")? })),
+        RING_TO_MEMBER => To::Member(member(op.target)),
+        RING_TO_LEADER => To::Leader,
+        _ => return Err(Fault::invalid("a request goes to a member or to a leader, not to both")),
+    };
+    let (once, one_way) = (op.flags & RING_ONCE != 0, op.flags & RING_ONE_WAY != 0);
+    // SAFETY: the caller's.
+    let (route, parts) = unsafe { (raw::text(op.route, "route")?, read_parts(op)?) };
+    let takes_streams = op.flags & RING_STREAMS != 0;
+    Ok(Ask { to, route: route.to_owned(), parts, once, one_way, takes_streams })
+}
+
+/// # Safety
+/// As for [`read_ask`].
+unsafe fn read_reply(op: &ring_op_t) -> Result<Reply, Fault> {
+    let result = if op.flags & RING_ERROR == 0 {
+        // SAFETY: the caller's.
+        Ok(unsafe { read_parts(op)? })
+    } else {
+        if op.n_headers != 0 || op.n_streams != 0 {
+            return Err(Fault::invalid("an error has neither headers nor streams"));
+        }
+        if op.code >= CODES {
+            return Err(Fault::invalid(format!("code: {} is one of the library's", op.code)));
+        }
+        // SAFETY: the caller's.
+        let text = unsafe { raw::text(op.value, "value")? };
+        Err(HandlerError::new(op.code, text))
+    };
+    Ok(Reply { session: op.target, result })
+}
+
+/// # Safety
+/// As for [`read_ask`].
+unsafe fn read_wish(op: &ring_op_t) -> Result<Wish, Fault> {
+    // SAFETY: the caller's.
+    let route = unsafe { raw::text(op.route, "route")? };
+    let is_rest = op.flags & RING_REST != 0;
+    if is_rest && !route.is_empty() {
+        return Err(Fault::invalid("route: empty with RING_REST"));
+    }
+    let places = match op.limit {
+        0 => PLACES,
+        limit => usize::try_from(limit).unwrap_or(PLACES_MAX).min(PLACES_MAX),
+    };
+    Ok(Wish { route: (!is_rest).then(|| route.to_owned()), places })
+}
+
+/// # Safety
+/// As for [`read_ask`].
+unsafe fn read_parts(op: &ring_op_t) -> Result<Parts, Fault> {
+    // SAFETY: the caller's.
+    let (body, headers, streams) = unsafe {
+        let body = Bytes::copy_from_slice(raw::bytes(op.value, "value")?);
+        let headers = raw::array(op.headers, op.n_headers, HEADERS_MAX, "headers")?;
+        (body, headers, raw::array(op.streams, op.n_streams, STREAMS_MAX, "streams")?)
+    };
+    let header = |pair: &ring_pair_t| {
+        // SAFETY: the caller's.
+        let (name, value) = unsafe {
+            (raw::text(pair.name, "a header's name")?, raw::bytes(pair.value, "a header's value")?)
+        };
+        Ok((name.to_owned(), Bytes::copy_from_slice(value)))
+    };
+    let stream = |stream: &ring_stream_t| {
+        // SAFETY: the caller's.
+        let name = unsafe { raw::text(stream.name, "a stream's name")? };
+        if name.is_empty() {
+            return Err(Fault::invalid("a stream's name is empty"));
+        }
+        let way = match (stream.ways, stream.reserved) {
+            (RING_UP, 0) => Way::Up,
+            (RING_DOWN, 0) => Way::Down,
+            (BOTH, 0) => Way::Both,
+            _ => return Err(Fault::invalid("a stream's ways: RING_UP, RING_DOWN or both")),
+        };
+        Ok((name.to_owned(), way))
+    };
+    Ok(Parts {
+        headers: headers.iter().map(header).collect::<Result<_, Fault>>()?,
+        body,
+        streams: streams.iter().map(stream).collect::<Result<_, Fault>>()?,
+    })
+}
+
+/// More changes are refused by every configuration.
+const CHANGES_MAX: usize = 1 << 20;
+const BOTH: u32 = RING_UP | RING_DOWN;
+/// Codes of errors from here on are the library's.
+const CODES: u32 = 0xFFFF_FFF0;
+/// Requests that may wait in a queue if the host does not say...
+const PLACES: usize = 1024;
+/// ... and at most.
+const PLACES_MAX: usize = 1 << 20;
+/// Twice the time after which a watch is answered although nothing has changed.
+const WATCH_PAGE_MIN: Duration = WATCH_WAIT.saturating_mul(2);
+const _: () = assert!(
+    HandlerError::TOO_LARGE == RING_CODE_TOO_LARGE
+        && HandlerError::PANICKED == RING_CODE_PANICKED
+        && HandlerError::DROPPED == RING_CODE_DROPPED
+        && RING_CODE_DROPPED >= CODES
+);
+#[cfg(feature = "test-ops")]
+const TEST_ECHO: u16 = 0xF001;
+#[cfg(feature = "test-ops")]
+const TEST_PANIC_HERE: u16 = 0xF002;
+#[cfg(feature = "test-ops")]
+const TEST_PANIC_THERE: u16 = 0xF003;

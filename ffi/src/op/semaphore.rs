@@ -1,0 +1,308 @@
+//! Semaphores, locks and elections: operations read, answers told.
+
+#![expect(unsafe_code, reason = "views of the host")]
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use libring::{
+    Action, Error, Holder, Kind, Reply, RequestId, SemaphoreAction, SemaphoreAnswer,
+    SemaphoreError, SemaphoreInfo, SemaphoreOutcome, Token, Want,
+};
+use serde_json::{Value, json};
+
+use super::scan::Paging;
+use super::{What, nanos};
+use crate::error::Fault;
+use crate::header::types::{
+    RING_BY_HAND, RING_EV_DONE, RING_EV_ELECTED, RING_EXCLUSIVE, RING_LEAD, RING_OP_ACQUIRE,
+    RING_OP_CREATE, RING_OP_DESTROY, RING_OP_HOLDERS, RING_OP_OBSERVE, RING_OP_RELEASE,
+    RING_OP_RENEW, RING_SHARED, RING_TRY, ring_op_t,
+};
+use crate::node::Handle;
+use crate::node::event::failed;
+use crate::node::pending::{Does, Entry};
+use crate::queue::Event;
+use crate::queue::sink::Sink;
+use crate::sys::raw;
+
+/// What a host wants to hold.
+pub(crate) struct Hold {
+    /// Empty: the library draws one.
+    pub(crate) holder: Bytes,
+    pub(crate) want: Want,
+    pub(crate) lease: Duration,
+    /// None: as long as the operation may take.
+    pub(crate) wait: Option<Duration>,
+    pub(crate) keep: bool,
+    pub(crate) value: Bytes,
+}
+
+impl Hold {
+    /// For who draws no names.
+    pub(crate) fn named(self) -> Result<Self, Fault> {
+        match self.holder.is_empty() {
+            true => Err(Fault::invalid("key: a sans-IO member draws no names for holders")),
+            false => Ok(self),
+        }
+    }
+
+    /// What core is asked, for a holder that has a name, and how long that may take.
+    pub(crate) fn ask(self, timeout: Option<Duration>, deadline: Duration) -> (Action, Duration) {
+        let Self { holder, want, lease, wait, keep, value } = self;
+        let patience = if want == Want::Lead { A_YEAR } else { deadline };
+        let wait = wait.or(timeout).unwrap_or(patience);
+        let action = SemaphoreAction::Acquire { holder, want, lease, wait, keep, value };
+        (Action::Semaphore(action), wait.max(deadline))
+    }
+}
+
+/// Reads an operation on a semaphore, a lock or an election.
+///
+/// # Safety
+/// Every view in `op` is as [`raw::bytes`] asks.
+pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
+    // SAFETY: the caller's.
+    let (holder, value) = unsafe { (raw::bytes(op.key, "key")?, raw::bytes(op.value, "value")?) };
+    let (holder, value) = (Bytes::copy_from_slice(holder), Bytes::copy_from_slice(value));
+    let lease = nanos(op.lease_ns).unwrap_or(LEASE);
+    let permits = || {
+        let permits = u32::try_from(op.limit);
+        permits.map_err(|_| Fault::invalid(format!("limit: {} permits are too many", op.limit)))
+    };
+    let action = match op.op {
+        RING_OP_ACQUIRE => {
+            let want = match op.more_flags & (RING_EXCLUSIVE | RING_SHARED | RING_LEAD) {
+                0 => Want::Permit { create: Some(permits()?).filter(|&permits| permits > 0) },
+                RING_EXCLUSIVE => Want::Exclusive,
+                RING_SHARED => Want::Shared,
+                RING_LEAD => Want::Lead,
+                _ => {
+                    let text = "one of RING_EXCLUSIVE, RING_SHARED and RING_LEAD, or none of them";
+                    return Err(Fault::invalid(text));
+                }
+            };
+            let wait = (op.more_flags & RING_TRY != 0).then_some(Duration::ZERO);
+            let keep = op.more_flags & RING_BY_HAND == 0;
+            return Ok(What::Hold(Box::new(Hold { holder, want, lease, wait, keep, value })));
+        }
+        RING_OP_RENEW => SemaphoreAction::Renew { holder, token: Token(op.expect), lease },
+        RING_OP_RELEASE => {
+            let token = Some(Token(op.expect)).filter(|token| token.0 != 0);
+            SemaphoreAction::Release { holder, token }
+        }
+        RING_OP_CREATE => SemaphoreAction::Create { permits: permits()? },
+        RING_OP_DESTROY => SemaphoreAction::Destroy,
+        RING_OP_OBSERVE => return Ok(What::Pages(Paging::Election(Following::default()))),
+        RING_OP_HOLDERS if op.partition.len == 0 => return Ok(What::Contended),
+        RING_OP_HOLDERS => SemaphoreAction::Read,
+        unknown => return Err(Fault::invalid(format!("op {unknown}: not known"))),
+    };
+    Ok(What::Call(Action::Semaphore(action)))
+}
+
+/// The end of such an operation.
+pub(crate) fn done(event: Event, outcome: &SemaphoreOutcome) -> Event {
+    let error = match *outcome {
+        SemaphoreOutcome::Created | SemaphoreOutcome::Released | SemaphoreOutcome::Destroyed => {
+            return event;
+        }
+        SemaphoreOutcome::Exists { permits } => {
+            let exists = Error::from(SemaphoreError::Exists { permits });
+            let failed = failed(event.tag, event.id, &exists.into());
+            return Event { a: permits.into(), ..failed };
+        }
+        SemaphoreOutcome::Taken => SemaphoreError::Taken,
+        SemaphoreOutcome::NotFound => SemaphoreError::NotFound,
+        SemaphoreOutcome::OtherKind(kind) => SemaphoreError::OtherKind(kind),
+        SemaphoreOutcome::Upgrade => SemaphoreError::Upgrade,
+        SemaphoreOutcome::Fenced => SemaphoreError::Fenced,
+        SemaphoreOutcome::NotHeld => SemaphoreError::NotHeld,
+        SemaphoreOutcome::Full => SemaphoreError::Full,
+        SemaphoreOutcome::Held { .. }
+        | SemaphoreOutcome::Queued { .. }
+        | SemaphoreOutcome::Kept { .. } => {
+            return failed(event.tag, event.id, &Fault::panicked("an outcome of core's own"));
+        }
+    };
+    failed(event.tag, event.id, &Error::from(error).into())
+}
+
+/// What a question found.
+pub(crate) fn found(event: Event, answer: &SemaphoreAnswer) -> Event {
+    match answer {
+        SemaphoreAnswer::Info(Some(info)) => {
+            let (a, b) = (info.active.into(), info.waiting.into());
+            Event { a, b, data: json_of(info).to_string().into(), ..event }
+        }
+        SemaphoreAnswer::Info(None) => {
+            failed(event.tag, event.id, &Error::from(SemaphoreError::NotFound).into())
+        }
+        SemaphoreAnswer::Busiest(_)
+        | SemaphoreAnswer::Held { .. }
+        | SemaphoreAnswer::Waiting
+        | SemaphoreAnswer::Over
+        | SemaphoreAnswer::Leader(_) => {
+            failed(event.tag, event.id, &Fault::panicked("an answer of the wrong kind"))
+        }
+    }
+}
+
+/// An acquire under way.
+#[derive(Default)]
+pub(crate) struct Waiting {
+    request: OnceLock<RequestId>,
+    is_cancelled: AtomicBool,
+}
+
+impl Handle {
+    /// Takes a place at a semaphore, a lock or an election.
+    pub(crate) fn begin_hold(
+        self: &Arc<Self>,
+        (tag, name, timeout): (u64, &str, Option<Duration>),
+        mut hold: Hold,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        if hold.holder.is_empty() {
+            hold.holder = self.node.new_holder();
+        }
+        let (waiting, holder) = (Arc::new(Waiting::default()), hold.holder.clone());
+        let (action, patience) = hold.ask(timeout, self.deadline);
+        let id = self.own.new_op(0);
+        let does = Does::Hold(Arc::clone(&waiting));
+        self.own.add_op(id, Entry { tag, sink, does });
+        let this = Arc::clone(self);
+        let told = move |_, answer| this.on_turn((tag, id), holder, answer);
+        let request = self.node.submit(name, action, Some(patience), told).map_err(|error| {
+            drop(self.own.take_op(id)); // its submitter is told at once
+            self.fault(error)
+        })?;
+        waiting.request.get_or_init(|| request);
+        if waiting.is_cancelled.fetch_or(false, Ordering::SeqCst) {
+            self.give_up(&waiting); // it was cancelled before it had a number
+        }
+        if self.closing.load(Ordering::SeqCst) {
+            self.cancel_own(id); // what lasts may have been cancelled before it was there
+        }
+        Ok(id)
+    }
+
+    /// It has its turn, or never will. Never unwinds: the thread is the node's.
+    fn on_turn(&self, (tag, id): (u64, u64), holder: Bytes, answer: Result<Reply, Error>) {
+        let Some(entry) = self.own.take_op(id) else { return }; // given up, and what it got, too
+        let event = match answer {
+            Ok(Reply::Held { token, until }) => {
+                let left = self.node.note_held(holder.clone(), token, until);
+                let (a, b) = (token.0, u64::try_from(left.as_nanos()).unwrap_or(u64::MAX));
+                Event { tag, id, kind: RING_EV_DONE, a, b, data: holder, ..Event::default() }
+            }
+            answer => self.event_of(tag, id, answer),
+        };
+        self.tell_end(&entry.sink, event);
+    }
+
+    /// Nobody waits for it any more: gives up its place, or what it has got since.
+    pub(crate) fn give_up(&self, waiting: &Waiting) {
+        // Both sides change the flag, so that at least one sees what the other has done.
+        waiting.is_cancelled.swap(true, Ordering::SeqCst);
+        let Some(&request) = waiting.request.get() else { return };
+        let cancel = Action::Semaphore(SemaphoreAction::Cancel(request));
+        // A node that has ended has given it back.
+        let _: Result<_, Error> = self.node.submit("", cancel, None, |_, _| ());
+    }
+
+    /// Asks for what most wait.
+    pub(crate) fn begin_contended(
+        self: &Arc<Self>,
+        about: (u64, Option<Duration>),
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let node = self.node.clone();
+        let asked = async move {
+            let all = node.contended().await?;
+            let all = Value::from(all.iter().map(json_of).collect::<Vec<_>>());
+            Ok(all.to_string().into())
+        };
+        self.begin_task(about, sink, false, asked)
+    }
+}
+
+fn json_of(info: &SemaphoreInfo) -> Value {
+    let kind = match info.kind {
+        Kind::Semaphore => "semaphore",
+        Kind::Lock => "lock",
+        Kind::Election => "election",
+        Kind::Life => "node",
+    };
+    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+    let holder = |holder: &Holder| {
+        json!({
+            "holder": text(&holder.holder),
+            "token": holder.token.0,
+            "left_ms": holder.left / 1_000_000,
+            "value": text(&holder.value),
+        })
+    };
+    json!({
+        "name": info.name,
+        "kind": kind,
+        "permits": info.permits,
+        "active": info.active,
+        "waiting": info.waiting,
+        "holders": info.holders.iter().map(holder).collect::<Vec<_>>(),
+    })
+}
+
+/// Follows who leads.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Following {
+    /// What the host was told last.
+    known: Option<Option<Token>>,
+}
+
+impl Following {
+    pub(crate) fn ask(&self) -> Action {
+        Action::Semaphore(SemaphoreAction::Leader { known: self.known })
+    }
+
+    /// False: it has ended.
+    pub(crate) fn on_answer(
+        &mut self,
+        tag: u64,
+        id: u64,
+        answer: Result<Reply, Error>,
+        out: &mut Vec<Event>,
+    ) -> bool {
+        let event = Event { tag, id, ..Event::default() };
+        let answer = match answer {
+            Ok(Reply::SemaphoreAnswer(answer)) => *answer,
+            other => {
+                let fault = match other {
+                    Ok(_) => Fault::panicked("a reply of the wrong kind"),
+                    Err(error) => error.into(),
+                };
+                out.push(failed(tag, id, &fault));
+                return false;
+            }
+        };
+        let SemaphoreAnswer::Leader(leader) = answer else {
+            out.push(found(event, &answer));
+            return false;
+        };
+        let token = leader.as_ref().map(|leader| leader.token);
+        if self.known != Some(token) {
+            self.known = Some(token);
+            let data = leader.map_or_else(Bytes::new, |leader| leader.value);
+            let a = token.map_or(0, |token| token.0);
+            out.push(Event { tag, id, kind: RING_EV_ELECTED, a, data, ..Event::default() });
+        }
+        true
+    }
+}
+
+/// How long a lease lasts when nothing else is said.
+const LEASE: Duration = Duration::from_secs(10);
+/// How long one stands for election who does not say it.
+const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);

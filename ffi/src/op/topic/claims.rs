@@ -1,0 +1,137 @@
+//! Claims and subscriptions. One that never reaches the host is undone: its operation was
+//! cancelled, or its event was dropped with its queue.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use libring::{Action, Error, ProcOp, Reply, RequestId};
+
+use super::{Call, answers};
+use crate::error::Fault;
+use crate::header::status;
+use crate::header::types::RING_EV_DONE;
+use crate::node::Handle;
+use crate::node::pending::{Does, Entry};
+use crate::queue::sink::{Sink, Target};
+use crate::queue::{Event, Source};
+use crate::sys::sync::lock;
+
+/// Makes a call when it is dropped, unless the host has taken its event.
+struct Undo {
+    handle: Weak<Handle>,
+    call: Mutex<Option<Call>>,
+    /// When a claim may time out.
+    until: Option<Instant>,
+}
+
+impl Handle {
+    pub(super) fn begin_claim(
+        self: &Arc<Self>,
+        (tag, deadline): (u64, Duration),
+        action: Action,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let (id, this, call) = (self.own.new_op(0), Arc::clone(self), Arc::new(OnceLock::new()));
+        self.own.add_op(id, Entry { tag, sink, does: Does::Claim(Arc::clone(&call)) });
+        let told = move |_, answer| this.safely(|| this.on_claimed((tag, id), answer));
+        let begun = self.node.submit("", action, Some(deadline), told);
+        if let Ok(request) = begun {
+            call.get_or_init(|| request);
+            if !self.own.has_op(id) {
+                self.node.abandon(request); // it may have been cancelled before it had a number
+            }
+        }
+        self.on_submitted(id, begun)
+    }
+
+    pub(super) fn begin_subscription(
+        self: &Arc<Self>,
+        (tag, timeout): (u64, Option<Duration>),
+        (topic, create): (Bytes, ProcOp<Bytes>),
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let (id, this) = (self.own.new_op(0), Arc::clone(self));
+        let name = Bytes::from(self.node.new_subscription());
+        let call = Call::on_proc(&topic, name.clone(), create);
+        self.own.add_op(id, Entry { tag, sink, does: Does::Claim(Arc::default()) });
+        let told = move |_, answer| {
+            let undo = Undo::new(&this, Call::on_proc(&topic, name.clone(), ProcOp::Destroy), None);
+            let event = this.event_of(tag, id, answer);
+            match event.status {
+                status::RING_OK => this.hand_over(Event { data: name, ..event }, Some(undo)),
+                _ => this.hand_over(event, None),
+            }
+        };
+        self.on_submitted(id, self.node.submit(&call.topic, call.action, timeout, told))
+    }
+
+    fn on_submitted(
+        self: &Arc<Self>,
+        id: u64,
+        begun: Result<RequestId, Error>,
+    ) -> Result<u64, Fault> {
+        // An operation that was cancelled meanwhile has had its DONE, so it did begin.
+        if let Err(error) = begun
+            && self.own.take_op(id).is_some()
+        {
+            return Err(self.fault(error));
+        }
+        if self.closing.load(Ordering::SeqCst) {
+            self.cancel_own(id); // the closer may have looked before this one was there
+        }
+        Ok(id)
+    }
+
+    fn on_claimed(self: &Arc<Self>, (tag, id): (u64, u64), answer: Result<Reply, Error>) {
+        let Ok(Reply::Claimed(Some(claimed))) = answer else {
+            return self.hand_over(self.event_of(tag, id, answer), None);
+        };
+        let left = |until| self.node.time_until(until);
+        let until = claimed.until.and_then(|until| Instant::now().checked_add(left(until)));
+        let undo = Undo::new(self, Call::give_back(&claimed.token), until);
+        let event = Event { tag, id, kind: RING_EV_DONE, ..Event::default() };
+        self.hand_over(answers::claimed(event, &claimed, left), Some(undo));
+    }
+
+    fn hand_over(&self, mut event: Event, undo: Option<Undo>) {
+        let Some(Entry { sink, .. }) = self.own.take_op(event.id) else { return };
+        match (&sink.target, undo) {
+            (Target::Queue(_), Some(undo)) => event.source = Some(Arc::new(undo)),
+            (Target::Call(_), Some(undo)) => undo.on_shown(),
+            (_, None) => {}
+        }
+        self.tell_end(&sink, event);
+    }
+}
+
+impl Undo {
+    fn new(handle: &Arc<Handle>, call: Call, until: Option<Instant>) -> Self {
+        Self { handle: Arc::downgrade(handle), call: Mutex::new(Some(call)), until }
+    }
+}
+
+impl Source for Undo {
+    /// A claim's time runs while its event waits in the queue.
+    fn fill(&self, event: &mut Event) -> bool {
+        if let Some(until) = self.until {
+            event.b = answers::nanos_left(Some(until.saturating_duration_since(Instant::now())));
+        }
+        true
+    }
+
+    fn on_shown(&self) {
+        lock(&self.call).take();
+    }
+}
+
+impl Drop for Undo {
+    fn drop(&mut self) {
+        let Some(Call { topic, action, .. }) = lock(&self.call).take() else { return };
+        if let Some(handle) = self.handle.upgrade() {
+            // If it fails, the claim times out, or the subscription's lease ends.
+            let _: Result<RequestId, Error> = handle.node.submit(&topic, action, None, |_, _| ());
+        }
+    }
+}

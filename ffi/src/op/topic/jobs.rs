@@ -1,0 +1,174 @@
+//! Operations that need a node: most of them run a future of the Rust API on its threads.
+
+use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libring::{Error, Offset, Operation, Position, ProcOp, Prune, Topic};
+use ring_core::ids::len_u64;
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+use super::answers::{proc_json, topic_json};
+use super::text;
+use crate::error::Fault;
+use crate::header::topic::RING_EV_LOG;
+use crate::header::types::RING_EV_WATCHING;
+use crate::node::Handle;
+use crate::node::pending::{Does, Entry};
+use crate::op::request::when_taken;
+use crate::queue::sink::Sink;
+use crate::queue::{Event, Queue};
+
+/// Such an operation.
+pub(crate) enum Job {
+    /// With the most logs; 0: all.
+    Read(Reading, u64),
+    Topics,
+    Procs,
+    Find(String),
+    Gc(Prune),
+    Wait(Vec<Bytes>),
+    Subscribe(Bytes, ProcOp<Bytes>),
+}
+
+/// Which logs are read.
+pub(crate) enum Reading {
+    Range { bounds: (Bound<Position>, Bound<Position>), reverse: bool },
+    Tail(Offset),
+}
+
+/// Where the logs of a range or a tail go.
+struct Reader {
+    handle: Arc<Handle>,
+    queue: Arc<Queue>,
+    tag: u64,
+    id: u64,
+    /// Whether a tail waits through an outage: the host has set no timeout.
+    resumes: bool,
+}
+
+impl Job {
+    /// Its name for error messages. `topic` is the operation's partition.
+    pub(crate) fn operation(&self, topic: &str) -> Operation {
+        match self {
+            Self::Read(Reading::Range { .. }, _) => Operation::on("range of topic", topic),
+            Self::Read(Reading::Tail(_), _) => Operation::on("tail of topic", topic),
+            Self::Topics => Operation::new("list of topics"),
+            Self::Procs if topic.is_empty() => Operation::new("list of procs"),
+            Self::Procs => Operation::on("list of procs of topic", topic),
+            Self::Find(name) => Operation::on("inspect of proc", name),
+            Self::Gc(_) => Operation::new("gc of all topics"),
+            Self::Wait(names) if names.is_empty() => Operation::new("wait for all procs"),
+            Self::Wait(names) => Operation::on_all("wait for proc", names),
+            Self::Subscribe(topic, _) => Operation::on("subscribe to topic", topic),
+        }
+    }
+}
+
+impl Handle {
+    pub(crate) fn begin_job(
+        self: &Arc<Self>,
+        (tag, topic, timeout): (u64, &str, Option<Duration>),
+        job: Job,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        let (node, about) = (self.node.clone(), (tag, timeout));
+        let topic = node.topic(topic).with_deadline(timeout.unwrap_or(self.deadline));
+        match job {
+            Job::Read(reading, limit) => {
+                let (handle, queue) = (Arc::clone(self), sink.queue()?);
+                let resumes = timeout.is_none();
+                let read =
+                    |id| Reader { handle, queue, tag, id, resumes }.read(topic, reading, limit);
+                self.begin_lasting(tag, sink, read)
+            }
+            Job::Wait(names) => self.begin_lasting(tag, sink, |_| async move {
+                let names: Vec<String> = names.iter().map(|name| text(name)).collect();
+                let names: Vec<&str> = names.iter().map(String::as_str).collect();
+                node.wait_for_procs(&names, timeout.unwrap_or(NO_LIMIT)).await
+            }),
+            Job::Topics => self.begin_counting(about, sink, false, async move {
+                Ok(list(&node.topics().await?, topic_json))
+            }),
+            Job::Procs => self.begin_counting(about, sink, false, async move {
+                let is_all = topic.name().is_empty();
+                let procs = if is_all { node.procs().await? } else { topic.procs().await? };
+                Ok(list(&procs, proc_json))
+            }),
+            Job::Find(name) => self.begin_counting(about, sink, false, async move {
+                let info = node.find_proc(&name).await?.inspect().await?;
+                Ok((info.lag, proc_json(&info).to_string().into()))
+            }),
+            Job::Gc(prune) => self.begin_counting(about, sink, true, async move {
+                Ok((node.gc(prune).await?, Bytes::new()))
+            }),
+            Job::Subscribe(topic, create) => self.begin_subscription(about, (topic, create), sink),
+        }
+    }
+
+    /// Runs a future, which is given the operation's id, until it ends or is cancelled.
+    fn begin_lasting<F: Future<Output = Result<(), Error>> + Send + 'static>(
+        self: &Arc<Self>,
+        tag: u64,
+        sink: Sink,
+        work: impl FnOnce(u64) -> F,
+    ) -> Result<u64, Fault> {
+        self.own.check_lasting(self.tracks_max)?;
+        let (id, (stop, stopped)) = (self.own.new_op(0), oneshot::channel());
+        self.own.add_op(id, Entry { tag, sink, does: Does::Track(stop) });
+        let (this, work) = (Arc::clone(self), work(id));
+        self.spawn(async move {
+            tokio::select! {
+                _ = stopped => {}
+                result = work => {
+                    this.end_op(id, result.map(|()| 0).map_err(|error| this.fault(error)));
+                }
+            }
+        });
+        if self.closing.load(Ordering::SeqCst) {
+            self.cancel_own(id); // the closer may have looked before this one was there
+        }
+        Ok(id)
+    }
+}
+
+impl Reader {
+    async fn read(self, topic: Topic, reading: Reading, limit: u64) -> Result<(), Error> {
+        let event = |kind| Event { tag: self.tag, id: self.id, kind, ..Event::default() };
+        let logs = match reading {
+            Reading::Range { bounds, reverse: false } => topic.range(bounds),
+            Reading::Range { bounds, reverse: true } => topic.revrange(bounds),
+            Reading::Tail(offset) => {
+                let logs = topic.tail(offset).await?;
+                self.tell(vec![event(RING_EV_WATCHING)]).await;
+                if self.resumes { logs } else { logs.without_retry() }
+            }
+        };
+        let mut logs = if limit == 0 { logs } else { logs.limit(limit) };
+        let mut page = Vec::new();
+        while let Some(log) = logs.next().await? {
+            page.push(Event { a: log.id.ms, b: log.id.seq, data: log.body, ..event(RING_EV_LOG) });
+            if !logs.is_ready() {
+                self.tell(std::mem::take(&mut page)).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds events, and waits until the host has taken them.
+    async fn tell(&self, mut events: Vec<Event>) {
+        let Some(taken) = events.last_mut().map(when_taken) else { return };
+        self.handle.own.push_while_open(self.id, &self.queue, events);
+        let _: Result<(), oneshot::error::RecvError> = taken.await;
+    }
+}
+
+fn list<T>(all: &[T], json: fn(&T) -> Value) -> (u64, Bytes) {
+    (len_u64(all.len()), all.iter().map(json).collect::<Value>().to_string().into())
+}
+
+/// A hundred years.
+const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);

@@ -1,0 +1,122 @@
+//! Topics and procs.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `read.rs` | decoding of operations from the structs in `header/topic.rs` |
+//! | `mod.rs` | operations that are a single call to core |
+//! | `answers.rs` | encoding of ids, claims and states for events |
+//! | `claims.rs` | claims and subscriptions, which are undone if the host never receives them |
+//! | `jobs.rs` | operations that run a future of the Rust API |
+
+pub(crate) mod answers;
+mod claims;
+pub(crate) mod jobs;
+pub(crate) mod read;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libring::{
+    Action, Appends, ClaimToken, Error, Op, ProcOp, Reply, RequestId, TopicAction, TopicCommand,
+    TopicError, TopicOutcome, TransactionAction,
+};
+use ring_core::ids::{len_u64, len_usize};
+
+use crate::error::Fault;
+use crate::node::Handle;
+use crate::queue::sink::Sink;
+
+/// A call of core's that concerns topics.
+pub(crate) struct Call {
+    pub(crate) topic: String,
+    pub(crate) action: Action,
+    pub(crate) ending: Ending,
+}
+
+/// What an operation adds to core's reply.
+pub(crate) enum Ending {
+    Plain,
+    /// A commit of this number of logs to one topic.
+    Run(u64),
+    /// A commit over several topics, or with an ack.
+    Commit(Appends),
+    /// A host's transaction, and the place among its steps of each operation that adds no logs.
+    Steps(Appends, Vec<u32>),
+}
+
+impl Call {
+    pub(crate) fn transaction(ops: Vec<Op<Bytes>>, ending: Ending) -> Self {
+        let action = Action::Transaction(TransactionAction::Commit { ops });
+        Self { topic: String::new(), action, ending }
+    }
+
+    /// How long it waits for logs; none: it is no claim.
+    pub(crate) fn wait(&self) -> Option<Duration> {
+        let Action::Topic(action) = &self.action else { return None };
+        action.wish().map(|wish| wish.wait)
+    }
+
+    fn new(topic: &[u8], action: TopicAction) -> Self {
+        Self { topic: text(topic), action: Action::Topic(action), ending: Ending::Plain }
+    }
+
+    fn commit(topic: &[u8], bodies: Vec<Bytes>) -> Self {
+        let ending = Ending::Run(len_u64(bodies.len()));
+        Self { ending, ..Self::new(topic, TopicAction::Write(TopicCommand::Commit { bodies })) }
+    }
+
+    fn on_proc(topic: &[u8], name: Bytes, op: ProcOp<Bytes>) -> Self {
+        Self::new(topic, TopicAction::Proc { name, op })
+    }
+
+    fn give_back(token: &ClaimToken) -> Self {
+        let op = ProcOp::Return { id: token.id, holder: None };
+        Self::on_proc(&token.topic, token.name.clone(), op)
+    }
+}
+
+impl Ending {
+    /// The reply in the host's terms: `Appended` has the id of every log.
+    pub(crate) fn apply(&self, answer: Result<Reply, Error>) -> Result<Reply, Error> {
+        Ok(match (self, answer?) {
+            (Self::Run(count), Reply::Topic(TopicOutcome::Appended(first))) => {
+                Reply::Appended((0..*count).map(|place| first.plus(place)).collect())
+            }
+            (Self::Commit(logs) | Self::Steps(logs, _), Reply::Appended(firsts)) => {
+                Reply::Appended(logs.ids(&firsts)?)
+            }
+            (Self::Commit(_), Reply::Topic(TopicOutcome::Refused(TopicError::Acked))) => {
+                Reply::Committed
+            }
+            (Self::Steps(_, places), Reply::Conflict(mut conflict)) => {
+                conflict.op = *places.get(len_usize(conflict.op.into())).unwrap_or(&conflict.op);
+                Reply::Conflict(conflict)
+            }
+            (_, reply) => reply,
+        })
+    }
+}
+
+impl Handle {
+    pub(crate) fn begin_topic(
+        self: &Arc<Self>,
+        (tag, timeout): (u64, Option<Duration>),
+        call: Call,
+        sink: Sink,
+    ) -> Result<u64, Fault> {
+        if let Some(wait) = call.wait() {
+            let deadline = timeout.unwrap_or(self.deadline).saturating_add(wait);
+            return self.begin_claim((tag, deadline), call.action, sink);
+        }
+        let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
+        let told = move |request: RequestId, answer| {
+            this.tell_end(&sink, this.event_of(tag, request.0, ending.apply(answer)));
+        };
+        self.submit_action(&topic, action, timeout, told)
+    }
+}
+
+fn text(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).into_owned()
+}

@@ -1,0 +1,84 @@
+//! Transactions: the steps that a host hands over, and the step that a conflict names.
+
+#![expect(unsafe_code, reason = "views of the host")]
+
+use bytes::Bytes;
+use libring::{Appends, Conflict, Error, Expect, Op, Revision, Token};
+use ring_core::shard::transaction::command::OPS_MAX;
+
+use super::topic::read::ack;
+use super::topic::{Call, Ending};
+use super::{What, range};
+use crate::error::Fault;
+use crate::header::topic::{RING_STEP_ACK, RING_STEP_APPEND};
+use crate::header::types::{
+    RING_IF_VALUE, RING_PREFIX, RING_STEP_DELETE, RING_STEP_EXPECT, RING_STEP_EXPECT_RANGE,
+    RING_STEP_PUT, RING_STEP_RELEASE, ring_op_t, ring_step_t,
+};
+use crate::node::event::failed;
+use crate::queue::Event;
+use crate::sys::raw;
+
+/// Reads the steps of RING_OP_TRANSACT.
+///
+/// # Safety
+/// Every step is readable, and every view in them.
+pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
+    // SAFETY: the caller's.
+    let steps = unsafe { raw::array(op.steps, op.n_steps, OPS_MAX, "steps")? };
+    let (mut ops, mut places, mut logs) = (Vec::new(), Vec::new(), Appends::default());
+    for (place, step) in (0..).zip(steps) {
+        let named = |fault: Fault| Fault::invalid(format!("steps[{place}]: {}", fault.text));
+        // SAFETY: the caller's.
+        if let Some(op) = unsafe { read_step(step, &mut logs) }.map_err(named)? {
+            ops.push(op);
+            places.push(place);
+        }
+    }
+    ops.extend(logs.take_ops());
+    Ok(What::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
+}
+
+/// The end of a transaction with a condition that does not hold.
+pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
+    let a = conflict.op.into();
+    Event { a, ..failed(tag, id, &Error::Conflict(conflict).into()) }
+}
+
+/// None: it is a log, which has gone to `logs`.
+///
+/// # Safety
+/// Every view in `step` is as [`raw::bytes`] asks.
+unsafe fn read_step(step: &ring_step_t, logs: &mut Appends) -> Result<Option<Op<Bytes>>, Fault> {
+    // SAFETY: the caller's.
+    let copy = |view, what| unsafe { raw::bytes(view, what) }.map(Bytes::copy_from_slice);
+    let (partition, key) = (copy(step.partition, "partition")?, copy(step.key, "key")?);
+    let value = || copy(step.value, "value");
+    let revision = Revision(step.expect);
+    Ok(Some(match (step.kind, step.flags) {
+        (RING_STEP_EXPECT, 0) => Op::Expect { partition, key, expect: Expect::Revision(revision) },
+        (RING_STEP_EXPECT, RING_IF_VALUE) => {
+            Op::Expect { partition, key, expect: Expect::Value(Some(value()?)) }
+        }
+        (RING_STEP_EXPECT_RANGE, 0 | RING_PREFIX) => {
+            let (from, to) = range(step.flags, key, value()?)?;
+            Op::ExpectRange { partition, from, to, keys: step.keys, revision }
+        }
+        (RING_STEP_PUT, 0) => Op::Put { partition, key, value: value()? },
+        (RING_STEP_DELETE, 0) => Op::Delete { partition, key },
+        (RING_STEP_RELEASE, 0) if step.expect == 0 => {
+            return Err(Fault::invalid("expect: a release needs the holder's token"));
+        }
+        (RING_STEP_RELEASE, 0) => {
+            Op::Release { name: partition, holder: key, token: Token(step.expect) }
+        }
+        (RING_STEP_APPEND, 0) => {
+            logs.push(&partition, value()?);
+            return Ok(None);
+        }
+        (RING_STEP_ACK, 0) => ack(str::from_utf8(&key).unwrap_or_default())?,
+        (kind, flags) => {
+            return Err(Fault::invalid(format!("kind {kind} with flags {flags:#x}: not known")));
+        }
+    }))
+}

@@ -1,0 +1,64 @@
+//! Where the end of an operation goes.
+
+use std::sync::{Arc, Condvar, Mutex};
+
+use libring::Operation;
+
+use super::{Event, Queue};
+use crate::error::Fault;
+use crate::sys::sync::{lock, wait};
+
+/// Takes the DONE event of one operation.
+#[derive(Clone)]
+pub(crate) struct Sink {
+    pub(crate) target: Target,
+    pub(crate) operation: Operation,
+}
+
+/// What receives the event.
+#[derive(Clone)]
+pub(crate) enum Target {
+    Queue(Arc<Queue>),
+    /// A thread that waits in `ring_call`.
+    Call(Arc<OneEvent>),
+}
+
+/// An event that a thread waits for.
+#[derive(Default)]
+pub(crate) struct OneEvent {
+    event: Mutex<Option<Event>>,
+    came: Condvar,
+}
+
+impl Sink {
+    /// The queue, for an operation with several events.
+    pub(crate) fn queue(&self) -> Result<Arc<Queue>, Fault> {
+        match &self.target {
+            Target::Queue(queue) => Ok(Arc::clone(queue)),
+            Target::Call(_) => Err(Fault::invalid("it needs a queue: ring_submit()")),
+        }
+    }
+
+    pub(crate) fn push(&self, mut event: Event) {
+        event.name_failure(&self.operation);
+        match &self.target {
+            Target::Queue(queue) => queue.push(event),
+            Target::Call(one) => {
+                *lock(&one.event) = Some(event);
+                one.came.notify_one();
+            }
+        }
+    }
+}
+
+impl OneEvent {
+    pub(crate) fn wait(&self) -> Event {
+        let mut event = lock(&self.event);
+        loop {
+            if let Some(event) = event.take() {
+                return event;
+            }
+            event = wait(&self.came, event);
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! Building blocks over the host process and the operating system.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `raw` | reads and writes through the host's pointers |
+//! | `guard` | protection against panics, forks, calls from callbacks, and signals |
+//! | `wake` | the file descriptor that an event loop polls |
+//! | `sync` | locks that ignore poisoning |
+
+pub(crate) mod guard;
+pub(crate) mod raw;
+pub(crate) mod sync;
+pub(crate) mod wake;
