@@ -15,14 +15,14 @@ use crate::error::OpenError;
 use crate::options::Options;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 use crate::sys::mailbox::{Mailbox, Taken};
-use crate::wal::{self, Files, LogTask, Writer};
+use crate::wal::{self, Files, WalTask, Writer};
 
 /// The log thread of a node without the node. Dropped, it ends.
 pub struct LogThread {
     shared: Arc<Shared>,
-    tasks: Arc<Mailbox<LogTask>>,
+    tasks: Arc<Mailbox<WalTask>>,
     thread: Option<JoinHandle<bool>>,
     taken: Vec<Item>,
 }
@@ -34,7 +34,7 @@ impl LogThread {
         let shared = Arc::new(Shared::new(Options::default()));
         let tasks = Arc::new(Mailbox::new());
         let thread = {
-            let files = Files::of(dir, Patience::until(|| true));
+            let files = Files::of(dir, FdRetry::until(|| true));
             let (shared, tasks) = (Arc::clone(&shared), Arc::clone(&tasks));
             thread::spawn(move || wal::run(Writer::new(files), &tasks, &shared))
         };
@@ -43,7 +43,7 @@ impl LogThread {
 
     /// Hands it a batch, as the core thread does.
     pub fn append(&self, batch: Batch) {
-        self.tasks.push_all(&mut vec![LogTask::Append(batch)]);
+        self.tasks.push_all(&mut vec![WalTask::Append(batch)]);
     }
 
     /// Waits until it says how far the log is durable.
@@ -76,7 +76,7 @@ impl LogThread {
                     | Item::Look(_)
                     | Item::Log(_)
                     | Item::EndWaits(_)
-                    | Item::Talk(_) => {}
+                    | Item::RequestCommand(_) => {}
                 }
             }
         }

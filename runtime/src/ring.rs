@@ -121,10 +121,10 @@ impl Track {
         while !self.over {
             // Before the look: a word in between is not lost.
             let more = self.queue.more();
-            let (told, ended) = self.queue.take();
-            if let Some(told) = told {
-                self.over = !matches!(told, Tracked::Next { .. });
-                return Some(told);
+            let (tracked, ended) = self.queue.take();
+            if let Some(tracked) = tracked {
+                self.over = !matches!(tracked, Tracked::Next { .. });
+                return Some(tracked);
             }
             if ended {
                 self.over = true;

@@ -401,8 +401,9 @@ impl Observer {
             let token = leader.as_ref().map(|leader| leader.token);
             if self.known != Some(token) {
                 self.known = Some(token);
-                let told = |Holder { holder, token, value, .. }| Leader { value, token, holder };
-                return Ok(leader.map(told));
+                let to_leader =
+                    |Holder { holder, token, value, .. }| Leader { value, token, holder };
+                return Ok(leader.map(to_leader));
             }
         }
     }
@@ -451,7 +452,7 @@ impl Lease {
     /// It was lost before, or that is not known; it ends with its lease then.
     pub async fn release(mut self) -> Result<(), Error> {
         let (answer, answered) = oneshot::channel();
-        self.give_back(move |result| drop(answer.send(result)))?;
+        self.submit_release(move |result| drop(answer.send(result)))?;
         let reply = on_any_executor(answered).await.unwrap_or(Err(Refused::Halted.into()))?;
         is(&reply, &SemaphoreOutcome::Released)
     }
@@ -472,7 +473,7 @@ impl Lease {
         Ok(done)
     }
 
-    fn give_back(
+    fn submit_release(
         &mut self,
         done: impl FnOnce(Result<Reply, Error>) + Send + 'static,
     ) -> Result<(), Error> {
@@ -490,7 +491,7 @@ impl Drop for Lease {
     fn drop(&mut self) {
         if !self.released {
             // The node has ended otherwise, and with it what it held.
-            let _: Result<(), Error> = self.give_back(drop);
+            let _: Result<(), Error> = self.submit_release(drop);
         }
     }
 }

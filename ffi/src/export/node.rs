@@ -18,7 +18,7 @@ use crate::header::types::{
     ring_bytes_t, ring_error_t, ring_event_t, ring_id_t, ring_op_t, ring_options_t, ring_pair_t,
 };
 use crate::node::Handle;
-use crate::node::logger::{Free, Log, Say};
+use crate::node::logger::{Free, Log, LogFn};
 use crate::op::{Op, nanos};
 use crate::queue::sink::Target;
 use crate::sys::{guard, raw};
@@ -47,12 +47,14 @@ unsafe impl Sync for HostLog {}
 impl HostLog {
     fn of(o: &ring_options_t) -> Log {
         let host = Self { log: o.log, free: o.log_free, arg: o.log_arg };
-        let say = host.log.map(|_| -> Say { Box::new(move |level, line| host.say(level, line)) });
+        let write_line = host
+            .log
+            .map(|_| -> LogFn { Box::new(move |level, line| host.write_line(level, line)) });
         let free = host.free.map(|_| -> Free { Box::new(move || host.free()) });
-        Log::new(say, free)
+        Log::new(write_line, free)
     }
 
-    fn say(&self, level: i32, line: &str) {
+    fn write_line(&self, level: i32, line: &str) {
         if let Some(log) = self.log {
             // SAFETY: the host vouches for both until ring_node_free() has returned, or a ring_node_open() that fails; `Log`
             // calls it no later. The view is lent for the call.
@@ -371,7 +373,7 @@ pub unsafe extern "C" fn ring_stream_write(
         }
         // SAFETY: the caller's view.
         let chunk = unsafe { raw::bytes(chunk, "chunk")? };
-        let stream = handle.own.stream(s)?;
+        let stream = handle.pending.stream(s)?;
         let (took, written) = stream.write(chunk, fin == 1);
         // SAFETY: as above.
         unsafe { raw::offer(taken, took) };
@@ -394,7 +396,7 @@ pub unsafe extern "C" fn ring_stream_credit(
     bytes: u64,
 ) -> ring_status_t {
     // SAFETY: the caller's handle.
-    unsafe { on_node(n, std::ptr::null_mut(), |handle| handle.own.stream(s)?.credit(bytes)) }
+    unsafe { on_node(n, std::ptr::null_mut(), |handle| handle.pending.stream(s)?.credit(bytes)) }
 }
 
 /// Gives a stream up, in RING_UP, RING_DOWN or both `ways`; the other end is told. To end it well is ring_stream_write().
@@ -413,7 +415,7 @@ pub unsafe extern "C" fn ring_stream_reset(
         if ways == 0 || ways & !(RING_UP | RING_DOWN) != 0 {
             return Err(Fault::invalid("ways: RING_UP, RING_DOWN or both"));
         }
-        handle.own.stream(s)?.give_up(ways & RING_UP != 0, ways & RING_DOWN != 0)
+        handle.pending.stream(s)?.abandon(ways & RING_UP != 0, ways & RING_DOWN != 0)
     };
     // SAFETY: the caller's handle.
     unsafe { on_node(n, std::ptr::null_mut(), reset) }

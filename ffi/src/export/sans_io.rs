@@ -97,7 +97,7 @@ pub unsafe extern "C" fn ring_core_input(
     now_ns: u64,
     input: *const ring_input_t,
 ) -> ring_status_t {
-    let tell = |core: &mut ring_core_t| {
+    let handle_input = |core: &mut ring_core_t| {
         // SAFETY: the caller's struct, as long as it says.
         let input = unsafe { raw::read(input, "ring_input_t")? };
         // SAFETY: the caller's view.
@@ -105,7 +105,7 @@ pub unsafe extern "C" fn ring_core_input(
         core.machine.input(now_ns, input.kind, input.peer, input.token, data)
     };
     // SAFETY: the caller's handle.
-    unsafe { on_core(c, tell) }
+    unsafe { on_core(c, handle_input) }
 }
 
 /// Begins an operation; its events come as RING_FX_EVENT. *id names it, NULL if nobody wants to

@@ -25,7 +25,7 @@ use crate::sys::guard;
 use crate::sys::sync::{lock, wait};
 
 /// The host's function for lines, each with its level.
-pub(crate) type Say = Box<dyn Fn(i32, &str) + Send + Sync>;
+pub(crate) type LogFn = Box<dyn Fn(i32, &str) + Send + Sync>;
 /// The host's function that is told that there is no more to come.
 pub(crate) type Free = Box<dyn FnOnce() + Send>;
 
@@ -38,7 +38,7 @@ pub(crate) struct Log {
 /// The host, as far as it listens.
 struct Host {
     forks: u32,
-    say: Option<Say>,
+    write_line: Option<LogFn>,
     calls: Mutex<Calls>,
     /// No call is under way any more.
     quiet: Condvar,
@@ -51,9 +51,9 @@ struct Calls {
 }
 
 impl Log {
-    pub(crate) fn new(say: Option<Say>, free: Option<Free>) -> Self {
+    pub(crate) fn new(write_line: Option<LogFn>, free: Option<Free>) -> Self {
         let (calls, quiet) = (Mutex::default(), Condvar::new());
-        Self { host: Arc::new(Host { forks: guard::forks(), say, calls, quiet }), free }
+        Self { host: Arc::new(Host { forks: guard::forks(), write_line, calls, quiet }), free }
     }
 
     /// What the node is to log to: lines up to this level, 0: up to RING_LOG_INFO. None: the host does not listen.
@@ -77,7 +77,7 @@ impl Log {
         // `Dispatch::new` locks the process's list of subscribers.
         Ok(guard::between_forks(|| {
             SECOND.get_or_init(|| Dispatch::new(NoSubscriber::default()));
-            self.host.say.as_ref().map(|_| Dispatch::new(Lines { host, most }))
+            self.host.write_line.as_ref().map(|_| Dispatch::new(Lines { host, most }))
         }))
     }
 }
@@ -95,8 +95,8 @@ impl Drop for Log {
 }
 
 impl Host {
-    fn say(&self, level: i32, line: &str) {
-        let Some(say) = &self.say else { return };
+    fn write_line(&self, level: i32, line: &str) {
+        let Some(write_line) = &self.write_line else { return };
         if guard::in_callback() || guard::forks() != self.forks {
             return;
         }
@@ -106,7 +106,7 @@ impl Host {
         }
         calls.under_way += 1;
         drop(calls);
-        guard::callback(|| say(level, line));
+        guard::callback(|| write_line(level, line));
         let mut calls = lock(&self.calls);
         calls.under_way -= 1;
         if calls.ended && calls.under_way == 0 {
@@ -148,7 +148,7 @@ impl Subscriber for Lines {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        self.host.say(code_of(*event.metadata().level()), &line_of(event));
+        self.host.write_line(code_of(*event.metadata().level()), &line_of(event));
     }
 
     fn enter(&self, _: &Id) {}

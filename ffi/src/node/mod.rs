@@ -39,7 +39,7 @@ use tracing::Dispatch;
 use tracing::dispatcher::with_default;
 
 use self::event::{done, event_from, failed};
-use self::pending::{OWN, Own};
+use self::pending::{PENDING_BIT, PendingOps};
 use crate::error::{Fault, code_of};
 use crate::header::status;
 use crate::header::types::{RING_EV_CLOSED, RING_EV_DONE};
@@ -63,7 +63,7 @@ pub(crate) struct Handle {
     /// For who waits for `in_flight` or `hurry`.
     turn: Mutex<()>,
     changed: Condvar,
-    pub(crate) own: Own,
+    pub(crate) pending: PendingOps,
     pub(crate) jobs: Jobs,
     /// Told of the node's own events.
     audience: Option<Arc<Audience>>,
@@ -81,13 +81,13 @@ pub(crate) struct Handle {
 struct Audience {
     queue: Arc<Queue>,
     /// The last event was told: that the node halted.
-    is_halt_told: AtomicBool,
+    is_halt_emitted: AtomicBool,
 }
 
 impl Audience {
-    fn tell(&self, event: &NodeEvent) {
+    fn emit(&self, event: &NodeEvent) {
         if let NodeEvent::Halted { .. } = event
-            && self.is_halt_told.swap(true, Ordering::SeqCst)
+            && self.is_halt_emitted.swap(true, Ordering::SeqCst)
         {
             return;
         }
@@ -107,10 +107,10 @@ impl Handle {
         let (requests_max, deadline) = (options.limits.requests, options.deadline);
         let tracks_max = options.limits.tracks;
         let audience = events.map(|queue| {
-            let is_halt_told = AtomicBool::new(false);
-            Arc::new(Audience { queue, is_halt_told })
+            let is_halt_emitted = AtomicBool::new(false);
+            Arc::new(Audience { queue, is_halt_emitted })
         });
-        let told = audience.clone();
+        let listeners = audience.clone();
         let open = move || -> Result<Node, Fault> {
             warn_of_unused(&options);
             if let Some(dir) = keys_dir {
@@ -118,7 +118,7 @@ impl Handle {
                     Keys::read(&dir).map_err(|e| Fault::invalid(format!("keys_dir: {e}")))?;
                 options.keys = Some(keys);
             }
-            wait_until_up(options, told, timeout)
+            wait_until_up(options, listeners, timeout)
         };
         let opened = spawn("ring-open", &logger, open).map_err(system)?.join();
         let node = opened.map_err(|panic| {
@@ -134,7 +134,7 @@ impl Handle {
             hurry: AtomicBool::new(false),
             turn: Mutex::new(()),
             changed: Condvar::new(),
-            own: Own::default(),
+            pending: PendingOps::default(),
             jobs: Jobs::default(),
             audience,
             deadline,
@@ -146,9 +146,9 @@ impl Handle {
     }
 
     /// The node has ended. Who listens ended with it, perhaps before it heard why.
-    fn tell_halt(&self) {
+    fn emit_halt(&self) {
         if let (Some(audience), Some(reason)) = (&self.audience, self.node.halt()) {
-            audience.tell(&NodeEvent::Halted { reason });
+            audience.emit(&NodeEvent::Halted { reason });
         }
     }
 
@@ -187,7 +187,11 @@ impl Handle {
 
     /// Ends an operation for its submitter.
     pub(crate) fn cancel(self: &Arc<Self>, id: u64) -> Result<(), Fault> {
-        let found = if id >= OWN { self.cancel_own(id) } else { self.node.abandon(RequestId(id)) };
+        let found = if id >= PENDING_BIT {
+            self.cancel_pending(id)
+        } else {
+            self.node.abandon(RequestId(id))
+        };
         if found { Ok(()) } else { Err(Fault::invalid("no such operation, or it has ended")) }
     }
 
@@ -208,8 +212,8 @@ impl Handle {
             this.cancel_lasting();
             this.wait_for_flights(timeout);
             let gone = this.node.shut_down(!this.hurry.load(Ordering::SeqCst));
-            this.end_own();
-            this.tell_halt();
+            this.end_pending();
+            this.emit_halt();
             let status = if gone { status::RING_OK } else { status::RING_OUTCOME_UNKNOWN };
             queue.push(Event { tag, kind: RING_EV_CLOSED, status, ..Event::default() });
         });
@@ -236,8 +240,8 @@ impl Handle {
                 spawn("ring-free", &self.logger, move || {
                     this.cancel_lasting();
                     this.node.shut_down(false);
-                    this.end_own();
-                    this.tell_halt();
+                    this.end_pending();
+                    this.emit_halt();
                 })
             },
             Ok,
@@ -357,7 +361,7 @@ impl Handle {
                 let member = member.unwrap_or_else(|| self.node.whoami());
                 Action::Leave { member, force }
             }
-            What::Ask(question) => {
+            What::Ask(query) => {
                 let listed = |m: Member| {
                     let Member { id, name, address, weight, standing, state, tags, connected } = m;
                     Listed { id, name, address, weight, standing, state, tags, connected }
@@ -368,7 +372,7 @@ impl Handle {
                     There { members, clients: view.clients }
                 };
                 let ids = (self.node.whoami(), Some(self.node.cluster_id()));
-                sink.push(answered(tag, &question, ids, &self.node.ring(), there));
+                sink.push(answered(tag, &query, ids, &self.node.ring(), there));
                 self.end_one();
                 return Ok(0);
             }
@@ -415,7 +419,7 @@ impl Handle {
         if let Action::Semaphore(SemaphoreAction::Release { holder, .. }) = &action {
             self.node.note_released(holder);
         }
-        let told = move |request: RequestId, answer| match (answer, holder) {
+        let callback = move |request: RequestId, answer| match (answer, holder) {
             (Ok(Reply::Held { token, until }), Some(holder)) => {
                 let left = this.node.note_held(holder.clone(), token, until);
                 let b = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
@@ -425,7 +429,7 @@ impl Handle {
             }
             (answer, _) => this.end(tag, request, answer, &sink),
         };
-        self.submit_action(partition, action, timeout, told)
+        self.submit_action(partition, action, timeout, callback)
     }
 
     /// Hands a call to the node, and says its id.
@@ -434,12 +438,12 @@ impl Handle {
         partition: &str,
         action: Action,
         timeout: Option<Duration>,
-        told: impl FnOnce(RequestId, Result<Reply, Error>) + Send + 'static,
+        callback: impl FnOnce(RequestId, Result<Reply, Error>) + Send + 'static,
     ) -> Result<u64, Fault> {
         let begun = if let Action::Transaction(TransactionAction::Commit { ops }) = action {
-            self.node.submit_transaction(ops, timeout, told)
+            self.node.submit_transaction(ops, timeout, callback)
         } else {
-            self.node.submit(partition, action, timeout, told)
+            self.node.submit(partition, action, timeout, callback)
         };
         begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
@@ -484,13 +488,13 @@ impl Handle {
         let this = Arc::clone(self);
         let action = Action::Status { member: self.node.whoami() };
         #[expect(clippy::panic, reason = "that is what it is for")]
-        let told = move |request: RequestId, _| {
+        let callback = move |request: RequestId, _| {
             let made = catch_unwind(|| -> Event { panic!("asked for, in a completion") });
             let event = made.unwrap_or_else(|panic| this.event_of_panic(tag, request.0, panic));
             sink.push(event);
             this.end_one();
         };
-        let begun = self.node.submit("", action, None, told);
+        let begun = self.node.submit("", action, None, callback);
         begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
 
@@ -531,7 +535,7 @@ fn wait_until_up(
         return Err(cancelled());
     }
     let cancel = async move { drop(cancels.wait_for(|cancels| *cancels).await) };
-    let opening = Node::open_until(options, move |event| audience.tell(&event), cancel);
+    let opening = Node::open_until(options, move |event| audience.emit(&event), cancel);
     block_on(opening, timeout).ok_or_else(late)??.ok_or_else(cancelled)
 }
 

@@ -33,7 +33,7 @@ use crate::sys::sync::lock;
 /// never given, or to something else, is known as such for ever: bits 0 to 6 are 0, or the place of a stream among those
 /// that follow an id; 7 to 13 how many follow it; 14 whether it is that of a request that was handed out; from 15 on
 /// a number that counts up. Of these there are 2^48: as many as a million a second make in nine years.
-pub(crate) const OWN: u64 = 1 << 63;
+pub(crate) const PENDING_BIT: u64 = 1 << 63;
 const INDEX: u64 = 127;
 const COUNT_SHIFT: u32 = 7;
 const SESSION: u64 = 1 << 14;
@@ -42,7 +42,7 @@ const _: () = assert!(STREAMS_MAX <= 127);
 
 /// All of it, of one node.
 #[derive(Default)]
-pub(crate) struct Own {
+pub(crate) struct PendingOps {
     /// So many numbers were given.
     given: AtomicU64,
     ops: Mutex<Ops>,
@@ -79,12 +79,12 @@ struct Ops {
 }
 
 impl Ops {
-    fn count_of(&mut self, does: &Does) -> Option<&mut usize> {
-        match does {
-            Does::Request(..) | Does::Task { .. } => Some(&mut self.requests),
-            Does::Handle(_) | Does::Track(_) => Some(&mut self.lasting),
-            Does::Respond => None, // as many as there are requests handed out
-            Does::Hold(_) | Does::Claim(_) => None, // as many as core has calls
+    fn count_of(&mut self, op_kind: &OpKind) -> Option<&mut usize> {
+        match op_kind {
+            OpKind::Request(..) | OpKind::Task { .. } => Some(&mut self.requests),
+            OpKind::Handle(_) | OpKind::Track(_) => Some(&mut self.lasting),
+            OpKind::Respond => None, // as many as there are requests handed out
+            OpKind::Hold(_) | OpKind::Claim(_) => None, // as many as core has calls
         }
     }
 }
@@ -93,10 +93,10 @@ impl Ops {
 pub(crate) struct Entry {
     pub(crate) tag: u64,
     pub(crate) sink: Sink,
-    pub(crate) does: Does,
+    pub(crate) op_kind: OpKind,
 }
 
-pub(crate) enum Does {
+pub(crate) enum OpKind {
     /// And whether the streams of its response are taken.
     Request(Canceller, bool),
     Handle(Arc<Route>),
@@ -125,7 +125,7 @@ enum Found {
     Task { changes: bool },
 }
 
-impl Own {
+impl PendingOps {
     /// An operation's id; those of its streams, [`STREAMS_MAX`] at most, follow it.
     pub(crate) fn new_op(&self, streams: usize) -> u64 {
         self.new_ids(0, streams)
@@ -143,7 +143,7 @@ impl Own {
 
     fn new_ids(&self, kind: u64, streams: usize) -> u64 {
         let number = self.given.fetch_add(1, Ordering::Relaxed);
-        OWN | number << NUMBER_SHIFT | kind | len_u64(streams) << COUNT_SHIFT
+        PENDING_BIT | number << NUMBER_SHIFT | kind | len_u64(streams) << COUNT_SHIFT
     }
 
     /// Whether an id was given to a request that was handed out.
@@ -158,7 +158,8 @@ impl Own {
     }
 
     fn was_given(&self, id: u64) -> bool {
-        id >= OWN && (id & !OWN) >> NUMBER_SHIFT < self.given.load(Ordering::Relaxed)
+        id >= PENDING_BIT
+            && (id & !PENDING_BIT) >> NUMBER_SHIFT < self.given.load(Ordering::Relaxed)
     }
 
     /// Whether so many requests of this node have not ended: RING_AGAIN.
@@ -177,7 +178,7 @@ impl Own {
 
     pub(crate) fn add_op(&self, id: u64, entry: Entry) {
         let mut ops = lock(&self.ops);
-        if let Some(count) = ops.count_of(&entry.does) {
+        if let Some(count) = ops.count_of(&entry.op_kind) {
             *count += 1;
         }
         ops.all.insert(id, entry);
@@ -187,7 +188,7 @@ impl Own {
     pub(crate) fn take_op(&self, id: u64) -> Option<Entry> {
         let mut ops = lock(&self.ops);
         let entry = ops.all.remove(&id)?;
-        if let Some(count) = ops.count_of(&entry.does) {
+        if let Some(count) = ops.count_of(&entry.op_kind) {
             *count -= 1;
         }
         Some(entry)
@@ -233,41 +234,41 @@ impl Handle {
 
     /// As `end_op`, with what the operation found.
     pub(crate) fn end_op_with(&self, id: u64, status: Result<(u64, Bytes), Fault>) -> bool {
-        let Some(entry) = self.own.take_op(id) else { return false };
+        let Some(entry) = self.pending.take_op(id) else { return false };
         let (tag, kind) = (entry.tag, RING_EV_DONE);
         let event = match status {
             Ok((a, data)) => Event { tag, id, kind, a, data, ..Event::default() },
             Err(fault) => failed(entry.tag, id, &fault),
         };
-        self.tell_end(&entry.sink, event);
+        self.emit_end(&entry.sink, event);
         true
     }
 
     /// Tells the end of an operation that was taken out.
-    pub(crate) fn tell_end(&self, sink: &Sink, event: Event) {
+    pub(crate) fn emit_end(&self, sink: &Sink, event: Event) {
         sink.push(event);
         self.end_one();
     }
 
     pub(crate) fn forget_stream(&self, id: u64) {
-        let forgotten = lock(&self.own.streams).remove(&id);
+        let forgotten = lock(&self.pending.streams).remove(&id);
         drop(forgotten); // with no lock held
     }
 
     /// Cancels an operation of this layer, or gives up a request that was handed out. False: it has ended.
-    pub(crate) fn cancel_own(self: &Arc<Self>, id: u64) -> bool {
-        let pager = lock(&self.own.pagers).get(&id).cloned();
+    pub(crate) fn cancel_pending(self: &Arc<Self>, id: u64) -> bool {
+        let pager = lock(&self.pending.pagers).get(&id).cloned();
         if let Some(pager) = pager {
             return pager.cancel(self);
         }
-        let found = lock(&self.own.ops).all.get(&id).map(|entry| match &entry.does {
-            Does::Request(canceller, _) => Found::Request(canceller.clone()),
-            Does::Handle(route) => Found::Handle(Arc::clone(route)),
-            Does::Respond => Found::Respond,
-            Does::Hold(waiting) => Found::Hold(Arc::clone(waiting)),
-            Does::Task { changes } => Found::Task { changes: *changes },
-            Does::Track(_) => Found::Track,
-            Does::Claim(call) => Found::Claim(Arc::clone(call)),
+        let found = lock(&self.pending.ops).all.get(&id).map(|entry| match &entry.op_kind {
+            OpKind::Request(canceller, _) => Found::Request(canceller.clone()),
+            OpKind::Handle(route) => Found::Handle(Arc::clone(route)),
+            OpKind::Respond => Found::Respond,
+            OpKind::Hold(waiting) => Found::Hold(Arc::clone(waiting)),
+            OpKind::Task { changes } => Found::Task { changes: *changes },
+            OpKind::Track(_) => Found::Track,
+            OpKind::Claim(call) => Found::Claim(Arc::clone(call)),
         });
         match found {
             // Its DONE comes when core knows what became of it.
@@ -283,7 +284,7 @@ impl Handle {
             Some(Found::Hold(waiting)) => {
                 let ended = self.end_op(id, Err(cancelled()));
                 if ended {
-                    self.give_up(&waiting);
+                    self.abandon(&waiting);
                 }
                 ended
             }
@@ -296,8 +297,8 @@ impl Handle {
             }
             Some(Found::Respond) => false,
             None => {
-                let session = lock(&self.own.sessions).open.remove(&id);
-                session.is_some_and(|session| session.give_up())
+                let session = lock(&self.pending.sessions).open.remove(&id);
+                session.is_some_and(|session| session.abandon())
             }
         }
     }
@@ -305,50 +306,50 @@ impl Handle {
     /// The node is to end: what lasts until it is cancelled is cancelled.
     pub(crate) fn cancel_lasting(self: &Arc<Self>) {
         self.jobs.cancel_all();
-        let lasts = |entry: &Entry| match entry.does {
-            Does::Handle(_) | Does::Track(_) | Does::Hold(_) | Does::Claim(_) => true,
-            Does::Request(..) | Does::Respond | Does::Task { .. } => false,
+        let lasts = |entry: &Entry| match entry.op_kind {
+            OpKind::Handle(_) | OpKind::Track(_) | OpKind::Hold(_) | OpKind::Claim(_) => true,
+            OpKind::Request(..) | OpKind::Respond | OpKind::Task { .. } => false,
         };
-        let pagers: Vec<u64> = lock(&self.own.pagers).keys().copied().collect();
-        for id in pagers.into_iter().chain(self.own.ops_that(lasts)) {
-            self.cancel_own(id);
+        let pagers: Vec<u64> = lock(&self.pending.pagers).keys().copied().collect();
+        for id in pagers.into_iter().chain(self.pending.ops_that(lasts)) {
+            self.cancel_pending(id);
         }
-        let sessions = std::mem::take(&mut lock(&self.own.sessions).open);
+        let sessions = std::mem::take(&mut lock(&self.pending.sessions).open);
         for session in sessions.into_values() {
-            session.give_up();
+            session.abandon();
         }
     }
 
     /// The node has ended: so has everything of it.
-    pub(crate) fn end_own(&self) {
+    pub(crate) fn end_pending(&self) {
         self.jobs.stop();
-        let sessions = std::mem::take(&mut *lock(&self.own.sessions));
+        let sessions = std::mem::take(&mut *lock(&self.pending.sessions));
         drop(sessions); // with no lock held
-        let streams = std::mem::take(&mut *lock(&self.own.streams));
+        let streams = std::mem::take(&mut *lock(&self.pending.streams));
         for stream in streams.into_values() {
             stream.end();
         }
-        for id in self.own.ops_that(|_| true) {
-            let Some(entry) = self.own.take_op(id) else { continue };
-            let fault = match &entry.does {
+        for id in self.pending.ops_that(|_| true) {
+            let Some(entry) = self.pending.take_op(id) else { continue };
+            let fault = match &entry.op_kind {
                 // Core's thread has ended and said nothing: it may have been handled.
-                Does::Request(..) => {
+                OpKind::Request(..) => {
                     let maybe = libring::RequestFailure::Closed { maybe: true };
                     self.fault(libring::Error::Request(maybe))
                 }
-                Does::Task { changes: true } => {
+                OpKind::Task { changes: true } => {
                     self.fault(libring::Error::Failed(Failure::Closed { maybe: true }))
                 }
-                Does::Task { changes: false } => {
+                OpKind::Task { changes: false } => {
                     self.fault(libring::Error::Failed(Failure::Closed { maybe: false }))
                 }
-                Does::Handle(_)
-                | Does::Respond
-                | Does::Track(_)
-                | Does::Hold(_)
-                | Does::Claim(_) => cancelled(),
+                OpKind::Handle(_)
+                | OpKind::Respond
+                | OpKind::Track(_)
+                | OpKind::Hold(_)
+                | OpKind::Claim(_) => cancelled(),
             };
-            self.tell_end(&entry.sink, failed(entry.tag, id, &fault));
+            self.emit_end(&entry.sink, failed(entry.tag, id, &fault));
         }
     }
 }
@@ -356,20 +357,20 @@ impl Handle {
 impl User for Handle {
     fn on_queue_freed(self: Arc<Self>, queue: &Queue) {
         let is_it = |other: &Arc<Queue>| std::ptr::eq(Arc::as_ptr(other), queue);
-        let pagers: Vec<u64> = lock(&self.own.pagers)
+        let pagers: Vec<u64> = lock(&self.pending.pagers)
             .iter()
             .filter(|(_, pager)| is_it(&pager.queue))
             .map(|(&id, _)| id)
             .collect();
-        let ops = self.own.ops_that(|entry| match &entry.sink.target {
+        let ops = self.pending.ops_that(|entry| match &entry.sink.target {
             Target::Queue(other) => is_it(other),
             Target::Call(_) => false,
         });
         for id in pagers.into_iter().chain(ops) {
-            self.cancel_own(id);
+            self.cancel_pending(id);
         }
         let sessions: Vec<Arc<Session>> = {
-            let mut sessions = lock(&self.own.sessions);
+            let mut sessions = lock(&self.pending.sessions);
             sessions
                 .open
                 .extract_if(.., |_, session| is_it(session.queue()))
@@ -377,9 +378,9 @@ impl User for Handle {
                 .collect()
         };
         for session in sessions {
-            session.give_up();
+            session.abandon();
         }
-        let streams: Vec<Arc<Stream>> = lock(&self.own.streams)
+        let streams: Vec<Arc<Stream>> = lock(&self.pending.streams)
             .values()
             .filter(|stream| is_it(&stream.queue))
             .cloned()
@@ -418,24 +419,35 @@ mod tests {
     /// Streams, operations and requests are told apart by their ids alone, also long after they ended.
     #[test]
     fn an_id_says_what_it_was_given_to() {
-        let own = Own::default();
-        let (op, session, alone) = (own.new_op(2), own.new_session(STREAMS_MAX), own.new_stream());
+        let pending = PendingOps::default();
+        let (op, session, alone) =
+            (pending.new_op(2), pending.new_session(STREAMS_MAX), pending.new_stream());
         let last = session + len_u64(STREAMS_MAX);
         for stream in [op + 1, op + 2, session + 1, last, alone] {
-            assert!(own.was_stream(stream) && !own.was_session(stream), "{stream:#x}");
-            assert_eq!(own.stream(stream).err().map(|fault| fault.code), Some(status::RING_CLOSED));
+            assert!(pending.was_stream(stream) && !pending.was_session(stream), "{stream:#x}");
+            assert_eq!(
+                pending.stream(stream).err().map(|fault| fault.code),
+                Some(status::RING_CLOSED)
+            );
         }
-        assert!(own.was_session(session) && !own.was_session(op) && !own.was_session(alone));
-        let later = Own::default();
+        assert!(
+            pending.was_session(session) && !pending.was_session(op) && !pending.was_session(alone)
+        );
+        let later = PendingOps::default();
         for _ in 0..4 {
             later.new_op(0);
         }
         let never = later.new_session(1);
-        for other in [0, 1, OWN - 1, op, op + 3, session, last + 1, alone + 1, never, never + 1] {
-            assert!(!own.was_stream(other), "{other:#x}");
-            assert_eq!(own.stream(other).err().map(|fault| fault.code), Some(status::RING_INVALID));
+        for other in
+            [0, 1, PENDING_BIT - 1, op, op + 3, session, last + 1, alone + 1, never, never + 1]
+        {
+            assert!(!pending.was_stream(other), "{other:#x}");
+            assert_eq!(
+                pending.stream(other).err().map(|fault| fault.code),
+                Some(status::RING_INVALID)
+            );
         }
-        assert!(!own.was_session(never));
-        assert!(own.new_op(0) > alone, "they rise");
+        assert!(!pending.was_session(never));
+        assert!(pending.new_op(0) > alone, "they rise");
     }
 }

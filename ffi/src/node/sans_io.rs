@@ -33,7 +33,7 @@ use crate::header::types::{
 };
 use crate::op::scan::Paging;
 use crate::op::topic::{self, Ending, answers};
-use crate::op::{Listed, Op, Question, There, What, answered};
+use crate::op::{Listed, LocalQuery, Op, There, What, answered};
 use crate::queue::Event;
 
 /// A member and what it asks for.
@@ -192,8 +192,8 @@ impl Machine {
                 self.desk.event(Event { tag: op.tag, kind: RING_EV_DONE, ..Event::default() });
                 return Ok(0);
             }
-            What::Ask(question) => {
-                let answer = self.answer(op.tag, &question);
+            What::Ask(query) => {
+                let answer = self.answer(op.tag, &query);
                 self.dirty = true;
                 self.desk.event(answer);
                 return Ok(0);
@@ -208,8 +208,8 @@ impl Machine {
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
             }
             What::Hold(hold) => {
-                let (action, patience) = hold.named()?.ask(op.timeout, TIMEOUT);
-                timeout = patience;
+                let (action, time_limit) = hold.named()?.ask(op.timeout, TIMEOUT);
+                timeout = time_limit;
                 (action, None)
             }
             What::Contended => {
@@ -264,7 +264,7 @@ impl Machine {
         hash.finish()
     }
 
-    fn answer(&mut self, tag: u64, question: &Question) -> Event {
+    fn answer(&mut self, tag: u64, query: &LocalQuery) -> Event {
         let ring = Arc::clone(self.node.ring().placement());
         let view = self.node.view();
         let connected: BTreeSet<MemberId> = view.connected().collect();
@@ -283,7 +283,7 @@ impl Machine {
             There { members, clients }
         };
         let ids = (view.me(), view.genesis().map(|genesis| genesis.cluster));
-        answered(tag, question, ids, &ring, there)
+        answered(tag, query, ids, &ring, there)
     }
 
     fn begin_topic(

@@ -36,7 +36,7 @@ use ring_core::request::{HEADERS_MAX, STREAMS_MAX};
 use ring_core::shard::command::{Change, Expect, WATCH_WAIT};
 use serde_json::{Value, json};
 
-use self::request::handler::{Reply, Wish};
+use self::request::handler::{HandlerSpec, Reply};
 use self::request::{Ask, Awaited, Parts, To};
 use self::scan::{Changes, Pages, Paging};
 use self::semaphore::Hold;
@@ -86,10 +86,10 @@ pub(crate) enum What {
     },
     Pages(Paging),
     /// Answered at once.
-    Ask(Question),
+    Ask(LocalQuery),
     Request(Box<Ask>),
     Respond(Box<Reply>),
-    Handle(Wish),
+    Handle(HandlerSpec),
     Track(Bytes, Awaited),
     /// An address more to dial.
     Join(String),
@@ -122,7 +122,7 @@ impl What {
 }
 
 /// What a node knows by itself.
-pub(crate) enum Question {
+pub(crate) enum LocalQuery {
     Owners { key: Bytes, count: usize },
     SlotOwners { slot: u16, count: usize },
     Members { with_clients: bool },
@@ -132,7 +132,7 @@ pub(crate) enum Question {
 /// The answer to a question: who is in line for a key, or who is registered.
 pub(crate) fn answered(
     tag: u64,
-    question: &Question,
+    query: &LocalQuery,
     (me, cluster): (MemberId, Option<ClusterId>),
     ring: &Placement,
     there: impl FnOnce() -> There,
@@ -144,11 +144,11 @@ pub(crate) fn answered(
         let a = owners.first().map_or(0, |owner| owner.0);
         Event { a, b: len_u64(owners.len()), data: data.into(), ..event }
     };
-    match question {
-        Question::Owners { key, count } => owners(slot_of(key), *count, event),
-        Question::SlotOwners { slot, count } => owners(*slot, *count, event),
-        Question::ClusterId => Event { a: cluster.map_or(0, |cluster| cluster.0), ..event },
-        Question::Members { with_clients } => {
+    match query {
+        LocalQuery::Owners { key, count } => owners(slot_of(key), *count, event),
+        LocalQuery::SlotOwners { slot, count } => owners(*slot, *count, event),
+        LocalQuery::ClusterId => Event { a: cluster.map_or(0, |cluster| cluster.0), ..event },
+        LocalQuery::Members { with_clients } => {
             let There { members, clients } = there();
             let mut listed: Vec<Value> = members.into_iter().map(Listed::json).collect();
             if *with_clients {
@@ -224,16 +224,18 @@ impl Op<'_> {
             }
             What::Leave { member: None, .. } => Operation::new("leave of this member"),
             What::Pages(pages) => Operation::of(self.partition, &pages.ask()),
-            What::Ask(Question::Owners { key, .. }) => Operation::on("owners of key", key),
-            What::Ask(Question::SlotOwners { .. }) => Operation::new("owners of a slot"),
-            What::Ask(Question::ClusterId) => Operation::new("id of the cluster"),
-            What::Ask(Question::Members { .. }) => Operation::new("list of members"),
+            What::Ask(LocalQuery::Owners { key, .. }) => Operation::on("owners of key", key),
+            What::Ask(LocalQuery::SlotOwners { .. }) => Operation::new("owners of a slot"),
+            What::Ask(LocalQuery::ClusterId) => Operation::new("id of the cluster"),
+            What::Ask(LocalQuery::Members { .. }) => Operation::new("list of members"),
             What::Request(ask) => Operation::on("request to route", &ask.route),
             What::Respond(_) => Operation::new("response to a request"),
-            What::Handle(Wish { route: Some(route), .. }) => {
+            What::Handle(HandlerSpec { route: Some(route), .. }) => {
                 Operation::on("handler of route", route)
             }
-            What::Handle(Wish { route: None, .. }) => Operation::new("handler of all other routes"),
+            What::Handle(HandlerSpec { route: None, .. }) => {
+                Operation::new("handler of all other routes")
+            }
             What::Track(key, _) => Operation::on("track of key", key),
             What::Join(address) => Operation::on("join of", address),
             What::Metrics => Operation::new("metrics"),
@@ -362,7 +364,7 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
         }
         RING_OP_OWNERS | RING_OP_SLOT_OWNERS | RING_OP_MEMBERS | RING_OP_CLUSTER_ID => {
             // SAFETY: the caller's.
-            return unsafe { read_question(op) }.map(What::Ask);
+            return unsafe { read_query(op) }.map(What::Ask);
         }
         RING_OP_WATCH | RING_OP_REQUEST | RING_OP_RESPOND | RING_OP_HANDLE | RING_OP_TRACK
         | RING_OP_REPLICA | RING_OP_METRICS | RING_OP_JOIN | RING_OP_SERVE | RING_OP_ACQUIRE
@@ -395,21 +397,21 @@ fn put(op: &ring_op_t, key: Bytes, value: Bytes) -> Result<Action, Fault> {
 
 /// # Safety
 /// As for [`read_what`].
-unsafe fn read_question(op: &ring_op_t) -> Result<Question, Fault> {
+unsafe fn read_query(op: &ring_op_t) -> Result<LocalQuery, Fault> {
     check_flags(op, if op.op == RING_OP_MEMBERS { RING_WITH_CLIENTS } else { 0 })?;
     let count = usize::try_from(op.limit.max(1)).unwrap_or(usize::MAX);
     Ok(match op.op {
         RING_OP_OWNERS => {
             // SAFETY: the caller's.
             let key = Bytes::copy_from_slice(unsafe { raw::bytes(op.key, "key")? });
-            Question::Owners { key, count }
+            LocalQuery::Owners { key, count }
         }
         RING_OP_SLOT_OWNERS => {
             let wrong = |_| Fault::invalid(format!("target: {}; a slot is 0 to 65,535", op.target));
-            Question::SlotOwners { slot: u16::try_from(op.target).map_err(wrong)?, count }
+            LocalQuery::SlotOwners { slot: u16::try_from(op.target).map_err(wrong)?, count }
         }
-        RING_OP_MEMBERS => Question::Members { with_clients: op.flags & RING_WITH_CLIENTS != 0 },
-        _ => Question::ClusterId,
+        RING_OP_MEMBERS => LocalQuery::Members { with_clients: op.flags & RING_WITH_CLIENTS != 0 },
+        _ => LocalQuery::ClusterId,
     })
 }
 
@@ -432,7 +434,7 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
         RING_OP_REQUEST => {
             known(RING_TO_MEMBER | RING_TO_LEADER | RING_ONE_WAY | RING_ONCE | RING_STREAMS)?;
             // SAFETY: the caller's.
-            Ok(What::Request(Box::new(unsafe { read_ask(op)? })))
+            Ok(What::Request(Box::new(unsafe { read_request(op)? })))
         }
         RING_OP_RESPOND => {
             known(RING_ERROR)?;
@@ -442,7 +444,7 @@ unsafe fn read_own(op: &ring_op_t) -> Result<What, Fault> {
         RING_OP_HANDLE => {
             known(RING_REST)?;
             // SAFETY: the caller's.
-            Ok(What::Handle(unsafe { read_wish(op)? }))
+            Ok(What::Handle(unsafe { read_handler_spec(op)? }))
         }
         RING_OP_TRACK => {
             known(RING_NEXT)?;
@@ -531,7 +533,7 @@ pub(crate) fn range(flags: u16, key: Bytes, value: Bytes) -> Result<(Bytes, Opti
 
 /// # Safety
 /// Every view in `op` is as [`raw::bytes`] asks.
-unsafe fn read_ask(op: &ring_op_t) -> Result<Ask, Fault> {
+unsafe fn read_request(op: &ring_op_t) -> Result<Ask, Fault> {
     let to = match op.flags & (RING_TO_MEMBER | RING_TO_LEADER) {
         // SAFETY: the caller's.
         0 => To::Owner(Bytes::copy_from_slice(unsafe { raw::bytes(op.key, "key")? })),
@@ -568,7 +570,7 @@ unsafe fn read_reply(op: &ring_op_t) -> Result<Reply, Fault> {
 
 /// # Safety
 /// As for [`read_ask`].
-unsafe fn read_wish(op: &ring_op_t) -> Result<Wish, Fault> {
+unsafe fn read_handler_spec(op: &ring_op_t) -> Result<HandlerSpec, Fault> {
     // SAFETY: the caller's.
     let route = unsafe { raw::text(op.route, "route")? };
     let is_rest = op.flags & RING_REST != 0;
@@ -579,7 +581,7 @@ unsafe fn read_wish(op: &ring_op_t) -> Result<Wish, Fault> {
         0 => PLACES,
         limit => usize::try_from(limit).unwrap_or(PLACES_MAX).min(PLACES_MAX),
     };
-    Ok(Wish { route: (!is_rest).then(|| route.to_owned()), places })
+    Ok(HandlerSpec { route: (!is_rest).then(|| route.to_owned()), places })
 }
 
 /// # Safety

@@ -38,7 +38,7 @@ impl Pager {
         (tag, partition, timeout): (u64, &str, Option<Duration>),
         pages: Paging,
     ) -> Result<u64, Fault> {
-        let id = handle.own.new_op(0);
+        let id = handle.pending.new_op(0);
         let pager = Arc::new(Self {
             handle: Arc::downgrade(handle),
             queue: sink.queue()?,
@@ -49,13 +49,13 @@ impl Pager {
             timeout,
             pages: Mutex::new(Some(pages)),
         });
-        lock(&handle.own.pagers).insert(id, Arc::clone(&pager));
+        lock(&handle.pending.pagers).insert(id, Arc::clone(&pager));
         let begun = pager.ask(handle).map_err(|error| handle.fault(error));
         // Unless it was cancelled meanwhile: then its end is told, and it did begin.
         if let Err(fault) = begun
             && lock(&pager.pages).take().is_some()
         {
-            lock(&handle.own.pagers).remove(&id);
+            lock(&handle.pending.pagers).remove(&id);
             return Err(fault);
         }
         if handle.closing.load(Ordering::SeqCst) {
@@ -71,12 +71,12 @@ impl Pager {
             return Ok(()); // It was cancelled.
         };
         let this = Arc::clone(self);
-        let told = move |_, answer| {
+        let callback = move |_, answer| {
             if let Some(handle) = this.handle.upgrade() {
                 this.on_answer(&handle, answer);
             }
         };
-        handle.node.submit(&self.partition, action, Some(timeout), told).map(drop)
+        handle.node.submit(&self.partition, action, Some(timeout), callback).map(drop)
     }
 
     /// A page could not be fetched: asks again after a pause, or ends the operation.
@@ -173,7 +173,7 @@ impl Pager {
     }
 
     fn forget(&self, handle: &Handle) {
-        lock(&handle.own.pagers).remove(&self.id);
+        lock(&handle.pending.pagers).remove(&self.id);
         handle.end_one();
     }
 

@@ -23,7 +23,7 @@ use crate::header::types::{
 };
 use crate::node::Handle;
 use crate::node::event::failed;
-use crate::node::pending::{Does, Entry};
+use crate::node::pending::{Entry, OpKind};
 use crate::queue::Event;
 use crate::queue::sink::Sink;
 use crate::sys::raw;
@@ -52,8 +52,8 @@ impl Hold {
     /// What core is asked, for a holder that has a name, and how long that may take.
     pub(crate) fn ask(self, timeout: Option<Duration>, deadline: Duration) -> (Action, Duration) {
         let Self { holder, want, lease, wait, keep, value } = self;
-        let patience = if want == Want::Lead { A_YEAR } else { deadline };
-        let wait = wait.or(timeout).unwrap_or(patience);
+        let time_limit = if want == Want::Lead { A_YEAR } else { deadline };
+        let wait = wait.or(timeout).unwrap_or(time_limit);
         let action = SemaphoreAction::Acquire { holder, want, lease, wait, keep, value };
         (Action::Semaphore(action), wait.max(deadline))
     }
@@ -169,29 +169,30 @@ impl Handle {
             hold.holder = self.node.new_holder();
         }
         let (waiting, holder) = (Arc::new(Waiting::default()), hold.holder.clone());
-        let (action, patience) = hold.ask(timeout, self.deadline);
-        let id = self.own.new_op(0);
-        let does = Does::Hold(Arc::clone(&waiting));
-        self.own.add_op(id, Entry { tag, sink, does });
+        let (action, time_limit) = hold.ask(timeout, self.deadline);
+        let id = self.pending.new_op(0);
+        let op_kind = OpKind::Hold(Arc::clone(&waiting));
+        self.pending.add_op(id, Entry { tag, sink, op_kind });
         let this = Arc::clone(self);
-        let told = move |_, answer| this.on_turn((tag, id), holder, answer);
-        let request = self.node.submit(name, action, Some(patience), told).map_err(|error| {
-            drop(self.own.take_op(id)); // its submitter is told at once
-            self.fault(error)
-        })?;
+        let callback = move |_, answer| this.on_turn((tag, id), holder, answer);
+        let request =
+            self.node.submit(name, action, Some(time_limit), callback).map_err(|error| {
+                drop(self.pending.take_op(id)); // its submitter is told at once
+                self.fault(error)
+            })?;
         waiting.request.get_or_init(|| request);
         if waiting.is_cancelled.fetch_or(false, Ordering::SeqCst) {
-            self.give_up(&waiting); // it was cancelled before it had a number
+            self.abandon(&waiting); // it was cancelled before it had a number
         }
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_own(id); // what lasts may have been cancelled before it was there
+            self.cancel_pending(id); // what lasts may have been cancelled before it was there
         }
         Ok(id)
     }
 
     /// It has its turn, or never will. Never unwinds: the thread is the node's.
     fn on_turn(&self, (tag, id): (u64, u64), holder: Bytes, answer: Result<Reply, Error>) {
-        let Some(entry) = self.own.take_op(id) else { return }; // given up, and what it got, too
+        let Some(entry) = self.pending.take_op(id) else { return }; // given up, and what it got, too
         let event = match answer {
             Ok(Reply::Held { token, until }) => {
                 let left = self.node.note_held(holder.clone(), token, until);
@@ -200,11 +201,11 @@ impl Handle {
             }
             answer => self.event_of(tag, id, answer),
         };
-        self.tell_end(&entry.sink, event);
+        self.emit_end(&entry.sink, event);
     }
 
     /// Nobody waits for it any more: gives up its place, or what it has got since.
-    pub(crate) fn give_up(&self, waiting: &Waiting) {
+    pub(crate) fn abandon(&self, waiting: &Waiting) {
         // Both sides change the flag, so that at least one sees what the other has done.
         waiting.is_cancelled.swap(true, Ordering::SeqCst);
         let Some(&request) = waiting.request.get() else { return };

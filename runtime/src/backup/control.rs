@@ -48,8 +48,11 @@ impl Control {
     ) -> Result<T, BackupError> {
         let (done, outcome) = oneshot::channel();
         let thread = std::thread::Builder::new().name("ring-backup".into()).spawn(move || {
-            let outcome =
-                work(&mut Job { control: self, is_dropped: &|| done.is_closed(), told: None });
+            let outcome = work(&mut Job {
+                control: self,
+                is_dropped: &|| done.is_closed(),
+                reported_at: None,
+            });
             drop(done.send(outcome));
         });
         let thread = thread.map_err(OpenError::System)?;
@@ -72,16 +75,16 @@ impl fmt::Debug for Control {
 pub(super) struct Job<'a> {
     control: Control,
     is_dropped: &'a dyn Fn() -> bool,
-    told: Option<Instant>,
+    reported_at: Option<Instant>,
 }
 
 impl Job<'_> {
     /// Tells the progress if it is time. Fails if the call was cancelled.
     pub(super) fn report(&mut self, bytes: u64, percent: Option<u64>) -> Result<(), BackupError> {
         if let Some(listener) = &self.control.listener
-            && self.told.is_none_or(|told| told.elapsed() >= REPORT_EVERY)
+            && self.reported_at.is_none_or(|reported_at| reported_at.elapsed() >= REPORT_EVERY)
         {
-            self.told = Some(Instant::now());
+            self.reported_at = Some(Instant::now());
             listener(Progress { bytes, percent });
         }
         self.go_on()

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use ring_core::backup::{FileError, TakeError};
 
-use crate::error::hint::advice;
+use crate::error::hint::hint;
 use crate::error::{Error, OpenError};
 
 /// A backup, a restore or a recovery did not succeed. What it has read from is as it was.
@@ -80,7 +80,7 @@ impl fmt::Display for BackupError {
                          can sync it: choose another one, or write the backup to a stream",
                     )
                 } else {
-                    f.write_str(&advice(attempt, path, source))
+                    f.write_str(&hint(attempt, path, source))
                 }
             }
             Self::Exists(path) => write!(

@@ -47,7 +47,7 @@ impl Pace {
             self.account.on_round(heard, self.round);
             self.ask(node);
         }
-        thread::sleep(self.account.rest(self.counted.elapsed().saturating_sub(idle), idle));
+        thread::sleep(self.account.pause_after(self.counted.elapsed().saturating_sub(idle), idle));
         self.counted = Instant::now();
     }
 
@@ -96,19 +96,19 @@ impl Account {
     }
 
     /// The rest that follows this work.
-    fn rest(&mut self, work: Duration, idle: Duration) -> Duration {
+    fn pause_after(&mut self, work: Duration, idle: Duration) -> Duration {
         let most = if self.busy_rounds > 0 { OWED_MAX } else { Duration::ZERO };
-        self.owed = (self.owed + work * REST_FACTOR).saturating_sub(idle).min(most);
+        self.owed = (self.owed + work * THROTTLE_FACTOR).saturating_sub(idle).min(most);
         // The reads under way go on during a rest, so many short ones would spare nothing.
-        let rest = if self.owed >= REPORT_EVERY { REPORT_EVERY } else { Duration::ZERO };
-        self.owed -= rest;
-        rest
+        let pause = if self.owed >= REPORT_EVERY { REPORT_EVERY } else { Duration::ZERO };
+        self.owed -= pause;
+        pause
     }
 }
 
 /// Seconds of rest for a second of work. Writes lose `1 / (REST_FACTOR + 1)` of what a backup at
 /// full speed costs them.
-const REST_FACTOR: u32 = 4;
+const THROTTLE_FACTOR: u32 = 4;
 /// Entries a second, in all shards together, from which a cluster is busy.
 const BUSY_ENTRIES: u128 = 40;
 /// Writes that the backup has stalled for a moment must not look like an idle cluster.
@@ -126,33 +126,33 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     /// The rests of a second of work, after 64 shards were heard at these commit indexes.
-    fn rests(commits: &[u64], idle: Duration) -> Duration {
+    fn pauses(commits: &[u64], idle: Duration) -> Duration {
         let mut account = Account::default();
         for &commit in commits {
             account.on_round((1..=64).map(|shard| (GroupId(shard), commit)).collect(), ROUND);
         }
-        (0..1000).map(|_| account.rest(MS, idle)).sum()
+        (0..1000).map(|_| account.pause_after(MS, idle)).sum()
     }
 
     #[test]
     fn only_writes_make_a_backup_rest() {
-        let (none, full) = (Duration::ZERO, MS * 1000 * REST_FACTOR);
-        assert_eq!(rests(&[500, 501, 502], none), none, "its own steps");
-        assert_eq!(rests(&[500, 7, 500], none), none, "a replica that is behind");
-        assert_eq!(rests(&[500, 510], none), full);
-        assert_eq!(rests(&[500, 510, 510], none), full, "a stall");
-        assert_eq!(rests(&[500, 510, 510, 510, 510, 510], none), none, "they have ended");
+        let (none, full) = (Duration::ZERO, MS * 1000 * THROTTLE_FACTOR);
+        assert_eq!(pauses(&[500, 501, 502], none), none, "its own steps");
+        assert_eq!(pauses(&[500, 7, 500], none), none, "a replica that is behind");
+        assert_eq!(pauses(&[500, 510], none), full);
+        assert_eq!(pauses(&[500, 510, 510], none), full, "a stall");
+        assert_eq!(pauses(&[500, 510, 510, 510, 510, 510], none), none, "they have ended");
     }
 
     #[test]
     fn the_wait_for_a_slow_pipe_is_rest() {
-        assert_eq!(rests(&[500, 510], MS * REST_FACTOR), Duration::ZERO);
+        assert_eq!(pauses(&[500, 510], MS * THROTTLE_FACTOR), Duration::ZERO);
     }
 
     #[test]
     fn a_long_wait_earns_little_rest() {
         let mut account = Account { busy_rounds: 1, ..Account::default() };
-        assert_eq!(account.rest(MS * 60_000, Duration::ZERO), REPORT_EVERY);
+        assert_eq!(account.pause_after(MS * 60_000, Duration::ZERO), REPORT_EVERY);
         assert!(account.owed < OWED_MAX);
     }
 }

@@ -157,7 +157,7 @@ impl Copy<'_> {
             }
         }
         while !living.is_empty() {
-            let some = living.split_off(living.len().saturating_sub(LIVING_AT_ONCE));
+            let some = living.split_off(living.len().saturating_sub(TTL_PUTS_MAX));
             let puts = some.into_iter().map(async |(into, key, value, left)| {
                 into.put_for(key, value, left).await.map(drop)
             });
@@ -225,4 +225,4 @@ async fn next_key(scan: &mut Scan) -> Result<Option<Bytes>, Error> {
 }
 
 /// No batch takes keys with a time to live, so this many are put at once.
-const LIVING_AT_ONCE: usize = 256;
+const TTL_PUTS_MAX: usize = 256;

@@ -16,7 +16,7 @@ use super::{BackupError, Control, NewMember};
 use crate::data_dir::quarantine;
 use crate::data_dir::{Segments, lock_to_read};
 use crate::error::OpenError;
-use crate::store::{Untouched, store_error};
+use crate::store::{ReadOnlyStore, store_error};
 use crate::wal::torn_end;
 
 /// What a recovery has found.
@@ -138,16 +138,19 @@ fn recover_from(
     Ok(Recovered { cluster, shards })
 }
 
-fn read(dir: &Path) -> Result<Remains<Untouched>, BackupError> {
+fn read(dir: &Path) -> Result<Remains<ReadOnlyStore>, BackupError> {
     let log = Segments::of(&dir.join("log"))?.recover()?;
     if !log.founded {
         return Err(BackupError::NoMember(dir.into()));
     }
-    Ok(Remains { log, store: Untouched::open(&dir.join("store"))? })
+    Ok(Remains { log, store: ReadOnlyStore::open(&dir.join("store"))? })
 }
 
 /// The one cluster of which the directories are different members.
-fn cluster_of(dirs: &[PathBuf], remains: &[Remains<Untouched>]) -> Result<Genesis, BackupError> {
+fn cluster_of(
+    dirs: &[PathBuf],
+    remains: &[Remains<ReadOnlyStore>],
+) -> Result<Genesis, BackupError> {
     let first = remains.first().and_then(|first| first.log.genesis.clone());
     let first = first.ok_or_else(|| BackupError::NoMember(PathBuf::new()))?;
     let mut births = BTreeMap::new();
@@ -165,7 +168,7 @@ fn cluster_of(dirs: &[PathBuf], remains: &[Remains<Untouched>]) -> Result<Genesi
 /// The shards of which the directories themselves show that confirmed entries may be gone.
 fn doubted(
     dirs: &[PathBuf],
-    remains: &[Remains<Untouched>],
+    remains: &[Remains<ReadOnlyStore>],
     old: &Genesis,
 ) -> Result<BTreeSet<GroupId>, OpenError> {
     let mut doubted = BTreeSet::new();
@@ -184,7 +187,7 @@ fn doubted(
 }
 
 /// The old cluster's first number of replicas, or more if its newest table gives a shard more.
-fn replication(remains: &[Remains<Untouched>], old: &Genesis) -> u32 {
+fn replication(remains: &[Remains<ReadOnlyStore>], old: &Genesis) -> u32 {
     let tables = remains.iter().filter_map(|one| one.log.table.as_deref());
     let newest = tables.max_by_key(|table| table.version);
     let voters =

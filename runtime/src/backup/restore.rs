@@ -14,7 +14,7 @@ use ring_core::{Config, Node, Restored};
 
 use super::control::Job;
 use super::read::Input;
-use super::take::draw;
+use super::take::random_u64;
 use super::{BackupError, Control, Source};
 use crate::data_dir::clean_shutdown;
 use crate::data_dir::{Unfinished, create_private, sync_directory};
@@ -98,12 +98,12 @@ fn reshard(
             let pieces = resharder.split(&piece).map_err(OpenError::Config)?;
             Ok(pieces.into_iter().try_for_each(|piece| site.loader.add(piece))?)
         })?;
-        site.found_after(BTreeMap::new(), |store, path| {
+        site.bootstrap_after(BTreeMap::new(), |store, path| {
             store.write(resharder.finish()).map_err(store_error(path)).map(|()| summary)
         })?
     } else {
         // The store sorts the keys, as it does those of a running member.
-        site.found_after(BTreeMap::new(), |store, path| -> Result<_, BackupError> {
+        site.bootstrap_after(BTreeMap::new(), |store, path| -> Result<_, BackupError> {
             let mut write = |batch| store.write(batch).map_err(store_error(path));
             let summary = input.read(job, |piece, _| {
                 Ok(write(resharder.batch(&piece).map_err(OpenError::Config)?)?)
@@ -143,7 +143,7 @@ impl Site {
         let replication = member.replication.unwrap_or(replication);
         let config = Config { cluster, name, shards, replication, ..Config::default() };
         Node::new(config.clone(), Restored::default(), 0, now).map_err(OpenError::from)?;
-        let (Config { cluster, name, .. }, birth) = (config, draw()?);
+        let (Config { cluster, name, .. }, birth) = (config, random_u64()?);
         let new = NewCluster { cluster, name, shards, replication, birth, wall_ms: now.wall_ms };
         let directory = Unfinished::open(&member.data)?.ok_or(BackupError::Exists(member.data))?;
         Ok(Self { loader: Loader::open(&directory.store())?, new, directory })
@@ -154,11 +154,11 @@ impl Site {
         self,
         tails: BTreeMap<GroupId, Vec<Entry>>,
     ) -> Result<Vec<Settled>, OpenError> {
-        self.found_after(tails, |_, _| Ok(())).map(|((), shards)| shards)
+        self.bootstrap_after(tails, |_, _| Ok(())).map(|((), shards)| shards)
     }
 
     /// As [`Site::found`], after `fill` has written more to the store at that path.
-    fn found_after<T, E: From<OpenError>>(
+    fn bootstrap_after<T, E: From<OpenError>>(
         self,
         tails: BTreeMap<GroupId, Vec<Entry>>,
         fill: impl FnOnce(&mut DiskStore, &Path) -> Result<T, E>,

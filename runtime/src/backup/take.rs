@@ -51,15 +51,15 @@ impl Node {
             replication: self.newest_replication(job)?,
             begun_ms: clock.now().wall_ms,
         };
-        let mut taker = Taker::new(clock.instant(), header, draw()?, shared.options.deadline);
-        let (tell, replies) = mpsc::channel();
+        let mut taker = Taker::new(clock.instant(), header, random_u64()?, shared.options.deadline);
+        let (sender, replies) = mpsc::channel();
         let (mut problem, mut pace, mut idle) = (None, None, Duration::ZERO);
         loop {
             for (asked, call) in taker.calls(clock.instant()) {
-                let (time, done) = (call.deadline.since(clock.instant()), tell.clone());
+                let (time, done) = (call.deadline.since(clock.instant()), sender.clone());
                 let done = move |_, result| drop(done.send((asked, result)));
                 if let Err(refused) = self.submit("", call.action, Some(time), done) {
-                    drop(tell.send((asked, Err(refused))));
+                    drop(sender.send((asked, Err(refused))));
                 }
             }
             if problem.is_none() {
@@ -101,8 +101,8 @@ impl Node {
     /// The registry's number of replicas, or else the last one heard of: the data is worth saving
     /// also while the registry has no majority.
     fn newest_replication(&self, job: &mut Job<'_>) -> Result<u32, BackupError> {
-        let (tell, reply) = mpsc::channel();
-        let done = move |_, result| drop(tell.send(result));
+        let (sender, reply) = mpsc::channel();
+        let done = move |_, result| drop(sender.send(result));
         let asked = self.submit("", Action::Replication, None, done)?;
         loop {
             if let Err(cancelled) = job.report(0, Some(0)) {
@@ -119,6 +119,6 @@ impl Node {
 }
 
 /// A random number.
-pub(super) fn draw() -> Result<u64, OpenError> {
+pub(super) fn random_u64() -> Result<u64, OpenError> {
     getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))
 }

@@ -56,7 +56,7 @@ impl Directory {
             sync_above(&path)?;
             write_marker(&path)?;
         }
-        let log = path.join(LOG);
+        let log = path.join(WAL_DIR);
         create_private(&log).map_err(OpenError::directory(&log, "create"))?;
         check_access(&log).map_err(OpenError::directory(&log, "write to"))?;
         sync_directory(&path).map_err(OpenError::directory(&path, "sync"))?;
@@ -70,7 +70,7 @@ impl Directory {
 
     /// Where the log is.
     pub(crate) fn log(&self) -> PathBuf {
-        self.path.join(LOG)
+        self.path.join(WAL_DIR)
     }
 
     /// Where the store is, or will be.
@@ -293,7 +293,7 @@ const MARKER: &str = "LIBRING";
 const MARKER_ASIDE: &str = "LIBRING.new";
 const MARKER_TEXT: &str = "libring data directory, format 1\n";
 const LOCK: &str = "LOCK";
-const LOG: &str = "log";
+const WAL_DIR: &str = "log";
 const STORE: &str = "store";
 const STORE_ASIDE: &str = "store.new";
 /// Files that a file system keeps in its root: see mke2fs(8), quotacheck(8), tune2fs(8). A new

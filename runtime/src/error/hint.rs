@@ -6,14 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
-use crate::sys::fd_retry::{RAISE, Scarce};
+use crate::sys::fd_retry::{IsFdExhausted, RAISE};
 
 /// The attempt to make a temporary directory in the place for those.
 pub(crate) const USE_TEMPORARY: &str = "make a temporary directory in";
 
 /// What to do after `attempt` failed on a file or directory.
-pub(crate) fn advice(attempt: &str, path: &Path, error: &io::Error) -> String {
-    if error.is_scarce() {
+pub(crate) fn hint(attempt: &str, path: &Path, error: &io::Error) -> String {
+    if error.is_fd_exhausted() {
         return String::from(RAISE);
     }
     if attempt == USE_TEMPORARY {
@@ -40,9 +40,9 @@ pub(crate) fn advice(attempt: &str, path: &Path, error: &io::Error) -> String {
 }
 
 /// What to do when an address cannot be listened on.
-pub(crate) fn listen_advice(error: &io::Error) -> &'static str {
+pub(crate) fn listen_hint(error: &io::Error) -> &'static str {
     let kind = error.kind();
-    if error.is_scarce() {
+    if error.is_fd_exhausted() {
         RAISE
     } else if error.get_ref().is_some_and(|cause| cause.is::<Unresolved>()) {
         "the name does not resolve: correct it, or, if it is published later, listen on an IP \
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     fn advise(attempt: &str, path: &str, number: i32) -> String {
-        advice(attempt, Path::new(path), &io::Error::from_raw_os_error(number))
+        hint(attempt, Path::new(path), &io::Error::from_raw_os_error(number))
     }
 
     #[test]

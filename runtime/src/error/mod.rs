@@ -23,7 +23,7 @@ use ring_core::storage::RecoveryError;
 use ring_core::wire::message::Refusal;
 use tracing::level_filters::LevelFilter;
 
-use self::hint::{advice, listen_advice};
+use self::hint::{hint, listen_hint};
 
 /// A call did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -384,7 +384,7 @@ impl fmt::Display for OpenError {
         match self {
             Self::Config(error) => error.fmt(f),
             Self::Listen { address, source } => {
-                write!(f, "cannot listen on {address}: {source}; {}", listen_advice(source))
+                write!(f, "cannot listen on {address}: {source}; {}", listen_hint(source))
             }
             Self::NotLoopback { address } => write!(
                 f,
@@ -415,7 +415,7 @@ impl fmt::Display for OpenError {
                 f,
                 "cannot {attempt} {}: {source}; {}",
                 path.display(),
-                advice(attempt, path, source)
+                hint(attempt, path, source)
             ),
             Self::Log { dir, source } => write!(f, "the log in {}: {source}", dir.display()),
             Self::Torn { dir, problem } => write!(

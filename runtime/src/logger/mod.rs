@@ -130,7 +130,7 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         Event::ReplicationChanged { replicas } => tracing::info!(replicas, "replication is set"),
         Event::Left => tracing::info!("left: nothing is held here any more"),
         Event::Gathering { found, expect, missing } => {
-            log_gathering(found, *expect, missing.as_deref());
+            log_discovery(found, *expect, missing.as_deref());
         }
         Event::PeerConnected { member, address } => {
             tracing::info!(%member, ?address, "peer connected");
@@ -181,7 +181,7 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
     }
 }
 
-fn log_gathering(found: &[String], expect: u16, missing: Option<&str>) {
+fn log_discovery(found: &[String], expect: u16, missing: Option<&str>) {
     tracing::info!(?found, expect, "looking for the others that found the cluster");
     if let Some(name) = missing {
         tracing::warn!(

@@ -58,7 +58,7 @@ struct Queue {
     messages: Vec<Message>,
     bytes: usize,
     /// The writer was not told of some of them.
-    is_untold: bool,
+    has_unannounced: bool,
     /// Core wants to know when they have been sent.
     is_awaited: bool,
     phase: Phase,
@@ -176,7 +176,7 @@ impl Link {
         }
         queue.bytes += bytes;
         queue.messages.push(message);
-        Ok(!std::mem::replace(&mut queue.is_untold, true))
+        Ok(!std::mem::replace(&mut queue.has_unannounced, true))
     }
 
     /// Asks for [`Link::sent`] to return when all that is queued has been written. The result is
@@ -184,10 +184,10 @@ impl Link {
     pub(crate) fn await_sent(&self) -> bool {
         let mut queue = self.queue.lock();
         queue.is_awaited = true;
-        !std::mem::replace(&mut queue.is_untold, true)
+        !std::mem::replace(&mut queue.has_unannounced, true)
     }
 
-    pub(super) fn tell_sent(&self) {
+    pub(super) fn notify_sent(&self) {
         self.sent.notify_one();
     }
 
@@ -208,7 +208,7 @@ impl Link {
     /// Has sent what was put in: here and now if `here`, it is little, and nothing else is on its way.
     pub(crate) fn flush(&self, here: bool) {
         let mut queue = self.queue.lock();
-        queue.is_untold = false;
+        queue.has_unannounced = false;
         let is_little = queue.phase == Phase::Open && queue.bytes <= HERE_BYTES;
         drop(queue);
         if !(here && is_little && self.flush_here()) {

@@ -92,7 +92,9 @@ pub(crate) struct Listeners {
 pub(crate) async fn listen(options: &Options) -> Result<Listeners, OpenError> {
     let (entrance, socket) = entrance(options).await?;
     let datagrams = match socket {
-        Some(socket) => gossip_address(options, &socket).await.map(|told| (socket, told)),
+        Some(socket) => {
+            gossip_address(options, &socket).await.map(|advertised| (socket, advertised))
+        }
         None => None,
     };
     let scraped = match &options.metrics {
@@ -106,8 +108,8 @@ pub(crate) async fn listen(options: &Options) -> Result<Listeners, OpenError> {
 async fn entrance(options: &Options) -> Result<(Option<Entrance>, Option<UdpSocket>), OpenError> {
     let Some(address) = options.listen_address() else { return Ok((None, None)) };
     if let Some(transport) = &options.transport {
-        let patience = options.timers.handshake;
-        return Ok((Some(listen_at(&**transport, address, patience).await?), None));
+        let time_limit = options.timers.handshake;
+        return Ok((Some(listen_at(&**transport, address, time_limit).await?), None));
     }
     if let Some(path) = unix_path(&address) {
         let listener = Entrance::at(path).await;
@@ -143,11 +145,11 @@ async fn listen_at_name(address: &str) -> Result<Vec<TcpListener>, OpenError> {
 async fn listen_at(
     transport: &dyn Transport,
     address: String,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Entrance, OpenError> {
-    let acceptor = timeout(patience, guarded(|| transport.listen(&address))).await;
+    let acceptor = timeout(time_limit, guarded(|| transport.listen(&address))).await;
     let acceptor = acceptor.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    acceptor.map(Entrance::Own).map_err(|source| OpenError::Listen { address, source })
+    acceptor.map(Entrance::Custom).map_err(|source| OpenError::Listen { address, source })
 }
 
 /// Where to listen; beyond this machine only with keys or a secret, or if that was asked for.
@@ -321,13 +323,15 @@ const SOMEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2
 async fn gossip_address(options: &Options, socket: &UdpSocket) -> Option<SocketAddr> {
     let local = socket.local_addr().ok()?;
     let mut found = Vec::new();
-    if let Some(told) = options.reached_at() {
-        if unix_path(told).is_some() {
+    if let Some(advertised) = options.reached_at() {
+        if unix_path(advertised).is_some() {
             return None;
         }
-        match lookup_host(told).await {
+        match lookup_host(advertised).await {
             Ok(addresses) => found.extend(addresses.filter(|a| is_heard_at(local, a.ip()))),
-            Err(error) => tracing::warn!(address = told, %error, "cannot look up the own address"),
+            Err(error) => {
+                tracing::warn!(address = advertised, %error, "cannot look up the own address")
+            }
         }
     }
     gossip_address_among(options, local, &found).await
@@ -374,8 +378,8 @@ pub(crate) async fn gossip_address_among(
 }
 
 /// Whether a socket that is bound there gets what is sent to an address of this version of IP.
-pub(crate) fn is_heard_at(local: SocketAddr, told: IpAddr) -> bool {
-    told.is_ipv4() == local.is_ipv4() || (told.is_ipv4() && local.ip().is_unspecified())
+pub(crate) fn is_heard_at(local: SocketAddr, advertised: IpAddr) -> bool {
+    advertised.is_ipv4() == local.is_ipv4() || (advertised.is_ipv4() && local.ip().is_unspecified())
 }
 
 /// The address of this machine that others see when it talks to one of them. Nothing is sent.

@@ -82,7 +82,7 @@ impl Outlet {
         if self.buffer.is_empty() {
             let last = self.fill(link)?;
             if self.buffer.is_empty() {
-                self.tell_sent(link);
+                self.notify_sent(link);
                 return Poll::Ready(Ok(if last { Sent::Last } else { Sent::All }));
             }
         }
@@ -94,14 +94,14 @@ impl Outlet {
             self.buffer = Vec::new();
         }
         link.set_backlog(self.backlog());
-        self.tell_sent(link);
+        self.notify_sent(link);
         Poll::Ready(Ok(if self.has_more() || !link.is_empty() { Sent::Some } else { Sent::All }))
     }
 
     /// All frames have been written.
-    fn tell_sent(&mut self, link: &Link) {
+    fn notify_sent(&mut self, link: &Link) {
         if self.awaited.take_if(|last| *last <= self.waiting.framed(&self.encoder)).is_some() {
-            link.tell_sent();
+            link.notify_sent();
         }
     }
 

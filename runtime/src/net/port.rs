@@ -43,7 +43,7 @@ impl Drop for Port {
         match self {
             Self::Connections(listener) => stop_listening(listener),
             Self::Datagrams(socket) => {
-                if let Err(error) = give_back(socket) {
+                if let Err(error) = release_port(socket) {
                     tracing::debug!(%error, "cannot free a port for datagrams");
                 }
             }
@@ -53,7 +53,7 @@ impl Drop for Port {
 
 /// Lets another socket take the port. The child's copy receives nothing afterwards: it is connected
 /// to a port that never sends.
-fn give_back(socket: &OwnedFd) -> io::Result<()> {
+fn release_port(socket: &OwnedFd) -> io::Result<()> {
     let socket = std::net::UdpSocket::from(socket.try_clone()?);
     let here = match socket.local_addr()?.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

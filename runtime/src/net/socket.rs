@@ -24,7 +24,7 @@ use crate::sys::panics::{catch, panic_text};
 pub(crate) enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
-    Own(Box<dyn Connection>),
+    Custom(Box<dyn Connection>),
 }
 
 /// Where connections are accepted.
@@ -33,7 +33,7 @@ pub(crate) enum Entrance {
     Tcp(Vec<TcpListener>),
     /// The file goes first: once nobody listens at it another process may take its place.
     Unix(SocketFile, UnixListener),
-    Own(Box<dyn Acceptor>),
+    Custom(Box<dyn Acceptor>),
 }
 
 /// The file of a socket that this process listens at, removed with it.
@@ -48,7 +48,7 @@ impl Socket {
         transport: Option<&dyn Transport>,
     ) -> io::Result<Self> {
         if let Some(transport) = transport {
-            return guarded(|| transport.connect(address)).await.map(Self::Own);
+            return guarded(|| transport.connect(address)).await.map(Self::Custom);
         }
         match unix_path(address) {
             Some(path) => UnixStream::connect(path).await.map(Self::Unix),
@@ -71,7 +71,7 @@ impl Socket {
         let descriptor = match self {
             Self::Tcp(socket) => socket.as_raw_fd(),
             Self::Unix(socket) => socket.as_raw_fd(),
-            Self::Own(_) => return None,
+            Self::Custom(_) => return None,
         };
         u64::try_from(descriptor).ok()
     }
@@ -80,7 +80,7 @@ impl Socket {
     pub(crate) fn peer_ip(&self) -> Option<IpAddr> {
         match self {
             Self::Tcp(socket) => socket.peer_addr().ok().map(|address| address.ip()),
-            Self::Unix(_) | Self::Own(_) => None,
+            Self::Unix(_) | Self::Custom(_) => None,
         }
     }
 }
@@ -109,9 +109,9 @@ impl Entrance {
                 let (socket, _) = listener.accept().await?;
                 Ok((Socket::Unix(socket), format!("{UNIX}{}", path.display())))
             }
-            Self::Own(acceptor) => {
+            Self::Custom(acceptor) => {
                 let (connection, from) = guarded(|| acceptor.accept()).await?;
-                Ok((Socket::Own(connection), from))
+                Ok((Socket::Custom(connection), from))
             }
         }
     }
@@ -120,7 +120,7 @@ impl Entrance {
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(listeners) => listeners.first()?.local_addr().ok(),
-            Self::Unix(..) | Self::Own(_) => None,
+            Self::Unix(..) | Self::Custom(_) => None,
         }
     }
 }
@@ -178,7 +178,7 @@ impl Drop for Entrance {
     fn drop(&mut self) {
         match self {
             Self::Tcp(listeners) => listeners.iter().for_each(stop_listening),
-            Self::Unix(..) | Self::Own(_) => {}
+            Self::Unix(..) | Self::Custom(_) => {}
         }
     }
 }
@@ -200,7 +200,7 @@ impl AsyncRead for Socket {
         match self.get_mut() {
             Self::Tcp(socket) => Pin::new(socket).poll_read(cx, buf),
             Self::Unix(socket) => Pin::new(socket).poll_read(cx, buf),
-            Self::Own(connection) => Pin::new(connection).poll_read(cx, buf),
+            Self::Custom(connection) => Pin::new(connection).poll_read(cx, buf),
         }
     }
 }
@@ -214,7 +214,7 @@ impl AsyncWrite for Socket {
         match self.get_mut() {
             Self::Tcp(socket) => Pin::new(socket).poll_write(cx, bytes),
             Self::Unix(socket) => Pin::new(socket).poll_write(cx, bytes),
-            Self::Own(connection) => Pin::new(connection).poll_write(cx, bytes),
+            Self::Custom(connection) => Pin::new(connection).poll_write(cx, bytes),
         }
     }
 
@@ -238,7 +238,7 @@ impl AsyncWrite for Socket {
                     return Poll::Ready(sent);
                 }
             },
-            Self::Own(connection) => Pin::new(connection).poll_write_vectored(cx, slices),
+            Self::Custom(connection) => Pin::new(connection).poll_write_vectored(cx, slices),
         }
     }
 
@@ -246,7 +246,7 @@ impl AsyncWrite for Socket {
         match self {
             Self::Tcp(socket) => socket.is_write_vectored(),
             Self::Unix(socket) => socket.is_write_vectored(),
-            Self::Own(connection) => connection.is_write_vectored(),
+            Self::Custom(connection) => connection.is_write_vectored(),
         }
     }
 
@@ -254,7 +254,7 @@ impl AsyncWrite for Socket {
         match self.get_mut() {
             Self::Tcp(socket) => Pin::new(socket).poll_flush(cx),
             Self::Unix(socket) => Pin::new(socket).poll_flush(cx),
-            Self::Own(connection) => Pin::new(connection).poll_flush(cx),
+            Self::Custom(connection) => Pin::new(connection).poll_flush(cx),
         }
     }
 
@@ -262,7 +262,7 @@ impl AsyncWrite for Socket {
         match self.get_mut() {
             Self::Tcp(socket) => Pin::new(socket).poll_shutdown(cx),
             Self::Unix(socket) => Pin::new(socket).poll_shutdown(cx),
-            Self::Own(connection) => Pin::new(connection).poll_shutdown(cx),
+            Self::Custom(connection) => Pin::new(connection).poll_shutdown(cx),
         }
     }
 }

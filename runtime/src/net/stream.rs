@@ -8,7 +8,7 @@ use ring_core::wire::Message;
 use tokio_rustls::TlsStream;
 
 use super::socket::Socket;
-use crate::security::{Fault, Metered, Proof, Right, Role, Subject, Whom};
+use crate::security::{Fault, Metered, NoticeSource, Proof, Right, Role, Subject};
 
 /// A connection, secured or not.
 pub(crate) enum Stream {
@@ -48,19 +48,23 @@ impl Peer {
     }
 
     /// By what it is known in what is said of it.
-    pub(crate) fn whom(&self) -> Whom {
+    pub(crate) fn source(&self) -> NoticeSource {
         match self.dialled {
-            true => Whom::At(self.address.clone()),
-            false => Whom::From(self.ip),
+            true => NoticeSource::At(self.address.clone()),
+            false => NoticeSource::From(self.ip),
         }
     }
 
     /// Whether it may say this: an introduction must be of whom the certificate names.
-    pub(crate) fn may_say(&self, message: &Message, known: Option<&Genesis>) -> Result<(), Fault> {
+    pub(crate) fn check_identity(
+        &self,
+        message: &Message,
+        known: Option<&Genesis>,
+    ) -> Result<(), Fault> {
         let Some(Proof { subject, .. }) = &self.proof else {
             return Ok(());
         };
-        let (who, told) = if let Message::Hello(hello) = message {
+        let (who, reported) = if let Message::Hello(hello) = message {
             (&hello.who, None)
         } else if let Message::Welcome(welcome) = message {
             (&welcome.who, welcome.genesis.as_ref())
@@ -69,7 +73,7 @@ impl Peer {
         };
         subject.fits(who, self.dialled)?;
         // A member's own list is core's, which checks id and name; a client has only this.
-        let genesis = known.or(told);
+        let genesis = known.or(reported);
         let other = genesis
             .and_then(|genesis| genesis.members.iter().find(|founder| founder.id == who.member))
             .filter(|founder| founder.name != who.name);

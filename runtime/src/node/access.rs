@@ -34,7 +34,7 @@ impl Shared {
         } else {
             "sent what its certificate does not allow"
         };
-        if let Some(before) = self.events.notice(peer.whom(), what) {
+        if let Some(before) = self.events.notice(peer.source(), what) {
             let (subject, has, needs) = (&proof.subject, denied.has, denied.needs);
             tracing::warn!(peer = peer.address, before, %has, %needs, "dropped: {subject} {what}");
             if !is_write {

@@ -36,7 +36,7 @@ use crate::net::socket::{Entrance, Socket};
 use crate::net::stream::{Peer, Stream};
 use crate::options::Data;
 use crate::options::address::is_host_name;
-use crate::security::{Fault, Whom};
+use crate::security::{Fault, NoticeSource};
 use crate::shared::Shared;
 use crate::shared::client_ids::Binding;
 use crate::shared::inbox::Item;
@@ -112,7 +112,7 @@ impl Net {
     fn accept(self: &Arc<Self>, socket: Socket, peer: String) {
         let room = self.room(&socket);
         let strangers = match room {
-            Room::Everybody => &self.strangers,
+            Room::All => &self.strangers,
             Room::Members => &self.late_strangers,
             Room::Files => return self.shared.no_descriptor_for(&peer),
         };
@@ -141,7 +141,7 @@ impl Net {
     /// For whom there is room where this connection is.
     fn room(&self, socket: &Socket) -> Room {
         let options = &self.shared.options;
-        let room = socket.descriptor().map_or(Room::Everybody, |at| Shares::now().room(at));
+        let room = socket.descriptor().map_or(Room::All, |at| Shares::now().room(at));
         let has_files = !options.client && options.data != Data::Memory;
         if room == Room::Files && !has_files { Room::Members } else { room }
     }
@@ -170,7 +170,7 @@ impl Net {
             if let Some(problem) = problem {
                 net.note_unreached(address, problem);
             }
-            net.shared.inbox.tell(Input::ConnectFailed { dial });
+            net.shared.inbox.put_input(Input::ConnectFailed { dial });
         });
     }
 
@@ -199,7 +199,11 @@ impl Net {
         let since = *unreached.entry(address.clone()).or_insert(now);
         drop(unreached);
         if now.duration_since(since) >= UNREACHED_AFTER
-            && self.shared.events.notice(Whom::At(address.clone()), problem.clone()).is_some()
+            && self
+                .shared
+                .events
+                .notice(NoticeSource::At(address.clone()), problem.clone())
+                .is_some()
         {
             tracing::warn!(address, problem, "cannot connect: it is dialled again and again");
         }
@@ -282,19 +286,19 @@ impl Net {
         match stream {
             Stream::Plain(Socket::Tcp(socket)) => {
                 let (from, to) = socket.into_split();
-                talk(&shared, &link, from, to, &peer).await;
+                exchange(&shared, &link, from, to, &peer).await;
             }
             Stream::Plain(Socket::Unix(socket)) => {
                 let (from, to) = socket.into_split();
-                talk(&shared, &link, from, to, &peer).await;
+                exchange(&shared, &link, from, to, &peer).await;
             }
-            Stream::Plain(Socket::Own(connection)) => {
+            Stream::Plain(Socket::Custom(connection)) => {
                 let (from, to) = tokio::io::split(connection);
-                talk(&shared, &link, from, to, &peer).await;
+                exchange(&shared, &link, from, to, &peer).await;
             }
             Stream::Tls(stream) => {
                 let (from, to) = tokio::io::split(*stream);
-                talk(&shared, &link, from, to, &peer).await;
+                exchange(&shared, &link, from, to, &peer).await;
             }
         }
         drop((place, alive));
@@ -302,7 +306,7 @@ impl Net {
 }
 
 /// Reads and writes until the connection ends, and tells core that it did.
-async fn talk<R, W>(shared: &Shared, link: &Arc<Link>, mut from: R, to: W, peer: &Peer)
+async fn exchange<R, W>(shared: &Shared, link: &Arc<Link>, mut from: R, to: W, peer: &Peer)
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin + Send + 'static,
@@ -332,7 +336,7 @@ where
 impl Shared {
     /// Something fails that is tried again at once: that is told once a minute.
     pub(crate) fn cannot(&self, what: &'static str, error: &io::Error) {
-        if let Some(before) = self.events.notice(Whom::Member(None), what) {
+        if let Some(before) = self.events.notice(NoticeSource::Member(None), what) {
             tracing::warn!(%error, before, "{what}");
         }
     }
@@ -342,7 +346,7 @@ impl Shared {
         self.counters.turned_away.fetch_add(1, Ordering::Relaxed);
         let what = "clients are turned away: this process has nearly as many files and connections \
                     open as it may; raise the limit (`ulimit -n`)";
-        if let Some(before) = self.events.notice(Whom::Member(None), what) {
+        if let Some(before) = self.events.notice(NoticeSource::Member(None), what) {
             tracing::warn!(peer, before, limit = Shares::now().limit, "{what}");
         }
     }
@@ -363,7 +367,7 @@ impl Shared {
             End::Garbage(error) => {
                 self.counters.garbage.fetch_add(1, Ordering::Relaxed);
                 let what = "sent what is no message";
-                if self.events.notice(from.whom(), what).is_some() {
+                if self.events.notice(from.source(), what).is_some() {
                     tracing::warn!(%conn, peer, %error, "closed: it sent what is no message");
                     self.events.report(from.fault(what));
                 }
@@ -386,7 +390,7 @@ impl Shared {
             self.rejections.record(Instant::now(), &peer.address, rejection);
             self.events.refused(&format!("{}: {why}", peer.address));
         }
-        let Some(before) = self.events.notice(peer.whom(), what) else {
+        let Some(before) = self.events.notice(peer.source(), what) else {
             return;
         };
         tracing::warn!(peer = peer.address, before, "not connected: {why}");
@@ -401,7 +405,7 @@ impl Shared {
         }
         self.events.refused(&format!("{address}: {why}"));
         self.rejections.record(std::time::Instant::now(), address, reason.into());
-        if self.events.notice(Whom::At(address.to_owned()), why.clone()).is_some() {
+        if self.events.notice(NoticeSource::At(address.to_owned()), why.clone()).is_some() {
             tracing::warn!(address, "refused: {why}");
             if matches!(reason, Refusal::Cluster { .. }) && self.options.expect.is_some() {
                 tracing::error!(address, "{SECOND_CLUSTER}");
@@ -440,7 +444,7 @@ async fn read(
             match decoder.next() {
                 Ok(Some(message)) if !shared.admits(link, peer, &message) => {}
                 Ok(Some(message)) => {
-                    if let Err(fault) = peer.may_say(&message, shared.events.genesis()) {
+                    if let Err(fault) = peer.check_identity(&message, shared.events.genesis()) {
                         shared.unsecured(&fault, peer);
                         return refuse(link, Refusal::Certificate).await;
                     }
@@ -485,7 +489,7 @@ async fn read(
 async fn confirm(shared: &Shared, link: &Link) -> End {
     loop {
         link.sent().await;
-        shared.inbox.tell(Input::Sent { conn: link.conn() });
+        shared.inbox.put_input(Input::Sent { conn: link.conn() });
     }
 }
 

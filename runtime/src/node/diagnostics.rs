@@ -12,7 +12,7 @@ use ring_core::ring::TrackError;
 use super::{Inner, Node};
 use crate::error::Error;
 use crate::error::operation::Operation;
-use crate::security::Whom;
+use crate::security::NoticeSource;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::shared::rejections::Kind;
@@ -101,7 +101,8 @@ impl Shared {
             | Error::Denied(_) => format!("{operation}: {}", self.explain(error)),
         };
         let notices = if is_warning { &self.call_warnings } else { &self.call_details };
-        let Some(suppressed) = notices.tell(Instant::now(), Whom::Member(None), text.clone())
+        let Some(suppressed) =
+            notices.admit(Instant::now(), NoticeSource::Member(None), text.clone())
         else {
             return;
         };

@@ -25,14 +25,14 @@ use super::connection::Net;
 use crate::data_dir::quarantine;
 use crate::error::Error;
 use crate::net::Link;
-use crate::request::Talks;
+use crate::request::RequestHost;
 use crate::shared::Shared;
 use crate::shared::calls::Answer;
 use crate::shared::inbox::{Core, Item, Next};
 use crate::shared::tracks::Tracks;
 use crate::sys::mailbox::{Mailbox, Taken};
 use crate::sys::panics::panic_text;
-use crate::wal::LogTask;
+use crate::wal::WalTask;
 
 /// A node and its world.
 pub(crate) struct Engine {
@@ -53,7 +53,7 @@ pub(crate) struct Engine {
 /// Where a member's promises go.
 pub(crate) enum Log {
     /// To the log thread.
-    Disk(Arc<Mailbox<LogTask>>),
+    Disk(Arc<Mailbox<WalTask>>),
     /// Nowhere: they hold as long as the process does.
     Memory,
 }
@@ -68,15 +68,15 @@ struct Host {
     log: Log,
     store: Arc<Mailbox<StoreTask>>,
     /// Gathered in a turn, and handed over together at its end.
-    appends: Vec<LogTask>,
+    appends: Vec<WalTask>,
     tasks: Vec<StoreTask>,
     answers: Vec<(RequestId, Answer)>,
     /// What this world tells the core itself, in the next turn.
     next: Vec<Input>,
     tracks: Tracks,
-    talks: Talks,
+    request_host: RequestHost,
     /// What could not be logged on the thread where it happened.
-    unsaid: Vec<Box<dyn FnOnce() + Send>>,
+    deferred_logs: Vec<Box<dyn FnOnce() + Send>>,
     halt: Option<Halt>,
 }
 
@@ -85,7 +85,7 @@ impl Engine {
         node: Node,
         shared: Arc<Shared>,
         net: Arc<Net>,
-        talks: Talks,
+        request_host: RequestHost,
         log: Log,
         store: Arc<Mailbox<StoreTask>>,
     ) -> Self {
@@ -101,8 +101,8 @@ impl Engine {
             answers: Vec::new(),
             next: Vec::new(),
             tracks: Tracks::default(),
-            talks,
-            unsaid: Vec::new(),
+            request_host,
+            deferred_logs: Vec::new(),
             halt: None,
         };
         Self {
@@ -178,7 +178,9 @@ impl Engine {
                 Item::Input(input) => self.node.handle(now, input),
                 Item::Track(tracking) => self.world.tracks.begin(&mut self.node, tracking),
                 Item::Untrack(track) => self.world.tracks.end(&mut self.node, track),
-                Item::Talk(talk) => self.world.talks.tell(&mut self.node, now, talk),
+                Item::RequestCommand(command) => {
+                    self.world.request_host.on_command(&mut self.node, now, command)
+                }
                 Item::Join { addresses, answer } => {
                     // Who asked may have gone.
                     drop(answer.send(self.node.join(now, &addresses)));
@@ -228,7 +230,7 @@ impl Engine {
 
 impl Core for Engine {
     fn work(&mut self) -> Next {
-        self.world.say_unsaid();
+        self.world.flush_deferred_logs();
         while self.world.halt.is_none() {
             let taken = self.world.shared.inbox.take_now(&mut self.items);
             if self.world.shared.is_sealed() {
@@ -260,7 +262,7 @@ impl Core for Engine {
 
     fn work_here(&mut self) -> bool {
         let world = &self.world;
-        if world.halt.is_some() || world.shared.is_sealed() || !world.unsaid.is_empty() {
+        if world.halt.is_some() || world.shared.is_sealed() || !world.deferred_logs.is_empty() {
             return true;
         }
         match self.world.shared.inbox.take_now(&mut self.items) {
@@ -270,7 +272,7 @@ impl Core for Engine {
         }
         self.guarded(Self::turn);
         let world = &self.world;
-        if world.halt.is_some() || !world.next.is_empty() || !world.unsaid.is_empty() {
+        if world.halt.is_some() || !world.next.is_empty() || !world.deferred_logs.is_empty() {
             return true;
         }
         let wakeup = self.wakeup;
@@ -320,7 +322,7 @@ impl World for Host {
         self.shared.counters.overflows.fetch_add(1, Ordering::Relaxed);
         self.links.remove(&conn);
         self.next.push(Input::Disconnected { conn });
-        self.tell(Event::PeerFault {
+        self.emit(Event::PeerFault {
             member: None,
             address: None,
             what: "does not read fast enough",
@@ -339,14 +341,14 @@ impl World for Host {
 
     fn append(&mut self, batch: Batch) {
         match &self.log {
-            Log::Disk(_) => self.appends.push(LogTask::Append(batch)),
+            Log::Disk(_) => self.appends.push(WalTask::Append(batch)),
             Log::Memory => self.next.push(Input::Stored { upto: batch.seq }),
         }
     }
 
     fn discard(&mut self, below: SegmentId) {
         match &self.log {
-            Log::Disk(_) => self.appends.push(LogTask::Discard { below }),
+            Log::Disk(_) => self.appends.push(WalTask::Discard { below }),
             Log::Memory => {}
         }
     }
@@ -360,17 +362,17 @@ impl World for Host {
     }
 
     fn request(&mut self, effect: Effect) {
-        self.talks.carry_out(effect);
+        self.request_host.carry_out(effect);
     }
 
     fn event(&mut self, event: Event) {
         let event = if let Event::Ring(event) = event {
-            self.tracks.tell(event).map(Event::Ring)
+            self.tracks.emit(event).map(Event::Ring)
         } else {
             Some(event)
         };
         if let Some(event) = event {
-            self.tell(event);
+            self.emit(event);
         }
     }
 
@@ -382,7 +384,7 @@ impl World for Host {
 }
 
 impl Host {
-    fn tell(&mut self, event: Event) {
+    fn emit(&mut self, event: Event) {
         if let Event::PromiseLost { loss: loss @ Loss::Forgotten { .. }, groups } = &event
             && let Some(root) = self.shared.root.get()
         {
@@ -396,11 +398,11 @@ impl Host {
         }
         if self.shared.events.is_news(&event) {
             if self.shared.logger.is_here() {
-                self.say_unsaid();
+                self.flush_deferred_logs();
                 self.shared.events.log(&event);
             } else {
                 let (event, shared) = (event.clone(), Arc::clone(&self.shared));
-                self.unsaid.push(Box::new(move || shared.events.log(&event)));
+                self.deferred_logs.push(Box::new(move || shared.events.log(&event)));
             }
             if let Event::PeerRefused { member, reason: Refusal::Full, by_us: true, .. } = &event
                 && member.is_some_and(|member| member.is_client())
@@ -414,21 +416,21 @@ impl Host {
         {
             datagrams.begin(self.shared.clock.instant(), genesis.cluster);
         }
-        self.shared.events.tell(event);
+        self.shared.events.emit(event);
     }
 
     /// Logs something; on core's thread, if this one is none of the node's.
     fn log(&mut self, line: impl FnOnce() + Send + 'static) {
         if self.shared.logger.is_here() {
-            self.say_unsaid();
+            self.flush_deferred_logs();
             line();
         } else {
-            self.unsaid.push(Box::new(line));
+            self.deferred_logs.push(Box::new(line));
         }
     }
 
-    fn say_unsaid(&mut self) {
-        for line in self.unsaid.drain(..) {
+    fn flush_deferred_logs(&mut self) {
+        for line in self.deferred_logs.drain(..) {
             line();
         }
     }
@@ -456,7 +458,7 @@ impl Host {
 
     /// The node has ended: its threads are told, then those who wait for it.
     fn end(mut self) {
-        self.say_unsaid();
+        self.flush_deferred_logs();
         if self.halt.is_some() {
             self.shared.seal();
         }
@@ -474,11 +476,11 @@ impl Host {
             // Who halts still says what it has said; who is dropped does not.
             if at_once { link.kill() } else { link.close() }
         }
-        self.talks.end();
+        self.request_host.end();
         let defect = || self.shared.defect.get().map(|what| Halt::Defect { what: what.clone() });
         let halt = self.halt.take().or_else(defect);
         self.shared.ended(halt);
-        self.talks.drop_handlers();
+        self.request_host.drop_handlers();
     }
 }
 

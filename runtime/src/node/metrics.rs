@@ -350,7 +350,7 @@ pub(crate) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
         let shared = Weak::clone(&shared);
         tokio::spawn(async move {
             // A scraper that is too slow, or gone, has no answer; that is its affair.
-            drop(timeout(ANSWER_TIME, answer(socket, &shared)).await);
+            drop(timeout(RESPONSE_TIMEOUT, answer(socket, &shared)).await);
             drop(place);
         });
     }
@@ -398,10 +398,10 @@ async fn head(socket: &mut TcpStream) -> io::Result<Head> {
             len => bytes.extend_from_slice(&part[..len]),
         }
     }
-    Ok(judge(&bytes))
+    Ok(classify(&bytes))
 }
 
-fn judge(head: &[u8]) -> Head {
+fn classify(head: &[u8]) -> Head {
     let line = head.split(|byte| *byte == b'\r').next().unwrap_or_default();
     let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
     match words[..] {
@@ -421,7 +421,7 @@ const NANOS: u64 = 1_000_000_000;
 /// Connections of scrapers at once.
 const PLACES: usize = 16;
 /// How long one may take, from the first byte to the last.
-const ANSWER_TIME: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest head.
 const HEAD_BYTES: usize = 8 << 10;
 /// When no connection can be accepted.
@@ -435,13 +435,13 @@ mod tests {
 
     #[test]
     fn only_a_get_of_metrics_is_answered() {
-        let judge = |line: &str| judge(format!("{line}\r\nHost: a\r\n\r\n").as_bytes());
-        assert_eq!(judge("GET /metrics HTTP/1.1"), Head::Scrape);
-        assert_eq!(judge("GET /metrics?a=b HTTP/1.0"), Head::Scrape);
-        assert_eq!(judge("POST /metrics HTTP/1.1"), Head::Refused("405 Method Not Allowed"));
-        assert_eq!(judge("GET / HTTP/1.1"), Head::Refused("404 Not Found"));
+        let classify = |line: &str| classify(format!("{line}\r\nHost: a\r\n\r\n").as_bytes());
+        assert_eq!(classify("GET /metrics HTTP/1.1"), Head::Scrape);
+        assert_eq!(classify("GET /metrics?a=b HTTP/1.0"), Head::Scrape);
+        assert_eq!(classify("POST /metrics HTTP/1.1"), Head::Refused("405 Method Not Allowed"));
+        assert_eq!(classify("GET / HTTP/1.1"), Head::Refused("404 Not Found"));
         for wrong in ["", "GET", "GET /metrics", "GET /metrics HTTP/2", "GET  /metrics HTTP/1.1"] {
-            assert_eq!(judge(wrong), Head::Refused("400 Bad Request"), "{wrong}");
+            assert_eq!(classify(wrong), Head::Refused("400 Bad Request"), "{wrong}");
         }
     }
 

@@ -82,7 +82,7 @@ impl Node {
     /// # Errors
     /// See [`OpenError`]: each says what is wrong, where, and what to do.
     pub async fn open(options: Options) -> Result<Self, OpenError> {
-        Self::open_told(options, None).await
+        Self::open_with(options, None).await
     }
 
     /// As [`Node::open`], and `listener` is told what happens from the start, also while the node is not up
@@ -95,7 +95,7 @@ impl Node {
         options: Options,
         listener: impl FnMut(Event) + Send + 'static,
     ) -> Result<Self, OpenError> {
-        Self::open_told(options, Some(Box::new(listener))).await
+        Self::open_with(options, Some(Box::new(listener))).await
     }
 
     /// As [`Node::open_listening`], until `cancelled` resolves: then the node stops and the result
@@ -118,7 +118,7 @@ impl Node {
         Ok(Some(node))
     }
 
-    async fn open_told(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
+    async fn open_with(options: Options, listener: Option<Listener>) -> Result<Self, OpenError> {
         let node = Starting::begin(options, listener)?.node().await?;
         on_any_executor(node.wait_until_up()).await?;
         Ok(node)

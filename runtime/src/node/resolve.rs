@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::connection::Net;
 use crate::net::listen::{gossip_address_among, is_heard_at};
 use crate::options::address::is_host_name;
-use crate::security::Whom;
+use crate::security::NoticeSource;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::shared::resolved::Resolved;
@@ -58,7 +58,7 @@ async fn follow_join(shared: Arc<Shared>, net: Weak<Net>, name: String) {
         let Ok(()) = shared.inbox.put(Item::Resolved(resolved), 0) else { return };
         let Ok(silent) = silent.await else { return };
         let is_late = pause >= timers.redial_max && all > 1 && !silent.is_empty();
-        if is_late && shared.events.notice(Whom::At(name.clone()), UNCOVERED).is_some() {
+        if is_late && shared.events.notice(NoticeSource::At(name.clone()), UNCOVERED).is_some() {
             tracing::warn!(name, ?silent, "{UNCOVERED}");
         }
         sleep(pause).await;

@@ -11,7 +11,7 @@ use crate::options::Options;
 use crate::shared::events::Listener;
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
-use crate::sys::node_thread::is_own;
+use crate::sys::node_thread::is_node_thread;
 
 /// A start under way. Dropping it stops the node and waits for that, as dropping a [`Node`] does.
 pub(crate) struct Starting {
@@ -48,7 +48,7 @@ impl Drop for Starting {
         }
         self.result.close();
         drop(self.result.try_recv());
-        if !is_own() {
+        if !is_node_thread() {
             let _: Result<(), _> = self.thread.get_mut().recv_timeout(STOP_TIME);
         }
     }

@@ -29,23 +29,23 @@ use crate::net::listen::{Listeners, listen};
 use crate::net::{Datagrams, Entrance, Port};
 use crate::options::preflight::{check_options, fits, has_store, warn_of_surroundings};
 use crate::options::{Data, Options};
-use crate::request::{Requests, Talks};
+use crate::request::{RequestHost, Requests};
 use crate::security::{Keys, follow};
 use crate::shared::Shared;
 use crate::shared::events::{Events, Listener};
 use crate::store::{self, DiskStore, Upkept, store_error};
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Mailbox;
-use crate::sys::node_thread::{is_own, mark_own};
+use crate::sys::node_thread::{is_node_thread, mark_node_thread};
 use crate::sys::panics::panic_text;
-use crate::wal::{self, Files, LogTask, Writer};
+use crate::wal::{self, Files, WalTask, Writer};
 
 /// Everything that must be stopped when a node ends. Dropped, it stops it at once.
 pub(crate) struct Threads {
     shared: Arc<Shared>,
     pub(crate) requests: Arc<Requests>,
-    appends: Arc<Mailbox<LogTask>>,
+    appends: Arc<Mailbox<WalTask>>,
     tasks: Arc<Mailbox<StoreTask>>,
     /// Cloned into each thread; its other end is told when all are gone.
     running: Option<mpsc::Sender<()>>,
@@ -78,13 +78,13 @@ type Body = Box<dyn FnOnce() + Send>;
 type Started = (Arc<Shared>, Threads, Option<SocketAddr>);
 
 /// Starts a node. What it has started when it fails is stopped again.
-pub(crate) fn start(options: Options, told: Option<Listener>) -> Result<Started, OpenError> {
+pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Started, OpenError> {
     let shared = Arc::new(Shared::new(options.without_blanks()));
     let logger = shared.logger.clone();
-    logger.run(|| start_logged(shared, told))
+    logger.run(|| start_logged(shared, listener))
 }
 
-fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, OpenError> {
+fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Started, OpenError> {
     let options = &shared.options;
     check_options(options)?;
     warn_of_surroundings(options);
@@ -96,7 +96,7 @@ fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, 
     let address = entrance.as_ref().and_then(Entrance::address);
     let mut config = options.config(address.map(|address| address.port()));
     shared.advertised.get_or_init(|| config.address.clone());
-    config.gossip = datagrams.as_ref().map(|(_, told)| *told);
+    config.gossip = datagrams.as_ref().map(|(_, address)| *address);
     let directory = match &options.data {
         Data::Dir(path) if !options.client => Some(Directory::open(path)?),
         Data::Dir(_) | Data::Memory => None,
@@ -122,8 +122,8 @@ fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, 
             .collect(),
         directory,
     };
-    if let Some(told) = told {
-        threads.listen(Events::of(&shared.events), told);
+    if let Some(listener) = listener {
+        threads.listen(Events::of(&shared.events), listener);
     }
     let Prepared { restored, log, store } = match &threads.directory {
         Some(directory) => threads.prepare_disk(directory)?,
@@ -134,16 +134,18 @@ fn start_logged(shared: Arc<Shared>, told: Option<Listener>) -> Result<Started, 
     // Those for which there is no handler are answered here.
     node.serve_requests();
     shared.me.get_or_init(|| node.view().me());
-    let gossip = datagrams.as_ref().and_then(|(udp, told)| Some((udp.local_addr().ok()?, *told)));
+    let gossip = datagrams
+        .as_ref()
+        .and_then(|(udp, advertised)| Some((udp.local_addr().ok()?, *advertised)));
     net.resolve_names(&mut node, gossip);
-    if let Some((socket, told)) = datagrams {
-        threads.carry_datagrams((socket, scope_of(told)), &node, &net);
+    if let Some((socket, advertised)) = datagrams {
+        threads.carry_datagrams((socket, scope_of(advertised)), &node, &net);
     }
     threads.follow_keys();
     let (appends, tasks) = (Arc::clone(&threads.appends), Arc::clone(&threads.tasks));
     let way = if log.is_some() { Log::Disk(appends) } else { Log::Memory };
-    let talks = Talks::new(Arc::clone(&threads.requests));
-    let engine = Engine::new(node, Arc::clone(&shared), Arc::clone(&net), talks, way, tasks);
+    let request_host = RequestHost::new(Arc::clone(&threads.requests));
+    let engine = Engine::new(node, Arc::clone(&shared), Arc::clone(&net), request_host, way, tasks);
     if let Some(log) = log {
         threads.begin("ring-log", log)?;
     }
@@ -170,7 +172,7 @@ impl Threads {
         let (dir, path) = (directory.log(), directory.store());
         let log = Segments::of(&dir)?.recover()?;
         let appends = Arc::clone(&self.appends);
-        let files = Files::of(&dir, Patience::until(move || appends.is_closed()));
+        let files = Files::of(&dir, FdRetry::until(move || appends.is_closed()));
         files.secure(&log.tail)?;
         let torn = |problem: String| OpenError::Torn { dir: directory.path().into(), problem };
         if !path.is_dir() {
@@ -179,7 +181,7 @@ impl Threads {
         }
         let (tasks, waited_for) = (Arc::clone(&self.tasks), Arc::clone(&self.tasks));
         let wake = Box::new(move || tasks.nudge());
-        let patience = Patience::until(move || waited_for.is_closed());
+        let patience = FdRetry::until(move || waited_for.is_closed());
         let store = DiskStore::open(&path, wake, patience, &self.shared.logger)?;
         self.shared.store.get_or_init(|| store.control());
         let (worker, states) =
@@ -250,7 +252,7 @@ impl Threads {
         let (running, logger) = (self.running.clone(), self.shared.logger.clone());
         let thread = std::thread::Builder::new().name(name.into());
         let started = thread.spawn(move || {
-            mark_own();
+            mark_node_thread();
             logger.run(body);
             drop(running);
         });
@@ -322,7 +324,7 @@ impl Threads {
         // A waker that drops the last handle runs on a thread that is to be stopped: it cannot wait
         // for itself.
         if let Ok(thread) = started
-            && !is_own()
+            && !is_node_thread()
             && stopped.recv_timeout(STOP_TIME).is_ok()
         {
             let _: Result<(), _> = thread.join();
@@ -349,7 +351,7 @@ impl Threads {
         if in_order {
             // Before others can have it, nobody here may count on it any more.
             self.shared.events.held.lose_all();
-            self.shared.calls.give_back();
+            self.shared.calls.release_all();
             self.shared.inbox.end_waits();
         } else {
             self.shared.seal();
@@ -364,7 +366,7 @@ impl Threads {
         if !ended {
             tracing::error!("a thread of this node does not end; its directory stays locked");
             std::mem::forget(self.directory.take());
-        } else if !is_own() {
+        } else if !is_node_thread() {
             for thread in self.handles.get_mut().drain(..) {
                 let _: Result<(), _> = thread.join(); // It is at its very end, or it has panicked.
             }
@@ -408,7 +410,7 @@ fn runtime(name: &str, threads: usize, logger: &Logger) -> Result<Runtime, OpenE
         .worker_threads(threads)
         .thread_name(name)
         .on_thread_start(move || {
-            mark_own();
+            mark_node_thread();
             logger.enter();
         })
         .on_thread_stop(logger::leave)
@@ -426,8 +428,8 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
         let (Some(shared), Some(requests)) = (shared.upgrade(), requests.upgrade()) else {
             return;
         };
-        shared.calls.give_up_late();
-        requests.give_up_late();
+        shared.calls.fail_overdue();
+        requests.fail_overdue();
     }
 }
 

@@ -26,8 +26,8 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
     if options.client && options.expect.is_some() {
         return wrong("expect", "a client founds nothing");
     }
-    let told = !options.join.is_empty() || options.expect.is_some();
-    let joins = !options.client && told && options.members.is_empty();
+    let has_seeds = !options.join.is_empty() || options.expect.is_some();
+    let joins = !options.client && has_seeds && options.members.is_empty();
     if joins && options.listen.is_none() {
         return wrong(
             "listen",

@@ -152,7 +152,7 @@ impl Partition {
         value: impl Into<Bytes>,
         time: Duration,
     ) -> Result<Revision, Error> {
-        self.put_living(key.into(), value.into(), KeyLife::For(time)).await
+        self.put_with_life(key.into(), value.into(), KeyLife::For(time)).await
     }
 
     /// Sets a key that lives as long as this node: when it is closed, or dead or cut off for ten seconds, the key is
@@ -168,10 +168,15 @@ impl Partition {
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
     ) -> Result<Revision, Error> {
-        self.put_living(key.into(), value.into(), KeyLife::WithNode).await
+        self.put_with_life(key.into(), value.into(), KeyLife::WithNode).await
     }
 
-    async fn put_living(&self, key: Bytes, value: Bytes, life: KeyLife) -> Result<Revision, Error> {
+    async fn put_with_life(
+        &self,
+        key: Bytes,
+        value: Bytes,
+        life: KeyLife,
+    ) -> Result<Revision, Error> {
         let reply = self.call(Action::PutLiving { key, value, life }).await?;
         if let Reply::Written { revision } = reply {
             Ok(revision)

@@ -19,7 +19,7 @@ type Answer = Result<Response, Error>;
 /// Core ends each at its deadline. If core's thread is stuck, on a defect or because the system does not let it run,
 /// [`AskingTable::give_up_late`] does, a little later; whatever core says of such a request after that is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct AskingTable(Mutex<HashMap<RequestId, Waiting>>);
+pub(crate) struct PendingRequests(Mutex<HashMap<RequestId, Waiting>>);
 
 #[derive(Debug)]
 struct Waiting {
@@ -31,7 +31,7 @@ struct Waiting {
 /// How long after a request's deadline core is taken to be stuck.
 const GUARD: Duration = Duration::from_secs(2);
 
-impl AskingTable {
+impl PendingRequests {
     /// Begins a request. Its answer comes to the receiver. True: it is the only one.
     pub(super) fn begin(
         &self,
@@ -58,7 +58,7 @@ impl AskingTable {
     }
 
     /// Ends the requests that core should have ended long ago: nobody knows whether they were handled.
-    pub(crate) fn give_up_late(&self, now: Instant) {
+    pub(crate) fn fail_overdue(&self, now: Instant) {
         let late: Vec<(RequestId, Waiting)> =
             self.0.lock().extract_if(|_, waiting| waiting.guard < now).collect();
         if !late.is_empty() {
@@ -83,15 +83,15 @@ mod tests {
     /// Even a stuck core leaves nobody waiting for ever, and what it says afterwards harms nobody.
     #[test]
     fn a_request_without_an_answer_is_given_up_after_its_deadline() {
-        let table = AskingTable::default();
+        let table = PendingRequests::default();
         let deadline = Instant(5);
         let (mut first, is_alone) = table.begin(RequestId(1), deadline);
         assert!(is_alone);
         let (mut second, is_alone) = table.begin(RequestId(2), deadline + Duration::from_secs(9));
         assert!(!is_alone);
-        table.give_up_late(deadline + GUARD);
+        table.fail_overdue(deadline + GUARD);
         assert!(first.try_recv().is_err(), "not before the guard");
-        table.give_up_late(deadline + GUARD + Duration::from_nanos(1));
+        table.fail_overdue(deadline + GUARD + Duration::from_nanos(1));
         assert_eq!(first.try_recv().unwrap().unwrap_err(), Failure::OutcomeUnknown.into());
         table.answer(RequestId(1), Ok(Response::default()));
         table.answer(RequestId(2), Ok(Response::default()));

@@ -25,7 +25,7 @@ use super::{Requests, Response, StreamReader, StreamWriter};
 use crate::node::Node;
 use crate::partition::Partition;
 use crate::shared::inbox::Inbox;
-use crate::shared::request_command::Talk;
+use crate::shared::request_command::RequestCommand;
 use crate::shared::stream_state::Ends;
 use crate::sys::locks::{Mutex, RwLock};
 use crate::sys::panics::{catch, panic_text};
@@ -92,15 +92,15 @@ pub struct Incoming {
     handle: core::Handle,
     streams: Open,
     pub(super) requests: Arc<Requests>,
-    given: Arc<Given>,
+    given: Arc<HandlerState>,
 }
 
 /// What a handler and core's thread share.
 #[derive(Default)]
-pub(super) struct Given {
+pub(super) struct HandlerState {
     /// Nobody waits for the answer any more.
     gone: AtomicBool,
-    told: Notify,
+    gone_notify: Notify,
     /// Streams that the response is to add.
     added: Mutex<Vec<(String, Way, Ends)>>,
     on_answered: Mutex<Option<OnAnswered>>,
@@ -114,7 +114,7 @@ impl Incoming {
         handle: core::Handle,
         streams: Open,
         requests: Arc<Requests>,
-        given: Arc<Given>,
+        given: Arc<HandlerState>,
     ) -> Self {
         Self { handle, streams, requests, given }
     }
@@ -250,8 +250,8 @@ impl Incoming {
     /// Has `told` run when this node has the answer, however the handler ends: from then on it is on its way even if the node
     /// is closed, and the streams that it adds can be written. False: the node has ended before. Takes the place of what was
     /// given here before. Runs where the handler does, and must not block.
-    pub fn on_answered(&self, told: impl FnOnce(bool) + Send + 'static) {
-        *self.given.on_answered.lock() = Some(Box::new(told));
+    pub fn on_answered(&self, callback: impl FnOnce(bool) + Send + 'static) {
+        *self.given.on_answered.lock() = Some(Box::new(callback));
     }
 
     /// This node; none when it is being dropped.
@@ -294,22 +294,22 @@ impl fmt::Debug for Incoming {
     }
 }
 
-impl Given {
-    pub(super) fn tell_gone(&self) {
+impl HandlerState {
+    pub(super) fn notify_gone(&self) {
         self.gone.store(true, Ordering::Release);
-        self.told.notify_waiters();
+        self.gone_notify.notify_waiters();
     }
 
     async fn cancelled(&self) {
         loop {
-            let told = self.told.notified();
-            tokio::pin!(told);
+            let notified = self.gone_notify.notified();
+            tokio::pin!(notified);
             // Before the look: a word in between is not lost.
-            told.as_mut().enable();
+            notified.as_mut().enable();
             if self.gone.load(Ordering::Acquire) {
                 return;
             }
-            told.await;
+            notified.await;
         }
     }
 }
@@ -378,7 +378,7 @@ fn panicked(panic: &(dyn Any + Send)) -> HandlerError {
 struct Owed {
     inbox: Arc<Inbox>,
     handle: HandleId,
-    given: Arc<Given>,
+    given: Arc<HandlerState>,
     answer: Option<Result<Response, HandlerError>>,
 }
 
@@ -396,10 +396,10 @@ impl Drop for Owed {
             Err(HandlerError { code, text }) => Err(Fault::Handler { code, text }),
         };
         let ends = added.into_iter().map(|(_, _, ends)| ends).collect();
-        let put = self.inbox.respond(Talk::Respond { handle: self.handle, result, ends });
-        let told = self.given.on_answered.lock().take();
-        if let Some(told) = told {
-            told(put.is_ok());
+        let put = self.inbox.respond(RequestCommand::Respond { handle: self.handle, result, ends });
+        let callback = self.given.on_answered.lock().take();
+        if let Some(callback) = callback {
+            callback(put.is_ok());
         }
     }
 }

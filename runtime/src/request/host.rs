@@ -13,15 +13,15 @@ use ring_core::rights::Right;
 use ring_core::time::Now;
 use tokio::task::AbortHandle;
 
-use super::handler::Given;
+use super::handler::HandlerState;
 use super::stream::Open;
 use super::{Incoming, Requests, Response};
 use crate::error::Error;
-use crate::shared::request_command::{Asking, Talk};
+use crate::shared::request_command::{OutgoingRequest, RequestCommand};
 use crate::shared::stream_state::Ends;
 
 /// What core's thread holds of requests.
-pub(crate) struct Talks {
+pub(crate) struct RequestHost {
     requests: Arc<Requests>,
     /// What core has, and how many streams each has.
     asked: BTreeMap<RequestId, u16>,
@@ -30,39 +30,39 @@ pub(crate) struct Talks {
 }
 
 struct Handled {
-    given: Arc<Given>,
+    given: Arc<HandlerState>,
     running: Option<AbortHandle>,
     streams: u16,
     /// How streams of the response have ended before it: core hears of it when it knows them.
-    early: Vec<Talk>,
+    early: Vec<RequestCommand>,
 }
 
-impl Talks {
+impl RequestHost {
     pub(crate) fn new(requests: Arc<Requests>) -> Self {
         Self { requests, asked: BTreeMap::new(), handled: BTreeMap::new(), ends: BTreeMap::new() }
     }
 
     /// Tells core what the application says.
-    pub(crate) fn tell(&mut self, node: &mut Node, now: Now, talk: Talk) {
-        let Some(talk) = self.defer(talk) else { return };
-        match talk {
-            Talk::Ask(asking) => self.ask(node, now, *asking),
-            Talk::Cancel(request) => node.cancel_request(request),
-            Talk::Respond { handle, result, ends } => {
+    pub(crate) fn on_command(&mut self, node: &mut Node, now: Now, command: RequestCommand) {
+        let Some(command) = self.defer(command) else { return };
+        match command {
+            RequestCommand::Ask(asking) => self.ask(node, now, *asking),
+            RequestCommand::Cancel(request) => node.cancel_request(request),
+            RequestCommand::Respond { handle, result, ends } => {
                 for early in self.respond(node, handle, result, ends) {
-                    self.tell(node, now, early);
+                    self.on_command(node, now, early);
                 }
-                self.tell_load();
+                self.report_load();
             }
-            Talk::Write { stream, data, last } => {
+            RequestCommand::Write { stream, data, last } => {
                 let written = node.stream_write(stream, data, last);
                 written.expect("a writer keeps to its credit");
                 if last {
                     self.forget(stream, Half::Write);
                 }
             }
-            Talk::Taken { stream, bytes } => node.stream_taken(stream, bytes),
-            Talk::GiveUp { stream, half } => {
+            RequestCommand::Taken { stream, bytes } => node.stream_taken(stream, bytes),
+            RequestCommand::GiveUp { stream, half } => {
                 node.stream_give_up(stream, half);
                 self.forget(stream, half);
             }
@@ -70,27 +70,29 @@ impl Talks {
     }
 
     /// Keeps what ends a stream of a response that is still to come; hands back anything else.
-    fn defer(&mut self, talk: Talk) -> Option<Talk> {
-        let (Talk::Write { stream, .. } | Talk::GiveUp { stream, .. }) = &talk else {
-            return Some(talk);
+    fn defer(&mut self, command: RequestCommand) -> Option<RequestCommand> {
+        let (RequestCommand::Write { stream, .. } | RequestCommand::GiveUp { stream, .. }) =
+            &command
+        else {
+            return Some(command);
         };
-        let Side::Handler(handle) = stream.side else { return Some(talk) };
+        let Side::Handler(handle) = stream.side else { return Some(command) };
         match self.handled.get_mut(&handle) {
             Some(handled) if stream.index >= handled.streams => {
-                handled.early.push(talk);
+                handled.early.push(command);
                 None
             }
-            Some(_) | None => Some(talk),
+            Some(_) | None => Some(command),
         }
     }
 
     /// How much is under way.
-    fn tell_load(&self) {
+    fn report_load(&self) {
         self.requests.shared.inbox.set_load(self.asked.len(), self.handled.len());
     }
 
-    fn ask(&mut self, node: &mut Node, now: Now, asking: Asking) {
-        let Asking { request, what, ends } = asking;
+    fn ask(&mut self, node: &mut Node, now: Now, asking: OutgoingRequest) {
+        let OutgoingRequest { request, what, ends } = asking;
         let allowed = self.requests.shared.check_right(Right::of_route(&what.route));
         if let Err(error) = allowed.and_then(|()| Ok(node.request(now, request, what)?)) {
             for (_, ends) in ends {
@@ -102,7 +104,7 @@ impl Talks {
         let streams = count(ends.len());
         self.ends.extend(ends);
         self.asked.insert(request, streams);
-        self.tell_load();
+        self.report_load();
     }
 
     /// Answers, and says what was to be said when core knows the streams of the response.
@@ -112,7 +114,7 @@ impl Talks {
         handle: HandleId,
         result: Result<core::Response, Fault>,
         ends: Vec<Ends>,
-    ) -> Vec<Talk> {
+    ) -> Vec<RequestCommand> {
         let handled = self.handled.remove(&handle);
         let is_sent = node.respond(handle, result);
         let Some(handled) = handled.filter(|_| is_sent) else {
@@ -165,7 +167,11 @@ impl Talks {
         let Some(handler) = self.requests.routes.of(&handle.route) else {
             let fault = if is_held { Fault::Busy } else { Fault::NoRoute };
             let (result, ends) = (Err(fault), Vec::new());
-            self.requests.shared.inbox.talk(Talk::Respond { handle: id, result, ends });
+            self.requests.shared.inbox.command(RequestCommand::Respond {
+                handle: id,
+                result,
+                ends,
+            });
             return;
         };
         let mut open = Open::default();
@@ -175,34 +181,34 @@ impl Talks {
             self.ends.insert(stream, ends);
         }
         let streams = count(handle.streams.len());
-        let given = Arc::<Given>::default();
+        let given = Arc::<HandlerState>::default();
         let incoming = Incoming::new(handle, open, Arc::clone(&self.requests), Arc::clone(&given));
         let running = handler.spawn(incoming);
         self.handled.insert(id, Handled { given, running, streams, early: Vec::new() });
-        self.tell_load();
+        self.report_load();
     }
 
     fn gone(&mut self, handle: HandleId, why: Gone) {
         match why {
             Gone::Caller => {
                 if let Some(handled) = self.handled.get(&handle) {
-                    handled.given.tell_gone();
+                    handled.given.notify_gone();
                 }
             }
             Gone::Late => {
                 let Some(handled) = self.handled.remove(&handle) else { return };
-                handled.given.tell_gone();
+                handled.given.notify_gone();
                 if let Some(running) = handled.running {
                     running.abort();
                 }
-                self.tell_load();
+                self.report_load();
             }
         }
     }
 
     fn answered(&mut self, request: RequestId, result: Result<core::Response, Failure>) {
         let Some(streams) = self.asked.remove(&request) else { return };
-        self.tell_load();
+        self.report_load();
         let result = result.map(|response| {
             let core::Response { headers, body, streams: added } = response;
             let mut open = Open::default();
@@ -238,7 +244,7 @@ impl Talks {
         }
         self.requests.asking.clear();
         for (_, handled) in std::mem::take(&mut self.handled) {
-            handled.given.tell_gone();
+            handled.given.notify_gone();
             if let Some(running) = handled.running {
                 running.abort();
             }

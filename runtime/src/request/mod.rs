@@ -17,10 +17,10 @@ use ring_core::io::Refused;
 use ring_core::request::{self as core, Failure, Kind, Side, StreamId, Target, Way};
 use tokio::sync::oneshot;
 
-use self::asking::AskingTable;
+use self::asking::PendingRequests;
 pub use self::handler::{HandleError, HandlerError, Incoming};
 use self::handler::{Handler, Routes};
-pub(crate) use self::host::Talks;
+pub(crate) use self::host::RequestHost;
 use self::monitoring::Trace;
 pub(crate) use self::monitoring::{COMPACT, INFO, add as add_monitoring};
 use self::stream::Open;
@@ -31,7 +31,7 @@ use crate::node::{Inner, Node};
 use crate::partition::Partition;
 use crate::shared::Shared;
 use crate::shared::inbox::{Inbox, Item};
-use crate::shared::request_command::{Asking, Talk};
+use crate::shared::request_command::{OutgoingRequest, RequestCommand};
 use crate::sys::coop::on_any_executor;
 use crate::sys::mailbox::PushError;
 
@@ -200,7 +200,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if self.answer.is_some() {
-            self.shared.inbox.talk(Talk::Cancel(self.request));
+            self.shared.inbox.command(RequestCommand::Cancel(self.request));
         }
     }
 }
@@ -222,7 +222,7 @@ impl Canceller {
     /// The request ends with [`Failure::Cancelled`], which says whether it may have been handled, unless it has ended
     /// before; then its streams end.
     pub fn cancel(&self) {
-        self.inbox.talk(Talk::Cancel(self.request));
+        self.inbox.command(RequestCommand::Cancel(self.request));
     }
 }
 
@@ -382,7 +382,7 @@ impl Partition {
 /// What a node has of requests beside core: who waits for its own, and who handles those of others.
 pub(crate) struct Requests {
     shared: Arc<Shared>,
-    asking: AskingTable,
+    asking: PendingRequests,
     next: AtomicU64,
     routes: Routes,
     trace: Trace,
@@ -395,7 +395,7 @@ impl Requests {
         let routes = Routes::new(shared.options.hold_requests);
         Self {
             shared,
-            asking: AskingTable::default(),
+            asking: PendingRequests::default(),
             next: AtomicU64::new(1),
             routes,
             trace: Trace::default(),
@@ -414,8 +414,8 @@ impl Requests {
     }
 
     /// Ends the requests that core should have ended long ago: see [`AskingTable`].
-    pub(crate) fn give_up_late(&self) {
-        self.asking.give_up_late(self.shared.clock.instant());
+    pub(crate) fn fail_overdue(&self) {
+        self.asking.fail_overdue(self.shared.clock.instant());
     }
 
     fn call_handler(&self, target: Target, request: Request) -> Result<Call, Error> {
@@ -435,8 +435,8 @@ impl Requests {
             self.shared.clock.instant() + deadline.unwrap_or(self.shared.options.deadline);
         let (receiver, is_alone) = self.asking.begin(number, deadline);
         let what = core::Request { target, kind, route, headers, body, streams, deadline };
-        let asking = Asking { request: number, what, ends };
-        let item = Item::Talk(Talk::Ask(Box::new(asking)));
+        let asking = OutgoingRequest { request: number, what, ends };
+        let item = Item::RequestCommand(RequestCommand::Ask(Box::new(asking)));
         // A request that is alone has none to share a turn with. Others wait for core's thread, and
         // share its turns.
         let put = inbox.put_if_room(item, held + ITEM_BYTES, is_alone);

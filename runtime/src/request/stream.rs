@@ -13,7 +13,7 @@ use ring_core::request::{Broken, Half, STREAM_WINDOW, StreamId, Way};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::shared::inbox::Inbox;
-use crate::shared::request_command::Talk;
+use crate::shared::request_command::RequestCommand;
 use crate::shared::stream_state::{Ends, Reading, Writing};
 
 /// Ends of streams that nobody has taken yet. Dropped, they are given up.
@@ -46,7 +46,8 @@ impl Open {
             ends.read = Some(Arc::clone(&state));
             let inbox = Arc::clone(inbox);
             let current = Bytes::new();
-            let reader = StreamReader { stream, inbox, state, current, untold: 0, ended: false };
+            let reader =
+                StreamReader { stream, inbox, state, current, unreported: 0, ended: false };
             self.readers.push((name.to_owned(), reader));
         }
         ends
@@ -94,7 +95,7 @@ pub struct StreamReader {
     /// What is left of a part that was read in pieces.
     current: Bytes,
     /// Bytes that were read and core was not told of.
-    untold: u64,
+    unreported: u64,
     ended: bool,
 }
 
@@ -126,10 +127,10 @@ impl StreamReader {
     }
 
     fn take(&mut self, bytes: usize) {
-        self.untold += len_u64(bytes);
-        if self.untold >= TELL_EVERY {
-            let bytes = std::mem::take(&mut self.untold);
-            self.inbox.talk(Talk::Taken { stream: self.stream, bytes });
+        self.unreported += len_u64(bytes);
+        if self.unreported >= REPORT_BYTES {
+            let bytes = std::mem::take(&mut self.unreported);
+            self.inbox.command(RequestCommand::Taken { stream: self.stream, bytes });
         }
     }
 }
@@ -155,7 +156,7 @@ impl AsyncRead for StreamReader {
 impl Drop for StreamReader {
     fn drop(&mut self) {
         if !self.ended {
-            self.inbox.talk(Talk::GiveUp { stream: self.stream, half: Half::Read });
+            self.inbox.command(RequestCommand::GiveUp { stream: self.stream, half: Half::Read });
         }
     }
 }
@@ -206,7 +207,7 @@ impl StreamWriter {
 
     fn put(&mut self, data: Bytes, last: bool) {
         self.written += len_u64(data.len());
-        self.inbox.talk(Talk::Write { stream: self.stream, data, last });
+        self.inbox.command(RequestCommand::Write { stream: self.stream, data, last });
     }
 
     fn end(&mut self) -> Result<(), Broken> {
@@ -253,7 +254,7 @@ impl AsyncWrite for StreamWriter {
 impl Drop for StreamWriter {
     fn drop(&mut self) {
         if !self.ended {
-            self.inbox.talk(Talk::GiveUp { stream: self.stream, half: Half::Write });
+            self.inbox.command(RequestCommand::GiveUp { stream: self.stream, half: Half::Write });
         }
     }
 }
@@ -277,7 +278,7 @@ fn broken_pipe(why: Broken) -> io::Error {
 /// As much of a stream travels together: what fits in a frame is copied less often.
 const PART_BYTES: u64 = 60 << 10;
 /// Core is told when so much more was read. With what core itself holds back it is less than a window.
-const TELL_EVERY: u64 = STREAM_WINDOW / 8;
+const REPORT_BYTES: u64 = STREAM_WINDOW / 8;
 
 #[cfg(test)]
 mod tests {
@@ -304,7 +305,7 @@ mod tests {
         let stream = StreamId { side: Side::Handler(handle), index: 0 };
         let mut open = Open::default();
         let ends = vec![open.add(&shared.inbox, stream, "s", Way::Both, Way::Down)];
-        shared.inbox.talk(Talk::Respond { handle, result: Err(Fault::NoRoute), ends });
+        shared.inbox.command(RequestCommand::Respond { handle, result: Err(Fault::NoRoute), ends });
         shared.inbox.close();
         shared.ended(None);
         let mut cx = Context::from_waker(Waker::noop());

@@ -43,7 +43,7 @@ struct Inner {
     place: PathBuf,
     /// The same from the root, as a process may change its directory; none: there are no files.
     dir: Option<PathBuf>,
-    own: Arc<Own>,
+    own: Arc<Credentials>,
     revoked: Arc<Revoked>,
     /// Made of `own` and `revoked`.
     tls: Tls,
@@ -52,7 +52,7 @@ struct Inner {
 }
 
 /// A node's certificate, with its key and its authority.
-struct Own {
+struct Credentials {
     authority: Authority,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -91,7 +91,7 @@ impl Keys {
         let Files { authority, certificate, key, datagram, revoked } = Files::read(dir);
         warn_if_open(&key.path);
         let authority = Authority::parse(dir, authority.needed()?)?;
-        let own = Own::parse(dir, authority, certificate.needed()?, key.needed()?)?;
+        let own = Credentials::parse(dir, authority, certificate.needed()?, key.needed()?)?;
         let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
         let revoked = own.parse_list(dir, revoked.optional()?)?;
         Self::new(dir, Some(absolute), own, revoked, datagram.optional()?)?.unless_revoked()
@@ -108,14 +108,14 @@ impl Keys {
         datagram: Option<&str>,
     ) -> Result<Self, KeysError> {
         let place = Path::new("");
-        let own = Own::parse(place, Authority::parse(place, authority)?, certificate, key)?;
+        let own = Credentials::parse(place, Authority::parse(place, authority)?, certificate, key)?;
         Self::new(place, None, own, Revoked::default(), datagram.map(str::as_bytes))
     }
 
     fn new(
         place: &Path,
         dir: Option<PathBuf>,
-        own: Own,
+        own: Credentials,
         revoked: Revoked,
         datagram: Option<&[u8]>,
     ) -> Result<Self, KeysError> {
@@ -266,7 +266,7 @@ impl Keys {
         key: &[u8],
     ) -> Result<Option<Self>, KeysError> {
         let old = &self.inner.own;
-        let new = Own::parse(&self.inner.place, old.authority.clone(), certificate, key)?;
+        let new = Credentials::parse(&self.inner.place, old.authority.clone(), certificate, key)?;
         if new.subject != old.subject {
             let problem = format!("it is for {}, and this node is {}", new.subject, old.subject);
             return Err(self.wrong(CERTIFICATE_FILE, &problem));
@@ -289,7 +289,7 @@ impl Keys {
         self
     }
 
-    fn with(&self, own: Arc<Own>, revoked: Arc<Revoked>) -> Result<Self, KeysError> {
+    fn with(&self, own: Arc<Credentials>, revoked: Arc<Revoked>) -> Result<Self, KeysError> {
         let tls = own.tls(&self.inner.place, &revoked)?;
         Ok(Self { inner: Arc::new(Inner { own, revoked, tls, ..Inner::clone(&self.inner) }) })
     }
@@ -308,7 +308,7 @@ impl Keys {
     }
 }
 
-impl Own {
+impl Credentials {
     fn parse(
         dir: &Path,
         authority: Authority,

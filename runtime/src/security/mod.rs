@@ -50,7 +50,7 @@ pub use ring_core::rights::{Denied, Right};
 pub use secret::Secret;
 pub use subject::{Role, Subject, SubjectError};
 
-pub(crate) use notices::{Notices, Whom};
+pub(crate) use notices::{NoticeSource, Notices};
 pub(crate) use reload::follow;
 pub(crate) use tls::{Metered, Proof};
 

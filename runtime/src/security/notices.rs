@@ -14,12 +14,12 @@ use crate::sys::locks::Mutex;
 /// [`NOTICES_MAX`] in that time.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
-    said: Mutex<BTreeMap<(Whom, Cow<'static, str>), Said>>,
+    said: Mutex<BTreeMap<(NoticeSource, Cow<'static, str>), Notice>>,
 }
 
 /// Of whom something is said.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Whom {
+pub(crate) enum NoticeSource {
     /// Whoever came from there; none: from nobody knows where.
     From(Option<IpAddr>),
     /// Whoever is at an address that was dialled.
@@ -29,20 +29,20 @@ pub(crate) enum Whom {
 }
 
 #[derive(Debug)]
-struct Said {
+struct Notice {
     at: Instant,
     since: u64,
 }
 
 impl Notices {
     /// Whether to tell of this now: none if not, else how often it was not told since the last time.
-    pub(crate) fn tell(
+    pub(crate) fn admit(
         &self,
         now: Instant,
-        whom: Whom,
+        source: NoticeSource,
         what: impl Into<Cow<'static, str>>,
     ) -> Option<u64> {
-        let about = (whom, what.into());
+        let about = (source, what.into());
         let mut said = self.said.lock();
         if let Some(said) = said.get_mut(&about) {
             if now.duration_since(said.at) < QUIET {
@@ -58,7 +58,7 @@ impl Notices {
         if said.len() >= NOTICES_MAX {
             return None;
         }
-        said.insert(about, Said { at: now, since: 0 });
+        said.insert(about, Notice { at: now, since: 0 });
         Some(0)
     }
 }

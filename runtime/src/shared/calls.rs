@@ -76,7 +76,7 @@ struct Waiting {
 
 /// The other calls that are under way when one begins.
 #[derive(Clone, Copy)]
-enum Company {
+enum Concurrency {
     None,
     Some,
     /// An answer will soon cause a turn, even if the new call's task is not polled again.
@@ -134,9 +134,9 @@ impl Calls {
         let rounds = self.rounds.load(Ordering::Relaxed);
         let deferred = match self.enter(partition, action, deadline, done)? {
             // The callers that one turn has answered call again together.
-            (_, item, Company::Quick) => self.inbox.put_deferred(item, 0).ok(),
-            (_, item, company) => {
-                self.hand_over(item, company);
+            (_, item, Concurrency::Quick) => self.inbox.put_deferred(item, 0).ok(),
+            (_, item, concurrency) => {
+                self.hand_over(item, concurrency);
                 None
             }
         };
@@ -166,18 +166,18 @@ impl Calls {
         deadline: Duration,
         answer: Completion,
     ) -> Result<RequestId, Error> {
-        let (request, item, company) = self.enter(partition, action, deadline, answer)?;
-        self.hand_over(item, company);
+        let (request, item, concurrency) = self.enter(partition, action, deadline, answer)?;
+        self.hand_over(item, concurrency);
         Ok(request)
     }
 
     /// A call that is alone has none to share a turn with. Others wait for core's thread, and
     /// share its turns.
-    fn hand_over(&self, item: Item, company: Company) {
+    fn hand_over(&self, item: Item, concurrency: Concurrency) {
         // When the node has just ended its last act is to answer all calls, this one too.
-        let _: Result<(), Closed> = match company {
-            Company::None => self.inbox.put_here(item, 0),
-            Company::Some | Company::Quick => self.inbox.put(item, 0),
+        let _: Result<(), Closed> = match concurrency {
+            Concurrency::None => self.inbox.put_here(item, 0),
+            Concurrency::Some | Concurrency::Quick => self.inbox.put(item, 0),
         };
     }
 
@@ -188,7 +188,7 @@ impl Calls {
         action: Action,
         deadline: Duration,
         answer: Completion,
-    ) -> Result<(RequestId, Item, Company), Error> {
+    ) -> Result<(RequestId, Item, Concurrency), Error> {
         if action.may_hold() {
             self.holds.store(true, Ordering::Relaxed);
         }
@@ -221,10 +221,10 @@ impl Calls {
         let request = table.last;
         let guard = deadline + GUARD;
         let answer = Some(answer);
-        let company = match (table.waiting.len(), table.quick) {
-            (0, _) => Company::None,
-            (_, 0) => Company::Some,
-            _ => Company::Quick,
+        let concurrency = match (table.waiting.len(), table.quick) {
+            (0, _) => Concurrency::None,
+            (_, 0) => Concurrency::Some,
+            _ => Concurrency::Quick,
         };
         table.quick += usize::from(quick);
         table
@@ -232,7 +232,7 @@ impl Calls {
             .insert(request, Waiting { answer, operation, write, cancel, quick, bytes, guard });
         drop(table);
         let call = Call { deadline, partition: partition.to_owned(), action };
-        Ok((request, Item::Call { request, call }, company))
+        Ok((request, Item::Call { request, call }, concurrency))
     }
 
     /// Whether the node may hold something that others wait for.
@@ -242,7 +242,7 @@ impl Calls {
 
     /// Gives back everything that the node holds, so that nobody has to wait for its leases to end.
     /// Blocks for a moment, longer where no majority can be reached.
-    pub(crate) fn give_back(&self) {
+    pub(crate) fn release_all(&self) {
         if !self.may_hold() {
             return;
         }
@@ -251,11 +251,11 @@ impl Calls {
             [Action::Semaphore(SemaphoreAction::ReleaseAll), Action::Topic(TopicAction::Close)]
         {
             let done = done.clone();
-            drop(self.begin("", action, GIVE_BACK, Box::new(move |_, _| drop(done))));
+            drop(self.begin("", action, RELEASE_TIMEOUT, Box::new(move |_, _| drop(done))));
         }
         drop(done);
         // The channel closes when both have ended.
-        let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(GIVE_BACK * 2);
+        let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(RELEASE_TIMEOUT * 2);
     }
 
     /// Nobody waits for a call any more: ends it for its caller, not for core. None: it has ended.
@@ -266,7 +266,7 @@ impl Calls {
         let (answer, write, cancel) = (waiting.answer.take()?, waiting.write, waiting.cancel);
         drop(table);
         if let Some(cancel) = cancel {
-            drop(self.begin("", cancel(request), TELL, Box::new(|_, _| ())));
+            drop(self.begin("", cancel(request), DETACHED_TIMEOUT, Box::new(|_, _| ())));
         }
         Some((answer, write))
     }
@@ -280,12 +280,15 @@ impl Calls {
 
     pub(crate) fn return_claim(&self, token: &ClaimToken) {
         let op = ProcOp::Return { id: token.id, holder: None };
-        self.tell(&show_name(&token.topic), TopicAction::Proc { name: token.name.clone(), op });
+        self.submit_detached(
+            &show_name(&token.topic),
+            TopicAction::Proc { name: token.name.clone(), op },
+        );
     }
 
     /// A call for which nobody waits. What it ends would also end by its time-out.
-    pub(crate) fn tell(&self, topic: &str, action: TopicAction) {
-        drop(self.begin(topic, Action::Topic(action), TELL, Box::new(|_, _| ())));
+    pub(crate) fn submit_detached(&self, topic: &str, action: TopicAction) {
+        drop(self.begin(topic, Action::Topic(action), DETACHED_TIMEOUT, Box::new(|_, _| ())));
     }
 
     /// Answers calls, and leaves `answers` empty. Returns the failures that are to be logged.
@@ -332,7 +335,7 @@ impl Calls {
     }
 
     /// Fails the calls that core's thread should have answered long ago: it must be stuck.
-    pub(crate) fn give_up_late(&self) {
+    pub(crate) fn fail_overdue(&self) {
         let now = self.clock.instant();
         let mut table = self.table.lock();
         let late: Vec<(RequestId, Waiting)> =
@@ -407,9 +410,9 @@ pub(crate) fn wrong<T>(reply: &Reply) -> Result<T, Error> {
 }
 
 /// How long a call is tried for which nobody waits.
-const TELL: Duration = Duration::from_secs(10);
+const DETACHED_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that closes tries to give back what it holds.
-const GIVE_BACK: Duration = Duration::from_secs(1);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long after a call's deadline core's thread is taken to be stuck.
 const GUARD: Duration = Duration::from_secs(2);
 

@@ -42,7 +42,7 @@ impl<'a> Binding<'a> {
         }
         self.shared.counters.refused.fetch_add(1, Ordering::Relaxed);
         let what = "uses the id of another client";
-        if let Some(before) = self.shared.events.notice(peer.whom(), what) {
+        if let Some(before) = self.shared.events.notice(peer.source(), what) {
             tracing::warn!(peer = peer.address, before, %id, "refused: {} {what}", proof.subject);
             self.shared.events.report(peer.fault(what));
         }

@@ -16,7 +16,7 @@ use tokio::sync::{broadcast, watch};
 use super::leases;
 use crate::error::explain;
 use crate::logger::log_event;
-use crate::security::{Notices, Whom};
+use crate::security::{NoticeSource, Notices};
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::{Mutex, MutexGuard};
 
@@ -84,7 +84,7 @@ impl Publisher {
         if self.is_news(&event) {
             self.log(&event);
         }
-        self.tell(event);
+        self.emit(event);
     }
 
     /// Logs what happened.
@@ -94,7 +94,7 @@ impl Publisher {
 
     /// Whether the log is to say it: not of what is told again and again.
     pub(crate) fn is_news(&self, event: &Event) -> bool {
-        let (whom, what) = if let Event::ChangeRefused { reason } = event {
+        let (source, what) = if let Event::ChangeRefused { reason } = event {
             (None, reason.to_string())
         } else if let Event::PeerRefused { member, reason, by_us: true, .. } = event {
             (*member, explain(reason))
@@ -103,13 +103,17 @@ impl Publisher {
         } else {
             return true;
         };
-        self.notice(Whom::Member(whom), what).is_some()
+        self.notice(NoticeSource::Member(source), what).is_some()
     }
 
     /// Whether the log is to say this of somebody now. None if not, else how often it was not said
     /// since the last time.
-    pub(crate) fn notice(&self, whom: Whom, what: impl Into<Cow<'static, str>>) -> Option<u64> {
-        self.notices.tell(Instant::now(), whom, what)
+    pub(crate) fn notice(
+        &self,
+        source: NoticeSource,
+        what: impl Into<Cow<'static, str>>,
+    ) -> Option<u64> {
+        self.notices.admit(Instant::now(), source, what)
     }
 
     /// What a member is called, as far as this node knows.
@@ -120,7 +124,7 @@ impl Publisher {
     }
 
     /// Tells the application what happened, and notes what the node shows from now on.
-    pub(crate) fn tell(&self, event: Event) {
+    pub(crate) fn emit(&self, event: Event) {
         match &event {
             Event::Up { genesis } => {
                 let _: Result<(), Genesis> = self.genesis.set(genesis.clone());

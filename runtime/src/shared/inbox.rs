@@ -34,20 +34,20 @@ use ring_core::time::Instant;
 use ring_core::wire::Message;
 use tokio::sync::{Notify, oneshot};
 
-use super::request_command::Talk;
+use super::request_command::RequestCommand;
 use super::resolved::Resolved;
 use super::tracks::Tracking;
 use crate::net::link::Link;
 use crate::net::udp::Addressed;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::{Closed, Mailbox, PushError, Taken};
-use crate::sys::node_thread::as_own;
+use crate::sys::node_thread::as_node_thread;
 
 /// Everything that waits for core, and core itself.
 pub(crate) struct Inbox {
     items: Mailbox<Item>,
     /// None: core has not begun, or has ended.
-    seat: Mutex<Option<Box<dyn Core>>>,
+    core_lock: Mutex<Option<Box<dyn Core>>>,
     /// Woken when the inbox was full and is not any more.
     room: Notify,
     /// Requests of this node that core has.
@@ -83,7 +83,7 @@ pub(crate) enum Item {
         request: RequestId,
         call: Call,
     },
-    Talk(Talk),
+    RequestCommand(RequestCommand),
     Join {
         addresses: Vec<String>,
         answer: oneshot::Sender<Result<(), Refused>>,
@@ -145,7 +145,7 @@ impl Inbox {
     pub(crate) fn new() -> Self {
         Self {
             items: Mailbox::new(),
-            seat: Mutex::new(None),
+            core_lock: Mutex::new(None),
             room: Notify::new(),
             asked: AtomicUsize::new(0),
             handling: AtomicUsize::new(0),
@@ -212,38 +212,38 @@ impl Inbox {
     }
 
     /// Hands core an input, unless the node has ended.
-    pub(crate) fn tell(&self, input: Input) {
+    pub(crate) fn put_input(&self, input: Input) {
         let _: Result<(), Closed> = self.put(Item::Input(input), 0);
     }
 
     /// Hands core something about requests, unless the node has ended.
-    pub(crate) fn talk(&self, talk: Talk) {
-        let _: Result<(), Closed> = self.put(Item::Talk(talk), 0);
+    pub(crate) fn command(&self, command: RequestCommand) {
+        let _: Result<(), Closed> = self.put(Item::RequestCommand(command), 0);
     }
 
     /// Hands core a handler's answer. The only handler that runs has nobody to share a turn with.
-    pub(crate) fn respond(&self, talk: Talk) -> Result<(), Closed> {
+    pub(crate) fn respond(&self, command: RequestCommand) -> Result<(), Closed> {
         let is_alone = self.handling.load(Ordering::Relaxed) <= 1;
-        let item = Item::Talk(talk);
+        let item = Item::RequestCommand(command);
         if is_alone { self.put_here(item, 0) } else { self.put(item, 0) }
     }
 
     /// Runs core, on its own thread, until the node ends.
     pub(crate) fn serve(&self, core: Box<dyn Core>) {
-        *self.seat.lock() = Some(core);
+        *self.core_lock.lock() = Some(core);
         loop {
-            let mut seat = self.seat.lock();
-            let core = seat.as_mut().expect("only this thread takes it away");
+            let mut core_lock = self.core_lock.lock();
+            let core = core_lock.as_mut().expect("only this thread takes it away");
             match core.work() {
                 Next::Wait(until) => {
-                    drop(seat);
+                    drop(core_lock);
                     // As in `is_waited_for`.
                     fence(Ordering::SeqCst);
                     self.items.wait(until);
                 }
                 Next::End => {
-                    let core = seat.take();
-                    drop(seat);
+                    let core = core_lock.take();
+                    drop(core_lock);
                     return core.into_iter().for_each(|core| core.end());
                 }
             }
@@ -257,12 +257,12 @@ impl Inbox {
             // finds the seat taken; another leaves the seat and looks into the inbox. One of them
             // sees what the other did.
             fence(Ordering::SeqCst);
-            let Some(mut seat) = self.seat.try_lock() else { return };
-            let Some(core) = &mut *seat else {
+            let Some(mut core_lock) = self.core_lock.try_lock() else { return };
+            let Some(core) = &mut *core_lock else {
                 return self.items.wake();
             };
-            let wants_thread = as_own(|| core.work_here());
-            drop(seat);
+            let wants_thread = as_node_thread(|| core.work_here());
+            drop(core_lock);
             if wants_thread {
                 break;
             }

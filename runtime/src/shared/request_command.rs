@@ -8,8 +8,8 @@ use ring_core::request::{self as core, Half, HandleId, StreamId};
 use super::stream_state::Ends;
 
 /// What the application tells core's thread about requests.
-pub(crate) enum Talk {
-    Ask(Box<Asking>),
+pub(crate) enum RequestCommand {
+    Ask(Box<OutgoingRequest>),
     Cancel(RequestId),
     /// `ends`: of the streams that the response adds.
     Respond {
@@ -33,7 +33,7 @@ pub(crate) enum Talk {
 }
 
 /// A request. Who waits for its answer stands in the node's `AskingTable`.
-pub(crate) struct Asking {
+pub(crate) struct OutgoingRequest {
     pub(crate) request: RequestId,
     pub(crate) what: core::Request,
     pub(crate) ends: Vec<(StreamId, Ends)>,

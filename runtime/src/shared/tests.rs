@@ -39,8 +39,8 @@ fn the_end_answers_every_call_and_refuses_the_next() {
         assert_eq!(between.blocking_recv().unwrap(), Err(Failure::Closed { maybe: false }.into()));
         assert_eq!(shared.calls.call("p", get(), DEADLINE).unwrap_err(), later);
         if let Some(reason) = &halt {
-            let told = Event::Halted { reason: reason.clone() };
-            assert_eq!(events.blocking_recv(), Ok(told));
+            let halted = Event::Halted { reason: reason.clone() };
+            assert_eq!(events.blocking_recv(), Ok(halted));
         }
         assert_eq!(events.blocking_recv(), Err(broadcast::error::RecvError::Closed));
         let phase = halt.map_or(Phase::Closed, Phase::Halted);

@@ -49,7 +49,7 @@ pub(crate) struct Queue {
 
 #[derive(Debug, Default)]
 struct State {
-    told: VecDeque<Tracked>,
+    events: VecDeque<Tracked>,
     ended: bool,
 }
 
@@ -65,17 +65,17 @@ impl Queue {
     /// What was told first of what waits, and whether the node has ended.
     pub(crate) fn take(&self) -> (Option<Tracked>, bool) {
         let mut state = self.state.lock();
-        (state.told.pop_front(), state.ended)
+        (state.events.pop_front(), state.ended)
     }
 
-    fn tell(&self, tracked: Tracked) {
+    fn emit(&self, tracked: Tracked) {
         let mut state = self.state.lock();
-        let is_full = state.told.len() >= WAITING;
-        match (state.told.back_mut(), tracked) {
+        let is_full = state.events.len() >= WAITING;
+        match (state.events.back_mut(), tracked) {
             (Some(Tracked::Next { new, .. }), Tracked::Next { new: newer, .. }) if is_full => {
                 *new = newer;
             }
-            _ => state.told.push_back(tracked),
+            _ => state.events.push_back(tracked),
         }
         drop(state);
         self.more.notify_one();
@@ -106,7 +106,7 @@ impl Tracks {
     }
 
     /// Tells what concerns one track; what concerns the whole member is given back.
-    pub(crate) fn tell(&mut self, event: RingEvent) -> Option<RingEvent> {
+    pub(crate) fn emit(&mut self, event: RingEvent) -> Option<RingEvent> {
         let (track, tracked) = match event {
             RingEvent::Move { .. } | RingEvent::Steal { .. } => return Some(event),
             RingEvent::Left { track, to } => (track, Tracked::Left { to }),
@@ -114,7 +114,7 @@ impl Tracks {
             RingEvent::Came { track } => (track, Tracked::Came),
         };
         if let Some(queue) = self.0.get(&track) {
-            queue.tell(tracked);
+            queue.emit(tracked);
         }
         if !matches!(tracked, Tracked::Next { .. }) {
             self.0.remove(&track);
@@ -141,12 +141,12 @@ mod tests {
         let queue = Queue::default();
         let member = |n| MemberId(u64::try_from(n).unwrap());
         for n in 1..=100 {
-            queue.tell(Tracked::Next { new: member(n + 1), old: Some(member(n)) });
+            queue.emit(Tracked::Next { new: member(n + 1), old: Some(member(n)) });
         }
-        queue.tell(Tracked::Left { to: None });
-        let told = std::mem::take(&mut queue.state.lock().told);
-        assert_eq!(told.len(), WAITING + 1);
-        assert_eq!(told[WAITING - 1], Tracked::Next { new: member(101), old: Some(member(16)) });
-        assert_eq!(told[WAITING], Tracked::Left { to: None });
+        queue.emit(Tracked::Left { to: None });
+        let events = std::mem::take(&mut queue.state.lock().events);
+        assert_eq!(events.len(), WAITING + 1);
+        assert_eq!(events[WAITING - 1], Tracked::Next { new: member(101), old: Some(member(16)) });
+        assert_eq!(events[WAITING], Tracked::Left { to: None });
     }
 }

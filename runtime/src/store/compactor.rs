@@ -52,7 +52,7 @@ struct Compactor<'a> {
     flusher: &'a Flusher,
     survey: Survey,
     /// The next survey waits until then.
-    rests_until: Instant,
+    idle_until: Instant,
     /// The files of swept tables that a snapshot may still hold.
     replaced: Vec<PathBuf>,
 }
@@ -62,20 +62,20 @@ pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
     let mut compactor = Compactor {
         flusher,
         survey: Survey::default(),
-        rests_until: Instant::now(),
+        idle_until: Instant::now(),
         replaced: Vec::new(),
     };
     loop {
-        let rests_until = compactor.rests_until;
+        let idle_until = compactor.idle_until;
         let next = |state: &mut State| {
             if std::mem::take(&mut state.orders.compact) {
                 (state.orders.full, state.orders.progress) = (Full::Sweeping, Progress::default());
                 return Some(None);
             }
-            let (flushed, has_rested) = (state.flushed, Instant::now() >= rests_until);
-            state.orders.survey.take_if(|request| has_rested && request.after <= flushed).map(Some)
+            let (flushed, has_idled) = (state.flushed, Instant::now() >= idle_until);
+            state.orders.survey.take_if(|request| has_idled && request.after <= flushed).map(Some)
         };
-        match flusher.merge_until(Some(rests_until), next)? {
+        match flusher.merge_until(Some(idle_until), next)? {
             Some(request) => compactor.reclaim(request.goal, request.recent)?,
             None => compactor.compact()?,
         }
@@ -91,7 +91,7 @@ impl Compactor<'_> {
             let findings = tables.attempt(0, || self.survey.run(tables, &recent, goal));
             let findings = findings.map_err(|e| tables.why_not_merged(&e))?;
             recent = Recent::new();
-            self.rests_until = Instant::now() + findings.took * REST_FACTOR;
+            self.idle_until = Instant::now() + findings.took * IDLE_FACTOR;
             if findings.wants_flush {
                 self.flusher.order(|orders| orders.flush = Some(goal));
                 return self.sweep_all(&findings.sweeps).map(drop);
@@ -192,7 +192,7 @@ impl Compactor<'_> {
 }
 
 /// Surveys take at most one part in this many of the thread's time.
-const REST_FACTOR: u32 = 20;
+const IDLE_FACTOR: u32 = 20;
 
 #[cfg(test)]
 mod tests;

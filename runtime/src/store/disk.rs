@@ -14,10 +14,10 @@ use ring_core::store::{Store, StoreError, SyncNumber, View, WriteBatch};
 use crate::error::OpenError;
 use crate::logger::Logger;
 use crate::sys::fd_limit::Shares;
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 
 use super::flusher::{Flusher, Wake};
-use super::memtable::RecentWrites;
+use super::memtable::Memtable;
 use super::pinned::{DiskSnapshot, Ranged};
 use super::tables::{Recent, Tables};
 
@@ -29,7 +29,7 @@ use super::tables::{Recent, Tables};
 /// 2. What is in a map hides what is in an older one, and in the tables.
 pub(crate) struct DiskStore {
     /// A read may have to sort them first.
-    recent: RefCell<RecentWrites>,
+    recent: RefCell<Memtable>,
     /// It is thinned or frozen when it holds so much.
     room: usize,
     /// Whether the last batch was a whole one.
@@ -63,17 +63,17 @@ impl DiskStore {
     pub(crate) fn open(
         path: &Path,
         wake: Wake,
-        patience: Patience,
+        fd_retry: FdRetry,
         logger: &Logger,
     ) -> Result<Self, OpenError> {
-        Self::of(Tables::open(path, Arc::new(patience))?, wake, logger)
+        Self::of(Tables::open(path, Arc::new(fd_retry))?, wake, logger)
     }
 
     pub(super) fn of(tables: Tables, wake: Wake, logger: &Logger) -> Result<Self, OpenError> {
         let flusher = Arc::new(Flusher::new(tables, wake));
         let mut store = Self {
             recent: RefCell::default(),
-            room: RECENT_BYTES,
+            room: MEMTABLE_BYTES,
             whole: true,
             early: Cell::new(EarlyFlush::None),
             written: (0, 0),
@@ -272,7 +272,7 @@ impl Drop for DiskStore {
 }
 
 /// Recent writes are thinned or frozen when they hold so much memory.
-const RECENT_BYTES: usize = 16 << 20;
+const MEMTABLE_BYTES: usize = 16 << 20;
 /// Bulk writes are over after a pause this long. One between two moves is shorter.
 const BULK_PAUSE: Duration = Duration::from_secs(3);
 /// Writers wait while so many frozen maps wait to be written out.

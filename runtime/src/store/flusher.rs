@@ -297,7 +297,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::sys::fd_retry::Patience;
+    use crate::sys::fd_retry::FdRetry;
 
     const RUNS: usize = UNMERGED_MAX + 4;
 
@@ -325,7 +325,7 @@ mod tests {
 
     fn tables(dir: &Path) -> Tables {
         Tables::make(dir).unwrap();
-        Tables::open(dir, Arc::new(Patience::until(|| true))).unwrap()
+        Tables::open(dir, Arc::new(FdRetry::until(|| true))).unwrap()
     }
 
     fn run_of(value: usize) -> Recent {

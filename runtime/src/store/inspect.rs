@@ -10,7 +10,7 @@ use super::manifest::{self, List, Problem, TABLES, WAY_OUT, What};
 use super::read_only::Aside;
 use super::store_error;
 use crate::data_dir::{Segments, check_marker};
-use crate::error::hint::advice;
+use crate::error::hint::hint;
 use crate::error::{COMPLETE, OpenError};
 use crate::options::preflight::{fits, has_store};
 use crate::wal::torn_end;
@@ -64,7 +64,7 @@ pub fn inspect_directory(dir: &Path) -> DirectoryReport {
     report.refuse(dir, check_marker(&dir.join("LIBRING")));
     let list = if store.is_dir() { report.look(&store) } else { None };
     if report.problems.is_empty() {
-        let log = report.read_log(dir);
+        let log = report.read_wal(dir);
         match list.map(|list| Aside::of(&store, &list)).transpose() {
             Ok(aside) => {
                 let checked = log.map_or(Ok(()), |log| check_halves(dir, &log, &store, aside));
@@ -93,7 +93,7 @@ impl DirectoryReport {
 
     /// Recovers the WAL and records its warnings. None: it is unreadable, or damaged, which has its
     /// own report.
-    fn read_log(&mut self, dir: &Path) -> Option<Recovered> {
+    fn read_wal(&mut self, dir: &Path) -> Option<Recovered> {
         let segments = Segments::of(&dir.join("log"));
         let log = segments.map_err(|error| self.refuse(dir, Err(error))).ok()?.recover().ok()?;
         let warned = torn_end::warnings(dir, &log.tail).map(|warnings| self.warnings = warnings);
@@ -124,7 +124,7 @@ impl DirectoryReport {
             DirectoryProblem { path: dir, problem, remedy: COMPLETE.into() }
         } else if let OpenError::Directory { path, attempt, source } = error {
             let problem = format!("is not there for us: cannot {attempt} it ({source})");
-            DirectoryProblem { problem, remedy: advice(attempt, &path, &source), path }
+            DirectoryProblem { problem, remedy: hint(attempt, &path, &source), path }
         } else {
             let problem = format!("keeps a member from starting ({error})");
             DirectoryProblem { path: dir.into(), problem, remedy: WAY_OUT.into() }

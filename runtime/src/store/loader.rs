@@ -16,7 +16,7 @@ use super::tables::{Recent, Tables};
 use super::{DiskStore, long, store_error};
 use crate::error::OpenError;
 use crate::logger::Logger;
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 
 /// A store in the making.
 pub(crate) struct Loader {
@@ -38,7 +38,7 @@ struct Writers(VecDeque<TableWriter>);
 impl Loader {
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
         Tables::make(path)?;
-        let tables = Arc::new(Tables::open_lean(path, Arc::new(Patience::until(|| true)))?);
+        let tables = Arc::new(Tables::open_lean(path, Arc::new(FdRetry::until(|| true)))?);
         let (waiting, writers, written) = Default::default();
         Ok(Self { path: path.into(), waiting, waiting_bytes: 0, writers, written, tables })
     }

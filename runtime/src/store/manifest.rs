@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use super::archive::{self, Flaw, Section, number, put_number};
 use crate::data_dir::sync_directory;
-use crate::error::hint::advice;
+use crate::error::hint::hint;
 
 /// The list in force.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Problem {
     /// The way out.
     pub(crate) fn remedy(&self) -> String {
         match &self.what {
-            What::Io(error) => advice("read", &self.path, error),
+            What::Io(error) => hint("read", &self.path, error),
             What::Damaged(_) | What::Gone | What::NoStore => String::from(WAY_OUT),
             What::Foreign => String::from("remove it, or move it elsewhere"),
             What::Format(_) => String::from("use the version that wrote it"),

@@ -8,7 +8,7 @@ use super::tables::Recent;
 
 /// Recent writes. A write in `front` hides what `map` has of its key.
 #[derive(Default)]
-pub(super) struct RecentWrites {
+pub(super) struct Memtable {
     front: Front,
     map: Recent,
     /// About what `map` holds in memory.
@@ -18,7 +18,7 @@ pub(super) struct RecentWrites {
     live: usize,
 }
 
-impl RecentWrites {
+impl Memtable {
     pub(super) fn write(&mut self, writes: Vec<Write>) {
         if self.front.len() + writes.len() <= FRONT_MAX {
             writes.into_iter().for_each(|write| self.front.push(write));
@@ -119,7 +119,7 @@ mod tests {
                 1..12,
             ),
         ) {
-            let (mut recent, mut twin) = (RecentWrites::default(), BTreeMap::new());
+            let (mut recent, mut twin) = (Memtable::default(), BTreeMap::new());
             let mut serial = 0_u32;
             for (count, first, look) in steps {
                 let keys = (first..=u8::MAX).cycle().take(count).map(key);

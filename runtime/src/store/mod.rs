@@ -71,7 +71,7 @@ use crate::sys::panics::panic_text;
 pub(crate) use disk::DiskStore;
 pub use inspect::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub(crate) use loader::Loader;
-pub(crate) use read_only::Untouched;
+pub(crate) use read_only::ReadOnlyStore;
 use upkeep::Upkeep;
 pub(crate) use upkeep::Upkept;
 
@@ -110,7 +110,7 @@ pub(crate) fn run<S: Upkept>(
     if let Err(panic) = worked {
         let problem = format!("a defect of libring: {}", panic_text(&*panic));
         tracing::error!(problem, "the store failed");
-        shared.inbox.tell(Input::Store(StoreDone::Failed { problem }));
+        shared.inbox.put_input(Input::Store(StoreDone::Failed { problem }));
     }
 }
 

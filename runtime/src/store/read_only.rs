@@ -14,7 +14,7 @@ use super::manifest::{self, CURRENT, List, MARKER, TABLES};
 use super::tables::Tables;
 use crate::error::OpenError;
 use crate::error::hint::USE_TEMPORARY;
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 
 /// A temporary copy of a store, with links to its tables. Opening the store itself would change it.
 pub(super) struct Aside(PathBuf);
@@ -42,9 +42,9 @@ impl Aside {
         copy().map_err(OpenError::directory(&place, USE_TEMPORARY))
     }
 
-    pub(super) fn open(self) -> Result<Untouched, OpenError> {
-        let tables = Tables::open_lean(&self.0, Arc::new(Patience::until(|| true)))?;
-        Ok(Untouched { levels: Arc::new(Levels::of(tables.present())), _aside: Arc::new(self) })
+    pub(super) fn open(self) -> Result<ReadOnlyStore, OpenError> {
+        let tables = Tables::open_lean(&self.0, Arc::new(FdRetry::until(|| true)))?;
+        Ok(ReadOnlyStore { levels: Arc::new(Levels::of(tables.present())), _aside: Arc::new(self) })
     }
 }
 
@@ -58,12 +58,12 @@ impl Drop for Aside {
 
 /// Tables as a store that refuses writes.
 #[derive(Clone)]
-pub(crate) struct Untouched {
+pub(crate) struct ReadOnlyStore {
     levels: Arc<Levels>,
     _aside: Arc<Aside>,
 }
 
-impl Untouched {
+impl ReadOnlyStore {
     pub(crate) fn open(store: &Path) -> Result<Self, OpenError> {
         let list = manifest::check_marker(store).and_then(|_| manifest::read(store));
         let list = list.and_then(|list| manifest::check_frames(store, &list).map(|()| list));
@@ -71,7 +71,7 @@ impl Untouched {
     }
 }
 
-impl View for Untouched {
+impl View for ReadOnlyStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.levels.get(key)
     }
@@ -108,7 +108,7 @@ impl View for Untouched {
     }
 }
 
-impl Store for Untouched {
+impl Store for ReadOnlyStore {
     type Snapshot = Self;
 
     fn write(&mut self, _: WriteBatch) -> Result<(), StoreError> {

@@ -27,7 +27,7 @@ use super::sweep::Placed;
 use super::version::{self, Version};
 use crate::data_dir::{check_access, create_private, sync_directory};
 use crate::error::OpenError;
-use crate::sys::fd_retry::{Patience, RAISE, Scarce};
+use crate::sys::fd_retry::{FdRetry, IsFdExhausted, RAISE};
 use crate::sys::locks::Mutex;
 use crate::sys::panics::panic_text;
 
@@ -46,7 +46,7 @@ pub(super) struct Tables {
     listing: Mutex<Listing>,
     separates: AtomicBool,
     stopping: AtomicBool,
-    patience: Arc<Patience>,
+    fd_retry: Arc<FdRetry>,
     /// The directory. Copies of this descriptor test how many are free.
     handle: File,
     /// Replaces the size of the disk.
@@ -88,16 +88,16 @@ impl Tables {
     }
 
     /// Opens the tables.
-    pub(super) fn open(dir: &Path, patience: Arc<Patience>) -> Result<Self, OpenError> {
-        Self::open_pinning(dir, patience, true)
+    pub(super) fn open(dir: &Path, fd_retry: Arc<FdRetry>) -> Result<Self, OpenError> {
+        Self::open_pinning(dir, fd_retry, true)
     }
 
     /// The same without filters and indexes in memory, for one pass over all keys.
-    pub(super) fn open_lean(dir: &Path, patience: Arc<Patience>) -> Result<Self, OpenError> {
-        Self::open_pinning(dir, patience, false)
+    pub(super) fn open_lean(dir: &Path, fd_retry: Arc<FdRetry>) -> Result<Self, OpenError> {
+        Self::open_pinning(dir, fd_retry, false)
     }
 
-    fn open_pinning(dir: &Path, patience: Arc<Patience>, pins: bool) -> Result<Self, OpenError> {
+    fn open_pinning(dir: &Path, fd_retry: Arc<FdRetry>, pins: bool) -> Result<Self, OpenError> {
         let refused = |problem: Problem| problem.into_error(dir);
         let is_marked = manifest::check_marker(dir).map_err(refused)?;
         // A killed process may have renamed a file without syncing the directory. The new name must
@@ -115,7 +115,7 @@ impl Tables {
 
         let files = Files::new(dir, pins);
         let listed = (list.number, &list.layout);
-        let open = || Version::open(dir, listed, Arc::clone(&patience), |table| files.open(table));
+        let open = || Version::open(dir, listed, Arc::clone(&fd_retry), |table| files.open(table));
         let version = match catch_unwind(AssertUnwindSafe(open)) {
             Ok(Ok(version)) => version,
             Ok(Err(e)) if !is_damage(&e) => return Err(not_opened(dir, "open", e)),
@@ -133,7 +133,7 @@ impl Tables {
             listing: Mutex::new(Listing { is_marked, is_broken: false }),
             separates: AtomicBool::new(is_marked),
             stopping: AtomicBool::new(false),
-            patience,
+            fd_retry,
             handle: File::open(dir).map_err(OpenError::directory(dir, "open"))?,
             #[cfg(test)]
             capacity: u64::MAX.into(),
@@ -285,7 +285,7 @@ impl Tables {
         inputs: usize,
         mut work: impl FnMut() -> lsm_tree::Result<T>,
     ) -> lsm_tree::Result<T> {
-        self.patience.insist(|| {
+        self.fd_retry.run(|| {
             let copies = (0..WRITE_FILES + inputs).map(|_| self.handle.try_clone());
             drop(copies.collect::<io::Result<Vec<File>>>()?);
             work()
@@ -304,13 +304,13 @@ impl Tables {
         version.number += 1;
         edit(&mut version);
         if !listing.is_marked && !version.values.is_empty() {
-            self.patience.insist(|| manifest::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
+            self.fd_retry.run(|| manifest::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
             listing.is_marked = true;
         }
         // Before the write: the list may be in force even if the write fails.
         version.tables().for_each(|table| table.is_deleted.store(false, Ordering::Release));
         let layout = version.layout();
-        self.patience.insist(|| manifest::write(&self.dir, version.number, &layout))?;
+        self.fd_retry.run(|| manifest::write(&self.dir, version.number, &layout))?;
         let kept: BTreeSet<TableId> = version.tables().map(Table::id).collect();
         for table in before.tables().filter(|table| !kept.contains(&table.id())) {
             table.is_deleted.store(true, Ordering::Release);
@@ -408,7 +408,7 @@ fn entry(key: Bytes, value: Option<Bytes>, point: SeqNo) -> InternalValue {
 /// What an error of the crate says.
 pub(super) fn text(error: &lsm_tree::Error) -> String {
     let what = if let lsm_tree::Error::Io(e) = error {
-        if error.is_scarce() {
+        if error.is_fd_exhausted() {
             return format!("{e}: {RAISE}");
         } else if !is_damage(error) {
             return e.to_string();
@@ -426,9 +426,9 @@ fn is_damage(error: &lsm_tree::Error) -> bool {
     !matches!(error, lsm_tree::Error::Io(e) if !cut_short.contains(&e.kind()))
 }
 
-impl Scarce for lsm_tree::Error {
-    fn is_scarce(&self) -> bool {
-        matches!(self, Self::Io(e) if e.is_scarce())
+impl IsFdExhausted for lsm_tree::Error {
+    fn is_fd_exhausted(&self) -> bool {
+        matches!(self, Self::Io(e) if e.is_fd_exhausted())
     }
 }
 

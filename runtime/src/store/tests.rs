@@ -10,7 +10,7 @@ use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber, View, WriteBa
 
 use super::*;
 use crate::logger::Logger;
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 
 fn b(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
@@ -20,7 +20,7 @@ fn open(dir: &Path) -> DiskStore {
     if !dir.join("FORMAT").exists() {
         DiskStore::make(dir).unwrap();
     }
-    let mut tables = tables::Tables::open(dir, Arc::new(Patience::until(|| true))).unwrap();
+    let mut tables = tables::Tables::open(dir, Arc::new(FdRetry::until(|| true))).unwrap();
     tables.files.table_bytes = 1 << 20;
     tables.allow_separation();
     DiskStore::of(tables, Box::new(|| ()), &Logger::new(None)).unwrap()
@@ -216,10 +216,10 @@ fn the_longest_keys_and_values_are_kept() {
 fn a_sync_is_done_beside_the_writes_and_wakes_who_waits() {
     let dir = tempfile::tempdir().unwrap();
     DiskStore::make(dir.path()).unwrap();
-    let (told, wakes) = mpsc::channel();
-    let wake = move || told.send(()).unwrap_or_default();
+    let (channel, wakes) = mpsc::channel();
+    let wake = move || channel.send(()).unwrap_or_default();
     let mut store =
-        DiskStore::open(dir.path(), Box::new(wake), Patience::until(|| true), &Logger::new(None))
+        DiskStore::open(dir.path(), Box::new(wake), FdRetry::until(|| true), &Logger::new(None))
             .unwrap();
     assert_eq!(store.start_sync(), Ok(SyncNumber(0)), "nothing was written");
     assert_eq!(store.synced(), Ok(SyncNumber(0)));
@@ -245,14 +245,14 @@ fn reads_do_not_wait_for_syncs() {
     put(&mut store, &[("b", Some("2"))]);
     store.start_sync().unwrap();
 
-    let (tell, told) = mpsc::channel();
+    let (result_sender, channel) = mpsc::channel();
     let reader = std::thread::spawn(move || {
         put(&mut store, &[("c", Some("3"))]);
         let found = (store.get(b"a"), everything(&store), everything(&store.snapshot()));
-        tell.send(found).unwrap();
+        result_sender.send(found).unwrap();
         store
     });
-    let (a, all, snapshot) = told.recv_timeout(Duration::from_secs(60)).expect("nobody waits");
+    let (a, all, snapshot) = channel.recv_timeout(Duration::from_secs(60)).expect("nobody waits");
     assert_eq!(a, Ok(Some(b("1"))));
     assert_eq!(all, [(b("a"), b("1")), (b("b"), b("2")), (b("c"), b("3"))]);
     assert_eq!(snapshot, all);
@@ -264,10 +264,10 @@ fn reads_do_not_wait_for_syncs() {
 fn after_a_flush_has_failed_nothing_is_done() {
     let dir = tempfile::tempdir().unwrap();
     DiskStore::make(dir.path()).unwrap();
-    let (told, wakes) = mpsc::channel();
-    let wake = move || told.send(()).unwrap_or_default();
+    let (channel, wakes) = mpsc::channel();
+    let wake = move || channel.send(()).unwrap_or_default();
     let mut store =
-        DiskStore::open(dir.path(), Box::new(wake), Patience::until(|| true), &Logger::new(None))
+        DiskStore::open(dir.path(), Box::new(wake), FdRetry::until(|| true), &Logger::new(None))
             .unwrap();
     put(&mut store, &[("a", Some("1"))]);
     fs::remove_dir_all(dir.path().join("tables")).unwrap();
@@ -521,12 +521,12 @@ fn count(store: &impl View) -> u64 {
 
 /// What the child writes as its batch of this number.
 fn batch(number: u64) -> WriteBatch {
-    let mut dice = ring_core::rng::Rng::new(number);
+    let mut rng = ring_core::rng::Rng::new(number);
     let mut writes = vec![(b("count"), Some(Bytes::copy_from_slice(&number.to_be_bytes())))];
-    for _ in 0..dice.below(20) {
-        let key = Bytes::from(format!("key {}", dice.below(500)));
-        let value = value(if dice.chance(1, 8) { number } else { number | 1 });
-        writes.push((key, dice.chance(3, 4).then_some(value)));
+    for _ in 0..rng.below(20) {
+        let key = Bytes::from(format!("key {}", rng.below(500)));
+        let value = value(if rng.chance(1, 8) { number } else { number | 1 });
+        writes.push((key, rng.chance(3, 4).then_some(value)));
     }
     WriteBatch { writes, whole: true }
 }

@@ -21,7 +21,7 @@ use super::long;
 use super::manifest::{Layout, Listed, TABLES};
 use super::output::{Pointer, file_bytes};
 use super::tables::text;
-use crate::sys::fd_retry::{Patience, Scarce};
+use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 
 /// An immutable list of tables.
 ///
@@ -38,7 +38,7 @@ pub(super) struct Version {
     pub(super) runs: Vec<Run>,
     /// The value tables, by generation.
     pub(super) values: BTreeMap<SeqNo, Table>,
-    patience: Arc<Patience>,
+    fd_retry: Arc<FdRetry>,
 }
 
 /// Tables that are sorted and do not overlap.
@@ -76,14 +76,14 @@ impl Version {
     pub(super) fn open(
         dir: &Path,
         (number, layout): (u64, &Layout),
-        patience: Arc<Patience>,
+        fd_retry: Arc<FdRetry>,
         open: impl Fn(Listed) -> lsm_tree::Result<Table>,
     ) -> lsm_tree::Result<Self> {
         let open_all = |listed: &[Listed]| -> lsm_tree::Result<Vec<Table>> {
             listed.iter().copied().map(&open).collect()
         };
         let (runs, values) = Default::default();
-        let mut version = Self { dir: dir.into(), number, runs, values, patience };
+        let mut version = Self { dir: dir.into(), number, runs, values, fd_retry };
         for (level, run) in layout.runs.iter().filter(|(_, run)| !run.is_empty()) {
             // The format allows several runs in each level. In level 0 they keep their order.
             if version.runs.last().is_some_and(|last| last.level == *level) {
@@ -179,7 +179,7 @@ impl Version {
 
     /// The value of a table's key.
     fn read(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let found = self.patience.insist(|| find(&self.runs, key)?.map_or(Ok(None), value_of));
+        let found = self.fd_retry.run(|| find(&self.runs, key)?.map_or(Ok(None), value_of));
         let found = found.map_err(|e| self.why_not_read(&e, key, None))?;
         found.map(|value| self.resolve(key, value)).transpose()
     }
@@ -194,7 +194,7 @@ impl Version {
     /// Reads a separated value.
     pub(super) fn follow(&self, key: &[u8], pointer: Pointer) -> Result<Bytes, StoreError> {
         let table = self.values.get(&pointer.generation);
-        let found = self.patience.insist(|| table.map_or(Ok(None), |table| find_in(table, key)));
+        let found = self.fd_retry.run(|| table.map_or(Ok(None), |table| find_in(table, key)));
         let missing = lsm_tree::Error::InvalidHeader("a large value is missing");
         let found = found.and_then(|entry| entry.ok_or(missing));
         found.map(|entry| entry.value.into()).map_err(|e| {
@@ -254,7 +254,7 @@ impl Version {
             .map_or(true, |bad| bad && Instant::now() <= until)
         };
         let place = self.dir.join(TABLES);
-        if error.is_scarce() {
+        if error.is_fd_exhausted() {
             return StoreError(format!("{}: {problem}", place.display()));
         }
         let place = match self.tables().find(is_bad) {
@@ -361,7 +361,7 @@ impl Scan<'_> {
                     *(if self.reverse { &mut self.span.1 } else { &mut self.span.0 }) = passed;
                     return Some(Ok((key.into(), value)));
                 }
-                Err(e) if e.is_scarce() && self.version.patience.wait() => {
+                Err(e) if e.is_fd_exhausted() && self.version.fd_retry.wait() => {
                     self.entries = entries(&self.version.runs, &self.span, self.reverse);
                 }
                 Err(e) => {

@@ -39,7 +39,7 @@ pub fn raise_descriptor_limit() -> io::Result<()> {
 /// For whom there is room when a connection has got its descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Room {
-    Everybody,
+    All,
     Members,
     /// For no connection.
     Files,
@@ -93,7 +93,7 @@ impl Shares {
         } else if left <= self.runs + self.tables + BESIDE_TABLES + self.members {
             Room::Members
         } else {
-            Room::Everybody
+            Room::All
         }
     }
 
@@ -127,13 +127,13 @@ mod tests {
     #[test]
     fn the_last_descriptors_are_for_files_and_before_them_for_members() {
         let few = Shares::of(Some(80));
-        assert_eq!((few.room(45), few.room(46)), (Room::Everybody, Room::Members));
+        assert_eq!((few.room(45), few.room(46)), (Room::All, Room::Members));
         assert_eq!((few.room(55), few.room(56)), (Room::Members, Room::Files));
         assert_eq!(few.room(79), Room::Files);
         let usual = Shares::of(Some(1024));
-        assert_eq!((usual.room(815), usual.room(816)), (Room::Everybody, Room::Members));
+        assert_eq!((usual.room(815), usual.room(816)), (Room::All, Room::Members));
         assert_eq!((usual.room(999), usual.room(1000)), (Room::Members, Room::Files));
-        assert_eq!(Shares::of(None).room(1 << 30), Room::Everybody);
+        assert_eq!(Shares::of(None).room(1 << 30), Room::All);
     }
 
     #[test]
@@ -150,7 +150,7 @@ mod tests {
         for limit in [0, 1, 20, 79, 80, 256, 1024, 4096, 1 << 20, u64::MAX] {
             let shares = Shares::of(Some(limit));
             let middle = shares.room(limit / 2);
-            assert!(limit < LEAST || middle == Room::Everybody, "{limit}: {middle:?}");
+            assert!(limit < LEAST || middle == Room::All, "{limit}: {middle:?}");
             assert_eq!(shares.too_few().is_some(), limit < LEAST, "{limit}");
         }
         assert_eq!(Shares::of(None).tables(), 256);

@@ -11,20 +11,20 @@ use std::time::{Duration, Instant};
 use super::locks::Mutex;
 
 /// Waits for descriptors while the node runs.
-pub(crate) struct Patience {
+pub(crate) struct FdRetry {
     is_over: Box<dyn Fn() -> bool + Send + Sync>,
     /// The time of the last warning.
     said: Mutex<Option<Instant>>,
 }
 
 /// Errors that can report a missing descriptor.
-pub(crate) trait Scarce {
+pub(crate) trait IsFdExhausted {
     /// True for EMFILE and ENFILE.
-    fn is_scarce(&self) -> bool;
+    fn is_fd_exhausted(&self) -> bool;
 }
 
-impl Scarce for io::Error {
-    fn is_scarce(&self) -> bool {
+impl IsFdExhausted for io::Error {
+    fn is_fd_exhausted(&self) -> bool {
         if let Some(number) = self.raw_os_error() {
             return [ENFILE, EMFILE].contains(&number);
         }
@@ -34,7 +34,7 @@ impl Scarce for io::Error {
     }
 }
 
-impl Patience {
+impl FdRetry {
     /// Waits until `is_over` returns true.
     pub(crate) fn until(is_over: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self { is_over: Box::new(is_over), said: Mutex::new(None) }
@@ -42,13 +42,13 @@ impl Patience {
 
     /// Repeats `act` while it fails for want of a descriptor. `act` must open its files before it
     /// writes anything.
-    pub(crate) fn insist<T, E: Scarce>(
+    pub(crate) fn run<T, E: IsFdExhausted>(
         &self,
         mut act: impl FnMut() -> Result<T, E>,
     ) -> Result<T, E> {
         loop {
             match act() {
-                Err(error) if error.is_scarce() && self.wait() => {}
+                Err(error) if error.is_fd_exhausted() && self.wait() => {}
                 done => return done,
             }
         }
@@ -60,7 +60,7 @@ impl Patience {
             return false;
         }
         let mut said = self.said.lock();
-        if said.is_none_or(|said| said.elapsed() > SAY_AGAIN) {
+        if said.is_none_or(|said| said.elapsed() > WARN_INTERVAL) {
             *said = Some(Instant::now());
             tracing::warn!(
                 "no file descriptor is left, and the data directory needs one: waiting until a \
@@ -82,7 +82,7 @@ pub(crate) const RAISE: &str =
     "raise the limit of open files (`ulimit -n`, `LimitNOFILE=` of systemd)";
 
 const PAUSE: Duration = Duration::from_millis(50);
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -93,17 +93,17 @@ mod tests {
 
     #[test]
     fn what_lacks_a_descriptor_is_tried_again_and_nothing_else_is() {
-        let patience = Patience::until(|| false);
+        let fd_retry = FdRetry::until(|| false);
         let mut answers = vec![Ok(7), Err(EMFILE), Err(ENFILE)];
         let act = || answers.pop().unwrap().map_err(io::Error::from_raw_os_error);
-        assert_eq!(patience.insist(act).unwrap(), 7);
+        assert_eq!(fd_retry.run(act).unwrap(), 7);
 
         let wrapped =
             io::Error::other(format!("{} at path x", io::Error::from_raw_os_error(EMFILE)));
-        assert!(wrapped.is_scarce());
+        assert!(wrapped.is_fd_exhausted());
 
         let mut tries = 0;
-        let full = patience.insist(|| {
+        let full = fd_retry.run(|| {
             tries += 1;
             Err::<(), _>(io::Error::from(io::ErrorKind::StorageFull))
         });
@@ -114,14 +114,14 @@ mod tests {
     fn nobody_waits_for_a_descriptor_once_the_node_ends() {
         let ended = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&ended);
-        let patience = Patience::until(move || seen.load(Ordering::Relaxed));
+        let fd_retry = FdRetry::until(move || seen.load(Ordering::Relaxed));
         let mut tries = 0;
-        let failed = patience.insist(|| {
+        let failed = fd_retry.run(|| {
             tries += 1;
             ended.store(tries == 3, Ordering::Relaxed);
             Err::<(), _>(io::Error::from_raw_os_error(EMFILE))
         });
-        assert!(failed.unwrap_err().is_scarce());
+        assert!(failed.unwrap_err().is_fd_exhausted());
         assert_eq!(tries, 3);
     }
 }

@@ -214,9 +214,9 @@ impl Node {
             create.map(|(at, rules)| GivenOptions::non_default(at, rules)).unwrap_or_default()
         };
         let action = TopicAction::ClaimWith { given: wish.procs.iter().map(given).collect(), wish };
-        let ((tell, answer), shared) = (oneshot::channel(), self.inner.shared.clone());
+        let ((sender, answer), shared) = (oneshot::channel(), self.inner.shared.clone());
         let done = move |_, result| {
-            if let Err(unheard) = tell.send(result) {
+            if let Err(unheard) = sender.send(result) {
                 shared.calls.on_unheard(&unheard);
             }
         };
@@ -425,7 +425,7 @@ impl Drop for Subscription {
         if !self.is_cancelled {
             let Proc { topic, source } = &self.proc;
             let action = TopicAction::Proc { name: source.name.clone(), op: ProcOp::Destroy };
-            topic.node.inner.shared.calls.tell(&topic.name, action);
+            topic.node.inner.shared.calls.submit_detached(&topic.name, action);
         }
     }
 }

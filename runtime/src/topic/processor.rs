@@ -196,7 +196,7 @@ impl Work {
         let pause = PAUSE_FIRST * (1 << claim.reclaims.min(DOUBLINGS_MAX));
         sleep(claim.left().map_or(pause, |left| left.min(pause))).await;
         // Whatever else it meets has ended the claim, or the node.
-        drop(self.insist(|| claim.reclaim()).await);
+        drop(self.retry(|| claim.reclaim()).await);
     }
 
     /// Runs the handler and commits its output. An error says what went wrong.
@@ -219,9 +219,9 @@ impl Work {
         for topic in &self.options.to {
             logs.extend(bodies.iter().map(|body| (topic.clone(), body.clone())));
         }
-        let mut acked = pin!(self.insist(|| claim.ack_commit(logs.clone())));
-        let patience = claim.left().map_or(Duration::MAX, |left| left / 4 * 3);
-        let result = match timeout(patience, &mut acked).await {
+        let mut acked = pin!(self.retry(|| claim.ack_commit(logs.clone())));
+        let time_limit = claim.left().map_or(Duration::MAX, |left| left / 4 * 3);
+        let result = match timeout(time_limit, &mut acked).await {
             Ok(result) => result,
             Err(_) => {
                 // Nor is an outage of the output's shard. The first of ack and return counts.
@@ -245,7 +245,7 @@ impl Work {
     }
 
     /// Repeats a call on a claim until it has a clear outcome, or the processor stops.
-    async fn insist<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
+    async fn retry<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {

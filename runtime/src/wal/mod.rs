@@ -31,7 +31,7 @@ use crate::data_dir::{segment_ids, sync_directory};
 use crate::error::OpenError;
 use crate::shared::Shared;
 use crate::shared::inbox::Item;
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 use crate::sys::mailbox::{Closed, Mailbox, Taken};
 use crate::sys::panics::panic_text;
 
@@ -40,7 +40,7 @@ use direct::DirectFile;
 
 /// What the log thread is asked to do.
 #[derive(Debug)]
-pub(crate) enum LogTask {
+pub(crate) enum WalTask {
     Append(Batch),
     Discard { below: SegmentId },
 }
@@ -49,7 +49,7 @@ pub(crate) enum LogTask {
 /// node is sealed. True when everything that it was given is durable.
 pub(crate) fn run(
     mut writer: Writer<impl Disk>,
-    tasks: &Mailbox<LogTask>,
+    tasks: &Mailbox<WalTask>,
     shared: &Shared,
 ) -> bool {
     let worked = catch_unwind(AssertUnwindSafe(|| {
@@ -74,7 +74,7 @@ pub(crate) fn run(
         Err(panic) => format!("a defect of libring: {}", panic_text(&*panic)),
     };
     tracing::error!(problem, "the log failed");
-    shared.inbox.tell(Input::LogFailed { problem });
+    shared.inbox.put_input(Input::LogFailed { problem });
     false
 }
 
@@ -120,15 +120,15 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Carries out tasks, in order. Answers with the last batch, which is durable now.
-    fn work_off(&mut self, tasks: &mut Vec<LogTask>) -> Result<Option<LogSeq>, String> {
+    fn work_off(&mut self, tasks: &mut Vec<WalTask>) -> Result<Option<LogSeq>, String> {
         let mut last = None;
         for task in tasks.drain(..) {
             match task {
-                LogTask::Append(batch) => {
+                WalTask::Append(batch) => {
                     last = Some(batch.seq);
                     self.append(&batch)?;
                 }
-                LogTask::Discard { below } => {
+                WalTask::Discard { below } => {
                     self.settle(false)?;
                     let removed = self.disk.remove(below).and_then(|()| self.disk.sync_names());
                     removed.map_err(|e| self.problem("remove old segments in", None, &e))?;
@@ -214,12 +214,12 @@ impl<D: Disk> Writer<D> {
 /// Segments as files of a directory.
 pub(crate) struct Files {
     dir: PathBuf,
-    patience: Patience,
+    fd_retry: FdRetry,
 }
 
 impl Files {
-    pub(crate) fn of(dir: &Path, patience: Patience) -> Self {
-        Self { dir: dir.to_path_buf(), patience }
+    pub(crate) fn of(dir: &Path, fd_retry: FdRetry) -> Self {
+        Self { dir: dir.to_path_buf(), fd_retry }
     }
 
     /// Makes durable what recovery has read. A killed process can leave bytes that are readable but
@@ -255,7 +255,7 @@ impl Disk for Files {
     fn create(&mut self, segment: SegmentId) -> io::Result<DirectFile> {
         let path = self.path(segment);
         let create = || OpenOptions::new().create_new(true).write(true).open(&path);
-        self.patience.insist(create).map(DirectFile::new)
+        self.fd_retry.run(create).map(DirectFile::new)
     }
 
     fn write(&mut self, open: &mut DirectFile, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -272,12 +272,12 @@ impl Disk for Files {
 
     fn sync_names(&mut self) -> io::Result<()> {
         // Only opening the directory can lack a descriptor. A failed sync is not repeated.
-        self.patience.insist(|| sync_directory(&self.dir))
+        self.fd_retry.run(|| sync_directory(&self.dir))
     }
 
     fn remove(&mut self, below: SegmentId) -> io::Result<()> {
         // Oldest first: after a crash in between there is no hole.
-        let ids = self.patience.insist(|| segment_ids(&self.dir))?;
+        let ids = self.fd_retry.run(|| segment_ids(&self.dir))?;
         for id in ids.into_iter().filter(|id| *id < below) {
             fs::remove_file(self.path(id))?;
             tracing::debug!(segment = id.0, "log segment removed");

@@ -73,8 +73,8 @@ fn batches(opens: &[bool]) -> Vec<Batch> {
     opens.iter().map(batch).collect()
 }
 
-fn appends(batches: &[Batch]) -> Vec<LogTask> {
-    batches.iter().cloned().map(LogTask::Append).collect()
+fn appends(batches: &[Batch]) -> Vec<WalTask> {
+    batches.iter().cloned().map(WalTask::Append).collect()
 }
 
 #[test]
@@ -126,12 +126,12 @@ fn old_segments_go_after_what_was_asked_before_is_durable() {
     let mut writer = Writer::new(disk.clone());
     let made = batches(&[true, false]);
     let mut tasks = appends(&made);
-    tasks.push(LogTask::Discard { below: SegmentId(1) });
+    tasks.push(WalTask::Discard { below: SegmentId(1) });
     assert_eq!(writer.work_off(&mut tasks).unwrap(), Some(LogSeq(2)));
     let done = disk.done.take();
     assert_eq!(done[5..], ["sync seg1", "remove below seg1", "sync names"]);
 
-    let mut tasks = vec![LogTask::Discard { below: SegmentId(1) }];
+    let mut tasks = vec![WalTask::Discard { below: SegmentId(1) }];
     assert_eq!(writer.work_off(&mut tasks).unwrap(), None);
     assert_eq!(disk.done.take(), ["remove below seg1", "sync names"]);
 }
@@ -163,9 +163,9 @@ fn the_thread_reports_a_failure_and_ends() {
     let shared = Shared::new(crate::Options::default());
     let mailbox = Mailbox::new();
     for batch in batches(&[true, false]) {
-        mailbox.push(LogTask::Append(batch), 0).unwrap();
+        mailbox.push(WalTask::Append(batch), 0).unwrap();
     }
-    let files = Files::of(&gone, Patience::until(|| true));
+    let files = Files::of(&gone, FdRetry::until(|| true));
     run(Writer::new(files), &mailbox, &shared); // returns although the mailbox is open
     let mut items = Vec::new();
     shared.inbox.take(&mut items, None);
@@ -178,16 +178,16 @@ fn nothing_is_written_once_the_node_is_sealed() {
     let dir = tempfile::tempdir().unwrap();
     let shared = Shared::new(crate::Options::default());
     let mailbox = Mailbox::new();
-    mailbox.push(LogTask::Append(batches(&[true]).remove(0)), 0).unwrap();
+    mailbox.push(WalTask::Append(batches(&[true]).remove(0)), 0).unwrap();
     shared.seal();
-    run(Writer::new(Files::of(dir.path(), Patience::until(|| true))), &mailbox, &shared);
+    run(Writer::new(Files::of(dir.path(), FdRetry::until(|| true))), &mailbox, &shared);
     assert_eq!(segment_ids(dir.path()).unwrap(), []);
 }
 
 #[test]
 fn files_are_recovered_and_removed_oldest_first() {
     let dir = tempfile::tempdir().unwrap();
-    let mut writer = Writer::new(Files::of(dir.path(), Patience::until(|| true)));
+    let mut writer = Writer::new(Files::of(dir.path(), FdRetry::until(|| true)));
     let made = batches(&[true, false, true, true, false]);
     writer.work_off(&mut appends(&made)).unwrap();
     std::fs::write(dir.path().join("notes.txt"), "not ours").unwrap();
@@ -197,9 +197,9 @@ fn files_are_recovered_and_removed_oldest_first() {
     assert_eq!(recovered.boot, Boot(1));
     assert_eq!(recovered.tail.next_seq, LogSeq(6));
     assert_eq!(recovered.tail.last, Some(SegmentId(3)));
-    Files::of(dir.path(), Patience::until(|| true)).secure(&recovered.tail).unwrap();
+    Files::of(dir.path(), FdRetry::until(|| true)).secure(&recovered.tail).unwrap();
 
-    writer.work_off(&mut vec![LogTask::Discard { below: SegmentId(3) }]).unwrap();
+    writer.work_off(&mut vec![WalTask::Discard { below: SegmentId(3) }]).unwrap();
     assert_eq!(segment_ids(dir.path()).unwrap(), [SegmentId(3)]);
     let again = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap();
     assert_eq!(again.tail.next_seq, LogSeq(6));
@@ -218,7 +218,7 @@ fn a_start_writes_anew_what_no_batch_knew_durable() {
         log.push(Record::Boot(Boot(1)));
         made.push(log.seal().unwrap());
     }
-    let files = || Files::of(dir.path(), Patience::until(|| true));
+    let files = || Files::of(dir.path(), FdRetry::until(|| true));
     Writer::new(files()).work_off(&mut appends(&made)).unwrap();
 
     let tail = storage::recover(&mut Segments::of(dir.path()).unwrap()).unwrap().tail;
@@ -237,7 +237,7 @@ fn a_log_that_ends_in_good_order_keeps_no_zeros_and_fits_its_mark() {
     let (shared, mailbox) = (Shared::new(crate::Options::default()), Mailbox::new());
     mailbox.push_all(&mut appends(&batches(&[true, false, true, false])));
     mailbox.close();
-    assert!(run(Writer::new(Files::of(dir.path(), Patience::until(|| true))), &mailbox, &shared));
+    assert!(run(Writer::new(Files::of(dir.path(), FdRetry::until(|| true))), &mailbox, &shared));
     let report = storage::inspect(&mut Segments::of(dir.path()).unwrap());
     assert_eq!(report.segments.iter().map(|segment| segment.void).collect::<Vec<_>>(), [0, 0]);
     crate::data_dir::clean_shutdown::mark(dir.path(), dir.path()).unwrap();
@@ -251,7 +251,7 @@ fn a_log_that_ends_in_good_order_keeps_no_zeros_and_fits_its_mark() {
 fn a_power_cut_in_prepared_blocks_is_told_from_damage() {
     const SECTOR: usize = 512;
     let dir = tempfile::tempdir().unwrap();
-    let mut writer = Writer::new(Files::of(dir.path(), Patience::until(|| true)));
+    let mut writer = Writer::new(Files::of(dir.path(), FdRetry::until(|| true)));
     let mut log = Log::new(&Tail::default(), 1 << 20);
     log.open_segment(Checkpoint::default());
     let mut write = |count: usize| {

@@ -7,14 +7,14 @@ use tracing::dispatcher::with_default;
 use super::*;
 use crate::header::status;
 
-type Said = Arc<Mutex<Vec<(i32, String)>>>;
+type Lines = Arc<Mutex<Vec<(i32, String)>>>;
 
 /// A log that keeps what it is told.
-fn kept() -> (Log, Said) {
-    let said = Said::default();
+fn kept() -> (Log, Lines) {
+    let said = Lines::default();
     let keep = Arc::clone(&said);
-    let say: Say = Box::new(move |level, line| lock(&keep).push((level, line.to_owned())));
-    (Log::new(Some(say), None), said)
+    let write_line: LogFn = Box::new(move |level, line| lock(&keep).push((level, line.to_owned())));
+    (Log::new(Some(write_line), None), said)
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn the_end_waits_for_a_call_under_way_and_nothing_follows_it() {
     let released = Mutex::new(released);
     let (in_call, freed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
     let (is_in, is_freed) = (Arc::clone(&in_call), Arc::clone(&freed));
-    let say: Say = Box::new(move |_, _| {
+    let write_line: LogFn = Box::new(move |_, _| {
         is_in.store(true, Ordering::SeqCst);
         entered.send(()).unwrap();
         lock(&released).recv().unwrap();
@@ -104,7 +104,7 @@ fn the_end_waits_for_a_call_under_way_and_nothing_follows_it() {
         assert!(!in_call.load(Ordering::SeqCst), "a call is under way");
         assert!(!is_freed.swap(true, Ordering::SeqCst), "once");
     });
-    let log = Log::new(Some(say), Some(free));
+    let log = Log::new(Some(write_line), Some(free));
     let (dispatch, host) = (log.dispatch(0).unwrap().unwrap(), Arc::clone(&log.host));
     let other = dispatch.clone();
     let line = thread::spawn(move || with_default(&other, || tracing::info!("a line")));
@@ -124,13 +124,13 @@ fn the_end_waits_for_a_call_under_way_and_nothing_follows_it() {
 
 #[test]
 fn what_is_logged_inside_of_a_callback_is_dropped() {
-    let said = Said::default();
+    let said = Lines::default();
     let keep = Arc::clone(&said);
-    let say: Say = Box::new(move |level, line| {
+    let write_line: LogFn = Box::new(move |level, line| {
         lock(&keep).push((level, line.to_owned()));
         tracing::info!("once more");
     });
-    let log = Log::new(Some(say), None);
+    let log = Log::new(Some(write_line), None);
     with_default(&log.dispatch(0).unwrap().unwrap(), || {
         guard::callback(|| tracing::info!("inside"));
         tracing::info!("outside");

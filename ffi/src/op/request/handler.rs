@@ -31,13 +31,13 @@ use crate::header::types::{
 };
 use crate::node::Handle;
 use crate::node::event::failed;
-use crate::node::pending::{Does, Entry, cancelled};
+use crate::node::pending::{Entry, OpKind, cancelled};
 use crate::queue::sink::{Sink, Target};
 use crate::queue::{Added, Event, Queue, Source, Taken};
 use crate::sys::sync::lock;
 
 /// What a host wants to handle.
-pub(crate) struct Wish {
+pub(crate) struct HandlerSpec {
     /// None: all routes without a handler.
     pub(crate) route: Option<String>,
     /// Most requests in the queue.
@@ -67,23 +67,23 @@ impl Route {
     pub(crate) fn begin(
         handle: &Arc<Handle>,
         tag: u64,
-        wish: Wish,
+        spec: HandlerSpec,
         sink: Sink,
     ) -> Result<u64, Fault> {
         let queue = sink.queue()?;
-        handle.own.check_lasting(handle.tracks_max)?;
-        let id = handle.own.new_op(0);
+        handle.pending.check_lasting(handle.tracks_max)?;
+        let id = handle.pending.new_op(0);
         let route = Arc::new(Self {
             id,
             tag,
             queue,
-            name: wish.route,
+            name: spec.route,
             handle: Arc::downgrade(handle),
-            places: Arc::new(Semaphore::new(wish.places)),
+            places: Arc::new(Semaphore::new(spec.places)),
             is_closed: Mutex::new(false),
         });
-        let does = Does::Handle(Arc::clone(&route));
-        handle.own.add_op(id, Entry { tag, sink, does });
+        let op_kind = OpKind::Handle(Arc::clone(&route));
+        handle.pending.add_op(id, Entry { tag, sink, op_kind });
         let serving = Arc::clone(&route);
         let serve = move |mut incoming| {
             let (handle, mut handed) = (Weak::clone(&serving.handle), None);
@@ -98,12 +98,12 @@ impl Route {
         };
         let added = handle.node.handle_in_order(route.name.as_deref(), serve);
         if let Err(error) = added
-            && handle.own.take_op(id).is_some()
+            && handle.pending.take_op(id).is_some()
         {
             return Err(error.into());
         }
         if handle.closing.load(Ordering::SeqCst) {
-            handle.cancel_own(id); // the closer may have looked before this one was there
+            handle.cancel_pending(id); // the closer may have looked before this one was there
         }
         Ok(id)
     }
@@ -116,14 +116,14 @@ impl Route {
         }
         handle.node.unhandle(self.name.as_deref());
         let waiting: Vec<Arc<Session>> = {
-            let mut sessions = lock(&handle.own.sessions);
+            let mut sessions = lock(&handle.pending.sessions);
             let waits = |_: &u64, session: &mut Arc<Session>| {
                 session.route == self.id && session.is_waiting()
             };
             sessions.open.extract_if(.., waits).map(|(_, session)| session).collect()
         };
         for session in waiting {
-            session.give_up();
+            session.abandon();
         }
         true
     }
@@ -133,7 +133,7 @@ impl Route {
         #[cfg(feature = "test-ops")]
         assert_ne!(incoming.route(), TEST_PANIC_ROUTE, "asked for, where a request is handed out");
         let streams = incoming.streams().to_vec();
-        let id = handle.own.new_session(streams.len());
+        let id = handle.pending.new_session(streams.len());
         let mut opened = Vec::with_capacity(streams.len());
         for (id, (name, way)) in (id + 1..).zip(&streams) {
             let end = End { id, tag: self.tag, writes_up: false };
@@ -143,7 +143,7 @@ impl Route {
             opened.push(handle.open_stream(end, &self.queue, reader, writer));
         }
         let (answer, answered) = oneshot::channel();
-        let said = Said::of(incoming, streams);
+        let said = RequestHead::of(incoming, streams);
         let session = Arc::new(Session {
             id,
             tag: self.tag,
@@ -158,16 +158,16 @@ impl Route {
         let is_closed = lock(&self.is_closed);
         if *is_closed || handle.closing.load(Ordering::SeqCst) {
             drop(is_closed);
-            session.give_up();
+            session.abandon();
             return None;
         }
-        lock(&handle.own.sessions).open.insert(id, Arc::clone(&session));
+        lock(&handle.pending.sessions).open.insert(id, Arc::clone(&session));
         let added = self.queue.line.push(Arc::clone(&session), &self.queue);
         drop(is_closed);
         self.queue.announce(added);
         if added == Added::Dropped {
-            lock(&handle.own.sessions).open.remove(&id);
-            session.give_up();
+            lock(&handle.pending.sessions).open.remove(&id);
+            session.abandon();
             return None;
         }
         Some((Owed(session), answered))
@@ -186,7 +186,7 @@ async fn await_answer(
         biased;
         answer = &mut answered => answer,
         () = incoming.cancelled() => {
-            if !owed.0.tell_gone() {
+            if !owed.0.emit_gone() {
                 return Err(given_up());
             }
             answered.await
@@ -219,7 +219,7 @@ struct State {
 /// Whether the host has a request.
 enum Shown {
     /// It waits in the queue.
-    No(Box<Said>),
+    No(Box<RequestHead>),
     /// Its event is complete, and was not taken yet.
     Made,
     Yes,
@@ -243,7 +243,7 @@ impl Shown {
 }
 
 /// What a request says.
-struct Said {
+struct RequestHead {
     route: String,
     target: Option<(u32, Bytes)>,
     headers: Vec<(String, Bytes)>,
@@ -254,7 +254,7 @@ struct Said {
     body: Bytes,
 }
 
-impl Said {
+impl RequestHead {
     fn of(incoming: &Incoming, streams: Vec<(String, Way)>) -> Self {
         let key = incoming.key().map(|key| (RING_FIELD_KEY, key.clone()));
         let partition = || {
@@ -321,7 +321,7 @@ impl Session {
     }
 
     /// Nothing is answered any more: its caller gets an error. For who has taken it out of the table. True.
-    pub(crate) fn give_up(&self) -> bool {
+    pub(crate) fn abandon(&self) -> bool {
         let mut state = lock(&self.state);
         let was_waiting = state.shown.take_back();
         let answer = state.answer.take();
@@ -334,7 +334,7 @@ impl Session {
     }
 
     /// The host is told that nobody waits; false: it does not have the request, or not any more.
-    fn tell_gone(&self) -> bool {
+    fn emit_gone(&self) -> bool {
         if !matches!(lock(&self.state).shown, Shown::Yes) {
             return false;
         }
@@ -345,7 +345,7 @@ impl Session {
     /// The task has ended without an answer.
     fn on_late(&self) {
         let Some(handle) = self.handle.upgrade() else { return };
-        let mut sessions = lock(&handle.own.sessions);
+        let mut sessions = lock(&handle.pending.sessions);
         if sessions.open.remove(&self.id).is_none() {
             return; // it was answered, or given up
         }
@@ -417,7 +417,7 @@ impl Taken for Session {
             self.streams.iter().for_each(|stream| stream.start());
             let was_missed = matches!(lock(&self.state).shown, Shown::Missed);
             if was_missed {
-                lock(&handle.own.sessions).is_late(self.id);
+                lock(&handle.pending.sessions).is_late(self.id);
                 self.push_gone(1);
             }
         });
@@ -479,7 +479,7 @@ impl Answer {
                 handle.end_op(self.id, Err(handle.fault(Error::Request(closed))));
                 return;
             }
-            opened.iter().for_each(|stream| handle.own.add_stream(stream));
+            opened.iter().for_each(|stream| handle.pending.add_stream(stream));
             handle.end_op(self.id, Ok(0));
             opened.iter().for_each(|stream| stream.start());
         });
@@ -513,24 +513,24 @@ impl Handle {
                 return Err(Fault::invalid("streams need a queue: ring_submit()"));
             }
         };
-        let mut sessions = lock(&self.own.sessions);
+        let mut sessions = lock(&self.pending.sessions);
         let found = sessions.open.remove(&session);
         let was_late = found.is_none() && sessions.late.remove(&session);
         drop(sessions);
         if found.is_none() && !was_late {
-            return Err(if self.own.was_session(session) {
+            return Err(if self.pending.was_session(session) {
                 Fault::new(status::RING_MISUSE, "the request was answered before, or for the host")
             } else {
                 Fault::invalid("target: no such request")
             });
         }
-        let id = self.own.new_op(streams);
+        let id = self.pending.new_op(streams);
         let Some(session) = found else {
-            self.tell_end(&sink, failed(tag, id, &cancelled()));
+            self.emit_end(&sink, failed(tag, id, &cancelled()));
             return Ok(id);
         };
         session.streams.iter().for_each(|stream| stream.reset_unwanted());
-        self.own.add_op(id, Entry { tag, sink, does: Does::Respond });
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Respond });
         let handle = Arc::downgrade(self);
         let answer = Answer { handle, queue, id, tag, result: Some(result) };
         let sender = {

@@ -29,7 +29,7 @@ use crate::header::status;
 use crate::header::types::{RING_DOWN, RING_EV_DONE, RING_EV_NEXT, RING_UP};
 use crate::node::Handle;
 use crate::node::event::failed;
-use crate::node::pending::{Does, Entry};
+use crate::node::pending::{Entry, OpKind};
 use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Queue, Taken};
 use crate::sys::sync::lock;
@@ -74,23 +74,23 @@ pub(crate) enum Awaited {
 struct Owed {
     handle: Weak<Handle>,
     id: u64,
-    is_told: bool,
+    is_emitted: bool,
 }
 
 impl Owed {
     fn new(handle: &Arc<Handle>, id: u64) -> Self {
-        Self { handle: Arc::downgrade(handle), id, is_told: false }
+        Self { handle: Arc::downgrade(handle), id, is_emitted: false }
     }
 
     fn answered(mut self, result: Result<Response, Error>) {
-        self.is_told = true;
+        self.is_emitted = true;
         if let Some(handle) = self.handle.upgrade() {
             handle.safely(|| handle.on_response(self.id, result));
         }
     }
 
     fn ended(mut self, result: Result<u64, Error>) {
-        self.is_told = true;
+        self.is_emitted = true;
         if let Some(handle) = self.handle.upgrade() {
             handle.safely(|| {
                 handle.end_op(self.id, result.map_err(|error| handle.fault(error)));
@@ -101,7 +101,7 @@ impl Owed {
 
 impl Drop for Owed {
     fn drop(&mut self) {
-        if self.is_told {
+        if self.is_emitted {
             return;
         }
         if let Some(handle) = self.handle.upgrade() {
@@ -131,7 +131,7 @@ impl Handle {
             }
         };
         if !one_way {
-            self.own.check_requests(self.requests_max)?;
+            self.pending.check_requests(self.requests_max)?;
         }
         let mut request = Request::new(route).body(body);
         for (name, value) in headers {
@@ -155,7 +155,7 @@ impl Handle {
             To::Leader => self.node.partition(partition).begin(request),
         };
         let mut call = begun.map_err(|error| self.fault(error))?;
-        let id = self.own.new_op(streams.len());
+        let id = self.pending.new_op(streams.len());
         let mut opened = Vec::with_capacity(streams.len());
         if let Some(queue) = queue {
             for (id, (name, way)) in (id + 1..).zip(&streams) {
@@ -166,8 +166,10 @@ impl Handle {
                 opened.push(self.open_stream(end, &queue, reader, writer));
             }
         }
-        self.own
-            .add_op(id, Entry { tag, sink, does: Does::Request(call.canceller(), takes_streams) });
+        self.pending.add_op(
+            id,
+            Entry { tag, sink, op_kind: OpKind::Request(call.canceller(), takes_streams) },
+        );
         let owed = Owed::new(self, id);
         let answered = async move { owed.answered(call.response().await) };
         self.spawn(answered);
@@ -186,13 +188,13 @@ impl Handle {
         writer: Option<StreamWriter>,
     ) -> Arc<Stream> {
         let stream = Stream::new(self, end, queue, reader, writer);
-        self.own.add_stream(&stream);
+        self.pending.add_stream(&stream);
         stream
     }
 
     fn on_response(self: &Arc<Self>, id: u64, result: Result<Response, Error>) {
-        let Some(Entry { tag, sink, does }) = self.own.take_op(id) else { return };
-        let takers = if let Does::Request(_, true) = does { Some(&sink.target) } else { None };
+        let Some(Entry { tag, sink, op_kind }) = self.pending.take_op(id) else { return };
+        let takers = if let OpKind::Request(_, true) = op_kind { Some(&sink.target) } else { None };
         let mut opened = Vec::new();
         let make = || match result {
             Ok(response) => self.response(tag, id, response, takers, &mut opened),
@@ -204,7 +206,7 @@ impl Handle {
         };
         let made = catch_unwind(AssertUnwindSafe(make));
         let event = made.unwrap_or_else(|panic| self.event_of_panic(tag, id, panic));
-        self.tell_end(&sink, event);
+        self.emit_end(&sink, event);
         for stream in opened {
             stream.start();
         }
@@ -225,7 +227,7 @@ impl Handle {
         // Streams that nobody takes are given up: who answers may add as many as he likes.
         if let Some(Target::Queue(queue)) = takers {
             for (name, reader, writer) in response.ends() {
-                let stream = self.own.new_stream();
+                let stream = self.pending.new_stream();
                 let down = if reader.is_some() { RING_DOWN } else { 0 };
                 let up = if writer.is_some() { RING_UP } else { 0 };
                 fields.stream(&name, stream, down | up);
@@ -279,9 +281,9 @@ impl Handle {
         changes: bool,
         task: impl Future<Output = Result<(u64, Bytes), Error>> + Send + 'static,
     ) -> Result<u64, Fault> {
-        self.own.check_requests(self.requests_max)?;
-        let id = self.own.new_op(0);
-        self.own.add_op(id, Entry { tag, sink, does: Does::Task { changes } });
+        self.pending.check_requests(self.requests_max)?;
+        let id = self.pending.new_op(0);
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Task { changes } });
         let timeout = timeout.unwrap_or(self.deadline);
         let handle = Arc::downgrade(self);
         self.spawn(async move {
@@ -306,10 +308,10 @@ impl Handle {
         sink: Sink,
     ) -> Result<u64, Fault> {
         let queue = sink.queue()?;
-        self.own.check_lasting(self.tracks_max)?;
-        let id = self.own.new_op(0);
+        self.pending.check_lasting(self.tracks_max)?;
+        let id = self.pending.new_op(0);
         let (stop, stopped) = oneshot::channel();
-        self.own.add_op(id, Entry { tag, sink, does: Does::Track(stop) });
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Track(stop) });
         let owed = Owed::new(self, id);
         let node = self.node.clone();
         let task = async move {
@@ -320,8 +322,8 @@ impl Handle {
                     Awaited::Coming => node.replica(&key).await?,
                 };
                 let mut owner = None;
-                while let Some(told) = track.next().await {
-                    match told {
+                while let Some(tracked) = track.next().await {
+                    match tracked {
                         Tracked::Left { to } => owner = to,
                         Tracked::Came => owner = Some(node.whoami()),
                         Tracked::Next { new, old } => {
@@ -349,7 +351,7 @@ impl Handle {
         };
         self.spawn(task);
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_own(id); // the closer may have looked before this one was there
+            self.cancel_pending(id); // the closer may have looked before this one was there
         }
         Ok(id)
     }

@@ -159,7 +159,7 @@ impl Stream {
         let mut writing = lock(&self.write);
         let written = self.write_on(&mut writing, chunk, fin, &mut news);
         drop(writing);
-        self.tell_over(&news);
+        self.emit_over(&news);
         written
     }
 
@@ -204,7 +204,7 @@ impl Stream {
     }
 
     /// The host gives ways up. The other end is told.
-    pub(crate) fn give_up(&self, up: bool, down: bool) -> Result<(), Fault> {
+    pub(crate) fn abandon(&self, up: bool, down: bool) -> Result<(), Fault> {
         let (reads, writes) = if self.writes_up { (down, up) } else { (up, down) };
         if (reads && !self.reads) || (writes && !self.writes) {
             return Err(Fault::invalid("ways: the stream has not all of them"));
@@ -229,7 +229,7 @@ impl Stream {
             was_open |= old.writer.is_some();
         }
         if was_open {
-            self.tell_over(&News { is_over: true, ..News::default() });
+            self.emit_over(&News { is_over: true, ..News::default() });
         }
     }
 
@@ -299,7 +299,7 @@ impl Stream {
         if added == Added::Dropped {
             self.reset(true, true);
         }
-        self.tell_over(&news);
+        self.emit_over(&news);
     }
 
     /// Sees whether it is broken or takes bytes again.
@@ -318,11 +318,11 @@ impl Stream {
         let added = self.queue.add(std::mem::take(&mut news.events));
         drop(writing);
         self.queue.announce(added);
-        self.tell_over(&news);
+        self.emit_over(&news);
     }
 
     /// Forgets a stream when all its ways have ended.
-    fn tell_over(&self, news: &News) {
+    fn emit_over(&self, news: &News) {
         if !news.is_over {
             return;
         }

@@ -57,7 +57,7 @@ pub(crate) fn claimed(
     left: impl FnOnce(Instant) -> Duration,
 ) -> Event {
     let token = claimed.token.to_string();
-    let logs: usize = claimed.logs.iter().map(|log| LOG_HEAD + log.body.len()).sum();
+    let logs: usize = claimed.logs.iter().map(|log| RECORD_HEAD + log.body.len()).sum();
     let mut data = Vec::with_capacity(size_of::<u64>() + token.len() + logs);
     data.put_u64_ne(len_u64(token.len()));
     data.put_slice(token.as_bytes());
@@ -130,4 +130,4 @@ fn millis(nanos: u64) -> u64 {
 }
 
 /// Id and length before the body of a claimed log.
-const LOG_HEAD: usize = 3 * size_of::<u64>();
+const RECORD_HEAD: usize = 3 * size_of::<u64>();

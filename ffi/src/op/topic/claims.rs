@@ -13,7 +13,7 @@ use crate::error::Fault;
 use crate::header::status;
 use crate::header::types::RING_EV_DONE;
 use crate::node::Handle;
-use crate::node::pending::{Does, Entry};
+use crate::node::pending::{Entry, OpKind};
 use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Source};
 use crate::sys::sync::lock;
@@ -33,13 +33,14 @@ impl Handle {
         action: Action,
         sink: Sink,
     ) -> Result<u64, Fault> {
-        let (id, this, call) = (self.own.new_op(0), Arc::clone(self), Arc::new(OnceLock::new()));
-        self.own.add_op(id, Entry { tag, sink, does: Does::Claim(Arc::clone(&call)) });
-        let told = move |_, answer| this.safely(|| this.on_claimed((tag, id), answer));
-        let begun = self.node.submit("", action, Some(deadline), told);
+        let (id, this, call) =
+            (self.pending.new_op(0), Arc::clone(self), Arc::new(OnceLock::new()));
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Claim(Arc::clone(&call)) });
+        let callback = move |_, answer| this.safely(|| this.on_claimed((tag, id), answer));
+        let begun = self.node.submit("", action, Some(deadline), callback);
         if let Ok(request) = begun {
             call.get_or_init(|| request);
-            if !self.own.has_op(id) {
+            if !self.pending.has_op(id) {
                 self.node.abandon(request); // it may have been cancelled before it had a number
             }
         }
@@ -52,11 +53,11 @@ impl Handle {
         (topic, create): (Bytes, ProcOp<Bytes>),
         sink: Sink,
     ) -> Result<u64, Fault> {
-        let (id, this) = (self.own.new_op(0), Arc::clone(self));
+        let (id, this) = (self.pending.new_op(0), Arc::clone(self));
         let name = Bytes::from(self.node.new_subscription());
         let call = Call::on_proc(&topic, name.clone(), create);
-        self.own.add_op(id, Entry { tag, sink, does: Does::Claim(Arc::default()) });
-        let told = move |_, answer| {
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Claim(Arc::default()) });
+        let callback = move |_, answer| {
             let undo = Undo::new(&this, Call::on_proc(&topic, name.clone(), ProcOp::Destroy), None);
             let event = this.event_of(tag, id, answer);
             match event.status {
@@ -64,7 +65,7 @@ impl Handle {
                 _ => this.hand_over(event, None),
             }
         };
-        self.on_submitted(id, self.node.submit(&call.topic, call.action, timeout, told))
+        self.on_submitted(id, self.node.submit(&call.topic, call.action, timeout, callback))
     }
 
     fn on_submitted(
@@ -74,12 +75,12 @@ impl Handle {
     ) -> Result<u64, Fault> {
         // An operation that was cancelled meanwhile has had its DONE, so it did begin.
         if let Err(error) = begun
-            && self.own.take_op(id).is_some()
+            && self.pending.take_op(id).is_some()
         {
             return Err(self.fault(error));
         }
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_own(id); // the closer may have looked before this one was there
+            self.cancel_pending(id); // the closer may have looked before this one was there
         }
         Ok(id)
     }
@@ -96,13 +97,13 @@ impl Handle {
     }
 
     fn hand_over(&self, mut event: Event, undo: Option<Undo>) {
-        let Some(Entry { sink, .. }) = self.own.take_op(event.id) else { return };
+        let Some(Entry { sink, .. }) = self.pending.take_op(event.id) else { return };
         match (&sink.target, undo) {
             (Target::Queue(_), Some(undo)) => event.source = Some(Arc::new(undo)),
             (Target::Call(_), Some(undo)) => undo.on_shown(),
             (_, None) => {}
         }
-        self.tell_end(&sink, event);
+        self.emit_end(&sink, event);
     }
 }
 

@@ -17,7 +17,7 @@ use crate::error::Fault;
 use crate::header::topic::RING_EV_LOG;
 use crate::header::types::RING_EV_WATCHING;
 use crate::node::Handle;
-use crate::node::pending::{Does, Entry};
+use crate::node::pending::{Entry, OpKind};
 use crate::op::request::when_taken;
 use crate::queue::sink::Sink;
 use crate::queue::{Event, Queue};
@@ -116,9 +116,9 @@ impl Handle {
         sink: Sink,
         work: impl FnOnce(u64) -> F,
     ) -> Result<u64, Fault> {
-        self.own.check_lasting(self.tracks_max)?;
-        let (id, (stop, stopped)) = (self.own.new_op(0), oneshot::channel());
-        self.own.add_op(id, Entry { tag, sink, does: Does::Track(stop) });
+        self.pending.check_lasting(self.tracks_max)?;
+        let (id, (stop, stopped)) = (self.pending.new_op(0), oneshot::channel());
+        self.pending.add_op(id, Entry { tag, sink, op_kind: OpKind::Track(stop) });
         let (this, work) = (Arc::clone(self), work(id));
         self.spawn(async move {
             tokio::select! {
@@ -129,7 +129,7 @@ impl Handle {
             }
         });
         if self.closing.load(Ordering::SeqCst) {
-            self.cancel_own(id); // the closer may have looked before this one was there
+            self.cancel_pending(id); // the closer may have looked before this one was there
         }
         Ok(id)
     }
@@ -143,7 +143,7 @@ impl Reader {
             Reading::Range { bounds, reverse: true } => topic.revrange(bounds),
             Reading::Tail(offset) => {
                 let logs = topic.tail(offset).await?;
-                self.tell(vec![event(RING_EV_WATCHING)]).await;
+                self.emit(vec![event(RING_EV_WATCHING)]).await;
                 if self.resumes { logs } else { logs.without_retry() }
             }
         };
@@ -152,16 +152,16 @@ impl Reader {
         while let Some(log) = logs.next().await? {
             page.push(Event { a: log.id.ms, b: log.id.seq, data: log.body, ..event(RING_EV_LOG) });
             if !logs.is_ready() {
-                self.tell(std::mem::take(&mut page)).await;
+                self.emit(std::mem::take(&mut page)).await;
             }
         }
         Ok(())
     }
 
     /// Adds events, and waits until the host has taken them.
-    async fn tell(&self, mut events: Vec<Event>) {
+    async fn emit(&self, mut events: Vec<Event>) {
         let Some(taken) = events.last_mut().map(when_taken) else { return };
-        self.handle.own.push_while_open(self.id, &self.queue, events);
+        self.handle.pending.push_while_open(self.id, &self.queue, events);
         let _: Result<(), oneshot::error::RecvError> = taken.await;
     }
 }

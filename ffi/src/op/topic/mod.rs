@@ -110,10 +110,10 @@ impl Handle {
             return self.begin_claim((tag, deadline), call.action, sink);
         }
         let (this, Call { topic, action, ending }) = (Arc::clone(self), call);
-        let told = move |request: RequestId, answer| {
-            this.tell_end(&sink, this.event_of(tag, request.0, ending.apply(answer)));
+        let callback = move |request: RequestId, answer| {
+            this.emit_end(&sink, this.event_of(tag, request.0, ending.apply(answer)));
         };
-        self.submit_action(&topic, action, timeout, told)
+        self.submit_action(&topic, action, timeout, callback)
     }
 }
 

@@ -149,7 +149,7 @@ fn call(op: &ring_op_t, topic: &str, key: &str, procs: Vec<Source>) -> Result<Ca
 unsafe fn read_commit(op: &ring_op_t, topic: &str, token: &str) -> Result<Call, Fault> {
     // SAFETY: the caller's.
     let (logs, bytes) = unsafe {
-        (raw::array(op.logs, op.n_logs, LOGS_MAX, "logs")?, |view, what| raw::bytes(view, what))
+        (raw::array(op.logs, op.n_logs, RECORDS_MAX, "logs")?, |view, what| raw::bytes(view, what))
     };
     let acks = op.op == RING_OP_ACK;
     if !topic.is_empty() && logs.is_empty() && !acks {
@@ -241,7 +241,7 @@ fn owned(text: &str) -> Bytes {
 }
 
 /// Longer arrays are refused here. Core has lower limits of its own.
-const LOGS_MAX: usize = 1 << 24;
+const RECORDS_MAX: usize = 1 << 24;
 const PROCS_MAX: usize = 1 << 16;
 /// The interval of a retention that names none.
 const INTERVAL_NS: u64 = 30_000_000_000;

@@ -110,7 +110,7 @@ impl std::error::Error for KeyFileError {}
 /// # Errors
 /// [`KeyFileError::Random`].
 pub fn new_file() -> Result<String, KeyFileError> {
-    draw().map(file_with)
+    generate_key().map(file_with)
 }
 
 /// A file with this key alone.
@@ -141,7 +141,7 @@ pub fn rotate(text: &str) -> Result<(String, Step), KeyFileError> {
         Step::Dropped { id: oldest }
     } else {
         let id = sealing.checked_add(1).ok_or(KeyFileError::Many)?;
-        lines.push(Line { seals: false, id, secret: draw()? });
+        lines.push(Line { seals: false, id, secret: generate_key()? });
         Step::Added { id }
     };
     Ok((write(&lines), step))
@@ -203,7 +203,7 @@ fn write(lines: &[Line]) -> String {
     text
 }
 
-fn draw() -> Result<[u8; 32], KeyFileError> {
+fn generate_key() -> Result<[u8; 32], KeyFileError> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|_| KeyFileError::Random)?;
     Ok(secret)

@@ -70,15 +70,15 @@ fn an_answer_that_nobody_asked_for_is_dropped() {
 fn a_call_without_an_answer_is_given_up_after_its_deadline() {
     let calls = calls(1, 100);
     let write = calls.call("p", put(1), Duration::ZERO).unwrap();
-    calls.give_up_late();
+    calls.fail_overdue();
     assert_eq!(full(calls.call("p", get(), DEADLINE)), 1, "not before the guard");
     calls.table.lock().waiting.values_mut().for_each(|w| w.guard = Instant(0));
-    calls.give_up_late();
+    calls.fail_overdue();
     assert_eq!(write.blocking_recv().unwrap(), Err(Failure::OutcomeUnknown.into()));
 
     let read = calls.call("p", get(), DEADLINE).unwrap();
     calls.table.lock().waiting.values_mut().for_each(|w| w.guard = Instant(0));
-    calls.give_up_late();
+    calls.fail_overdue();
     assert_eq!(read.blocking_recv().unwrap(), Err(Failure::Deadline.into()));
     assert_eq!(calls.table.lock().bytes, 0);
 }

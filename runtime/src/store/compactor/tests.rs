@@ -24,7 +24,7 @@ use crate::store::output::{LARGE_BYTES, Output};
 use crate::store::sweep::blocks;
 use crate::store::tables::Tables;
 use crate::store::upkeep::{PERIOD, SKIPPED_MAX, Upkeep};
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 
 type Writes = Vec<(Bytes, Option<Bytes>)>;
 
@@ -50,7 +50,7 @@ fn add(tables: &Tables, writes: Writes) {
 fn tables() -> (TempDir, Tables) {
     let dir = tempfile::tempdir().unwrap();
     Tables::make(dir.path()).unwrap();
-    let mut tables = Tables::open(dir.path(), Arc::new(Patience::until(|| true))).unwrap();
+    let mut tables = Tables::open(dir.path(), Arc::new(FdRetry::until(|| true))).unwrap();
     tables.files.table_bytes = 256 << 10;
     (dir, tables)
 }
@@ -307,7 +307,7 @@ fn a_file_that_holds_another_table_is_refused() {
     let paths: Vec<_> = tables.present().tables().map(|table| table.path.to_path_buf()).collect();
     drop(tables);
     fs::copy(&paths[0], &paths[1]).unwrap();
-    let refused = Tables::open(dir.path(), Arc::new(Patience::until(|| true))).err().unwrap();
+    let refused = Tables::open(dir.path(), Arc::new(FdRetry::until(|| true))).err().unwrap();
     assert!(refused.to_string().contains("holds table"), "{refused}");
 }
 

@@ -11,7 +11,7 @@ use crate::logger::Logger;
 use crate::store::DiskStore;
 use crate::store::inspect::{DirectoryProblem, DirectoryReport};
 use crate::store::tables::Tables;
-use crate::sys::fd_retry::Patience;
+use crate::sys::fd_retry::FdRetry;
 
 type Pairs = Vec<(Bytes, Bytes)>;
 
@@ -19,8 +19,8 @@ type Pairs = Vec<(Bytes, Bytes)>;
 fn filled() -> (TempDir, Pairs) {
     let dir = tempfile::tempdir().unwrap();
     DiskStore::make(dir.path()).unwrap();
-    let patience = Patience::until(|| true);
-    let open = DiskStore::open(dir.path(), Box::new(|| ()), patience, &Logger::new(None));
+    let fd_retry = FdRetry::until(|| true);
+    let open = DiskStore::open(dir.path(), Box::new(|| ()), fd_retry, &Logger::new(None));
     let mut store = open.unwrap();
     for round in 1..=3 {
         let write = |key| {
@@ -39,7 +39,7 @@ fn filled() -> (TempDir, Pairs) {
 
 /// Opens a store, and reads it by scan and key by key.
 fn read_all(dir: &Path) -> Result<Pairs, String> {
-    let tables = Tables::open(dir, Patience::until(|| true).into()).map_err(|e| e.to_string())?;
+    let tables = Tables::open(dir, FdRetry::until(|| true).into()).map_err(|e| e.to_string())?;
     let version = tables.present();
     let pairs = version.pairs().map_err(|e| e.0)?;
     for (key, value) in &pairs {
@@ -94,14 +94,14 @@ fn every_flipped_byte_of_a_store_is_refused_or_harmless() {
 fn flip_all() {
     let (whole, held) = filled();
     let stride: u64 = env::var("RING_FLIP_STRIDE").map_or(4, |text| text.parse().unwrap());
-    let (mut dice, mut refused, mut harmless) = (Rng::new(1), 0, 0);
+    let (mut rng, mut refused, mut harmless) = (Rng::new(1), 0, 0);
     for file in files(whole.path()) {
         let bytes = fs::read(whole.path().join(&file)).unwrap();
         // The lists are short and matter most.
         let stride = if file.starts_with(TABLES) { stride } else { 1 };
         let mut place = 0;
         while place < bytes.len() {
-            for mask in [1 << dice.below(8), 0xFF] {
+            for mask in [1 << rng.below(8), 0xFF] {
                 let what = format!("{} ^ {mask:#x} at byte {place}", file.display());
                 let dir = tempfile::tempdir().unwrap();
                 copy(whole.path(), dir.path());
@@ -135,7 +135,7 @@ fn flip_all() {
                 let left = fs::read_dir(dir.path().join(TABLES)).unwrap().count();
                 assert_eq!(left, tables, "{what}: tables were removed");
             }
-            place += 1 + usize::try_from(dice.below(stride)).unwrap();
+            place += 1 + usize::try_from(rng.below(stride)).unwrap();
         }
     }
     eprintln!("{refused} flips were refused, {harmless} harmless");

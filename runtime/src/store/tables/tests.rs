@@ -17,7 +17,7 @@ fn all(tables: &Tables) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
 }
 
 fn open(dir: &Path) -> Result<Tables, OpenError> {
-    Tables::open(dir, Arc::new(Patience::until(|| true)))
+    Tables::open(dir, Arc::new(FdRetry::until(|| true)))
 }
 
 fn pairs(all: &[(Bytes, Bytes)]) -> Vec<(&str, &str)> {

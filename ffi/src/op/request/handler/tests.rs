@@ -4,7 +4,7 @@ use super::*;
 use crate::queue::Take;
 
 fn hand_out(queue: &Arc<Queue>, places: &Arc<Semaphore>, id: u64) -> Arc<Session> {
-    let said = Said {
+    let said = RequestHead {
         route: "r".into(),
         target: None,
         headers: Vec::new(),
@@ -44,7 +44,7 @@ fn drain(queue: &Queue) -> Vec<u64> {
 fn a_request_that_ended_keeps_its_place_until_its_event_leaves_the_queue() {
     let queue = Arc::new(Queue::new(None).unwrap());
     let places = Arc::new(Semaphore::new(1));
-    hand_out(&queue, &places, 1).give_up();
+    hand_out(&queue, &places, 1).abandon();
     let second = hand_out(&queue, &places, 2);
     assert_eq!(drain(&queue), [0; 0], "the first has ended, and the second had no place");
     assert_eq!(drain(&queue), [2]);
@@ -73,7 +73,7 @@ fn requests_that_ended_do_not_pile_up_behind_one_that_waits() {
     hand_out(&queue, &places, 1);
     hand_out(&queue, &places, 2);
     for id in 3..10_000 {
-        hand_out(&queue, &places, id).give_up();
+        hand_out(&queue, &places, id).abandon();
     }
     assert!(Arc::strong_count(&places) < 100, "each request that is kept has a reference");
     assert_eq!([drain(&queue), drain(&queue), drain(&queue)], [vec![1], vec![2], vec![]]);
