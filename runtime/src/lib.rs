@@ -171,8 +171,8 @@ pub use shared::events::Events;
 pub use store::{DirectoryProblem, DirectoryReport, TableReport, inspect_directory};
 pub use sys::fd_limit::raise_descriptor_limit;
 pub use topic::{
-    Appends, Claim, Logs, Proc, ProcOptions, Processor, ProcessorOptions, Prune, Subscription,
-    Topic,
+    Appends, Claim, Logs, Proc, ProcOptions, Processor, ProcessorOptions, Prune, Record, RecordId,
+    Records, Subscription, Topic,
 };
 pub use tracing::Dispatch;
 pub use transaction::Transaction;

@@ -56,3 +56,10 @@ mod files {
         CA_FILE, CERTIFICATE_FILE, DATAGRAM_FILE, KEY_FILE, REVOKED_FILE,
     };
 }
+
+#[test]
+fn aliases_name_the_same_types() {
+    use libring::{Log, LogId, Logs, Record, RecordId, Records};
+
+    let _: fn(Log, LogId, Logs) -> (Record, RecordId, Records) = |log, id, logs| (log, id, logs);
+}

@@ -142,6 +142,13 @@ impl Node {
         self.inner.shared.events.table()
     }
 
+    /// Returns this node's latest copy of the registry: the registered members and the placement
+    /// of each shard. This is an alias of [`Node::directory`].
+    #[must_use]
+    pub fn registry(&self) -> Option<Arc<Table>> {
+        self.directory()
+    }
+
     /// Dials these addresses (`host:port`, or `unix:/path`), too, from now on, again and again until somebody answers: more
     /// ways to the members of this node's cluster, or to the one that it is to join. Two clusters do not merge: a member
     /// of one is refused by the other, and goes on.
@@ -200,6 +207,7 @@ impl Node {
     /// The member did not answer within the default deadline, or this node has ended.
     ///
     /// [`ChangeRefused::NoMajority`]: crate::ChangeRefused::NoMajority
+    #[doc(alias("remove_member", "decommission"))]
     pub async fn tell_to_leave(
         &self,
         member: MemberId,

@@ -155,6 +155,19 @@ impl Partition {
         self.put_with_life(key.into(), value.into(), KeyLife::For(time)).await
     }
 
+    /// Sets a key with a time to live (TTL). This is an alias of [`Partition::put_for`].
+    ///
+    /// # Errors
+    /// See [`Partition`].
+    pub async fn put_with_ttl(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        ttl: Duration,
+    ) -> Result<Revision, Error> {
+        self.put_for(key, value, ttl).await
+    }
+
     /// Sets a key that lives as long as this node: when it is closed, or dead or cut off for ten seconds, the key is
     /// removed. So others see who offers a service. [`Event::LeaseLost`] with an empty name says that it happened while
     /// this node lives: put the key again then.
@@ -163,6 +176,7 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Partition`].
+    #[doc(alias("ephemeral", "put_ephemeral"))]
     pub async fn put_while_up(
         &self,
         key: impl Into<Bytes>,

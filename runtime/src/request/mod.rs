@@ -310,6 +310,7 @@ impl Node {
     ///
     /// # Errors
     /// [`HandleError::Taken`]: there is one already.
+    #[doc(alias = "fallback")]
     pub fn handle_rest<F, A, R>(&self, handler: F) -> Result<(), HandleError>
     where
         F: Fn(Incoming) -> A + Send + Sync + 'static,

@@ -137,6 +137,7 @@ impl Keys {
 
     /// What the certificate allows.
     #[must_use]
+    #[doc(alias = "permission")]
     pub fn right(&self) -> Right {
         self.inner.own.right
     }

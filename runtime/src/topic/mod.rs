@@ -15,7 +15,7 @@ mod records;
 
 pub use proc::{Claim, Proc, ProcOptions, Subscription};
 pub use processor::{Processor, ProcessorOptions};
-pub use records::Logs;
+pub use records::{Logs, Record, RecordId, Records};
 
 use std::collections::HashMap;
 use std::sync::Arc;

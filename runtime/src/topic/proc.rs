@@ -25,6 +25,7 @@ use crate::sys::coop::on_any_executor;
 /// A named reader of a topic. It hands out the next logs to one holder at a time, and remembers
 /// which are acked. Its name is unique in the cluster. Cheap to clone.
 #[derive(Clone, Debug)]
+#[doc(alias("consumer", "DurableConsumer"))]
 pub struct Proc {
     pub(super) topic: Topic,
     source: Source,
@@ -190,6 +191,7 @@ impl Node {
     }
 
     /// Ends a claim whose logs nobody has tried. It counts as no failure. It does not wait.
+    #[doc(alias("release", "nack"))]
     pub fn give_back(&self, token: &ClaimToken) {
         self.inner.shared.calls.return_claim(token);
     }

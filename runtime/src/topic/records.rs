@@ -15,6 +15,15 @@ use crate::error::Error;
 use crate::shared::calls::Answer;
 use crate::sys::coop::on_any_executor;
 
+/// A record of a topic. This is an alias of [`Log`].
+pub type Record = Log;
+
+/// The id of a record within its topic. This is an alias of [`LogId`](crate::LogId).
+pub type RecordId = ring_core::shard::topic::id::LogId;
+
+/// A reader of the records in a range or tail of a topic. This is an alias of [`Logs`].
+pub type Records = Logs;
+
 /// Logs of one topic, each once and in order. It holds one page at a time. A future of
 /// [`Logs::next`] may be dropped and called again without loss.
 #[derive(Debug)]
