@@ -17,8 +17,8 @@ use bytes::Bytes;
 use libring::bench::LogThread;
 use ring_core::ids::{GroupId, LogIndex, ReplicaId, Term};
 use ring_core::raft::message::{Entry, EntryBody};
-use ring_core::storage::record::{Batch, Checkpoint, Record};
-use ring_core::storage::{Log, Tail};
+use ring_core::wal::record::{Batch, Checkpoint, Record};
+use ring_core::wal::{Log, Tail};
 use serde_json::json;
 
 use crate::process::Directory;

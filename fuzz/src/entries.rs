@@ -15,9 +15,10 @@ use ring_core::shard::backup::command::BackupStep;
 use ring_core::shard::command::{
     Answer, Change, Command, Expect, Item, ItemOutcome, Payload, Query,
 };
+use ring_core::shard::task::{StoreDone, StoreTask};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TxnId};
 use ring_core::shard::{PAYLOAD_VERSION, Worker};
-use ring_core::store::{MemoryStore, StoreDone, StoreTask};
+use ring_core::store::MemoryStore;
 
 use crate::topics;
 use crate::world::limits;

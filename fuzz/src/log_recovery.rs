@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use arbitrary::{Arbitrary, Result, Unstructured};
 use bytes::Bytes;
-use ring_core::directory::Table;
-use ring_core::genesis::{Founder, Genesis};
 use ring_core::ids::{Boot, ClusterId, GroupId, LogIndex, MemberId, ReplicaId, SegmentId, Term};
 use ring_core::raft::message::{Entry, EntryBody, Membership, Replica};
-use ring_core::storage::record::{Batch, Checkpoint, GroupCheckpoint, Record};
-use ring_core::storage::{Log, Recovered, encode_batch, inspect, recover};
+use ring_core::registry::Table;
+use ring_core::registry::genesis::{Founder, Genesis};
+use ring_core::wal::record::{Batch, Checkpoint, GroupCheckpoint, Record};
+use ring_core::wal::{Log, Recovered, encode_batch, inspect, recover};
 
 type Segments = BTreeMap<SegmentId, Bytes>;
 

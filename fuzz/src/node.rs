@@ -11,13 +11,14 @@ use std::time::Duration;
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
 use ring_core::Input;
-use ring_core::directory::{Assignment, Registered, Standing, Table};
+use ring_core::call::{Action, BackupAction, Call, Consistency};
+use ring_core::event::Halt;
 use ring_core::ids::{
     ConnId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, Revision, Seq, SessionId, SnapshotId,
     Term,
 };
-use ring_core::io::{Action, BackupAction, Call, Consistency, Halt};
 use ring_core::raft::message::{Beat, BeatAnswer, Body, Entry, Message as RaftMessage, Replica};
+use ring_core::registry::{Assignment, Registered, Standing, Table};
 use ring_core::shard::command::{Query, Scan, Watch};
 use ring_core::wire::message::{BeatOf, Leave, Message};
 

@@ -10,7 +10,8 @@ use ring_core::ids::{CursorId, GroupId, LogIndex, ReadId, SnapshotId, Term};
 use ring_core::raft::message::Entry;
 use ring_core::shard::Worker;
 use ring_core::shard::command::{Query, Scan};
-use ring_core::store::{MemoryStore, StoreDone, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::store::MemoryStore;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
 
@@ -142,10 +143,10 @@ impl Play {
                 | StoreDone::Loaded { .. }
                 | StoreDone::Staged { .. }
                 | StoreDone::Locked { .. }
-            | StoreDone::Deferred { .. }
-            | StoreDone::Cancelled { .. }
-            | StoreDone::AwaitSent { .. }
-            | StoreDone::Unfinished
+                | StoreDone::Deferred { .. }
+                | StoreDone::Cancelled { .. }
+                | StoreDone::AwaitSent { .. }
+                | StoreDone::Unfinished
                 | StoreDone::InstallRefused { .. } => {}
             }
         }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
+use ring_core::call::{ClaimWish, Source, TopicAction};
 use ring_core::ids::RequestId;
-use ring_core::io::{ClaimWish, Source, TopicAction};
 use ring_core::shard::command::{Command, Query};
 use ring_core::shard::topic::command::{
     Excess, OnMaxReclaims, ProcOp, ProcRules, Retention, TopicCommand, TopicOp,

@@ -5,16 +5,19 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Failure, Reply};
 use ring_core::config::{Config, Limits};
+use ring_core::event::{Event, Halt};
 use ring_core::ids::{Boot, ConnId, LogSeq, MemberId, RequestId, SegmentId};
-use ring_core::io::{Dial, Event, Failure, Halt, Reply};
+use ring_core::io::Dial;
 use ring_core::node::{Node, Restored};
 use ring_core::request::{Effect, Fault, Half, HandleId, Request, Response, StreamId};
 use ring_core::shard::Worker;
-use ring_core::storage::record::Batch;
-use ring_core::storage::{encode_batch, recover};
-use ring_core::store::{MemoryStore, StoreDone, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::store::MemoryStore;
 use ring_core::time::Now;
+use ring_core::wal::record::Batch;
+use ring_core::wal::{encode_batch, recover};
 use ring_core::wire::message::{Founding, Hello, Identity, Message, VERSION_MAX, Welcome};
 use ring_core::{Input, Outbox, World, carry_out};
 
@@ -175,7 +178,7 @@ impl Lone {
     }
 
     /// A call of the application.
-    pub fn submit(&mut self, call: ring_core::io::Call) {
+    pub fn submit(&mut self, call: ring_core::call::Call) {
         let request = RequestId(self.next_request);
         self.next_request += 1;
         // A refusal is an answer.

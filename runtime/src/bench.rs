@@ -7,8 +7,8 @@ use std::thread::{self, JoinHandle};
 
 use ring_core::ids::LogSeq;
 use ring_core::io::Input;
-use ring_core::storage::Recovered;
-use ring_core::storage::record::Batch;
+use ring_core::wal::Recovered;
+use ring_core::wal::record::Batch;
 
 use crate::data_dir::Segments;
 use crate::error::OpenError;

@@ -132,20 +132,23 @@ pub use request::{
     StreamWriter,
 };
 pub use ring::{Track, Tracked};
+pub use ring_core::call::{
+    Action, ClaimWish, Claimed, Conflict, Consistency, Failure, GivenOptions, KeyLife, Reply,
+    SemaphoreAction, Source, TopicAction, TransactionAction,
+};
 pub use ring_core::config::{ConfigError, Detector, Limits, Timers};
-pub use ring_core::directory::{Assignment, ChangeRefused, Registered, Standing, Table};
-pub use ring_core::genesis::Founder;
+pub use ring_core::error::Refused;
+pub use ring_core::event::{Event, Halt, MemberChange, Peer};
 pub use ring_core::ids::{
     Boot, ClusterId, CursorId, GroupId, LogIndex, MemberId, ReplicaId, RequestId, Revision, Term,
     Token,
 };
-pub use ring_core::io::{
-    Action, ClaimWish, Claimed, Conflict, Consistency, Event, Failure, GivenOptions, Halt, KeyLife,
-    MemberChange, Peer, Refused, Reply, SemaphoreAction, Source, TopicAction, TransactionAction,
-};
 pub use ring_core::membership::{Counters as GossipCounts, State as MemberState};
 pub use ring_core::raft::Loss;
 pub use ring_core::raft::message::Replica;
+pub use ring_core::raft::message::Role;
+pub use ring_core::registry::genesis::Founder;
+pub use ring_core::registry::{Assignment, ChangeRefused, Registered, Standing, Table};
 pub use ring_core::request::{
     Broken, Failure as RequestFailure, Large, RequestName, STREAM_WINDOW, Waited, Way,
 };
@@ -163,7 +166,7 @@ pub use ring_core::shard::topic::id::{ClaimId, ClaimToken, LogId, Offset, Positi
 pub use ring_core::shard::topic::query::{Log, ProcInfo, TopicAnswer, TopicInfo, TopicQuery};
 pub use ring_core::shard::transaction::TransactionCounts;
 pub use ring_core::shard::transaction::command::{InDoubt, LockedKey, Op, OpenTransactions, TxnId};
-pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal, Role};
+pub use ring_core::wire::message::{GroupStatus, MemberStatus, Refusal};
 pub use security::{Denied, Keys, KeysError, Right, Secret};
 pub use semaphore::{Election, Holding, Leader, Lease, Lock, Observer, Semaphore};
 pub use shared::calls::CallCounts;

@@ -103,7 +103,7 @@ impl Node {
 }
 
 fn closed() -> Error {
-    Error::Failed(ring_core::io::Failure::Closed { maybe: false })
+    Error::Failed(ring_core::call::Failure::Closed { maybe: false })
 }
 
 /// A key that is tracked. Dropped, it is tracked no more.

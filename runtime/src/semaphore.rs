@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Failure, Reply, SemaphoreAction};
+use ring_core::error::Refused;
 use ring_core::ids::{RequestId, Token};
-use ring_core::io::{Action, Failure, Refused, Reply, SemaphoreAction};
 use ring_core::shard::command::WATCH_WAIT;
 use ring_core::shard::semaphore::command::{
     Holder, SemaphoreAnswer, SemaphoreInfo, SemaphoreOutcome, Want,

@@ -5,8 +5,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Conflict, Consistency, Failure, Reply, TransactionAction};
+use ring_core::error::Refused;
 use ring_core::ids::{Revision, Token, len_u64};
-use ring_core::io::{Action, Conflict, Consistency, Failure, Refused, Reply, TransactionAction};
 use ring_core::rng::Rng;
 use ring_core::shard::command::Expect;
 use ring_core::shard::topic::command::{ProcOp, TopicOp};

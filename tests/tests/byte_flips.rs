@@ -13,8 +13,8 @@ use std::path::Path;
 use libring::{Bytes, Limits, Node, Options};
 use ring_core::ids::SegmentId;
 use ring_core::raft::message::Entry;
-use ring_core::storage::record::{Batch, Record};
-use ring_core::storage::{
+use ring_core::wal::record::{Batch, Record};
+use ring_core::wal::{
     Recovered, RecoveryError, decode_batch, parse_segment_name, recover, segment_name,
 };
 use tests::members::Members;

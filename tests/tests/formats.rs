@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use libring::backup::{self, Control, NewMember};
 use libring::{Data, Error, Holder, Log, Node, Options, ProcOptions, Range, SemaphoreError};
+use ring_core::call::{Action, BackupAction};
 use ring_core::ids::GroupId;
-use ring_core::io::{Action, BackupAction};
 use ring_core::shard::PAYLOAD_VERSION;
 use ring_core::shard::backup::command::BackupStep;
 use tempfile::TempDir;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use libring::{Bytes, DirectoryReport, inspect_directory};
 use ring_core::ids::{SegmentId, len_u64};
-use ring_core::storage::{self, Report, SegmentSource};
+use ring_core::wal::{self, Report, SegmentSource};
 use serde_json::{Value, json};
 
 use crate::exit::{Code, Stop};
@@ -28,7 +28,7 @@ pub(crate) fn run(common: &Common, args: &Fsck) -> Result<(), Stop> {
     let _lock = lock(&args.dir)?;
     let mut files = Files::of(&args.dir.join("log"))?;
     files.check_access()?;
-    let report = storage::inspect(&mut files);
+    let report = wal::inspect(&mut files);
     let directory = inspect_directory(&args.dir);
     let found = problems(&files.dir, &report, &directory);
     if common.json {
@@ -99,7 +99,7 @@ impl Files {
             let mut ids = Vec::new();
             for entry in fs::read_dir(dir)? {
                 let name = entry?.file_name();
-                ids.extend(name.to_str().and_then(storage::parse_segment_name));
+                ids.extend(name.to_str().and_then(wal::parse_segment_name));
             }
             Ok(ids)
         };
@@ -110,7 +110,7 @@ impl Files {
     /// A file that this process may not read is not damaged.
     fn check_access(&self) -> Result<(), Stop> {
         for segment in &self.ids {
-            let path = self.dir.join(storage::segment_name(*segment));
+            let path = self.dir.join(wal::segment_name(*segment));
             if let Err(error) = File::open(&path)
                 && error.kind() == ErrorKind::PermissionDenied
             {
@@ -123,7 +123,7 @@ impl Files {
     }
 
     fn open(&self, segment: SegmentId) -> Result<File, String> {
-        let path = self.dir.join(storage::segment_name(segment));
+        let path = self.dir.join(wal::segment_name(segment));
         File::open(&path).map_err(|e| e.to_string())
     }
 }
@@ -157,7 +157,7 @@ fn text(report: &Report, directory: &DirectoryReport) -> String {
             _ => String::from("-"),
         };
         vec![
-            storage::segment_name(segment.segment),
+            wal::segment_name(segment.segment),
             segment.bytes.to_string(),
             segment.void.to_string(),
             batches,
@@ -211,7 +211,7 @@ fn store_text(directory: &DirectoryReport) -> String {
 fn json(report: &Report, directory: &DirectoryReport, first: Option<&String>) -> Value {
     let segments = report.segments.iter().map(|segment| {
         json!({
-            "file": storage::segment_name(segment.segment),
+            "file": wal::segment_name(segment.segment),
             "bytes": segment.bytes,
             "void": segment.void,
             "batches": segment.batches,

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ring_core::shard::ending::LIFE_MAX;
 use ring_core::shard::semaphore::command::LEASE_MAX;
+use ring_core::shard::ttl::LIFE_MAX;
 
 /// A time above zero for which the library has no upper limit, or checks its own.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {

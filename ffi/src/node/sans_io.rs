@@ -12,13 +12,15 @@ use libring::{
     Action, Error, Event as NodeEvent, Failure, Halt, MemberId, MemberState, Operation, Refused,
     Registered, Reply,
 };
+use ring_core::call::Call;
 use ring_core::ids::{ConnId, LogSeq, RequestId, SegmentId};
-use ring_core::io::{Call, Dial};
+use ring_core::io::Dial;
 use ring_core::shard::Worker;
-use ring_core::storage::codec::encode_batch;
-use ring_core::storage::record::Batch;
-use ring_core::store::{MemoryStore, StoreTask};
+use ring_core::shard::task::StoreTask;
+use ring_core::store::MemoryStore;
 use ring_core::time::{Instant, Now};
+use ring_core::wal::codec::encode_batch;
+use ring_core::wal::record::Batch;
 use ring_core::wire::{Decoder, Encoder, Message};
 use ring_core::{Config, Input, Node, Outbox, Restored, World, carry_out};
 

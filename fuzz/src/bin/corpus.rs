@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::io::{Action, Call, Consistency};
+use ring_core::call::{Action, Call, Consistency};
 use ring_core::rng::Rng;
 use ring_core::wire::Encoder;
 use ring_fuzz::world::Lone;

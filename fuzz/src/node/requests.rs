@@ -5,9 +5,9 @@ use std::time::Duration;
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
 use ring_core::ids::{ConnId, MemberId, RequestId};
-use ring_core::request::message::{Ask, Part, StreamOf};
 use ring_core::request::{Fault, Half, Kind, Large, Request, Response, Side, Target, Way};
 use ring_core::wire::message::Message;
+use ring_core::wire::request::{Ask, Part, StreamOf};
 
 use super::near;
 use crate::world::{Lone, stream_bytes};

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ring_core::ids::{ConnId, RequestId, len_u64};
-use ring_core::request::message::{Part, StreamOf};
 use ring_core::request::{Effect, Gone, Half, HandleId, Side, StreamId};
+use ring_core::wire::request::{Part, StreamOf};
 
 /// Requests and streams of one member in one start, and what its peers have said of them.
 #[derive(Clone, Debug, Default)]

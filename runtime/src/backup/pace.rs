@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
+use ring_core::call::{Action, Reply};
 use ring_core::ids::GroupId;
-use ring_core::io::{Action, Reply};
 
 use super::control::REPORT_EVERY;
 use crate::node::Node;

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::backup::{Found, Piece};
+use ring_core::call::Failure;
 use ring_core::config::Limits;
+use ring_core::error::Refused;
 use ring_core::ids::len_u64;
-use ring_core::io::{Failure, Refused};
 use ring_core::shard::command::Change;
 use tokio::task::JoinSet;
 

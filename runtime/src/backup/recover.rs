@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use ring_core::backup::{Remains, Salvage};
-use ring_core::genesis::Genesis;
 use ring_core::ids::{GroupId, LogIndex, MemberId, len_u64};
+use ring_core::registry::genesis::Genesis;
 use ring_core::shard::transaction::command::TxnId;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use ring_core::backup::{Founded, NewCluster, Resharder, Settled, Summary, found};
 use ring_core::ids::GroupId;
 use ring_core::raft::message::Entry;
-use ring_core::storage::{encode_batch, segment_name};
 use ring_core::store::Store;
+use ring_core::wal::{encode_batch, segment_name};
 use ring_core::{Config, Node, Restored};
 
 use super::control::Job;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use ring_core::backup::{Header, Summary, Taker};
-use ring_core::io::{Action, Failure, Reply};
+use ring_core::call::{Action, Failure, Reply};
 use ring_core::rights::Right;
 
 use super::control::{Job, REPORT_EVERY};

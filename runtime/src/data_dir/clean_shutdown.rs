@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use ring_core::ids::SegmentId;
-use ring_core::storage::{self, Tail};
+use ring_core::wal::{self, Tail};
 
 use super::{segment_ids, sync_directory};
 
@@ -46,12 +46,12 @@ pub(crate) fn fits(dir: &Path, log: &Tail) -> io::Result<Option<bool>> {
 /// The last segment and its length; none for an empty log.
 fn end_of(log: &Path) -> io::Result<Option<String>> {
     let Some(last) = segment_ids(log)?.pop() else { return Ok(None) };
-    let len = fs::metadata(log.join(storage::segment_name(last)))?.len();
+    let len = fs::metadata(log.join(wal::segment_name(last)))?.len();
     Ok(Some(text_of(last, len)))
 }
 
 fn text_of(last: SegmentId, len: u64) -> String {
-    format!("{} {len}\n", storage::segment_name(last))
+    format!("{} {len}\n", wal::segment_name(last))
 }
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let log = dir.path().join("log");
         fs::create_dir(&log).expect("a log");
-        fs::write(log.join(storage::segment_name(LAST)), b"log").expect("a segment");
+        fs::write(log.join(wal::segment_name(LAST)), b"log").expect("a segment");
         (dir, log)
     }
 

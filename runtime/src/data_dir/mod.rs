@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use ring_core::ids::{SegmentId, len_u64};
-use ring_core::storage::{self, Recovered, SegmentSource};
+use ring_core::wal::{self, Recovered, SegmentSource};
 
 use crate::error::OpenError;
 
@@ -154,7 +154,7 @@ pub(crate) fn segment_ids(dir: &Path) -> io::Result<Vec<SegmentId>> {
     let mut ids = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        match name.to_str().and_then(storage::parse_segment_name) {
+        match name.to_str().and_then(wal::parse_segment_name) {
             Some(id) => ids.push(id),
             None => {
                 tracing::warn!(?name, dir = %dir.display(), "not a segment of the log: ignored")
@@ -183,7 +183,7 @@ impl Segments {
     /// Reads the log.
     pub(crate) fn recover(mut self) -> Result<Recovered, OpenError> {
         let (dir, ids) = (self.dir.clone(), self.ids.clone());
-        let recovered = readahead::beside(&dir, &ids, || storage::recover(&mut self));
+        let recovered = readahead::beside(&dir, &ids, || wal::recover(&mut self));
         recovered.map_err(|source| match self.unread {
             // An unreadable file is not damage.
             Some((path, error)) => OpenError::directory(&path, "read")(error),
@@ -202,7 +202,7 @@ impl SegmentSource for Segments {
     }
 
     fn head(&mut self, segment: SegmentId, len: usize) -> Result<Bytes, String> {
-        let path = self.dir.join(storage::segment_name(segment));
+        let path = self.dir.join(wal::segment_name(segment));
         let mut bytes = Vec::new();
         let read =
             File::open(&path).and_then(|file| file.take(len_u64(len)).read_to_end(&mut bytes));

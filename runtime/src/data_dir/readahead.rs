@@ -9,7 +9,7 @@ use std::path::Path;
 use std::thread;
 
 use ring_core::ids::SegmentId;
-use ring_core::storage::segment_name;
+use ring_core::wal::segment_name;
 
 /// Runs `recover` while the large segments but the first are read. Errors are left to `recover`.
 pub(crate) fn beside<T>(dir: &Path, ids: &[SegmentId], recover: impl FnOnce() -> T) -> T {

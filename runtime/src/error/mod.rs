@@ -9,17 +9,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ring_core::call::{Conflict, Failure};
 use ring_core::config::ConfigError;
-use ring_core::directory::ChangeRefused;
-use ring_core::io::{Conflict, Failure, Halt, Refused};
+use ring_core::error::Refused;
+use ring_core::event::Halt;
 use ring_core::node::StartError;
+use ring_core::registry::ChangeRefused;
 use ring_core::request;
 use ring_core::rights::Denied;
 use ring_core::ring::TrackError;
-use ring_core::shard::ending::{ENDING_MAX, ENDING_MAX_BEFORE_6};
 use ring_core::shard::semaphore::command::{Kind, SemaphoreOutcome};
 use ring_core::shard::topic::command::TopicError;
-use ring_core::storage::RecoveryError;
+use ring_core::shard::ttl::{ENDING_MAX, ENDING_MAX_BEFORE_6};
+use ring_core::wal::RecoveryError;
 use ring_core::wire::message::Refusal;
 use tracing::level_filters::LevelFilter;
 

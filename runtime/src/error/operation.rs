@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
-use ring_core::io::{Action, SemaphoreAction, TopicAction, TransactionAction};
+use ring_core::call::{Action, SemaphoreAction, TopicAction, TransactionAction};
 use ring_core::shard::semaphore::command::Want;
 use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicOp};
 use ring_core::shard::topic::query::TopicQuery;

@@ -20,8 +20,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ring_core::event::Event;
 use ring_core::ids::MemberId;
-use ring_core::io::Event;
 use ring_core::ring::RingEvent;
 use tracing::Dispatch;
 use tracing::dispatcher::{DefaultGuard, set_default};

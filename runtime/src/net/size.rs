@@ -1,11 +1,11 @@
 //! How much memory a message takes, nearly.
 
 use bytes::Bytes;
-use ring_core::directory::Assignment;
-use ring_core::genesis::Genesis;
 use ring_core::ids::{Seq, len_usize};
 use ring_core::membership::{SyncMessage, Update};
 use ring_core::raft::message::{Body, Entry, Replica};
+use ring_core::registry::Assignment;
+use ring_core::registry::genesis::Genesis;
 use ring_core::shard::command::{ItemOutcome, Outcome, Query};
 use ring_core::shard::semaphore::command::SemaphoreQuery;
 use ring_core::wire::Message;

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use ring_core::genesis::Genesis;
-use ring_core::io::Event;
+use ring_core::event::Event;
+use ring_core::registry::genesis::Genesis;
 use ring_core::wire::Message;
 use tokio_rustls::TlsStream;
 

@@ -6,8 +6,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use ring_core::call::Failure;
 use ring_core::ids::MemberId;
-use ring_core::io::Failure;
 use ring_core::node::View;
 use tokio::sync::oneshot;
 

@@ -4,8 +4,9 @@ use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ring_core::directory::Registered;
-use ring_core::io::{Failure, Refused};
+use ring_core::call::Failure;
+use ring_core::error::Refused;
+use ring_core::registry::Registered;
 use ring_core::request::{Failure as RequestFailure, Waited};
 use ring_core::ring::TrackError;
 

@@ -10,14 +10,16 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 
 use ring_core::Node;
+use ring_core::call::{Failure, Reply};
+use ring_core::event::{Event, Halt};
 use ring_core::ids::{ConnId, RequestId, SegmentId};
-use ring_core::io::{Dial, Event, Failure, Halt, Input, Outbox, Reply, World, carry_out};
+use ring_core::io::{Dial, Input, Outbox, World, carry_out};
 use ring_core::raft::Loss;
 use ring_core::request::Effect;
 use ring_core::rights::Right;
-use ring_core::storage::record::Batch;
-use ring_core::store::StoreTask;
+use ring_core::shard::task::StoreTask;
 use ring_core::time::Instant;
+use ring_core::wal::record::Batch;
 use ring_core::wire::Message;
 use ring_core::wire::message::Refusal;
 

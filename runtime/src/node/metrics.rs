@@ -10,15 +10,16 @@ use std::os::fd::AsRawFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ring_core::call::Failure;
 use ring_core::config::{LIMITS, Limit, Unit};
 use ring_core::ids::len_u64;
-use ring_core::io::Failure;
 use ring_core::membership::{self, State};
 use ring_core::node::View;
+use ring_core::raft::message::Role;
 use ring_core::shard::topic::ProcCounts;
 use ring_core::shard::transaction::TransactionCounts;
 use ring_core::time::Instant;
-use ring_core::wire::message::{MemberStatus, Role};
+use ring_core::wire::message::MemberStatus;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, oneshot};

@@ -29,9 +29,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ring_core::directory::Table;
+use ring_core::call::{Action, Failure, Reply};
+use ring_core::error::Refused;
+use ring_core::event::{Event, Halt};
 use ring_core::ids::MemberId;
-use ring_core::io::{Action, Event, Failure, Halt, Refused, Reply};
+use ring_core::registry::Table;
 use ring_core::wire::message::MemberStatus;
 use tokio::runtime::{self, RuntimeFlavor};
 use tokio::sync::{oneshot, watch};

@@ -1,6 +1,6 @@
 //! The number of replicas of each shard.
 
-use ring_core::io::{Action, Reply};
+use ring_core::call::{Action, Reply};
 
 use super::Node;
 use crate::error::Error;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Failure, Reply, TransactionAction};
+use ring_core::event::{Event, Halt};
 use ring_core::ids::{RequestId, Token};
-use ring_core::io::{Action, Event, Failure, Halt, Reply, TransactionAction};
 use ring_core::shard::transaction::command::Op;
 use ring_core::time::Instant;
 

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use ring_core::node::{Node, Restored};
 use ring_core::shard::Worker;
-use ring_core::store::{MemoryStore, StoreTask};
+use ring_core::shard::task::StoreTask;
+use ring_core::store::MemoryStore;
 use tokio::net::UdpSocket;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;

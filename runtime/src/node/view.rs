@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ring_core::directory::{Registered, Standing, Table};
 use ring_core::ids::{ClusterId, MemberId};
 use ring_core::membership::State as MemberState;
+use ring_core::registry::{Registered, Standing, Table};
 
 use super::Node;
 

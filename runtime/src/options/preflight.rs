@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use ring_core::ConfigError;
-use ring_core::storage::Recovered;
 use ring_core::store::StoreState;
+use ring_core::wal::Recovered;
 
 use super::Options;
 use crate::error::OpenError;
@@ -126,7 +126,7 @@ pub(crate) fn fits(log: &Recovered, store: &[StoreState]) -> Result<(), String> 
 #[cfg(test)]
 mod tests {
     use ring_core::ids::{GroupId, LogIndex};
-    use ring_core::storage::{RecoveredGroup, Tail};
+    use ring_core::wal::{RecoveredGroup, Tail};
 
     use super::*;
 

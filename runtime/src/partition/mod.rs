@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Consistency, KeyLife, Reply};
+use ring_core::error::Refused;
 use ring_core::ids::{GroupId, LogIndex, MemberId, Revision, Term};
-use ring_core::io::{Action, Consistency, KeyLife, Refused, Reply};
 use ring_core::shard::command::{Change, Expect};
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use tokio::sync::oneshot;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Consistency, Failure, Reply};
 use ring_core::ids::{CursorId, Revision, len_u64};
-use ring_core::io::{Action, Consistency, Failure, Reply};
 use tokio::sync::oneshot;
 
 use super::Partition;

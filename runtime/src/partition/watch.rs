@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Failure, Reply};
 use ring_core::ids::Revision;
-use ring_core::io::{Action, Failure, Reply};
 use ring_core::shard::command::{Changed, WATCH_WAIT};
 use tokio::sync::oneshot;
 

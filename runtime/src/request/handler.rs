@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::ids::{MemberId, len_u64};
-use ring_core::request::message::Fault;
 use ring_core::request::{
     self as core, HandleId, NAME_BYTES_MAX, RequestName, Side, StreamId, Target, Way,
 };
 use ring_core::rights::Right;
+use ring_core::wire::request::Fault;
 use tokio::runtime;
 use tokio::sync::Notify;
 

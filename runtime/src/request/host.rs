@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use ring_core::Node;
 use ring_core::ids::RequestId;
-use ring_core::request::message::Fault;
 use ring_core::request::{
     self as core, Broken, Effect, Failure, Gone, Half, HandleId, Side, StreamId, Target, Way,
 };
 use ring_core::rights::Right;
 use ring_core::time::Now;
+use ring_core::wire::request::Fault;
 use tokio::task::AbortHandle;
 
 use super::handler::HandlerState;

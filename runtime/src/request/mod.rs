@@ -12,8 +12,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::error::Refused;
 use ring_core::ids::{MemberId, RequestId};
-use ring_core::io::Refused;
 use ring_core::request::{self as core, Failure, Kind, Side, StreamId, Target, Way};
 use tokio::sync::oneshot;
 

@@ -285,8 +285,8 @@ mod tests {
     use std::pin::pin;
     use std::task::Waker;
 
-    use ring_core::request::message::Fault;
     use ring_core::request::{HandleId, Side};
+    use ring_core::wire::request::Fault;
 
     use super::*;
     use crate::options::Options;

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ring_core::call::{Action, Call, Failure, Reply, SemaphoreAction, TopicAction};
 use ring_core::config::Limits;
+use ring_core::error::Refused;
 use ring_core::ids::{RequestId, len_u64};
-use ring_core::io::{Action, Call, Failure, Refused, Reply, SemaphoreAction, TopicAction};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::{ProcOp, TopicOutcome};
 use ring_core::shard::topic::id::ClaimToken;

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use ring_core::directory::Table;
-use ring_core::genesis::Genesis;
+use ring_core::event::{Event, Halt, Peer};
 use ring_core::ids::MemberId;
-use ring_core::io::{Event, Halt, Peer};
+use ring_core::registry::Table;
+use ring_core::registry::genesis::Genesis;
 use ring_core::ring::Placement;
 use tokio::sync::{broadcast, watch};
 

@@ -25,11 +25,13 @@
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, mpsc};
 
+use ring_core::call::Call;
+use ring_core::error::Refused;
 use ring_core::ids::{ConnId, LogSeq, RequestId};
-use ring_core::io::{Call, Dial, Input, Refused};
+use ring_core::io::{Dial, Input};
 use ring_core::node::View;
 use ring_core::ring::TrackId;
-use ring_core::store::StoreDone;
+use ring_core::shard::task::StoreDone;
 use ring_core::time::Instant;
 use ring_core::wire::Message;
 use tokio::sync::{Notify, oneshot};

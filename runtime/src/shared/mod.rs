@@ -30,8 +30,10 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ring_core::call::Failure;
+use ring_core::error::Refused;
+use ring_core::event::Halt;
 use ring_core::ids::{GroupId, MemberId};
-use ring_core::io::{Failure, Halt, Refused};
 use tokio::sync::watch;
 
 use self::calls::Calls;

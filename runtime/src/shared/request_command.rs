@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use ring_core::ids::RequestId;
-use ring_core::request::message::Fault;
 use ring_core::request::{self as core, Half, HandleId, StreamId};
+use ring_core::wire::request::Fault;
 
 use super::stream_state::Ends;
 

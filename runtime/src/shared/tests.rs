@@ -1,7 +1,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::io::{Action, Consistency, Event};
+use ring_core::call::{Action, Consistency};
+use ring_core::event::Event;
 use ring_core::wire::message::Refusal;
 
 use tokio::sync::broadcast;

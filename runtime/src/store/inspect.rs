@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ring_core::config::Limits;
 use ring_core::shard::Worker;
-use ring_core::storage::Recovered;
+use ring_core::wal::Recovered;
 
 use super::manifest::{self, List, Problem, TABLES, WAY_OUT, What};
 use super::read_only::Aside;

@@ -60,7 +60,8 @@ use std::time::{Duration, Instant};
 
 use ring_core::io::Input;
 use ring_core::shard::Worker;
-use ring_core::store::{StoreDone, StoreError, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::store::StoreError;
 
 use crate::error::OpenError;
 use crate::shared::Shared;

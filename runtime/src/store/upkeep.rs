@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ring_core::shard::Worker;
-use ring_core::store::{MemoryStore, Store, StoreDone, StoreError, SyncNumber};
+use ring_core::shard::task::StoreDone;
+use ring_core::store::{MemoryStore, Store, StoreError, SyncNumber};
 
 use super::compactor::{Full, Request};
 use super::disk::DiskStore;

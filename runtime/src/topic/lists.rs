@@ -7,8 +7,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Failure, TopicAction};
+use ring_core::error::Refused;
 use ring_core::ids::GroupId;
-use ring_core::io::{Action, Failure, Refused, TopicAction};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::query::{LISTED_MAX, ProcInfo, TopicAnswer, TopicInfo, TopicQuery};

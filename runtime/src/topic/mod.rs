@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Failure, Reply, TopicAction};
 use ring_core::ids::len_u64;
-use ring_core::io::{Action, Failure, Reply, TopicAction};
 use ring_core::shard::topic::command::{Excess, Retention, TopicCommand, TopicOp, TopicOutcome};
 use ring_core::shard::topic::id::LogId;
 use ring_core::shard::topic::query::{TopicAnswer, TopicInfo, TopicQuery};

@@ -4,10 +4,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, ClaimWish, Claimed, GivenOptions, Reply, Source, TopicAction};
+use ring_core::error::Refused;
 use ring_core::ids::RequestId;
-use ring_core::io::{
-    Action, ClaimWish, Claimed, GivenOptions, Refused, Reply, Source, TopicAction,
-};
 use ring_core::shard::command::show_name;
 use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, ProcRules, TopicError};
 use ring_core::shard::topic::id::{ClaimToken, LogId, Offset, is_subscription};

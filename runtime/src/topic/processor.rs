@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::io::{Failure, Refused};
+use ring_core::call::Failure;
+use ring_core::error::Refused;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::is_topic;
 use tokio::runtime::Handle;

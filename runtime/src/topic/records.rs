@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::ops::{Bound, Range, RangeBounds};
 
-use ring_core::io::{Action, Refused, TopicAction};
+use ring_core::call::{Action, TopicAction};
+use ring_core::error::Refused;
 use ring_core::shard::command::WATCH_WAIT;
 use ring_core::shard::topic::command::TopicError;
 use ring_core::shard::topic::id::{Offset, Position};

@@ -17,7 +17,7 @@
 //! A disk that garbles the last block loses all its batches, some 30 small writes, with those that
 //! prove them durable. Recovery takes that for a torn end, and [`super::torn_end`] warns of it.
 //!
-//! Zeros are no batch. Recovery ends at them as at any torn end ([`ring_core::storage`]).
+//! Zeros are no batch. Recovery ends at them as at any torn end ([`ring_core::wal`]).
 
 use std::io;
 

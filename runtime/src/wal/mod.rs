@@ -24,8 +24,8 @@ use std::path::{Path, PathBuf};
 
 use ring_core::ids::{LogSeq, SegmentId};
 use ring_core::io::Input;
-use ring_core::storage::record::Batch;
-use ring_core::storage::{self, Tail};
+use ring_core::wal::record::Batch;
+use ring_core::wal::{self, Tail};
 
 use crate::data_dir::{segment_ids, sync_directory};
 use crate::error::OpenError;
@@ -156,7 +156,7 @@ impl<D: Disk> Writer<D> {
         let segment = self.open.as_mut().expect("a run's first batch opens a segment");
         assert_eq!(segment.id, batch.segment, "batches come in the order of their segments");
         assert_eq!(segment.blocks.len(), batch.offset, "batches stand one behind the other");
-        segment.blocks.push(batch.len, |out| storage::encode_batch(batch, out));
+        segment.blocks.push(batch.len, |out| wal::encode_batch(batch, out));
         segment.dirty = true;
         if batch.opens.is_some() {
             self.settle(true)?;
@@ -234,7 +234,7 @@ impl Files {
                 let mut file = OpenOptions::new().read(true).write(true).open(&path)?;
                 let mut bytes = Vec::new();
                 (&mut file).take(tail.last_len).read_to_end(&mut bytes)?;
-                let from = storage::unsure_from(&bytes, last, tail.last_len);
+                let from = wal::unsure_from(&bytes, last, tail.last_len);
                 let unsure = usize::try_from(from).ok().and_then(|from| bytes.get(from..));
                 file.write_all_at(unsure.unwrap_or_default(), from)?;
                 file.sync_all()
@@ -245,7 +245,7 @@ impl Files {
     }
 
     fn path(&self, segment: SegmentId) -> PathBuf {
-        self.dir.join(storage::segment_name(segment))
+        self.dir.join(wal::segment_name(segment))
     }
 }
 

@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ring_core::ids::{Boot, len_u64, len_usize};
-use ring_core::storage::record::{Checkpoint, Record};
-use ring_core::storage::{Log, Tail};
+use ring_core::wal::record::{Checkpoint, Record};
+use ring_core::wal::{Log, Tail};
 
 use super::*;
 use crate::data_dir::Segments;

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::path::Path;
 
-use ring_core::storage::{self, Tail};
+use ring_core::wal::{self, Tail};
 
 use crate::data_dir::clean_shutdown;
 use crate::error::OpenError;
@@ -26,7 +26,7 @@ pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError
     let (log, mut warnings) = (dir.join("log"), Vec::new());
     // Segments after the last one have no valid first batch, and the length 0.
     for &(segment, len) in tail.segments.iter().filter(|(id, _)| Some(*id) >= tail.last) {
-        let path = log.join(storage::segment_name(segment));
+        let path = log.join(wal::segment_name(segment));
         let count = count_non_zero(&path, len).map_err(OpenError::directory(&path, "read"))?;
         if count > 0 {
             warnings.push(format!(
@@ -79,7 +79,7 @@ mod tests {
         let log = dir.path().join("log");
         fs::create_dir(&log).unwrap();
         for (id, &(bytes, len)) in (1..).map(SegmentId).zip(segments) {
-            fs::write(log.join(storage::segment_name(id)), bytes).unwrap();
+            fs::write(log.join(wal::segment_name(id)), bytes).unwrap();
             tail.segments.push((id, len));
             tail.last = (len > 0).then_some(id).or(tail.last);
         }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ring_core::directory::Standing;
+use ring_core::call::Action;
 use ring_core::ids::{GroupId, MemberId};
-use ring_core::io::Action;
 use ring_core::raft::message::{EntryBody, Membership};
-use ring_core::storage::RecoveredGroup;
+use ring_core::registry::Standing;
+use ring_core::wal::RecoveredGroup;
 
 use super::{Backup, Chaos, What, find};
 use crate::cluster::Cluster;

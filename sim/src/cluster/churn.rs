@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring_core::directory::{Standing, Table};
+use ring_core::event::Halt;
 use ring_core::ids::{GroupId, MemberId};
-use ring_core::io::Halt;
-use ring_core::wire::message::{MemberStatus, Role};
+use ring_core::raft::message::Role;
+use ring_core::registry::{Standing, Table};
+use ring_core::wire::message::MemberStatus;
 
 use super::Cluster;
 use crate::coverage::CoveragePoint;

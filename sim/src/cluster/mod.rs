@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use madsim::net::NetSim;
 use madsim::runtime::Handle;
+use ring_core::call::{Action, Reply};
 use ring_core::config::Config;
 use ring_core::ids::{GroupId, MemberId, len_u64};
-use ring_core::io::{Action, Reply};
+use ring_core::raft::message::Role;
 use ring_core::rng::Rng;
-use ring_core::wire::message::{MemberStatus, Role};
+use ring_core::wire::message::MemberStatus;
 
 use crate::check::history::{Done, History, Key, Op, Recorder, Value};
 use crate::lock;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring_core::directory::{Standing, Table};
 use ring_core::ids::{GroupId, MemberId};
+use ring_core::registry::{Standing, Table};
 
 use super::{CoveragePoint, CoverageTracker};
 use crate::world::member_id;

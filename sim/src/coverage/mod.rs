@@ -6,15 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use ring_core::directory::ChangeRefused;
+use ring_core::call::Failure;
+use ring_core::event::{Event, Halt};
 use ring_core::ids::{GroupId, LogIndex, MemberId, Seq, SessionId, SnapshotId, Term};
-use ring_core::io::{Event, Failure, Halt};
 use ring_core::raft::Loss;
 use ring_core::raft::message::{Body, Entry, EntryBody, Membership, Message as RaftMessage};
+use ring_core::registry::ChangeRefused;
 use ring_core::shard::command::{Answer, Item, ItemOutcome, Payload, Query};
-use ring_core::storage::Recovered;
-use ring_core::storage::record::{Batch, Record};
-use ring_core::store::{StoreDone, StoreState, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::store::StoreState;
+use ring_core::wal::Recovered;
+use ring_core::wal::record::{Batch, Record};
 use ring_core::wire::Message;
 use ring_core::wire::message::AskError;
 

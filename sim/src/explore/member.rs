@@ -13,9 +13,9 @@ use ring_core::ids::{Epoch, GroupId, LogIndex, LogSeq, MemberId, ReplicaId, Term
 use ring_core::raft::message::{Body, Entry, EntryBody, Membership, Message, Replica};
 use ring_core::raft::{Durable, Effects, Raft, Settings};
 use ring_core::rng::Rng;
-use ring_core::storage::record::Record;
 use ring_core::store::StoreState;
 use ring_core::time::Instant;
+use ring_core::wal::record::Record;
 
 /// One replica of the group and what survives its crashes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

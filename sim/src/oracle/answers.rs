@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ring_core::directory::Table;
+use ring_core::call::Failure;
 use ring_core::ids::{GroupId, LogIndex, len_u64};
-use ring_core::io::Failure;
 use ring_core::raft::message::Entry;
+use ring_core::registry::Table;
 use ring_core::shard::command::{Answer, PartitionInfo, Query};
-use ring_core::store::StoreDone;
+use ring_core::shard::task::StoreDone;
 
 use super::model::{Cell, Shard};
 use super::{Oracle, name};

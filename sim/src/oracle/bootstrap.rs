@@ -10,10 +10,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ring_core::genesis::Genesis;
 use ring_core::ids::{ClusterId, LogSeq, MemberId};
-use ring_core::storage::Recovered;
-use ring_core::storage::record::{Batch, Record};
+use ring_core::registry::genesis::Genesis;
+use ring_core::wal::Recovered;
+use ring_core::wal::record::{Batch, Record};
 use ring_core::wire::message::Gather;
 
 use super::{Oracle, name};

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring_core::directory::{Standing, Table};
 use ring_core::ids::{GroupId, MemberId, len_u64};
+use ring_core::registry::{Standing, Table};
 
 use super::Oracle;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ring_core::ids::{GroupId, LogIndex, ReplicaId, Term, len_u64, len_usize};
-use ring_core::storage::RecoveredGroup;
-use ring_core::storage::record::{Batch, Record};
+use ring_core::wal::RecoveredGroup;
+use ring_core::wal::record::{Batch, Record};
 
 use super::state::entry_hash;
 

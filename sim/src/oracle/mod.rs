@@ -50,9 +50,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
-use ring_core::genesis::Genesis;
 use ring_core::ids::{GroupId, LogIndex, LogSeq, MemberId, ReplicaId, Term, len_u64, len_usize};
 use ring_core::raft::message::Membership;
+use ring_core::registry::genesis::Genesis;
 
 mod answers;
 mod backup;

@@ -13,9 +13,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring_core::directory::Table;
 use ring_core::ids::{GroupId, LogIndex, MemberId, ReplicaId, Term};
 use ring_core::raft::message::{Entry, EntryBody, Membership, Replica};
+use ring_core::registry::Table;
 
 use super::config::decides;
 use super::mirror::{Fact, LogMirror};

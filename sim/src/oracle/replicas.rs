@@ -2,8 +2,8 @@
 //!
 //! REPLICAS: each stored table keeps the setting of the one before it, or has the next serial.
 
-use ring_core::directory::{Replication, Table};
 use ring_core::ids::GroupId;
+use ring_core::registry::{Replication, Table};
 
 use super::Oracle;
 

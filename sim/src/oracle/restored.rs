@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::backup::Settled;
-use ring_core::genesis::Genesis;
+use ring_core::call::{Action, Consistency, SemaphoreAction, TopicAction};
 use ring_core::ids::{GroupId, Term, len_u64};
-use ring_core::io::{Action, Consistency, SemaphoreAction, TopicAction};
+use ring_core::registry::genesis::Genesis;
 use ring_core::shard::semaphore::command::Want;
 use ring_core::shard::topic::command::ProcOp;
 use ring_core::shard::topic::id::Position;

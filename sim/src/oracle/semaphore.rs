@@ -23,8 +23,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ring_core::call::{Action, Call, Failure, Reply, SemaphoreAction};
 use ring_core::ids::{GroupId, RequestId, Term, Token};
-use ring_core::io::{Action, Call, Failure, Reply, SemaphoreAction};
 use ring_core::shard::semaphore::command::Want;
 use ring_core::time::Instant;
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::ids::{GroupId, LogIndex, ReplicaId, len_u64, len_usize};
 use ring_core::raft::message::{Entry, EntryBody, Replica};
-use ring_core::store::{StoreDone, StoreState, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::store::StoreState;
 
 use super::config::decides;
 use super::mirror::LogMirror;

@@ -1,10 +1,11 @@
 use bytes::Bytes;
-use ring_core::genesis::Founder;
 use ring_core::ids::{ClusterId, SegmentId};
 use ring_core::raft::message::{Body, Entry, EntryBody, Membership, Message as RaftMessage};
-use ring_core::storage::record::{Batch, Record};
-use ring_core::storage::{Recovered, RecoveredGroup};
-use ring_core::store::{News, StoreDone, StoreState, StoreTask};
+use ring_core::registry::genesis::Founder;
+use ring_core::shard::task::{News, StoreDone, StoreTask};
+use ring_core::store::StoreState;
+use ring_core::wal::record::{Batch, Record};
+use ring_core::wal::{Recovered, RecoveredGroup};
 use ring_core::wire::Message;
 
 use super::*;

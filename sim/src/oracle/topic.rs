@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use ring_core::ids::{GroupId, len_usize};
-use ring_core::io::{
+use ring_core::call::{
     Action, ClaimWish, Claimed, Failure, Reply, Source, TopicAction, TransactionAction,
 };
+use ring_core::ids::{GroupId, len_usize};
 use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicError, TopicOp, TopicOutcome};
 use ring_core::shard::topic::id::{ClaimId, LogId, Position};
 use ring_core::shard::topic::query::{Idle, TopicAnswer, TopicQuery};

@@ -18,8 +18,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ring_core::call::Reply;
 use ring_core::ids::{GroupId, Revision, len_usize};
-use ring_core::io::Reply;
 use ring_core::shard::command::Expect;
 use ring_core::shard::topic::command::{TopicOp, TopicOutcome};
 use ring_core::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};

@@ -1,9 +1,9 @@
 //! What a member's log holds: as it is written, as it becomes durable, and as it is found after a crash.
 
 use ring_core::ids::{GroupId, LogIndex, LogSeq, Term, len_usize};
-use ring_core::storage::Recovered;
-use ring_core::storage::record::Batch;
 use ring_core::store::StoreState;
+use ring_core::wal::Recovered;
+use ring_core::wal::record::Batch;
 
 use super::mirror::{EntryFact, Fact, LogMirror, facts_of};
 use super::{Oracle, Progress, name};

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use ring_core::config::{Limits, Timers};
-use ring_core::genesis::{Founder, Genesis};
 use ring_core::ids::{ClusterId, GroupId, MemberId, len_u64, len_usize};
+use ring_core::registry::genesis::{Founder, Genesis};
 use ring_core::rng::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use madsim::runtime::NodeHandle;
 use madsim::task::JoinHandle;
+use ring_core::call::{Action, BackupAction};
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::io::{Action, BackupAction};
 use ring_core::rng::Rng;
 use ring_core::shard::backup::command::BackupStep;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::backup::{NewCluster, Piece, Resharder, found};
+use ring_core::call::{Action, Reply};
 use ring_core::config::ConfigError;
-use ring_core::io::{Action, Reply};
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::command::{TopicError, TopicOutcome};
 use ring_core::store::{Store, WriteBatch};

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Consistency, Failure, KeyLife, Reply};
 use ring_core::ids::{CursorId, Revision, len_u64, len_usize};
-use ring_core::io::{Action, Consistency, Failure, KeyLife, Reply};
 use ring_core::rng::Rng;
 use ring_core::shard::command::{Change, Expect, Page};
 use serde_json::Value as Json;

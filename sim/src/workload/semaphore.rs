@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Reply, SemaphoreAction};
 use ring_core::ids::{GroupId, Token, len_u64, len_usize};
-use ring_core::io::{Action, Reply, SemaphoreAction};
 use ring_core::rng::Rng;
 use ring_core::shard::semaphore::command::Want;
 

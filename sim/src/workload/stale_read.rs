@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ring_core::call::{Action, Reply};
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::io::{Action, Reply};
 use ring_core::rng::Rng;
 use serde_json::Map;
 

@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Claimed, Reply, Source, TopicAction, TransactionAction};
 use ring_core::ids::{len_u64, len_usize};
-use ring_core::io::{Action, Claimed, Reply, Source, TopicAction, TransactionAction};
 use ring_core::rng::Rng;
 use ring_core::shard::topic::command::{
     Excess, OnMaxReclaims, ProcRules, Retention, TopicCommand, TopicOp, TopicOutcome,

@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, KeyLife, Reply, SemaphoreAction, TransactionAction};
 use ring_core::ids::{Revision, Token, len_u64, len_usize};
-use ring_core::io::{Action, KeyLife, Reply, SemaphoreAction, TransactionAction};
 use ring_core::rng::Rng;
 use ring_core::shard::command::Expect;
 use ring_core::shard::semaphore::command::Want;

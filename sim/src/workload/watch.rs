@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, Consistency, Reply};
 use ring_core::ids::{Revision, len_u64, len_usize};
-use ring_core::io::{Action, Consistency, Reply};
 use ring_core::rng::Rng;
 
 use crate::check::history::{Key, name_of, parse};

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use ring_core::call::{Action, Failure, Reply};
+use ring_core::error::Refused;
 use ring_core::ids::RequestId;
-use ring_core::io::{Action, Failure, Refused, Reply};
 
 use crate::lock;
 

@@ -17,8 +17,8 @@ use std::fmt;
 use bytes::Bytes;
 use ring_core::ids::{GroupId, SegmentId, len_u64, len_usize};
 use ring_core::rng::Rng;
-use ring_core::storage::record::{Batch, Record};
-use ring_core::storage::{decode_batch, parse_segment_name};
+use ring_core::wal::record::{Batch, Record};
+use ring_core::wal::{decode_batch, parse_segment_name};
 
 /// One directory with its files, durable and cached.
 #[derive(Clone, Debug, Default)]

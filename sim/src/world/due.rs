@@ -1,7 +1,7 @@
 //! Work that is scheduled inside one process, ordered by time.
 
 use ring_core::ids::ConnId;
-use ring_core::store::{StoreDone, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
 
 use crate::world::clock::Nanos;
 use crate::world::inbox::Delivery;

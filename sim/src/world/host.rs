@@ -9,14 +9,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use madsim::net::Endpoint;
 use ring_core::World;
+use ring_core::call::{Failure, Reply};
+use ring_core::event::{Event, Halt, MemberChange};
 use ring_core::ids::{ConnId, MemberId, RequestId, SegmentId};
-use ring_core::io::{Dial, Event, Failure, Halt, MemberChange, Reply};
+use ring_core::io::Dial;
 use ring_core::raft::Loss;
 use ring_core::request::Effect;
 use ring_core::ring::Placement;
 use ring_core::rng::Rng;
-use ring_core::storage::record::Batch;
-use ring_core::store::StoreTask;
+use ring_core::shard::task::StoreTask;
+use ring_core::wal::record::Batch;
 use ring_core::wire::{Assembler, Decoder, Encoder, Message};
 
 use crate::coverage::CoveragePoint;

@@ -4,8 +4,8 @@ use std::sync::{Mutex, OnceLock};
 
 use madsim::task::NodeId;
 use ring_core::config::Config;
+use ring_core::event::Halt;
 use ring_core::ids::GroupId;
-use ring_core::io::Halt;
 use ring_core::raft::Loss;
 
 use crate::lock;

@@ -31,8 +31,8 @@ use std::task::Waker;
 
 use madsim::time::TimeHandle;
 use ring_core::ids::{LogIndex, MemberId};
-use ring_core::storage::record::{Batch, Record};
-use ring_core::store::StoreTask;
+use ring_core::shard::task::StoreTask;
+use ring_core::wal::record::{Batch, Record};
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::CoverageTracker;

@@ -12,14 +12,15 @@ use std::time::Duration;
 
 use madsim::net::Endpoint;
 use madsim::runtime::Handle;
+use ring_core::call::{Action, Call};
+use ring_core::event::Halt;
 use ring_core::ids::{ConnId, GroupId, LogIndex, RequestId};
-use ring_core::io::{Action, Call, Halt};
 use ring_core::membership::Incarnation;
 use ring_core::node::StartError;
 use ring_core::rng::Rng;
 use ring_core::shard::Worker;
-use ring_core::storage::segment_name;
-use ring_core::store::{StoreDone, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::wal::segment_name;
 use ring_core::wire::Message;
 use ring_core::{Input, Node, Outbox, Restored, carry_out};
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use ring_core::ids::{GroupId, LogIndex, ReadId};
 use ring_core::shard::command::{Answer, Query};
-use ring_core::store::{StoreDone, StoreState, StoreTask};
+use ring_core::shard::task::{StoreDone, StoreTask};
+use ring_core::store::StoreState;
 
 use crate::world::Sim;
 

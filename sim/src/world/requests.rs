@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use ring_core::Node;
 use ring_core::ids::{ConnId, MemberId, RequestId, len_u64, len_usize};
-use ring_core::request::message::{Ask, Fault, Part};
 use ring_core::request::{
     Effect, Failure, Gone, Half, Handle, HandleId, Kind, Request, Response, Side, StreamId, Target,
     Way,
@@ -18,6 +17,7 @@ use ring_core::request::{
 use ring_core::rng::Rng;
 use ring_core::time::{Instant, Now};
 use ring_core::wire::Message;
+use ring_core::wire::request::{Ask, Fault, Part};
 
 use crate::oracle::model::ring::shard_of;
 use crate::oracle::{Asked, Asking, Pipe};

@@ -5,8 +5,8 @@
 use std::collections::VecDeque;
 use std::fmt;
 
+use ring_core::event::Event;
 use ring_core::ids::{ConnId, GroupId, LogIndex, Term};
-use ring_core::io::Event;
 use ring_core::membership::SyncMessage;
 use ring_core::raft::message::Body;
 use ring_core::wire::Message;

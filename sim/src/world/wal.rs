@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ring_core::ids::{LogSeq, SegmentId, len_u64};
 use ring_core::rng::Rng;
-use ring_core::storage::record::Batch;
-use ring_core::storage::{
+use ring_core::wal::record::Batch;
+use ring_core::wal::{
     Recovered, RecoveryError, SegmentSource, encode_batch, parse_segment_name, recover,
     segment_name,
 };

@@ -1,8 +1,8 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use ring_core::event::Event;
 use ring_core::ids::{Boot, GroupId, MemberId, Revision, Seq, SessionId};
-use ring_core::io::Event;
 use ring_core::shard::command::Answer;
 use ring_core::wire::Encoder;
 use ring_core::wire::message::{Hello, Identity, VERSION_MAX, VERSION_MIN, Welcome};

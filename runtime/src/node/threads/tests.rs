@@ -2,8 +2,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ring_core::call::{Action, Failure};
+use ring_core::event::Halt;
 use ring_core::ids::LogSeq;
-use ring_core::io::{Action, Failure, Halt};
 
 use super::*;
 use crate::error::Error;
@@ -62,7 +63,7 @@ fn a_defect_stops_the_member_and_nothing_else() {
             Err(error) => break error,
         }
     };
-    assert_eq!(error, Error::Refused(ring_core::io::Refused::Halted));
+    assert_eq!(error, Error::Refused(ring_core::error::Refused::Halted));
     assert!(shared.is_sealed());
     threads.stop();
     assert_eq!(content(&log), before);

@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use ring_core::io::Consistency;
+use ring_core::call::Consistency;
 
 use super::*;
 

@@ -71,7 +71,7 @@ fn applied(last: u64, outcomes: Vec<ItemOutcome>) -> StoreDone {
         outcomes: vec![outcomes],
         digest: 0,
         stamp: 0,
-        news: ring_core::store::News::default(),
+        news: ring_core::shard::task::News::default(),
     }
 }
 

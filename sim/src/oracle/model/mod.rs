@@ -16,9 +16,9 @@ use ring_core::raft::message::{Entry, EntryBody};
 use ring_core::shard::command::{
     Answer, Command, Expect, Item, ItemOutcome, Outcome, Page, Payload, Query, Scan,
 };
-use ring_core::shard::ending::Life;
 use ring_core::shard::semaphore::command::SemaphoreOutcome;
 use ring_core::shard::topic::query::TopicAnswer;
+use ring_core::shard::ttl::Life;
 
 pub(super) mod backup;
 mod reshard;

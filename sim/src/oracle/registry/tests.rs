@@ -1,9 +1,9 @@
 use bytes::Bytes;
-use ring_core::genesis::{Founder, Genesis};
 use ring_core::ids::{ClusterId, LogSeq};
 use ring_core::raft::message::{Body, Message as RaftMessage};
-use ring_core::storage::record::Record;
-use ring_core::store::StoreTask;
+use ring_core::registry::genesis::{Founder, Genesis};
+use ring_core::shard::task::StoreTask;
+use ring_core::wal::record::Record;
 use ring_core::wire::Message;
 
 use super::*;

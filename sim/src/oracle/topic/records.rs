@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ring_core::call::{Reply, Source};
 use ring_core::ids::len_u64;
-use ring_core::io::{Reply, Source};
 use ring_core::shard::topic::command::TopicOutcome;
 use ring_core::shard::topic::id::LogId;
 use ring_core::shard::topic::query::Log;

@@ -1,5 +1,5 @@
+use ring_core::call::{Conflict, Failure};
 use ring_core::ids::SessionId;
-use ring_core::io::{Conflict, Failure};
 
 use self::Act::{Decide, Forget, Get, Hear, Pass, Prepare, Resolve};
 use super::*;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring_core::backup::{Asked, FileError, Header, Piece, Reader, Summary, TakeError, Taker};
+use ring_core::call::{Action, Failure};
 use ring_core::ids::{LogIndex, len_u64, len_usize};
-use ring_core::io::{Action, Failure};
 use ring_core::time::Now;
 
 use super::{Operator, Origin, RestoreSource};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ring_core::call::{Action, ClaimWish, Claimed, Reply, Source, TopicAction};
 use ring_core::ids::len_usize;
-use ring_core::io::{Action, ClaimWish, Claimed, Reply, Source, TopicAction};
 use ring_core::shard::topic::command::{OnMaxReclaims, ProcOp, ProcRules, TopicOp};
 use ring_core::shard::topic::id::{ClaimToken, Offset};
 use ring_core::shard::topic::query::{TopicAnswer, TopicQuery};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ring_core::io::{Action, KeyLife, SemaphoreAction};
+use ring_core::call::{Action, KeyLife, SemaphoreAction};
 
 use super::{Draft, PARTITIONS, Transactor};
 use crate::check::history::{Key, Value};

@@ -1,7 +1,7 @@
 use super::*;
 use ring_core::ids::{ReplicaId, Term};
-use ring_core::storage::record::Checkpoint;
-use ring_core::storage::{Log, Tail, encode_batch, recover, segment_name};
+use ring_core::wal::record::Checkpoint;
+use ring_core::wal::{Log, Tail, encode_batch, recover, segment_name};
 
 fn synced(disk: &mut Disk, name: &str) {
     let mark = disk.mark();

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ring_core::Node;
-use ring_core::directory::Standing;
 use ring_core::ids::MemberId;
-use ring_core::request::message::Ask;
+use ring_core::registry::Standing;
+use ring_core::wire::request::Ask;
 
 use crate::oracle::model::ring::{Ring, Set, slot_of};
 
