@@ -1,10 +1,10 @@
-//! How many elements each list in a message may have, and the decoding that holds to it.
+//! Length limits for the lists in messages, and a decoder that enforces them.
 //!
-//! A list says its length before its elements. Taken at its word, four bytes could reserve
-//! gigabytes; an element that takes 2 bytes on the wire can take 90 in memory. So a list is refused
-//! when it says more than its bound or more than there are bytes left, and memory is reserved for
-//! [`RESERVE_BYTES_MAX`] at once at most, and beyond that as elements really come, never more than
-//! twice what came. What a member is configured to send must stay inside these bounds.
+//! A list's length precedes its elements. If it were trusted, four bytes could reserve gigabytes,
+//! and an element of 2 bytes on the wire can take 90 in memory. A list is therefore rejected if its
+//! length exceeds its limit or the number of remaining bytes. At most [`RESERVE_BYTES_MAX`] are
+//! reserved up front. Beyond that, capacity grows with the decoded elements, to at most twice their
+//! size. A member's configuration must keep its messages within these limits.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,29 +12,30 @@ use core::marker::PhantomData;
 
 use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 
-/// Most members in a cluster, most replicas in each part of a group's membership.
+/// The maximum number of members in a cluster, and of replicas in each list of a group's
+/// membership.
 pub const MEMBERS_MAX: usize = 1024;
-/// Most groups: beats in one message, replicas in a status.
+/// The maximum number of groups, and thus of heartbeats in a message and replicas in a status.
 pub const GROUPS_MAX: usize = 65_536;
-/// Most entries in one append.
+/// The maximum number of entries in one append.
 pub const ENTRIES_MAX: usize = 65_536;
-/// Most commands in one proposal, most outcomes in its answer.
+/// The maximum number of commands in one proposal, and of outcomes in its response.
 pub const COMMANDS_MAX: usize = 65_536;
-/// Most changes in one batch command.
+/// The maximum number of changes in one batch command.
 pub const CHANGES_MAX: usize = 65_536;
-/// Most keys on one page of a scan.
+/// The maximum number of keys on one page of a scan.
 pub const PAGE_KEYS_MAX: usize = 65_536;
 
-/// Most tokens that are kept with one command.
+/// The maximum number of tokens that one command renews.
 pub const TOKENS_MAX: usize = 65_536;
 
-/// Memory reserved for a list before its first element is decoded, at most.
+/// The maximum memory reserved for a list before its first element is decoded.
 pub const RESERVE_BYTES_MAX: usize = 64 << 10;
 
 /// Decodes a list of at most `MAX` elements. For `#[serde(deserialize_with)]`.
 ///
 /// # Errors
-/// If the list says it is longer than `MAX` or than the bytes left, or an element is malformed.
+/// The declared length exceeds `MAX` or the remaining bytes, or an element is malformed.
 pub fn list<'de, const MAX: usize, T, D>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     T: Deserialize<'de>,
@@ -57,7 +58,7 @@ impl<'de, const MAX: usize, T: Deserialize<'de>> Visitor<'de> for List<MAX, T> {
         let mut list = Vec::with_capacity(reserve::<T>(count));
         while let Some(element) = elements.next_element()? {
             if list.len() == list.capacity() {
-                // Doubles, as a vector does by itself, but never past what the list will hold.
+                // Double the capacity, as `Vec` does, but never beyond the declared length.
                 list.reserve_exact(list.len().max(1).min(count - list.len()));
             }
             list.push(element);
@@ -66,14 +67,14 @@ impl<'de, const MAX: usize, T: Deserialize<'de>> Visitor<'de> for List<MAX, T> {
     }
 }
 
-/// How many elements a list says it has.
+/// Returns the declared length of a list.
 ///
 /// # Errors
-/// More than `MAX`, or more than there are bytes left.
+/// The length exceeds `MAX` or the remaining bytes.
 pub(crate) fn count<'de, const MAX: usize, A: SeqAccess<'de>>(
     elements: &A,
 ) -> Result<usize, A::Error> {
-    // Postcard gives no hint exactly when the list says more elements than there are bytes left.
+    // Postcard gives no hint exactly when the declared length exceeds the remaining bytes.
     match elements.size_hint() {
         None => Err(A::Error::custom("a list longer than its message")),
         Some(count) if count > MAX => {
@@ -84,7 +85,7 @@ pub(crate) fn count<'de, const MAX: usize, A: SeqAccess<'de>>(
     }
 }
 
-/// For how many elements memory may be reserved before the first of them is decoded.
+/// Returns the number of elements to reserve before the first is decoded.
 pub(crate) fn reserve<T>(count: usize) -> usize {
     count.min(RESERVE_BYTES_MAX / size_of::<T>().max(1))
 }
@@ -106,7 +107,7 @@ mod tests {
         assert_eq!(decode::<0>(&[0]).unwrap(), Vec::<u64>::new());
     }
 
-    /// X1: the length is 2^32 - 1, 3 bytes follow.
+    /// The declared length is 2^32 - 1, and 3 bytes follow.
     #[test]
     fn a_list_longer_than_what_follows_is_refused_before_its_first_element() {
         let bytes = [0xff, 0xff, 0xff, 0xff, 0x0f, 1, 2, 3];
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn little_is_reserved_for_what_is_only_claimed() {
+    fn a_declared_length_reserves_bounded_memory() {
         assert_eq!(reserve::<[u8; 64]>(10), 10);
         assert_eq!(reserve::<[u8; 64]>(1 << 40), 1024);
         assert_eq!(reserve::<()>(5), 5);

@@ -4,28 +4,28 @@ use core::fmt;
 
 use crate::config::Limit;
 
-/// A call that was not accepted: nothing happened, nothing changed.
+/// The error of a call that was not accepted. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A limit of this node is reached; try again when calls have ended.
+    /// A limit of this node has been reached. Retry after other calls have completed.
     Full {
-        /// Which limit.
+        /// The resource that is full.
         what: &'static str,
         /// Its value.
         limit: u64,
     },
-    /// Something is longer than allowed.
+    /// An argument exceeds its size limit.
     TooLarge {
-        /// What.
+        /// The argument.
         what: &'static str,
-        /// How long it is.
+        /// Its size.
         len: u64,
-        /// How long it may be.
+        /// The maximum size.
         limit: u64,
     },
-    /// Something is not valid.
+    /// An argument is invalid.
     Invalid {
-        /// What, and why.
+        /// The argument, and why it is invalid.
         what: &'static str,
     },
     /// The node has halted.
@@ -59,7 +59,7 @@ impl fmt::Display for Refused {
                 }
             }
             Self::Invalid { what } => write!(f, "invalid: {what}"),
-            Self::Halted => write!(f, "this member has halted; its log says why"),
+            Self::Halted => write!(f, "this member has halted; its log output says why"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the application or an operator wants to know, and why a member halts.
+//! Events for the application and the operator, and the reasons why a member halts.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -18,7 +18,7 @@ use crate::shard::topic::id::Offset;
 use crate::time::Instant;
 use crate::wire::message::Refusal;
 
-/// What the application or an operator wants to know.
+/// A notification for the application or the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The cluster exists and this node is part of it.
@@ -26,66 +26,69 @@ pub enum Event {
         /// The cluster.
         genesis: Genesis,
     },
-    /// This member looks for others to found the cluster with.
+    /// This member is discovering peers with which to bootstrap the cluster.
     #[doc(alias = "PeerDiscovery")]
     Gathering {
-        /// Who was found, by name, this member included.
+        /// The names of the members discovered so far, including this one.
         found: Vec<String>,
-        /// How many are expected.
+        /// The expected number of initial members.
         expect: u16,
-        /// All agreed, and this one, who is not connected, knows whether the cluster exists.
+        /// Set if all members have agreed, but the named member, which alone knows whether the
+        /// cluster was created, is not connected.
         missing: Option<String>,
     },
-    /// A peer can be talked to.
+    /// A connection to a peer is established.
     PeerConnected {
         /// The peer.
         member: MemberId,
-        /// Where it is reached, if that is known; a client is not.
+        /// The peer's address, if known. A client has none.
         address: Option<String>,
     },
-    /// The connection to a peer is lost; whichever side knows where dials again.
+    /// The connection to a peer was lost. The side that knows the other's address reconnects.
     PeerDisconnected {
         /// The peer.
         member: MemberId,
-        /// Where it was reached, if that is known.
+        /// The peer's address, if known.
         address: Option<String>,
     },
-    /// A peer whose connection is lost is dialled again, for the first time since.
+    /// The first attempt to reconnect to a disconnected peer has begun.
     PeerReconnecting {
         /// The peer.
         member: MemberId,
-        /// Where.
+        /// The address dialled.
         address: String,
     },
-    /// Nobody answers at an address. It is dialled on; only the first failure of a row is told.
+    /// A connection attempt failed. The node keeps retrying, and reports only the first of
+    /// consecutive failures.
     PeerFailed {
-        /// Who is expected there, if that is known.
+        /// The member expected at the address, if known.
         member: Option<MemberId>,
-        /// Where.
+        /// The address dialled.
         address: String,
     },
-    /// More than half of the registered members are connected to this node, itself counted: what
-    /// needs a majority can be done.
+    /// More than half of the registered members, counting this node, are connected to it.
+    /// Operations that need a majority can proceed.
     Ready,
-    /// They are not any more: what needs a majority waits.
+    /// A majority is no longer connected. Operations that need a majority wait.
     NotReady,
-    /// This member has halted. The last event.
+    /// This member has halted. No event follows.
     Halted {
-        /// Why, and what to do.
+        /// The cause and the remedy.
         reason: Halt,
     },
     /// A connection was refused: wrong cluster, wrong version, wiped or rolled-back peer.
     PeerRefused {
-        /// The peer, as it called itself; none when it did not get to say.
+        /// The id that the peer presented, or `None` if it presented none.
         member: Option<MemberId>,
-        /// Where it was dialled, or is known to listen; none when neither is known, as of a client.
+        /// The address at which the peer was dialled or is known to listen. `None` if neither is
+        /// known, as for a client.
         address: Option<String>,
-        /// Why.
+        /// The reason for the refusal.
         reason: Refusal,
         /// True when this node refused, false when the peer did.
         by_us: bool,
     },
-    /// A group of which this member has a replica has another leader, or none.
+    /// The leader of a group with a replica on this member has changed, or is now unknown.
     LeaderChanged {
         /// The group.
         group: GroupId,
@@ -94,56 +97,57 @@ pub enum Event {
         /// The leader, if known.
         leader: Option<MemberId>,
     },
-    /// The directory is another: who is registered, or who is to hold what.
+    /// The registry has changed: the set of registered members, or the assignment of replicas.
     #[doc(alias = "RegistryChanged")]
     DirectoryChanged {
-        /// What it says now.
+        /// The new registry table.
         table: Box<Table>,
     },
-    /// Shards are to have another number of replicas than this node knew. At its start a node knows
-    /// the number that the cluster was created with.
+    /// The replication factor differs from the one that this node knew. At startup a node knows the
+    /// factor that the cluster was created with.
     ReplicationChanged {
-        /// The number now.
+        /// The new number of replicas per shard.
         replicas: u32,
     },
-    /// Other members are alive than before: who owns which keys now.
+    /// The set of live members has changed, and with it the ownership of keys.
     RingChanged {
-        /// The new placement, which others may keep to look keys up.
+        /// The new placement. The application may keep it to look up the owners of keys.
         placement: Arc<Placement>,
     },
-    /// What that means for this member.
+    /// The effect of a ring change on this member.
     Ring(RingEvent),
-    /// The directory's leader cannot do what this member asked for.
+    /// The registry's leader has refused a change that this member requested.
     ChangeRefused {
-        /// Why.
+        /// The reason for the refusal.
         reason: ChangeRefused,
     },
-    /// This member asked to be let go, and holds nothing any more: it may be closed for good.
+    /// This member has left as requested and holds no more replicas. It can be closed permanently.
     Left,
-    /// What this node thinks of another registered member has changed.
+    /// This node's view of another registered member has changed.
     Member {
-        /// The member, as it is thought of now.
+        /// The member, in its new state.
         peer: Box<Peer>,
-        /// What is different.
+        /// The kind of change.
         change: MemberChange,
     },
-    /// This node does not hold a permit, a lock or a leadership any more, or will not in a moment:
-    /// what relies on it must stop now. Also of the lease of its living keys, whose name is empty:
-    /// they end.
+    /// This node has lost a permit, a lock or leadership, or is about to lose it. Work that depends
+    /// on the lease must stop now. An empty name denotes the lease of the node's ephemeral keys,
+    /// which then expire.
     LeaseLost {
         /// The semaphore, lock or election.
         name: String,
-        /// Who held it.
+        /// The former holder.
         holder: Bytes,
-        /// Its token.
+        /// The lease's fencing token.
         token: Token,
     },
-    /// The ids of a topic are a minute or more ahead of the clock of this member, which leads its
-    /// shard. Their `ms` stands still until the clock has caught up. Told every ten minutes.
+    /// A topic's record ids are at least one minute ahead of the clock of this member, which leads
+    /// the topic's shard. Their `ms` part does not advance until the clock has caught up. Emitted
+    /// every 10 minutes.
     TopicAhead {
         /// The topic.
         topic: String,
-        /// By how many milliseconds.
+        /// The difference, in milliseconds.
         ms: u64,
     },
     /// A processor, a subscription or `available` of this node has skipped a disabled proc. The
@@ -154,39 +158,40 @@ pub enum Event {
         /// The proc. The name of a subscription begins with `~`.
         name: String,
     },
-    /// A claim of this node gave an offset for a proc that was created with another. An offset
-    /// applies only to a new proc, so the proc keeps its position.
+    /// A claim of this node gave an offset for a proc that was created with a different one. An
+    /// offset applies only to a new proc, so the proc keeps its position.
     OffsetIgnored {
         /// The proc.
         name: String,
         /// The offset that the claim gave.
         offset: Offset,
     },
-    /// A lease that this node keeps lasts on. Only for who counts it; told every few seconds.
+    /// This node has renewed one of its leases automatically. Emitted every few seconds, and needed
+    /// only by code that tracks the expiry time.
     LeaseRenewed {
-        /// Who holds it.
+        /// The holder of the lease.
         holder: Bytes,
-        /// Its token.
+        /// The lease's fencing token.
         token: Token,
-        /// Until then it may be relied on now.
+        /// The lease is now guaranteed until this time.
         until: Instant,
     },
-    /// A disk holds less than its member had confirmed; see [`Loss::explain`]. Told once for all
-    /// shards that it concerns.
+    /// A member's disk has lost acknowledged writes; see [`Loss::explain`]. Emitted once for all
+    /// affected shards.
     #[doc(alias = "AcknowledgedWriteLost")]
     PromiseLost {
-        /// What was lost. Its numbers are of the first shard.
+        /// The loss. Its numbers refer to the first shard.
         loss: Loss,
-        /// The shards.
+        /// The affected shards.
         groups: Vec<GroupId>,
     },
-    /// A peer sent something that the protocol forbids; it was dropped and counted.
+    /// A peer sent a message that violates the protocol. The message was dropped and counted.
     PeerFault {
         /// The peer, if the connection had one.
         member: Option<MemberId>,
-        /// The other end's address, where the world noticed and not core.
+        /// The remote address, if the world rather than core detected the fault.
         address: Option<String>,
-        /// What.
+        /// A description of the violation.
         what: &'static str,
     },
 }
@@ -198,69 +203,72 @@ pub struct Peer {
     pub id: MemberId,
     /// Its name.
     pub name: String,
-    /// What is thought of it. Where no gossip tells of it, alive is who is connected.
+    /// Its state according to this node. Without gossip about the member, it is alive while it is
+    /// connected.
     pub state: State,
-    /// The application's own data, as the member said it; empty where nothing was heard.
+    /// The application-defined tags that the member announced. Empty if none have been received.
     pub tags: Vec<(String, String)>,
 }
 
-/// What is different about a member. It joins and then fails or leaves, in turns; what happened
-/// between two turns of the node is not told.
+/// A change in a member's state. Joins alternate with failures or departures. Intermediate states
+/// between two turns of the node are not reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberChange {
-    /// It is there: for the first time, or again.
+    /// The member is present, for the first time or again.
     Joined,
-    /// It does not answer somebody. It still owns its slots.
+    /// The member has failed to answer a probe. It still owns its slots.
     Suspect,
-    /// It was a suspect, and has answered.
+    /// The member was suspected and has responded.
     Recovered,
-    /// It is dead: it did not answer in time. Also the first that is told of a member that is
-    /// registered and away.
+    /// The member was declared dead because it did not respond in time. This is also the first
+    /// change reported for a registered member that is down.
     Failed,
-    /// It left, or the directory let it go.
+    /// The member has left, or was removed from the registry.
     Left,
-    /// It was started again, unnoticed, or says something else of itself.
+    /// The member restarted without being declared dead, or changed its name or tags.
     Updated,
 }
 
-/// Why a member must stop. Its text says what to do.
+/// The reason why a member must stop. Its `Display` text includes the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Halt {
-    /// The log could not be written or synced; what is durable is unknown until it is read again.
+    /// The WAL could not be written or synced. Its durable contents are unknown until it is read
+    /// again.
     Log {
-        /// What happened.
+        /// The underlying error.
         problem: String,
     },
     /// The store failed.
     Store {
-        /// What happened.
+        /// The underlying error.
         problem: String,
     },
-    /// A peer has seen a later state of this directory.
+    /// A peer has seen a later state of this data directory.
     RolledBack {
         /// The start counter that the peer has seen.
         seen: Boot,
     },
-    /// A peer knows this member from another directory: this one is empty, the old one is lost.
+    /// A peer knows this member from another data directory. This directory is empty, and the old
+    /// one is lost.
     Wiped,
-    /// Another member is connected to a later start of this directory's member: one of the two is a
-    /// copy.
+    /// A peer is connected to a later start of this same member. One of the two data directories is
+    /// a copy.
     Twin,
     /// A peer with this cluster's name belongs to another cluster.
     OtherCluster {
         /// The peer's cluster.
         theirs: ClusterId,
     },
-    /// The founders were not configured alike.
+    /// The configurations of the initial members differ.
     Agreement,
-    /// What is durable contradicts the protocol.
+    /// The durable state contradicts the protocol.
     Contradiction {
-        /// What was found.
+        /// A description of the problem.
         what: String,
     },
-    /// The library found a defect of its own; what is durable is as it was.
+    /// The library has detected a bug in itself. The durable state is unchanged.
     Defect {
-        /// What was found.
+        /// A description of the problem.
         what: String,
     },
 }
@@ -269,16 +277,17 @@ impl fmt::Display for Halt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Log { problem } => {
-                write!(f, "the log failed: {problem}; mend the disk and start this member again")
+                write!(f, "the WAL failed: {problem}; fix the disk and start this member again")
             }
             Self::Store { problem } => {
-                write!(f, "the store failed: {problem}; mend the disk and start this member again")
+                write!(f, "the store failed: {problem}; fix the disk and start this member again")
             }
             Self::RolledBack { seen } => write!(
                 f,
-                "this data directory is older than what a peer has seen of it (start {}): a backup was \
-                 restored or a disk rolled back, and promises made since are lost; bring back the newer \
-                 directory, or replace this member by a new one on an empty directory",
+                "this data directory is older than what a peer has seen of it (start {}): a backup \
+                 was restored or a disk rolled back, and writes acknowledged since are lost; bring \
+                 back the newer directory, or replace this member by a new one on an empty \
+                 directory",
                 seen.count()
             ),
             Self::Wiped => write!(

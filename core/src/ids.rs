@@ -1,4 +1,5 @@
-//! Names for numbers that could be swapped. Each is one word on the wire and in the log.
+//! Newtypes for numbers that could otherwise be confused. Each is a single integer on the wire and
+//! in the WAL.
 
 use core::fmt;
 
@@ -11,13 +12,13 @@ macro_rules! id {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// The number that follows this one. Panics past the type's end, which no run reaches.
+            /// The next number. Panics on overflow, which does not occur in practice.
             #[must_use]
             pub fn next(self) -> Self {
                 Self(self.0.checked_add(1).expect("ids do not wrap"))
             }
 
-            /// The number before this one, or zero at zero.
+            /// The previous number, saturating at zero.
             #[must_use]
             pub fn prev(self) -> Self {
                 Self(self.0.saturating_sub(1))
@@ -39,59 +40,59 @@ macro_rules! id {
 }
 
 id! {
-    /// A cluster, drawn at its creation; two clusters never share one.
+    /// A cluster's unique id, generated randomly when the cluster is created.
     ClusterId(u64), "cluster-";
     /// A member of the cluster. Clients have ids with the highest bit set.
     MemberId(u64), "m";
-    /// A replica of one group. Never used twice: a member that lost its disk gets new ones.
+    /// A replica of one group. Never reused: a member that has lost its disk gets new ids.
     ReplicaId(u64), "r";
-    /// A Raft group. 0 is kept for the directory, shards are 1..=S.
+    /// A Raft group. 0 is reserved for the registry, and the shards are 1..=S.
     GroupId(u32), "g";
     /// A Raft term.
     Term(u64), "t";
-    /// A position in a group's log, counted from 1; 0 is "before the first entry".
+    /// A position in a group's Raft log, counted from 1. 0 means "before the first entry".
     LogIndex(u64), "i";
-    /// A position in the member's own log: the number of a batch. Cumulative in `Input::Stored`.
+    /// The sequence number of a batch in the member's WAL. Cumulative in `Input::Stored`.
     LogSeq(u64), "s";
-    /// A file of the member's own log.
+    /// A segment file of the member's WAL.
     SegmentId(u64), "seg";
-    /// A connection, numbered by the world, never used twice in one run of a member.
+    /// A connection. The world assigns the id, and never reuses it in one run of a member.
     ConnId(u64), "c";
-    /// An application's call, numbered by the world, never used twice in one run of a member.
+    /// An application's call. The world assigns the id, and never reuses it in one run of a member.
     RequestId(u64), "q";
-    /// A client session of one group; assigned by the group, never used twice.
+    /// A client session of one group. The group assigns the id and never reuses it.
     SessionId(u64), "session-";
     /// The number of a command in its session, counted from 1.
     Seq(u64), "#";
-    /// The number of the last change of a value; rises by one with each change in a shard.
+    /// The revision at which a value last changed. It increases by one with each change in a shard.
     Revision(u64), "v";
-    /// One start of a member on its directory: a counter that rises with each start in the upper half, a drawn
-    /// number in the lower, so that two histories that counted to the same number are told apart.
+    /// One start of a member on its data directory. The upper 32 bits count the starts. The lower
+    /// 32 bits are random, which distinguishes two histories that reached the same count.
     Boot(u64), "b";
-    /// Which installation of a group's state the keys in the store belong to.
+    /// Identifies the installation of a group's state that the keys in the store belong to.
     Epoch(u32), "e";
-    /// A question to the store, numbered by core.
+    /// A query to the store, numbered by core.
     ReadId(u64), "read-";
     /// A scan's snapshot that a replica keeps open between two pages.
     CursorId(u64), "cursor-";
-    /// What somebody holds, or waits for: a semaphore's permit, a lock, a leadership. Rises with each of a name, so
-    /// that a resource can refuse whom it has outlived: a fencing token.
+    /// The fencing token of a holder or waiter of a permit, a lock or leadership. Tokens of one
+    /// name increase, so that a resource can reject a former holder.
     Token(u64), "token-";
     /// A snapshot of a group that its leader sends.
     SnapshotId(u64), "snap-";
 }
 
 impl Boot {
-    /// Which start it was, counted from 1; 0 before the first.
+    /// The start counter, from 1. It is 0 before the first start.
     #[must_use]
     pub fn count(self) -> u64 {
         self.0 >> 32
     }
 
-    /// So many earlier starts a directory remembers.
+    /// The number of earlier starts that a data directory records.
     pub const EARLIER_MAX: usize = 512;
 
-    /// The number that was drawn at this start.
+    /// The random number that was generated at this start.
     #[must_use]
     pub fn drawn(self) -> u32 {
         u32::try_from(self.0 & 0xffff_ffff).expect("32 bits")
@@ -103,12 +104,14 @@ impl Boot {
         Self(((self.count() + 1) << 32) | (drawn & 0xffff_ffff))
     }
 
-    /// True when a peer that was seen in start `seen` and now says it is in this one has lost what it did since.
+    /// Whether a peer that was last seen in start `seen`, and now presents this start, has been
+    /// rolled back.
     ///
-    /// `earlier` holds what the peer's directory drew at its starts before this one, the latest last. A counter alone
-    /// would not do: a directory that was put back counts on, and passes the start that it lost at the next but one.
-    /// A start that lies further back than `earlier` reaches is believed: otherwise a member that was restarted over
-    /// and over while a peer was down could never talk to that peer again.
+    /// `earlier` holds the random numbers of the peer's previous starts, oldest first. A counter
+    /// alone is not enough: a data directory restored from a copy keeps counting, and soon passes
+    /// the count of the start that it lost. If `seen` is older than `earlier` reaches, the peer is
+    /// trusted. Otherwise a member that restarted many times while a peer was down could never
+    /// connect to that peer again.
     #[must_use]
     pub fn is_rolled_back_from(self, seen: Self, earlier: &[u32]) -> bool {
         if self.count() <= seen.count() {
@@ -123,13 +126,13 @@ impl Boot {
 impl RequestId {
     const INTERNAL_BIT: u64 = 1 << 63;
 
-    /// A call that a node makes of itself. Its answer is not told to the world.
+    /// The id of an internal call of the node. Its reply is not passed to the world.
     #[must_use]
     pub(crate) fn internal(number: u64) -> Self {
         Self(number | Self::INTERNAL_BIT)
     }
 
-    /// True for calls that a node makes of itself.
+    /// Whether this is an internal call of the node.
     #[must_use]
     pub(crate) fn is_internal(self) -> bool {
         self.0 & Self::INTERNAL_BIT != 0
@@ -137,7 +140,7 @@ impl RequestId {
 }
 
 impl GroupId {
-    /// The directory's group. Reserved; the shards begin at 1.
+    /// The registry's group. Shards are numbered from 1.
     #[doc(alias = "REGISTRY")]
     pub const DIRECTORY: Self = Self(0);
 }
@@ -146,8 +149,9 @@ impl MemberId {
     const CLIENT_BIT: u64 = 1 << 63;
     const JOINER_BIT: u64 = 1 << 62;
 
-    /// The id of a member that joined a cluster after its creation: it follows from what its directory drew at its
-    /// making, so that another directory is another member.
+    /// The id of a member that joined the cluster after its creation. It derives from `birth`, the
+    /// random number generated when the data directory was created, so a new directory is a new
+    /// member.
     #[must_use]
     pub fn joiner(birth: u64) -> Self {
         Self((birth | Self::JOINER_BIT) & !Self::CLIENT_BIT)
@@ -159,32 +163,32 @@ impl MemberId {
         self.0 & (Self::CLIENT_BIT | Self::JOINER_BIT) == Self::JOINER_BIT
     }
 
-    /// True for members that created the cluster.
+    /// True for initial members, which bootstrapped the cluster.
     #[must_use]
     pub fn is_founder(self) -> bool {
         self.0 & (Self::CLIENT_BIT | Self::JOINER_BIT) == 0
     }
 
-    /// The id of a client, from 63 drawn bits.
+    /// The id of a client, from 63 random bits.
     #[must_use]
     pub fn client(drawn: u64) -> Self {
         Self(drawn | Self::CLIENT_BIT)
     }
 
-    /// True for clients: they route and call, and own nothing.
+    /// True for clients, which route and make calls but own no keys.
     #[must_use]
     pub fn is_client(self) -> bool {
         self.0 & Self::CLIENT_BIT != 0
     }
 }
 
-/// A length as the 64-bit number it is on the wire and on disk.
+/// Converts a length to the `u64` that is used on the wire and on disk.
 #[must_use]
 pub fn len_u64(len: usize) -> u64 {
     u64::try_from(len).expect("usize has at most 64 bits")
 }
 
-/// A 64-bit number that is known to be a length in memory.
+/// Converts a `u64` that is known to be an in-memory length.
 #[must_use]
 pub fn len_usize(len: u64) -> usize {
     usize::try_from(len).expect("lengths in memory fit in usize")

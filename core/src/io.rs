@@ -1,9 +1,11 @@
-//! The contract between core and a world, on one screen: inputs, outputs, and who carries them out.
-//! What an application asks is in [`crate::call`], what it is told in [`crate::event`].
+//! The sans-IO contract between core and a world, which is the code that performs the I/O: inputs,
+//! outputs, and the trait that executes outputs. The application's calls are in [`crate::call`],
+//! and its events in [`crate::event`].
 //!
-//! A *turn*: the world calls [`Node::handle`] and [`Node::submit`] as often as it has inputs, then [`Node::flush`]
-//! once, which fills an [`Outbox`], and [`carry_out`] hands each output to the world. Everything that several inputs
-//! of a turn share (a log batch, an append, a round of beats) is made once. Nothing is pending after `flush`.
+//! A world drives a node in *turns*. It calls [`Node::handle`] and [`Node::submit`] for each
+//! pending input, and then [`Node::flush`] once. `flush` fills an [`Outbox`], and [`carry_out`]
+//! passes each output to the world. The inputs of one turn share one WAL batch, one append per
+//! follower and one round of heartbeats. Nothing is pending after `flush`.
 //!
 //! [`Node::handle`]: crate::Node::handle
 //! [`Node::submit`]: crate::Node::submit
@@ -31,14 +33,15 @@ pub use crate::error::Refused;
 #[doc(hidden)]
 pub use crate::event::{Event, Halt, MemberChange, Peer};
 
-/// Everything that the world can tell a node.
+/// An input from the world to a node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
-    /// A connection can carry messages. `dial` is that of the `Connect` that asked for it; none: it was accepted.
+    /// A connection is established.
     Connected {
-        /// The world's number of the connection.
+        /// The id that the world assigned to the connection.
         conn: ConnId,
-        /// The dial it answers.
+        /// The dial of the `Connect` that requested the connection, or `None` for an inbound
+        /// connection.
         dial: Option<Dial>,
     },
     /// A dial failed.
@@ -53,101 +56,105 @@ pub enum Input {
         /// The message.
         message: Message,
     },
-    /// A connection is gone; nothing more arrives on it.
+    /// A connection has closed. No more messages arrive on it.
     Disconnected {
         /// The connection.
         conn: ConnId,
     },
-    /// Answers [`Output::AwaitSent`].
+    /// Completes [`Output::AwaitSent`].
     Sent {
         /// The connection.
         conn: ConnId,
     },
-    /// A datagram arrived. It may be late, repeated or anybody's; the world has dropped what was changed on the way.
+    /// A datagram arrived. It may be delayed, duplicated or from any sender. The world has already
+    /// dropped datagrams that were modified in transit.
     Datagram {
-        /// Where it came from: an answer goes there.
+        /// The source address, to which a response is sent.
         from: SocketAddr,
-        /// What was in it.
+        /// The payload.
         bytes: Vec<u8>,
     },
-    /// The deadline that `wakeup` named has come.
+    /// The deadline that `wakeup` returned has been reached.
     Wakeup,
-    /// All batches up to this one are durable.
+    /// All WAL batches up to this one are durable.
     Stored {
         /// The last durable batch.
         upto: LogSeq,
     },
-    /// A write or sync of the log failed. The node halts.
+    /// A write or sync of the WAL failed. The node halts.
     LogFailed {
-        /// What happened, in the world's words.
+        /// The world's description of the error.
         problem: String,
     },
     /// The store thread has finished a task.
     Store(StoreDone),
 }
 
-/// Everything that a node can ask of the world, in the order in which it must be carried out.
+/// An action that a node requests from the world. Outputs must be executed in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Open a connection to an address. Answered with `Connected` or `ConnectFailed`.
+    /// Open a connection to an address. The world responds with `Connected` or `ConnectFailed`.
     Connect {
-        /// Names the attempt.
+        /// Identifies the attempt.
         dial: Dial,
-        /// Where to.
+        /// The destination.
         address: String,
     },
-    /// Close a connection, after what was sent on it. Not answered.
+    /// Close a connection after the messages already sent on it. There is no response.
     Disconnect {
         /// The connection.
         conn: ConnId,
     },
-    /// Send a message; dropped silently if the connection is gone. When its queue is full, a world
-    /// may drop a proposal, an append or a snapshot chunk, which are retransmitted, or close the
-    /// connection.
+    /// Send a message, or drop it silently if the connection has closed. When the send queue is
+    /// full, a world may close the connection, or drop a proposal, an append or a snapshot chunk,
+    /// all of which are retransmitted.
     Send {
         /// The connection.
         conn: ConnId,
         /// The message.
         message: Message,
     },
-    /// Answered with [`Input::Sent`] when the messages so far have left the connection's queue.
-    /// Not answered if the connection ends first.
+    /// Respond with [`Input::Sent`] when all earlier messages have left the connection's queue.
+    /// There is no response if the connection closes first.
     AwaitSent {
         /// The connection.
         conn: ConnId,
     },
-    /// Send a datagram. It may be lost, also on purpose when too many wait. Not answered.
+    /// Send a datagram. It may be lost, and the world may drop it when too many are queued. There
+    /// is no response.
     Datagram {
-        /// Where to.
+        /// The destination.
         to: SocketAddr,
-        /// What is in it.
+        /// The payload.
         bytes: Vec<u8>,
     },
-    /// Write a batch to the log. Batches are written in this order; one sync may cover many. Answered with `Stored`.
+    /// Write a batch to the WAL. Batches are written in order, and one sync may cover several. The
+    /// world responds with `Stored`.
     Append(Batch),
-    /// Delete every segment before this one.
+    /// Delete every WAL segment before this one.
     Discard {
         /// The first segment to keep.
         below: SegmentId,
     },
     /// A task for the store thread.
     Store(StoreTask),
-    /// An application's call has ended.
+    /// An application's call has completed.
     Reply {
         /// The call.
         request: RequestId,
-        /// How.
+        /// The result of the call.
         result: Result<Reply, Failure>,
     },
-    /// What becomes of requests, of this node's and of those that it handles.
+    /// Progress of a request that this node sent or is handling.
     Request(Effect),
-    /// Something that the application or an operator wants to know.
+    /// A notification for the application or the operator.
     Event(Event),
-    /// Stop this member for good: it must not go on with what its disk holds.
+    /// Stop this member. It must not continue from its current on-disk state.
     Halt(Halt),
 }
 
-/// A world carries outputs out. Every output has its method, so that a new one breaks each world when it compiles.
+/// Executes the outputs of a node. Each output has its own method, so that adding an output is a
+/// compile error in every world.
 pub trait World {
     /// See [`Output::Connect`].
     fn connect(&mut self, dial: Dial, address: String);
@@ -175,7 +182,7 @@ pub trait World {
     fn halt(&mut self, reason: Halt);
 }
 
-/// What one turn asks of the world. Kept by the world and used again, so that a turn allocates nothing for it.
+/// The outputs of one turn. The world reuses the outbox, so that a turn does not allocate one.
 #[derive(Debug, Default)]
 pub struct Outbox {
     pub(crate) outputs: Vec<Output>,
@@ -188,14 +195,14 @@ impl Outbox {
         Self::default()
     }
 
-    /// What is in it, for tests and oracles.
+    /// The queued outputs, for tests and oracles.
     #[must_use]
     pub fn outputs(&self) -> &[Output] {
         &self.outputs
     }
 }
 
-/// Carries an outbox out and empties it. The only loop that does so, for every world.
+/// Passes each output to the world and empties the outbox. Every world uses this one loop.
 pub fn carry_out(outbox: &mut Outbox, world: &mut impl World) {
     for output in outbox.outputs.drain(..) {
         match output {
@@ -215,38 +222,38 @@ pub fn carry_out(outbox: &mut Outbox, world: &mut impl World) {
     }
 }
 
-/// Names an attempt to connect.
+/// Identifies a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dial(pub u64);
 
-/// The next deadline and what it is for.
+/// The node's next deadline, and the timer that set it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wakeup {
     /// When `Input::Wakeup` is due.
     pub at: Instant,
-    /// What is due then.
+    /// The timer that expires then.
     pub timer: Timer,
 }
 
-/// What a node waits for.
+/// The kinds of timer in a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// A group's election time-out or its leader's duties.
+    /// A group's election timeout, or its leader's periodic work.
     Raft(GroupId),
-    /// The round of beats to all peers.
+    /// The round of heartbeats to all peers.
     Beat,
-    /// A dial that failed is due again, or a handshake took too long.
+    /// A reconnection attempt or a handshake timeout.
     Link,
-    /// A call's deadline or its next try.
+    /// A call's deadline or its next retry.
     Call,
-    /// A request's deadline or its next try.
+    /// A request's deadline or its next retry.
     Request,
     /// A snapshot's next chunk may be sent.
     Transfer,
-    /// An idle scan.
+    /// The timeout of an idle scan.
     Cursor,
-    /// A lease is to be renewed, or ends.
+    /// The renewal or expiry of a lease.
     Lease,
-    /// The failure detector: a probe, a suspicion, a comparison.
+    /// The failure detector's next probe, suspicion timeout or state sync.
     Membership,
 }

@@ -1,4 +1,4 @@
-//! Every protocol of libring, as one deterministic state machine without I/O.
+//! Every protocol of libring, as one deterministic sans-IO state machine.
 //!
 //! | module | layer | what it is |
 //! |---|---|---|

@@ -1,15 +1,16 @@
-//! What a client may do: the right that each call and each message needs.
+//! Client permissions, and the permission that each call and each message needs.
 //!
-//! The world knows a client's right from its certificate, and applies both halves of this file:
+//! The world reads a client's permission from its certificate, and applies two checks:
 //!
-//! 1. A client checks its calls ([`Right::of_action`], [`Right::of_route`]), so that a caller
-//!    learns of a refusal at once.
-//! 2. A member checks what arrives ([`Right::of_message`]). This alone protects the data.
+//! 1. A client checks its own calls ([`Right::of_action`], [`Right::of_route`]), so that a caller
+//!    learns of a refusal immediately.
+//! 2. A member checks incoming messages ([`Right::of_message`]). Only this check protects the data.
 //!
-//! A call must need at least the right of every message that it causes.
+//! A call must need at least the permission of every message that it causes.
 //!
-//! A reader proposes nothing, not even a transaction without changes. A command names its session,
-//! and a step its transaction. So a reader that could propose could spoil the writes of others.
+//! A read-only client may propose nothing, not even a transaction without changes. A command names
+//! its session, and a step names its transaction, so a reader that could propose could corrupt the
+//! writes of other clients.
 
 use core::fmt;
 
@@ -19,32 +20,32 @@ use crate::shard::command::Query;
 use crate::wire::message::{Leave, Message};
 use crate::wire::request::Part;
 
-/// What a client may do. Each right includes those before it.
+/// A client's permission level. Each level includes the preceding ones.
 #[doc(alias = "Permission")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Right {
-    /// Read and watch all data, and ask how the cluster is.
+    /// Read and watch all data, and query the cluster's status.
     Read,
     /// Change data, hold locks, and send requests to handlers.
     Write,
-    /// Administer the cluster. Members have this right, and so has every node without keys.
+    /// Administer the cluster. Members have this permission, as does every node without keys.
     Admin,
 }
 
 /// A client's certificate does not allow a call. Nothing happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Denied {
-    /// The right in the certificate.
+    /// The permission in the certificate.
     pub has: Right,
-    /// The right that the call needs.
+    /// The permission that the call needs.
     pub needs: Right,
 }
 
 impl Right {
-    /// All rights, the least first.
+    /// All permission levels, lowest first.
     pub const ALL: [Self; 3] = [Self::Read, Self::Write, Self::Admin];
 
-    /// As it is written in a certificate and on the command line.
+    /// The name that is used in certificates and on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -60,15 +61,15 @@ impl Right {
         Self::ALL.into_iter().find(|right| right.as_str() == text)
     }
 
-    /// Checks that this right includes another.
+    /// Checks that this permission includes `needs`.
     ///
     /// # Errors
-    /// It does not.
+    /// `Denied` if `needs` is a higher level.
     pub fn check(self, needs: Self) -> Result<(), Denied> {
         if needs <= self { Ok(()) } else { Err(Denied { has: self, needs }) }
     }
 
-    /// The right that a call needs.
+    /// The permission that a call needs.
     #[must_use]
     pub fn of_action(action: &Action) -> Self {
         match action {
@@ -115,7 +116,7 @@ impl Right {
         }
     }
 
-    /// The right that a request needs. An application's handler may change anything.
+    /// The permission that a request needs. An application's handler may change anything.
     #[must_use]
     pub fn of_route(route: &str) -> Self {
         match route {
@@ -125,7 +126,7 @@ impl Right {
         }
     }
 
-    /// The right that a message to a member needs.
+    /// The permission that a message to a member needs.
     #[must_use]
     pub fn of_message(message: &Message) -> Self {
         match message {
@@ -148,7 +149,7 @@ impl Right {
                 let needs = commands.iter().map(|(_, command)| Self::of_command(command));
                 needs.fold(Self::Write, Self::max)
             }
-            // Members send these. From a client they could pass for a member's answer.
+            // Only members send these. A client could use them to forge a member's response.
             Message::Welcome(_)
             | Message::Refuse(_)
             | Message::Founding(_)
@@ -222,7 +223,7 @@ impl fmt::Display for Denied {
         let Self { has, needs } = self;
         write!(
             f,
-            "denied: this needs the right \"{needs}\", and the client's certificate gives \
+            "denied: this needs the permission \"{needs}\", and the client's certificate gives \
              \"{has}\": use other keys, or `ring keys renew AUTHORITY --client NAME --right \
              {needs}`"
         )

@@ -1,20 +1,20 @@
-//! Dice that come from a seed: SplitMix64 (Steele, Lea, Flood 2014). Not for secrets.
+//! A seeded RNG: SplitMix64 (Steele, Lea, Flood 2014). It is not cryptographically secure.
 
 use core::time::Duration;
 
-/// A stream of numbers that its seed determines. Machines fork their own, so that one machine's draws do not
-/// shift another's.
+/// A deterministic stream of random numbers. Each state machine forks its own stream, so that its
+/// use of the RNG does not affect the others.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// The stream of a seed.
+    /// Creates the stream for a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// A stream of its own for a machine, named by a number.
+    /// Derives an independent stream, identified by `name`.
     #[must_use]
     pub fn fork(&self, name: u64) -> Self {
         let mut child = Self(self.0 ^ name.wrapping_mul(0xd6e8_feb8_6659_fd93));
@@ -38,12 +38,12 @@ impl Rng {
         u64::try_from(wide >> 64).expect("the upper half of 128 bits")
     }
 
-    /// True with a chance of `numerator` in `denominator`.
+    /// Returns true with probability `numerator / denominator`.
     pub fn chance(&mut self, numerator: u64, denominator: u64) -> bool {
         self.below(denominator) < numerator
     }
 
-    /// A duration in `low..high`, or `low` when the range is empty; then nothing is drawn.
+    /// A duration in `low..high`. An empty range returns `low` and does not advance the stream.
     pub fn duration(&mut self, low: Duration, high: Duration) -> Duration {
         let span = high.saturating_sub(low);
         if span.is_zero() {
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_range_draws_nothing() {
+    fn an_empty_range_does_not_advance_the_stream() {
         let mut rng = Rng::new(7);
         let second = Duration::from_secs(1);
         assert_eq!(rng.duration(second, second), second);

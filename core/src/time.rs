@@ -5,7 +5,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Monotonic time of one member in nanoseconds, from the world. Instants of two members do not compare.
+/// A member's monotonic time in nanoseconds, supplied by the world. Instants of different members
+/// are not comparable.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -15,7 +16,7 @@ impl Instant {
     /// A time that never comes.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// How long ago `earlier` was; zero when it lies ahead.
+    /// The time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -36,17 +37,18 @@ impl Sub<Duration> for Instant {
     }
 }
 
-/// A time in nanoseconds, as entries and messages have it: 584 years at most.
+/// Converts a duration to nanoseconds for entries and messages, saturating at 584 years.
 #[must_use]
 pub fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// What the world's clocks say at one step.
+/// A reading of the world's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Now {
     /// Monotonic time: deadlines, elections, heartbeats.
     pub instant: Instant,
-    /// Wall clock, milliseconds since 1970. May jump either way; only topic ids look at it.
+    /// Wall-clock time in milliseconds since 1970. It may jump in either direction. Only the ids of
+    /// topic records use it.
     pub wall_ms: u64,
 }

@@ -1,8 +1,9 @@
-//! The format of a backup. It is written and read from front to back, so it fits through a pipe.
+//! The backup file format. A file is written and read sequentially, so it can pass through a pipe.
 //!
-//! After [`MAGIC`] come frames: `shard:4 length:4 checksum:8 body`, little-endian. The first has
-//! shard 0, and the version of entries and the [`Header`] as its body. The last has shard 0 and no
-//! body. All others hold a [`Piece`]; those of several shards may take turns.
+//! [`MAGIC`] is followed by frames: `shard:4 length:4 checksum:8 body`, little-endian. The first
+//! frame has shard 0, and its body holds the entry version and the [`Header`]. The last frame has
+//! shard 0 and no body. Every other frame holds a [`Piece`]; the pieces of several shards may be
+//! interleaved.
 //!
 //! Each checksum (XXH64) is seeded with the one before it, so the last one covers the whole file.
 
@@ -22,36 +23,36 @@ use crate::ids::{ClusterId, GroupId, len_u64, len_usize};
 use crate::shard::backup::{Contents, Intake, Piece};
 use crate::shard::{PAYLOAD_VERSION, VALUE_BYTES_MAX};
 
-/// What a backup says of itself.
+/// The metadata at the start of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// The name of its cluster.
+    /// The name of the source cluster.
     pub cluster: String,
-    /// The id of that cluster.
+    /// The id of the source cluster.
     pub cluster_id: ClusterId,
-    /// Its number of shards.
+    /// The number of shards.
     pub shards: u32,
-    /// Its replicas of each shard.
+    /// The number of replicas per shard.
     pub replication: u32,
     /// When the backup began, in milliseconds since 1970 by the caller's clock.
     pub begun_ms: u64,
 }
 
-/// A backup, as far as it was written or read.
+/// A summary of the part of a backup that has been written or read so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Summary {
-    /// What it says of itself.
+    /// The backup's metadata.
     pub header: Header,
-    /// How much it holds.
+    /// The number of objects of each kind.
     pub contents: Contents,
-    /// Its length.
+    /// The length of the file in bytes.
     pub bytes: u64,
-    /// A checksum over all of it. It shows accidents, not forgery.
+    /// A checksum of the whole file. It detects accidental corruption, not tampering.
     pub checksum: u64,
 }
 
-/// The fields that `--json` and the other languages show.
+/// Serializes the fields that `--json` and the language bindings expose.
 impl Serialize for Summary {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let Self { header, contents, .. } = self;
@@ -76,23 +77,23 @@ impl Serialize for Summary {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FileError {
-    /// It is something else.
+    /// The file is not a backup.
     NoBackup,
-    /// A later release wrote it.
+    /// A later release wrote the file.
     Later {
-        /// Its format.
+        /// The file's format version.
         version: u8,
     },
-    /// It ends too early.
+    /// The file is truncated.
     CutOff {
-        /// Its length.
+        /// The length of the file in bytes.
         at: u64,
     },
-    /// Its bytes are not those that were written.
+    /// The file is corrupt.
     Damaged {
-        /// Where the bad part begins.
+        /// The byte offset at which the corruption begins.
         at: u64,
-        /// What is wrong there.
+        /// A description of the corruption.
         what: String,
     },
 }
@@ -120,7 +121,7 @@ impl fmt::Display for FileError {
 
 impl core::error::Error for FileError {}
 
-/// Makes the bytes of a backup.
+/// Encodes a backup file.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) summary: Summary,
@@ -152,7 +153,8 @@ impl Writer {
     }
 }
 
-/// Reads a backup and checks all of it. `R` gives the next so many bytes, fewer only at the end.
+/// Reads and validates a backup. `R` returns the requested number of bytes, or fewer at the end of
+/// the file.
 #[derive(Debug)]
 pub struct Reader<R> {
     frames: Frames<R>,
@@ -172,7 +174,7 @@ impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Reader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// Those of `read`, and a [`FileError`].
+    /// Returns an error of `read`, or a [`FileError`].
     pub fn open(mut read: R) -> Result<Self, E> {
         let magic = read(MAGIC.len())?;
         if !MAGIC.starts_with(&magic) {
@@ -186,11 +188,11 @@ impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Reader<R> {
         }
         let header = postcard::from_bytes::<(u8, Header)>(&body).ok().map(|(_, header)| header);
         let header = header.filter(|h| (1..=GROUPS_MAX).contains(&len_usize(h.shards.into())));
-        let header = header.ok_or_else(|| damaged(at, "its header makes no sense"))?;
+        let header = header.ok_or_else(|| damaged(at, "its header is invalid"))?;
         Ok(Self { frames, header, contents: Contents::default(), shards: BTreeMap::new() })
     }
 
-    /// The next piece; none at the end of a whole backup.
+    /// Returns the next piece, or `None` at the end of a complete backup.
     ///
     /// # Errors
     /// As [`Reader::open`].
@@ -206,12 +208,12 @@ impl<E: From<FileError>, R: FnMut(usize) -> Result<Bytes, E>> Reader<R> {
             return Err(damaged(at, "its shards are not those that its header names").into());
         }
         if !(self.frames.read)(1)?.is_empty() {
-            return Err(damaged(self.frames.at, "something follows its end").into());
+            return Err(damaged(self.frames.at, "it has trailing data").into());
         }
         Ok(None)
     }
 
-    /// What was read so far.
+    /// Returns a summary of the data read so far.
     pub fn summary(&self) -> Summary {
         let Frames { at: bytes, checksum, .. } = self.frames;
         Summary { header: self.header.clone(), contents: self.contents, bytes, checksum }
@@ -249,7 +251,7 @@ fn damaged(at: u64, what: impl Into<String>) -> FileError {
     FileError::Damaged { at, what: what.into() }
 }
 
-/// What every backup begins with.
+/// The first bytes of every backup.
 const MAGIC: &[u8] = b"libring backup\n\0";
 const NO_SHARD: GroupId = GroupId(0);
 /// Bytes before a frame's body.

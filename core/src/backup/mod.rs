@@ -1,5 +1,5 @@
-//! Backups, and new clusters from what an old one has left. `docs/design/backups.md` describes
-//! them.
+//! Backups, and restoring a cluster from a backup or from data directories. See
+//! `docs/internals/backups.md`.
 //!
 //! | file | what it is |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The only member of a new cluster, from the pieces of an old one.
+//! Restore: creates the only member of a new cluster from the pieces of an old one.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -13,38 +13,41 @@ use crate::store::{Store, StoreError};
 use crate::wal::record::{Batch, Checkpoint, GroupCheckpoint};
 use crate::wal::{Log, Tail};
 
-/// The cluster that is to be founded. A [`Config`](crate::Config) with these names and numbers
-/// must be valid.
+/// The parameters of the restored cluster. A [`Config`](crate::Config) with these values must be
+/// valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewCluster {
-    /// Its name.
+    /// The name of the cluster.
     pub cluster: String,
     /// The name of its first member.
     pub name: String,
-    /// As many as the old cluster had, unless a [`Resharder`](super::Resharder) filled the store.
+    /// The number of shards. It must equal that of the old cluster, unless a
+    /// [`Resharder`](super::Resharder) filled the store.
     pub shards: u32,
     /// Replicas of each shard, once there are enough members.
     pub replication: u32,
-    /// Drawn at random. The ids of cluster and member follow from it, so no old node is let in.
+    /// A random number. The cluster id and the member id derive from it, so no node of the old
+    /// cluster is admitted.
     pub birth: u64,
-    /// Milliseconds since 1970.
+    /// The current time in milliseconds since 1970.
     pub wall_ms: u64,
 }
 
-/// A member that lacks only its log.
+/// A restored member whose WAL has yet to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Founded {
-    /// The whole log, for the world to write.
+    /// The complete WAL, which the world must write.
     pub log: Batch,
-    /// What has become of each shard, in order.
+    /// The result for each shard, in shard order.
     pub shards: Vec<Settled>,
 }
 
-/// Founds a cluster on a store that holds [`Piece::writes`](super::Piece::writes) and nothing else.
-/// `tails` are the entries that follow the pieces. The store is durable afterwards.
+/// Bootstraps a cluster on a store that holds only the output of
+/// [`Piece::writes`](super::Piece::writes). `tails` holds the Raft entries that follow the pieces.
+/// The store is durable on return.
 ///
 /// # Errors
-/// The store has failed, or an entry is of a later release.
+/// The store failed, or an entry was written by a later release.
 #[doc(alias("restore", "bootstrap"))]
 pub fn found(
     store: &mut impl Store,
@@ -52,7 +55,8 @@ pub fn found(
     tails: BTreeMap<GroupId, Vec<Entry>>,
 ) -> Result<Founded, StoreError> {
     let birth = new.birth.max(1);
-    // With the id of one that joins, it takes shards and replication from its directory.
+    // With a joiner's id, the member takes the shard count and replication factor from its
+    // registry.
     let id = MemberId::joiner(birth);
     let genesis = Genesis {
         cluster: cluster_id(&new.cluster, iter::once((id, birth))),

@@ -1,7 +1,7 @@
-//! The newest state of a shard in the directories of lost members.
+//! Recovers the newest state of a shard from the data directories of lost members.
 //!
-//! The newest log is the one that would win an election (Raft, section 5.4.1). All its entries
-//! count, since any of them may have been acknowledged. It has every committed entry if the
+//! The newest Raft log is the one that would win an election (Raft, section 5.4.1). All its entries
+//! are kept, since any of them may have been acknowledged. It has every committed entry if the
 //! directories share a voter with every majority.
 
 use alloc::format;
@@ -14,42 +14,44 @@ use crate::shard::command::Payload;
 use crate::store::{StoreError, View};
 use crate::wal::{Recovered, RecoveredGroup};
 
-/// What one member has left.
+/// The contents of one lost member's data directory.
 #[derive(Debug)]
 pub struct Remains<V> {
-    /// Its log.
+    /// The recovered WAL.
     pub log: Recovered,
-    /// Its store.
+    /// The store.
     pub store: V,
 }
 
 /// The newest replica of one shard.
 #[derive(Debug)]
 pub struct Salvage {
-    /// Its place among the remains.
+    /// The index of its member in `remains`.
     pub source: usize,
-    /// Its last entry.
+    /// The index of its last entry.
     pub index: LogIndex,
-    /// The leader's wall clock in the last entry of its log that has one.
+    /// The leader's wall clock, from the last entry of the Raft log that records one.
     pub last_ms: Option<u64>,
-    /// Whether no acknowledged write can be missing, if all remains are their members' last state.
+    /// Whether every acknowledged write is present, provided that each data directory holds its
+    /// member's final state.
     pub is_complete: bool,
     /// The entries that follow its pieces.
     pub tail: Vec<Entry>,
     shard: GroupId,
     term: Term,
-    /// The memberships under which entries may have been committed that it lacks.
+    /// The memberships under which entries missing from this replica may have been committed.
     memberships: Vec<Membership>,
-    /// Where more pieces are, if there are any.
+    /// The epoch that holds the remaining pieces; `None` when there are no more.
     epoch: Option<Epoch>,
     intake: Intake,
 }
 
 impl Salvage {
-    /// Takes a shard out of the remains of different members of one cluster. None if no one has it.
+    /// Takes the newest replica of a shard out of `remains`, which must come from different members
+    /// of one cluster. Returns `None` if no member has the shard.
     ///
     /// # Errors
-    /// A store is damaged: its place, and what is wrong.
+    /// A store is damaged. The error includes its index in `remains`.
     pub fn of<V: View>(
         remains: &mut [Remains<V>],
         shard: GroupId,
@@ -67,7 +69,7 @@ impl Salvage {
             !voters.is_empty() && lost * 2 <= voters.len()
         };
         newest.is_complete = newest.memberships.iter().all(|membership| is_met(&membership.voters));
-        // A new replica that has received nothing yet.
+        // Ignore a new replica that has received nothing yet.
         Ok(Some(newest).filter(|newest| newest.is_complete || newest.index > LogIndex(0)))
     }
 
@@ -80,7 +82,7 @@ impl Salvage {
         let state = stored_state(&remains.store, shard)?;
         let stored = state.as_ref().map(|state| (state.term, state.index)).unwrap_or_default();
         if stored.1 < log.cut_index {
-            return Err(StoreError(format!("it holds less of shard {shard} than its log needs")));
+            return Err(StoreError(format!("it holds less of shard {shard} than its WAL needs")));
         }
         let last_ms = log.entries.iter().rev().find_map(|entry| {
             let EntryBody::Data(data) = &entry.body else { return None };
@@ -118,10 +120,10 @@ impl Salvage {
         })
     }
 
-    /// The next piece, from the store of its source.
+    /// Reads the next piece. `store` must be the store of the `source` member.
     ///
     /// # Errors
-    /// That store is damaged.
+    /// The store is damaged.
     pub fn next_piece(&mut self, store: &impl View) -> Result<Option<Piece>, StoreError> {
         let Some(epoch) = self.epoch else { return Ok(None) };
         let (pairs, more) =

@@ -1,10 +1,10 @@
-//! The caller's side of a backup: which calls it makes, and the bytes that come of them.
+//! The caller's side of a backup: issues the calls and turns their replies into the file.
 //!
-//! Nothing here is durable. If the caller dies, holds and snapshots end by themselves.
+//! This state is not durable. If the caller dies, its holds and snapshots expire.
 //!
-//! 1. No shard is held before all have answered, so one shard's outage holds up no other.
-//! 2. No shard is pinned before all were seen held and without a prepared part.
-//! 3. Each try has an id of its own, and only the answers of the present stage count.
+//! 1. No shard is held until all have responded, so an outage of one shard blocks no other.
+//! 2. No shard is pinned until every shard has been seen held and without a prepared participant.
+//! 3. Each attempt has its own id, and only replies to the current stage count.
 //! 4. The end of the file is written only after all shards.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -22,26 +22,27 @@ use crate::shard::backup::command::{BackupStep, HOLD_TIME};
 use crate::shard::transaction::command::TransactionOutcome;
 use crate::time::Instant;
 
-/// One backup in the making.
+/// A backup in progress.
 ///
-/// Its owner submits what [`Taker::calls`] gives, writes what [`Taker::bytes`] gives, and waits for
-/// a reply or the [`Taker::deadline`], until there is an [`Taker::outcome`].
+/// The owner submits the calls from [`Taker::calls`], writes the output of [`Taker::bytes`], and
+/// waits for a reply or the [`Taker::deadline`]. It repeats this until there is an
+/// [`Taker::outcome`].
 #[derive(Debug)]
 pub struct Taker {
     id: u64,
     tries: u32,
-    /// How long a step may take.
+    /// The timeout of one step.
     patience: Duration,
     stage: Stage,
     /// The shards that have not finished this stage.
     left: BTreeSet<GroupId>,
-    /// Held shards that are asked again at `due` whether a part is prepared.
+    /// Held shards that will be polled again at `due` for prepared participants.
     open: Vec<GroupId>,
-    /// Those that still had one in the second half of the hold.
+    /// Shards that still had a prepared participant in the second half of the hold.
     stuck: BTreeSet<GroupId>,
     copying: BTreeMap<GroupId, Intake>,
     due: Option<Instant>,
-    /// How many `End`s are under way.
+    /// The number of `End` steps in flight.
     ending: usize,
     error: Option<TakeError>,
     calls: Vec<(Asked, Call)>,
@@ -58,27 +59,27 @@ enum Stage {
     Over,
 }
 
-/// What a call is for. It comes back with the reply.
+/// Identifies a call. The owner passes it back with the reply.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
     id: u64,
     stage: Stage,
     shard: GroupId,
-    /// None for a question.
+    /// `None` for a query.
     step: Option<BackupStep>,
 }
 
-/// Why a backup was not completed. The cluster is as it was.
+/// Why a backup failed. The cluster is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TakeError {
-    /// This shard did not answer in time.
+    /// This shard did not respond in time.
     Silent(GroupId),
     /// A transaction stayed open in this shard.
     Open(GroupId),
-    /// No replica that can be reached has this shard's snapshot.
+    /// No reachable replica has this shard's snapshot.
     Lost(GroupId),
-    /// A call has failed for another reason.
+    /// A call failed for another reason.
     Failed(Failure),
 }
 
@@ -104,7 +105,7 @@ impl fmt::Display for TakeError {
 impl core::error::Error for TakeError {}
 
 impl Taker {
-    /// A backup of the cluster that `header` describes. `id` is drawn at random.
+    /// Starts a backup of the cluster that `header` describes. `id` must be random.
     #[must_use]
     pub fn new(now: Instant, header: Header, id: u64, patience: Duration) -> Self {
         let (left, open, stuck, copying, error, calls) = Default::default();
@@ -126,7 +127,7 @@ impl Taker {
         }
     }
 
-    /// The calls that are to be made now.
+    /// Takes the calls that are due.
     pub fn calls(&mut self, now: Instant) -> Vec<(Asked, Call)> {
         if self.due.take_if(|due| *due <= now).is_some() {
             match self.stage {
@@ -147,18 +148,18 @@ impl Taker {
         mem::take(&mut self.calls)
     }
 
-    /// When [`Taker::calls`] has more without a reply.
+    /// Returns when [`Taker::calls`] must next be called if no reply arrives.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.due
     }
 
-    /// The next bytes of the file.
+    /// Takes the next bytes of the file.
     pub fn bytes(&mut self) -> Vec<Bytes> {
         mem::take(&mut self.writer.out)
     }
 
-    /// The bytes so far, and the share of the shards that are complete, in percent.
+    /// Returns the number of bytes produced so far and the percentage of completed shards.
     #[must_use]
     pub fn progress(&self) -> (u64, u64) {
         let (shards, left) = (u64::from(self.writer.summary.header.shards), self.left.len());
@@ -167,21 +168,21 @@ impl Taker {
         (self.writer.summary.bytes, done * 100 / shards)
     }
 
-    /// How it has ended, once the shards were told.
+    /// Returns the result once the backup is over and all its `End` steps have finished.
     #[must_use]
     pub fn outcome(&self) -> Option<Result<Summary, TakeError>> {
         let outcome = || self.error.clone().map_or_else(|| Ok(self.writer.summary.clone()), Err);
         (self.stage == Stage::Over && self.ending == 0).then(outcome)
     }
 
-    /// The owner gives up.
+    /// Cancels the backup.
     pub fn cancel(&mut self, now: Instant) {
         if self.stage != Stage::Over {
             self.fail(now, TakeError::Failed(Failure::Interrupted));
         }
     }
 
-    /// A call has ended.
+    /// Handles the result of a call.
     pub fn on_reply(&mut self, now: Instant, asked: Asked, result: Result<Reply, Failure>) {
         let Asked { id, stage, shard, step } = asked;
         if step == Some(BackupStep::End) {
@@ -267,7 +268,8 @@ impl Taker {
 
     fn on_pairs(&mut self, now: Instant, shard: GroupId, pairs: Bytes, more: bool) {
         let intake = self.copying.get_mut(&shard).expect("it was asked");
-        // What one replica called more may be removed logs, which the next one has dropped.
+        // One replica's `more` may refer to removed topic records that the next replica has already
+        // dropped.
         if more || !pairs.is_empty() || intake.last().is_empty() {
             if intake.accept(shard, pairs.clone(), &mut self.writer.summary.contents).is_err() {
                 return self.fail(now, TakeError::Failed(Failure::Malformed));
@@ -283,7 +285,8 @@ impl Taker {
         self.copy_next(now);
     }
 
-    /// A shard was slow, as in an election. Transactions get their turn before the next try.
+    /// Retries after a shard was slow, for example during an election. A pause lets transactions
+    /// proceed before the next attempt.
     fn try_again(&mut self, now: Instant, shard: GroupId) {
         self.tries += 1;
         if self.stage == Stage::Probing || self.tries == TRIES {
@@ -299,7 +302,7 @@ impl Taker {
         (self.stage, self.due, self.error) = (Stage::Over, None, Some(error));
     }
 
-    /// Ends the holds and snapshots of this try.
+    /// Releases the holds and snapshots of this attempt.
     fn let_go(&mut self, now: Instant) {
         self.open.clear();
         self.stuck.clear();
@@ -339,7 +342,7 @@ impl Taker {
     }
 }
 
-/// Shards that are copied at once, each with one question under way.
+/// The number of shards copied concurrently, each with one query in flight.
 const AT_ONCE: usize = 4;
 const TRIES: u32 = 3;
 const ASK_AGAIN: Duration = Duration::from_millis(5);

@@ -1,45 +1,60 @@
-//! How members that were told only how many they are find each other and create a cluster once, together.
+//! Bootstrap by peer discovery: how members that know only their expected number find each other
+//! and create a cluster exactly once.
 //!
-//! Each member knows a number of founders and the addresses that it was told to join; its id follows from its
-//! directory's birth, as that of any member that joins. Whoever finds a cluster joins it. Those who find none make one
-//! by two-phase commit among as many as were expected:
+//! Each member is configured with the number of initial members and with `join` addresses. Its id
+//! derives from its data directory's birth, like that of any joining member. A member that finds an
+//! existing cluster joins it. Otherwise the expected number of members create one by two-phase
+//! commit:
 //!
-//! 1. Connected members tell each other where they are reached, whom they found at the addresses that they were told to
-//!    join, and what they hold. A set of them is *closed* when it holds everyone whom one of it was told to join.
-//! 2. A member that is the lowest id of a closed set of as many as expected, all of whom hold nothing, draws a genesis
-//!    that names them, writes it down and proposes it. The lowest id of a genesis is its *proposer*.
-//! 3. A founder that holds nothing writes the genesis down, and then says that it *holds* it.
-//! 4. The proposer that has heard from all others that they hold it writes down that the cluster exists, and then says
-//!    so. Whoever holds the genesis and hears that takes part.
-//! 5. Until then the proposer may give its genesis up (somebody was lost, or holds another one): it writes that down and
-//!    then answers everyone who holds it that it is *void*. A founder lets go of what it holds only when its proposer
-//!    has said that. What is drawn for a genesis makes it another one each time, so what is void stays void.
+//! 1. Connected members exchange their addresses, the members that they found at their `join`
+//!    addresses (their *seeds*), and the genesis that they hold. A set of members is *closed* if it
+//!    contains the seeds of all its members.
+//! 2. Given a closed set of the expected size in which no member holds a genesis, the member with
+//!    the lowest id is the *proposer*. It generates a genesis that lists the set, persists it and
+//!    proposes it.
+//! 3. A listed member that holds no genesis persists the proposal, and then announces that it
+//!    *holds* it.
+//! 4. When all other members hold the genesis, the proposer persists that the cluster exists, and
+//!    then announces that. Each holder that receives the announcement starts its replicas.
+//! 5. Until then the proposer may abort, because a member has disconnected or holds another
+//!    genesis. It persists the abort, and then responds to every holder that the genesis is *void*.
+//!    A member releases a genesis only after that response. Each genesis includes a fresh random
+//!    number, so a void genesis is never proposed again.
 //!
-//! What it promises:
+//! Guarantees:
 //!
-//! 1. **Nobody is in two clusters, and no two clusters share a founder.** A cluster exists only by its proposer's word,
-//!    which it gives once all hold the genesis (4); who holds it lets it go only on its proposer's word that it is void
-//!    (5), and a proposer never says both, whatever crashes: each follows from what it holds durably.
-//! 2. **Nothing is founded while one of the expected is missing**: all of them hold the genesis first.
-//! 3. **A second set founds no second cluster** where the addresses lead from one to the other: a founding set is
-//!    closed, so both would share whom they were told to join; and who finds a cluster joins it. Two sets of
-//!    which neither was told of the other are two clusters of one name, which nobody can prevent.
+//! 1. **No member is in two clusters, and no two clusters share an initial member.** A cluster
+//!    exists only by its proposer's decision, which requires that all members hold the genesis
+//!    (step 4). A holder releases it only when the proposer declares it void (step 5). A proposer
+//!    never announces both, even across crashes, because each follows from its durable state.
+//! 2. **No cluster is created while an expected member is missing**, because all must first hold
+//!    the genesis.
+//! 3. **A second set creates no second cluster** if `join` addresses lead from one set to the
+//!    other. Both sets would be closed, so they would share the seeds, and a member that finds a
+//!    cluster joins it. Two sets with no `join` address in each other form two clusters with the
+//!    same name, which cannot be prevented.
 //!
-//! What is lost is said again with each tick; nothing is waited for with a time-out. A founder whose directory is
-//! emptied after it said that it holds the genesis comes back as another member: before the cluster exists the proposer
-//! gives the genesis up, afterwards the new member joins. Only if the *proposer's* directory is lost in between do
-//! the others not know whether the cluster exists, and hold on: they say whom they wait for, and their directories,
-//! which have promised nothing else yet, are to be emptied. A founder that comes back on a *copy* of its directory may have
-//! forgotten what it holds, or that it has founded: whoever holds a genesis remembers durably in which starts those whom
-//! it names were seen, and refuses one that lacks them.
+//! The protocol has no timeouts: each member repeats its state on every tick. Lost data directories
+//! are handled as follows:
+//!
+//! - A holder whose directory is emptied returns as a different member. Before the cluster exists
+//!   the proposer aborts, and afterwards the new member joins.
+//! - If the *proposer's* directory is lost before it announces a decision, the others cannot know
+//!   whether the cluster exists. They keep the genesis and report the missing member. The operator
+//!   must empty their directories, which hold no other acknowledged data yet.
+//! - A member that returns on a *copy* of its directory may have forgotten its genesis or its
+//!   decision. Each holder therefore persists the starts in which it saw the listed members, and
+//!   refuses a member that lacks them.
 //!
 //! # Limits
 //!
-//! - What keeps a second cluster away is who was told to be joined. If their directories are all lost, and nobody else
-//!   of the cluster is running, a new set does not know of it: tell all members the same list of all founders.
-//! - A host name stands for all members that answer at its addresses (`node/names.rs`). If they
+//! - Only the seeds prevent a second cluster. If all their data directories are lost and no other
+//!   member of the cluster is running, a new set cannot learn of the cluster. Give every member the
+//!   same `join` list of all initial members.
+//! - A host name stands for all members that answer at its addresses (`node/names.rs`). If there
 //!   are more than expected, the closed set is larger too. An address that hides several members,
-//!   such as a load balancer's, stands for one of them: closed sets then need not share a member.
+//!   such as a load balancer's, stands for only one of them, so closed sets then need not share a
+//!   member.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -51,45 +66,46 @@ use crate::registry::genesis::{Founder, Genesis, cluster_id};
 use crate::rng::Rng;
 use crate::wire::message::Gather;
 
-/// What all that are to found the cluster together must have been told alike.
+/// The settings that must be equal on all initial members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Terms {
     /// Name of the cluster.
     pub(crate) cluster: String,
-    /// How many found it.
+    /// The expected number of initial members.
     pub(crate) founders: usize,
-    /// The most initial members, if a host name stands for more than `founders`.
+    /// The maximum number of initial members, if a host name stands for more than `founders`.
     pub(crate) initial_members_max: usize,
     pub(crate) shards: u32,
     pub(crate) replication: u32,
 }
 
-/// One member's part in the creation, until it belongs to a cluster.
+/// One member's peer discovery state, until it belongs to a cluster.
 ///
-/// Invariants: 1. One write is under way at a time, and nothing is decided meanwhile. 2. What it says that it holds is
-/// durable.
+/// Invariants:
+/// 1. At most one write is in progress, and no decision is made during it.
+/// 2. A genesis that the member announces as held is durable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Discovery {
     terms: Terms,
-    /// This member, as a genesis names it.
+    /// This member's entry in a genesis.
     own: Founder,
-    /// Who was found at each address that this member was told to join.
+    /// The members found at each `join` address.
     seeds: BTreeMap<String, Option<BTreeSet<MemberId>>>,
-    /// Who is connected.
+    /// The connected members.
     peers: BTreeMap<MemberId, Peer>,
-    /// The genesis that is durable here.
+    /// The genesis that this member holds durably.
     held: Option<Genesis>,
     writing: Option<Writing>,
-    /// Rises when somebody's address becomes known.
+    /// Incremented when a peer's address becomes known.
     introductions: u64,
     /// Ticks until this member proposes again.
     pause: u64,
-    /// How many of its proposals have come to nothing.
+    /// The number of this member's proposals that were aborted.
     failures: u32,
     rng: Rng,
 }
 
-/// What is being made durable.
+/// The write in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Writing {
     Hold(Genesis),
@@ -101,43 +117,44 @@ struct Peer {
     name: String,
     birth: u64,
     report: Option<PeerReport>,
-    /// The introductions that it was told.
+    /// The value of `introductions` when the peer addresses were last sent to this peer.
     introduced: u64,
 }
 
-/// What a peer that gathers, too, has said last.
+/// The state last announced by a peer that is also in discovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct PeerReport {
     address: String,
-    /// None: it has yet to find some of them.
+    /// The peer's seeds, or `None` if it has not found all of them yet.
     seeds: Option<BTreeSet<MemberId>>,
     holds: Option<ClusterId>,
 }
 
-/// What the gathering asks of the node.
+/// The action that peer discovery requires of the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Nothing.
     Wait,
-    /// Write this genesis down, then say `on_stored`.
+    /// Persist this genesis, then call `on_stored`.
     Hold(Genesis),
-    /// Write down that no genesis is held, then say `on_stored`.
+    /// Persist that no genesis is held, then call `on_stored`.
     Release,
-    /// The cluster exists: write down its genesis and that in one, and take part. Nobody is told before it is durable.
+    /// The cluster exists. Persist that fact atomically with the genesis, and start the replicas.
+    /// No peer is notified before it is durable.
     Found(Genesis),
 }
 
-/// How far the gathering has come, for the operator.
+/// The progress of peer discovery, for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Progress {
-    /// Who was found, by name, this member included.
+    /// The names of the members discovered so far, including this one.
     pub(crate) found: Vec<String>,
-    /// Who decides over the genesis that is held here and is not connected.
+    /// The proposer of the held genesis, if it is not connected.
     pub(crate) missing: Option<String>,
 }
 
 impl Discovery {
-    /// `held` is a genesis that was written down before this start.
+    /// Starts peer discovery. `held` is a genesis that an earlier start persisted.
     pub(crate) fn new(
         terms: Terms,
         own: Founder,
@@ -165,14 +182,15 @@ impl Discovery {
         self.terms.shards = shards;
     }
 
-    /// This member answered at an address that was dialled, or another one did.
+    /// Records the member that answered at a dialled address. It may be this member.
     pub(crate) fn on_found_at(&mut self, address: &str, peer: MemberId) {
         if let Some(found) = self.seeds.get_mut(address) {
             *found = Some([peer].into());
         }
     }
 
-    /// Sets the members behind host names in `join`; none while more addresses must answer.
+    /// Sets the members behind host names in `join`. `None` means that more addresses must answer
+    /// first.
     pub(crate) fn set_behind(&mut self, names: Vec<(String, Option<BTreeSet<MemberId>>)>) {
         self.seeds.extend(names);
     }
@@ -185,7 +203,7 @@ impl Discovery {
         self.peers.remove(&member);
     }
 
-    /// What to say to a member that is connected.
+    /// Builds the state message for a connected member.
     pub(crate) fn report(&mut self, to: MemberId) -> Option<Gather> {
         let me = self.own.id;
         let seeds = self.all_seeds();
@@ -218,7 +236,7 @@ impl Discovery {
         })
     }
 
-    /// What a member that gathers, too, says.
+    /// Handles a peer's state message.
     pub(crate) fn on_report(&mut self, from: MemberId, report: Gather) -> Step {
         let Some(peer) = self.peers.get_mut(&from) else { return Step::Wait };
         if let Some(genesis) = report.cluster {
@@ -245,7 +263,7 @@ impl Discovery {
         }
     }
 
-    /// A member belongs to this cluster.
+    /// Handles the report that `from` belongs to an existing cluster.
     pub(crate) fn on_cluster(&mut self, from: MemberId, genesis: Genesis) -> Step {
         if self.writing.is_some()
             || genesis.name != self.terms.cluster
@@ -254,13 +272,14 @@ impl Discovery {
             return Step::Wait;
         }
         let may_leave = |held: &Genesis| {
-            // What this member proposed and has not founded it may give up, and what its proposer has left is void.
+            // This member may abort its own undecided proposal. A proposal whose proposer is in
+            // another cluster is void.
             held.cluster == genesis.cluster || [self.own.id, from].contains(&held.proposer())
         };
         if self.held.as_ref().is_none_or(may_leave) { Step::Found(genesis) } else { Step::Wait }
     }
 
-    /// With each tick: a proposal is made, founded or given up.
+    /// Runs on each tick. Creates, commits or aborts a proposal.
     pub(crate) fn drive(&mut self) -> Step {
         if self.writing.is_some() {
             return Step::Wait;
@@ -269,7 +288,7 @@ impl Discovery {
         match &self.held {
             Some(held) if held.proposer() != self.own.id => Step::Wait,
             Some(held) if !self.stands(held) => {
-                // Another proposer that meets the same resistance waits for another time.
+                // Back off for a random time, so that competing proposers do not collide again.
                 self.failures = (self.failures + 1).min(PAUSE_DOUBLINGS_MAX);
                 self.pause = 1 + self.rng.below(4 << self.failures);
                 self.release()
@@ -287,7 +306,7 @@ impl Discovery {
         }
     }
 
-    /// What was asked for last is durable.
+    /// Notes that the last requested write is durable.
     pub(crate) fn on_stored(&mut self) {
         match self.writing.take() {
             Some(Writing::Hold(genesis)) => self.held = Some(genesis),
@@ -296,7 +315,7 @@ impl Discovery {
         }
     }
 
-    /// The genesis that is held when everything that was asked for is durable.
+    /// The genesis that will be held once the write in progress is durable.
     pub(crate) fn written(&self) -> Option<&Genesis> {
         match &self.writing {
             Some(Writing::Hold(genesis)) => Some(genesis),
@@ -327,19 +346,20 @@ impl Discovery {
         Step::Release
     }
 
-    /// Whether this member may still found this cluster: it holds the genesis, or will.
+    /// Whether this member may still create this cluster, because it holds or is writing its
+    /// genesis.
     fn may_decide(&self, cluster: ClusterId) -> bool {
         let written = self.written();
         [self.held.as_ref(), written].into_iter().flatten().any(|g| g.cluster == cluster)
     }
 
-    /// Whom this member was told to join; none: it has yet to find some of them.
+    /// This member's seeds, or `None` if it has not found all of them yet.
     fn all_seeds(&self) -> Option<BTreeSet<MemberId>> {
         let each: Option<Vec<_>> = self.seeds.values().map(Option::as_ref).collect();
         Some(each?.into_iter().flatten().copied().collect())
     }
 
-    /// A proposal that this member can take part in.
+    /// Whether this member can accept a proposal.
     fn accepts(&self, from: MemberId, proposal: &Genesis) -> bool {
         let seeds = self.all_seeds();
         self.fits(proposal)
@@ -347,7 +367,8 @@ impl Discovery {
             && seeds.is_some_and(|seeds| seeds.iter().all(|&id| proposal.founder(id).is_some()))
     }
 
-    /// At least as many as expected, this one as it is among them, each once, on the terms that this member was given.
+    /// Whether a genesis matches this member's terms, has at least the expected number of distinct
+    /// members, and lists this member correctly.
     fn fits(&self, genesis: &Genesis) -> bool {
         let names: BTreeSet<&str> = genesis.members.iter().map(|f| f.name.as_str()).collect();
         let terms = Terms {
@@ -364,7 +385,8 @@ impl Discovery {
             && genesis.founder(self.own.id) == Some(&self.own)
     }
 
-    /// Whether an own proposal may still be held by all: all are there, hold nothing else, and are a closed set.
+    /// Whether this member's proposal can still succeed: all listed members are connected, hold no
+    /// other genesis, and form a closed set.
     fn stands(&self, held: &Genesis) -> bool {
         let is_closed =
             |seeds: &BTreeSet<MemberId>| seeds.iter().all(|&id| held.founder(id).is_some());
@@ -388,8 +410,9 @@ impl Discovery {
         held.members.iter().all(|f| f.id == self.own.id || holds(f.id))
     }
 
-    /// A closed set of as many as expected, of those who hold nothing: the lowest ids first, each with whom it was told
-    /// to join. The same for all who know the same.
+    /// Chooses a closed set of the expected size among the members that hold no genesis. It adds
+    /// members by ascending id, each with its seeds. Members with the same view choose the same
+    /// set.
     fn choose(&self) -> Option<BTreeSet<MemberId>> {
         let own_seeds = self.all_seeds()?;
         let mut free: BTreeMap<MemberId, (&str, &BTreeSet<MemberId>)> =
@@ -419,7 +442,8 @@ impl Discovery {
             }
             let names: BTreeSet<Option<&str>> =
                 next.iter().map(|id| free.get(id).map(|(name, _)| *name)).collect();
-            // Somebody who is not free has no name here; of two with one name one must go first.
+            // A member that is not free has no name here, which rejects the set. So do two members
+            // with the same name.
             if next.len() <= most && names.len() == next.len() && !names.contains(&None) {
                 chosen = next;
             }
@@ -427,7 +451,7 @@ impl Discovery {
         (chosen.len() >= founders).then_some(chosen)
     }
 
-    /// A genesis of these members, unlike any that was drawn before.
+    /// Generates a genesis for these members, with a new cluster id.
     fn draw(&mut self, chosen: &BTreeSet<MemberId>) -> Genesis {
         let founder = |&id: &MemberId| {
             let Some(peer) = self.peers.get(&id) else { return self.own.clone() };
@@ -448,7 +472,8 @@ impl Discovery {
     }
 }
 
-/// A member waits for up to 4 ticks before it proposes again, doubled so often.
+/// The backoff before a new proposal starts at up to 4 ticks, and doubles at most this number of
+/// times.
 const PAUSE_DOUBLINGS_MAX: u32 = 4;
 
 #[cfg(test)]

@@ -1,14 +1,16 @@
-//! How the founders create a cluster once, together.
+//! Bootstrap from a fixed list: how the initial members create a cluster exactly once.
 //!
-//! 1. Each directory draws a *birth* when it is made, durable before its member speaks.
-//! 2. A founder that knows every founder's birth writes down the genesis: the cluster's id is a hash over all
-//!    births. Only when it is durable does the founder say that it *holds* it.
-//! 3. A founder that has heard from every founder that it holds the same genesis knows the cluster to exist, writes
-//!    that down and takes part.
+//! 1. A new data directory generates a random number, its *birth*. The birth is durable before the
+//!    member sends anything.
+//! 2. An initial member that knows all births persists the genesis, whose cluster id is a hash of
+//!    those births. Only when the genesis is durable does the member announce that it *holds* it.
+//! 3. Once all initial members have announced that they hold the same genesis, the cluster exists.
+//!    The member persists that fact and starts its replicas.
 //!
-//! So no member takes part before *every* member's birth is durable with every member, and a member whose disk was
-//! wiped afterwards, even before another one took part for the first time, meets peers that know another birth of
-//! it and is refused. Nothing is waited for with a time-out: what a founder knows it repeats with each tick.
+//! No member therefore takes part before *every* birth is durable on every member. A member whose
+//! disk is wiped after that point presents a different birth and is refused, even by peers that
+//! have not started their replicas yet. The protocol has no timeouts: each member repeats its state
+//! on every tick.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -17,31 +19,32 @@ use crate::ids::{ClusterId, MemberId};
 use crate::registry::genesis::{Founder, Genesis, cluster_id};
 use crate::wire::message::Founding as BootstrapReport;
 
-/// One founder's part in the creation.
+/// One initial member's bootstrap state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Bootstrap {
     me: MemberId,
     births: BTreeMap<MemberId, u64>,
-    /// The cluster that each founder named in its last handshake.
+    /// The cluster that each initial member named in its last handshake.
     named: BTreeMap<MemberId, Option<ClusterId>>,
     genesis: Option<Genesis>,
-    /// Who has said that it holds our genesis.
+    /// The members that have announced that they hold this member's genesis.
     holders: BTreeSet<MemberId>,
     /// Whether the genesis is durable here.
     held: bool,
     founded: bool,
 }
 
-/// What a step of the founding asks for.
+/// The action that a bootstrap step requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Nothing.
     Wait,
-    /// Write this down, then say `on_held`.
+    /// Persist this genesis, then call `on_held`.
     Hold(Genesis),
-    /// The cluster exists: write that down and take part.
+    /// The cluster exists. Persist that fact and start the replicas.
     Founded,
-    /// A founder holds another genesis: one of the directories was wiped in the middle of the creation.
+    /// An initial member holds another genesis, because a data directory was wiped during
+    /// bootstrap.
     Split(ClusterId),
 }
 
@@ -66,7 +69,7 @@ impl Bootstrap {
         self.genesis.as_ref()
     }
 
-    /// What this founder tells the others.
+    /// The state that this member announces to the others.
     pub(crate) fn report(&self) -> BootstrapReport {
         let held = self.genesis.as_ref().filter(|_| self.held);
         BootstrapReport {
@@ -76,7 +79,8 @@ impl Bootstrap {
         }
     }
 
-    /// A founder's birth became known: by its own handshake, so it cannot be an older one.
+    /// Records an initial member's birth. It comes from that member's own handshake, so it is
+    /// current.
     pub(crate) fn on_birth(&mut self, member: MemberId, birth: u64, cluster: Option<ClusterId>) {
         if self.genesis.is_none() {
             self.births.insert(member, birth);
@@ -84,7 +88,8 @@ impl Bootstrap {
         }
     }
 
-    /// Writes the genesis down once every birth is known.
+    /// Creates the genesis once every birth is known, and completes bootstrap once all members hold
+    /// it.
     pub(crate) fn advance(
         &mut self,
         name: &str,
@@ -97,8 +102,8 @@ impl Bootstrap {
         }
         if self.genesis.is_none() && self.births.len() == members.len() {
             let cluster = cluster_id(name, self.births.iter().map(|(&m, &b)| (m, b)));
-            // A founder was wiped. With a genesis of its own it would be refused as a member of
-            // another cluster, and never learn why.
+            // An initial member was wiped. If it created its own genesis, it would be refused as a
+            // member of another cluster, and would never learn the real cause.
             if self.named.values().flatten().any(|&theirs| theirs != cluster) {
                 return Step::Wait;
             }
@@ -125,19 +130,19 @@ impl Bootstrap {
         Step::Wait
     }
 
-    /// This member joins a cluster that exists.
+    /// Adopts the genesis of an existing cluster.
     pub(crate) fn join(&mut self, genesis: Genesis) {
         self.genesis = Some(genesis);
         self.held = true;
         self.founded = true;
     }
 
-    /// Our genesis is durable.
+    /// Notes that the genesis is durable.
     pub(crate) fn on_held(&mut self) {
         self.held = true;
     }
 
-    /// What another founder says.
+    /// Handles the state that another initial member has announced.
     pub(crate) fn on_report(&mut self, from: MemberId, report: &BootstrapReport) -> Step {
         let Some(theirs) = report.holds.filter(|_| !self.founded) else { return Step::Wait };
         let Some(genesis) = &self.genesis else { return Step::Wait };
@@ -166,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_part_only_when_every_founder_holds_the_genesis() {
+    fn bootstrap_waits_until_every_member_holds_the_genesis() {
         let mut a = Bootstrap::new(MemberId(1), 11, None, false);
         assert_eq!(a.advance("c", &members(), 1, 2), Step::Wait, "b's birth is not known");
 
@@ -185,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_founder_writes_no_genesis_beside_one_that_another_holds() {
+    fn no_genesis_is_written_if_a_peer_holds_a_different_one() {
         let theirs = cluster_id("c", [(MemberId(1), 11), (MemberId(2), 22)].into_iter());
         let step_of = |birth| {
             let mut a = Bootstrap::new(MemberId(1), birth, None, false);

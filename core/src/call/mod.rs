@@ -1,4 +1,4 @@
-//! What an application asks of a node, and how that ends.
+//! The calls that an application submits to a node, and their replies and errors.
 
 mod topic;
 
@@ -30,231 +30,237 @@ use crate::wire::message::MemberStatus;
 /// An application's call. Names are UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Call {
-    /// When the caller wants an answer at the latest.
+    /// The time by which the call must complete.
     pub deadline: Instant,
     /// The partition.
     pub partition: String,
-    /// What to do with it.
+    /// The operation to perform.
     pub action: Action,
 }
 
-/// What a call does.
+/// The operation that a call performs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Set a key. Answered with `Reply::Written`.
+    /// Sets a key. Returns `Reply::Written`.
     Put {
         /// The key.
         key: Bytes,
         /// Its value.
         value: Bytes,
     },
-    /// Remove a key. Answered with `Reply::Deleted`.
+    /// Removes a key. Returns `Reply::Deleted`.
     Delete {
         /// The key.
         key: Bytes,
     },
-    /// Set or remove a key if it is as expected. Answered with `Reply::Compared`.
+    /// Sets or removes a key if it matches `expect`. Returns `Reply::Compared`.
     CompareAndSet {
         /// The key.
         key: Bytes,
-        /// What it must be.
+        /// The expected value or revision.
         expect: Expect<Bytes>,
-        /// The new value; none removes.
+        /// The new value. `None` removes the key.
         value: Option<Bytes>,
     },
-    /// Several changes at once. Answered with `Reply::Written`.
+    /// Applies several changes atomically. Returns `Reply::Written`.
     Batch {
         /// The changes.
         changes: Vec<Change<Bytes>>,
     },
-    /// The value of a key. Answered with `Reply::Value`, or with `Reply::Local`.
+    /// Reads a key. Returns `Reply::Value`, or `Reply::Local` for a local read.
     Get {
         /// The key.
         key: Bytes,
-        /// How fresh.
+        /// The consistency level of the read.
         consistency: Consistency,
     },
-    /// A range of keys. Answered with `Reply::Page`; a page with `more` is continued by `ScanNext`.
+    /// Reads a range of keys. Returns `Reply::Page`. `ScanNext` continues a page that has `more`
+    /// set.
     Scan {
         /// First key (inclusive).
         from: Bytes,
-        /// End (exclusive); none: to the end.
+        /// End of the range (exclusive). `None` means unbounded.
         to: Option<Bytes>,
-        /// Backwards.
+        /// Whether to scan in descending key order.
         reverse: bool,
-        /// Most keys on the page.
+        /// Maximum number of keys in the page.
         limit: u32,
-        /// How fresh.
+        /// The consistency level of the read.
         consistency: Consistency,
     },
-    /// The next page of a scan of this partition, from the same snapshot. Answered with
+    /// Reads the next page of a scan of this partition, from the same snapshot. Returns
     /// `Reply::Page`.
     ScanNext {
-        /// As the page before said.
+        /// The cursor from the previous page.
         cursor: CursorId,
-        /// Most keys on the page.
+        /// Maximum number of keys in the page.
         limit: u32,
     },
-    /// A scan is not continued. Answered with an empty `Reply::Page`.
+    /// Closes a scan early. Returns an empty `Reply::Page`.
     ScanClose {
-        /// As the page before said.
+        /// The cursor from the previous page.
         cursor: CursorId,
     },
-    /// What changes in a range of keys after a revision. Answered with `Reply::Changes` as soon as
-    /// there is something, or with an empty one after some seconds without, or with
+    /// Waits for changes to a range of keys after a revision. Returns `Reply::Changes` as soon as
+    /// there is a change, an empty `Reply::Changes` after a few seconds without one, or
     /// `Reply::Compacted`.
     Watch {
         /// First key (inclusive).
         from: Bytes,
-        /// End (exclusive); none: to the end.
+        /// End of the range (exclusive). `None` means unbounded.
         to: Option<Bytes>,
-        /// As the last answer said; none: at once, with nothing but the present revision.
+        /// The revision from the previous reply. With `None` the call returns immediately, with
+        /// only the current revision.
         after: Option<Revision>,
-        /// Most changes in one answer. 0 counts as 1, and marks the first call of a watch.
+        /// Maximum number of changes in one reply. 0 counts as 1, and marks the first call of a
+        /// watch.
         limit: u32,
     },
-    /// Numbers about the partition. Answered with `Reply::Info`.
+    /// Reads the partition's statistics. Returns `Reply::Info`.
     Info,
-    /// Set a key that ends. Answered with `Reply::Written`.
+    /// Sets a key with a TTL, or an ephemeral key. Returns `Reply::Written`.
     #[doc(alias("PutWithTtl", "PutEphemeral"))]
     PutLiving {
         /// The key.
         key: Bytes,
         /// Its value.
         value: Bytes,
-        /// How long it lives, if it is not written again.
+        /// When the key expires, unless it is written again.
         life: KeyLife,
     },
-    /// Something about a semaphore, a lock or an election.
+    /// An operation on a semaphore, a lock or an election.
     Semaphore(SemaphoreAction),
-    /// Something about transactions (the call's partition is ignored).
+    /// An operation on transactions. The call's partition is ignored.
     Transaction(TransactionAction),
-    /// Something about a topic or a proc.
+    /// An operation on a topic or a proc (a durable consumer).
     Topic(TopicAction),
-    /// A call that a [`Taker`](crate::backup::Taker) asks for (the call's partition is ignored).
+    /// A call that a [`Taker`](crate::backup::Taker) requests. The call's partition is ignored.
     Backup {
         /// The shard.
         shard: GroupId,
-        /// Names one try of one backup.
+        /// Identifies one attempt of one backup.
         id: u64,
-        /// What it is to do.
+        /// The operation on the shard.
         action: BackupAction,
     },
-    /// What a member says of itself (the call's partition is ignored). Answered with
-    /// `Reply::Status`.
+    /// Reads a member's status. Returns `Reply::Status`. The call's partition is ignored.
     Status {
         /// The member; it may be this one.
         member: MemberId,
     },
-    /// Tells a member to leave the cluster (the call's partition is ignored): what it holds moves
-    /// elsewhere, then it tells its world `Event::Left`. Answered with `Reply::Status` as soon as
-    /// it knows.
+    /// Requests that a member leave the cluster. Its replicas move to other members, and then it
+    /// emits `Event::Left`. Returns `Reply::Status` as soon as the member has received the request.
+    /// The call's partition is ignored.
     Leave {
         /// The member; it may be this one.
         member: MemberId,
-        /// Also where that needs members to be given up that are away: without, such a leave is
-        /// refused.
+        /// Leave even if unreachable members must be declared dead for it. Without this flag, such
+        /// a request is refused.
         force: bool,
     },
-    /// How many replicas each shard is to have (the call's partition is ignored). Answered with
-    /// `Reply::Replication`.
+    /// Reads the replication factor, which is the target number of replicas per shard. Returns
+    /// `Reply::Replication`. The call's partition is ignored.
     Replication,
-    /// Sets that number (the call's partition is ignored). Answered with `Reply::Replication` when
-    /// it is durable; replicas move afterwards.
+    /// Sets the replication factor. Returns `Reply::Replication` once the setting is durable;
+    /// replicas move afterwards. The call's partition is ignored.
     SetReplication {
-        /// 1 to 9.
+        /// The number of replicas per shard, 1 to 9.
         replicas: u32,
     },
 }
 
-/// What is asked of a semaphore, a lock or an election: the call's partition is its name. A name
-/// that begins with `{partition}` lives in the shard of that partition.
+/// An operation on a semaphore, a lock or an election, which the call's partition names. A name
+/// that begins with `{partition}` is stored in the shard of that partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SemaphoreAction {
-    /// Makes a semaphore with so many permits. Answered with `Created` or `Exists`.
+    /// Creates a semaphore. The outcome is `Created` or `Exists`.
     Create {
-        /// At least one.
+        /// The number of permits, at least 1.
         permits: u32,
     },
-    /// Numbers and holders. Answered with `Reply::SemaphoreAnswer`.
+    /// Reads the counters and holders. Returns `Reply::SemaphoreAnswer`.
     Read,
-    /// Asks for a permit, a lock or a leadership. Answered with `Reply::Held`, or
-    /// `Reply::Semaphore` with `Taken` when nothing was free in time.
+    /// Acquires a permit, a lock or leadership. Returns `Reply::Held`, or `Reply::Semaphore` with
+    /// `Taken` if none became free in time.
     Acquire {
         /// The holder. A call that repeats the name gets the same lease.
         holder: Bytes,
-        /// What for.
+        /// The kind of lease to acquire.
         want: Want,
-        /// How long it may be held without being renewed.
+        /// The duration of the lease unless it is renewed.
         lease: Duration,
-        /// How long it waits for its turn, at most until the call's deadline; zero: not at all.
+        /// The maximum time to wait in the queue, bounded by the call's deadline. Zero does not
+        /// wait.
         wait: Duration,
         /// Whether this node renews the lease until it is released.
         keep: bool,
-        /// What others may read about it.
+        /// A value attached to the lease, which other nodes can read.
         value: Bytes,
     },
-    /// Makes a lease last from now on. Answered with `Reply::Held`.
+    /// Renews a lease, counting from now. Returns `Reply::Held`.
     Renew {
-        /// Who holds it.
+        /// The holder of the lease.
         holder: Bytes,
-        /// Its token.
+        /// The lease's fencing token.
         token: Token,
-        /// How long it shall last, if it did not last longer before: a lease is never made shorter.
+        /// The new duration. Renewal never shortens a lease.
         lease: Duration,
     },
-    /// Gives something back.
+    /// Releases a lease.
     Release {
-        /// Who holds it.
+        /// The holder of the lease.
         holder: Bytes,
-        /// Its token; none: whatever the holder has.
+        /// The lease's fencing token. `None` releases any lease of the holder.
         token: Option<Token>,
     },
-    /// Gives back everything that this node keeps, and ends its living keys: it is about to close,
-    /// and nobody should have to wait for its leases to end. The call's partition is ignored.
+    /// Releases every lease that this node renews, and expires its ephemeral keys. A node does this
+    /// before it closes, so that waiters need not wait for its leases to expire. The call's
+    /// partition is ignored.
     ReleaseAll,
     /// Removes a semaphore.
     Destroy,
-    /// Who leads, as soon as that is another than is known, or after some seconds.
+    /// Returns the leader of an election as soon as it differs from `known`, or after a few
+    /// seconds.
     Leader {
-        /// The leader that is known, if there was one; none: nothing is known yet.
+        /// The token of the last known leader. `Some(None)` means that there was no leader, and
+        /// `None` that the caller has no information yet.
         known: Option<Option<Token>>,
     },
-    /// The names for which most wait, of one shard: the call's partition is ignored.
+    /// Lists the names with the most waiters in one shard. The call's partition is ignored.
     Busiest {
         /// The shard.
         shard: GroupId,
     },
-    /// Ends an `Acquire` call with `Interrupted`, and undoes what it did, even if it was answered.
-    /// A lease that another call of the holder has stays. Answered at once with `Released`. The
-    /// call's partition is ignored.
+    /// Ends an `Acquire` call with `Interrupted` and undoes its effect, even if it has already
+    /// returned. A lease that another call of the same holder shares is kept. Returns `Released`
+    /// immediately. The call's partition is ignored.
     Cancel(RequestId),
 }
 
-/// What is asked about transactions.
+/// An operation on transactions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionAction {
-    /// Makes all changes or none. Answered with `Reply::Committed` or `Reply::Conflict`; with
-    /// topics also with `Reply::Appended`, or with `Reply::Topic` and a refusal.
+    /// Applies all changes or none. Returns `Reply::Committed` or `Reply::Conflict`. A transaction
+    /// on topics can also return `Reply::Appended`, or `Reply::Topic` with a refusal.
     Commit {
         /// Conditions and changes, in any shards.
         ops: Vec<Op<Bytes>>,
     },
-    /// The transactions that are open in a shard. Answered with `Reply::Transactions`.
+    /// Lists the open transactions of a shard. Returns `Reply::Transactions`.
     Open {
         /// The shard.
         shard: GroupId,
     },
 }
 
-/// What a backup asks of one shard.
+/// A backup's operation on one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum BackupAction {
-    /// Answered with `Reply::Step`.
+    /// Performs one step of the backup. Returns `Reply::Step`.
     Step(BackupStep),
-    /// More of the snapshot. Answered with `Reply::Pairs`.
+    /// Reads the next part of the snapshot. Returns `Reply::Pairs`.
     Read {
-        /// The last suffix that the caller has.
+        /// The last key suffix that the caller has received.
         after: Bytes,
     },
 }
@@ -262,7 +268,7 @@ pub enum BackupAction {
 /// A condition of a transaction that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Conflict {
-    /// Its place among the transaction's operations, from 0.
+    /// The index of the condition among the transaction's operations, from 0.
     pub op: u32,
     /// The partition, or the semaphore of a release.
     pub partition: String,
@@ -274,7 +280,7 @@ impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "conflict at \"{}\" in \"{}\": it is not as the transaction has read or expected it. \
+            "conflict at \"{}\" in \"{}\": it differs from what the transaction read or expected. \
              Nothing changed: read it again",
             self.key.escape_ascii(),
             self.partition
@@ -284,131 +290,134 @@ impl fmt::Display for Conflict {
 
 impl core::error::Error for Conflict {}
 
-/// How long a key lives.
+/// When a key expires.
 #[doc(alias("TTL", "ephemeral"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum KeyLife {
-    /// At least this long, and little longer.
+    /// A TTL. The key expires shortly after this duration, and never earlier.
     For(Duration),
-    /// As long as this node: when it is closed, dead or cut off from the others for ten seconds,
-    /// the key ends.
+    /// An ephemeral key. It expires when this node closes, or has been dead or unreachable for 10
+    /// s.
     WithNode,
 }
 
-/// How fresh a read must be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Consistency {
-    /// It sees every write that was acknowledged before the read began.
+    /// The read sees every write that was acknowledged before it began.
     #[default]
     Linearizable,
-    /// It may be stale: what the replica asked has applied.
+    /// The read returns the applied state of one replica, which may be stale.
     Local,
 }
 
-/// A call that was done.
+/// The result of a successful call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// Put or batch.
+    /// The result of a put or a batch.
     Written {
         /// The revision of the change.
         revision: Revision,
     },
-    /// Delete.
+    /// The result of a delete.
     Deleted {
         /// Whether the key existed.
         existed: bool,
         /// The revision of the change.
         revision: Revision,
     },
-    /// Compare-and-set.
+    /// The result of a compare-and-set.
     Compared {
-        /// Whether it took place.
+        /// Whether the comparison succeeded and the change was applied.
         swapped: bool,
-        /// The key's revision now; 0: no such key.
+        /// The key's current revision, or 0 if the key does not exist.
         revision: Revision,
     },
-    /// Get.
+    /// The result of a linearizable get: the value and its revision, if the key exists.
     Value(Option<(Bytes, Revision)>),
-    /// Get of what a replica has.
+    /// The result of a local get.
     Local {
-        /// The value and its revision; none: no such key.
+        /// The value and its revision, or `None` if the key does not exist.
         found: Option<(Bytes, Revision)>,
-        /// How stale it can be: every write that was acknowledged longer than this ago is seen.
-        /// None: the replica does not know, because it has not reached its leader since it was
-        /// started, or because a transaction in doubt writes the key.
+        /// The staleness bound: the read sees every write that was acknowledged longer ago than
+        /// this. `None` if the replica has not reached its leader since it started, or if an
+        /// in-doubt transaction writes the key.
         age: Option<Duration>,
     },
-    /// Scan.
+    /// One page of a scan.
     Page {
         /// The keys.
         page: Page,
-        /// How to go on, if there is more.
+        /// The cursor for the next page, if there is one.
         cursor: Option<CursorId>,
-        /// On the first page of what a replica has: how stale the scan can be, as of `Local`.
+        /// The staleness bound, as in `Local`. Set only on the first page of a local scan.
         age: Option<Duration>,
     },
-    /// Watch: changes in the order in which they were committed; a revision is told as a whole.
+    /// The result of a watch: changes in commit order. A revision is never split across replies.
     Changes {
         /// The changes.
         changes: Vec<Changed>,
-        /// Everything up to this revision is told.
+        /// All changes up to this revision have been reported.
         upto: Revision,
     },
-    /// Watch: some of the changes are forgotten. Read the data, and watch after what was read.
+    /// The result of a watch whose changes are no longer all in the history. Read the data again,
+    /// and watch from the revision of that read.
     Compacted {
-        /// The first revision that is not.
+        /// The first revision that is still in the history.
         first: Revision,
     },
-    /// Info.
+    /// Statistics and placement of a partition.
     Info {
-        /// The numbers.
+        /// The statistics.
         info: PartitionInfo,
         /// The members that hold replicas.
         replicas: Vec<MemberId>,
-        /// The leader, as far as known.
+        /// The leader, if known.
         leader: Option<MemberId>,
     },
-    /// Status.
+    /// The status of a member.
     Status(Box<MemberStatus>),
-    /// The caller holds it.
+    /// The caller holds the lease.
     Held {
-        /// A fencing token: greater than that of any holder before.
+        /// A fencing token, greater than that of any earlier holder.
         token: Token,
-        /// Until then it may be relied on, if it is not renewed.
+        /// The lease is guaranteed until this time, unless it is renewed.
         until: Instant,
     },
-    /// What else became of a command about a semaphore.
+    /// Any other outcome of a semaphore command.
     Semaphore(SemaphoreOutcome),
-    /// What was found about a semaphore.
+    /// The result of a semaphore query.
     SemaphoreAnswer(Box<SemaphoreAnswer>),
-    /// A transaction has made all its changes.
+    /// The transaction committed.
     Committed,
-    /// A transaction has made none.
+    /// The transaction aborted because a condition failed. Nothing changed.
     Conflict(Box<Conflict>),
     /// The transactions that are open in a shard.
     Transactions(Box<OpenTransactions>),
-    /// What became of one step of a transaction or of a backup.
+    /// The outcome of one step of a transaction or of a backup.
     Step(TransactionOutcome),
-    /// A step that adds logs has succeeded. Only the node's own calls get it.
+    /// A step that appends topic records succeeded. Only the node's internal calls receive this
+    /// reply.
     Placed {
-        /// The wall clock of its entry.
+        /// The wall-clock time of its Raft entry, in milliseconds since 1970.
         wall_ms: u64,
-        /// The id of the first log of each `Append`.
+        /// The id of the first record of each `Append`.
         ids: Vec<LogId>,
     },
-    /// A transaction with logs has made all its changes: the id of the first log of each `Append`.
+    /// A transaction that appends topic records committed. Holds the id of the first record of each
+    /// `Append`.
     Appended(Vec<LogId>),
-    /// What became of a write to a topic, or why a topic or a proc has refused any call.
+    /// The outcome of a write to a topic, or the reason why a topic or a proc refused a call.
     Topic(TopicOutcome),
-    /// What was found about a topic or a proc.
+    /// The result of a query about a topic or a proc.
     TopicAnswer(Box<TopicAnswer>),
-    /// The caller holds these logs; none: there were none to claim in time.
+    /// The records that the caller has claimed, or `None` if none became available in time.
     Claimed(Option<Box<Claimed>>),
     /// Part of a backup's snapshot.
     Pairs {
-        /// Suffixes with their values.
+        /// Key suffixes with their values.
         pairs: Bytes,
-        /// Whether others follow.
+        /// Whether more pairs follow.
         more: bool,
     },
     /// The number of replicas that was read or set.
@@ -416,31 +425,33 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// Whether it says that a transaction has made all its changes.
+    /// Whether this reply reports a committed transaction.
     #[must_use]
     pub fn is_committed(&self) -> bool {
         matches!(self, Self::Committed | Self::Appended(_))
     }
 }
 
-/// A call that was accepted and not done.
+/// The error of a call that was accepted but did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Failure {
-    /// The deadline came first. It certainly did not happen and never will.
+    /// The deadline passed. The call did not take effect and never will.
     Deadline,
-    /// The answer was lost, or did not come before the deadline: it may have happened, or may
-    /// still.
+    /// The response was lost or did not arrive before the deadline. The call may have taken effect,
+    /// or may still do so.
     OutcomeUnknown,
-    /// The scan's snapshot is gone (its replica died, or it idled too long): go on with a new scan
-    /// from the last key seen.
+    /// The scan's snapshot is gone, because its replica failed or the scan was idle for too long.
+    /// Continue with a new scan from the last key seen.
     Interrupted,
-    /// Some members still run an older release, which does not know such calls. It did not happen.
+    /// Some members still run an older release that does not support this call. The call did not
+    /// take effect.
     Older,
-    /// Another transaction kept a key locked for too long. It did not happen.
+    /// Another transaction kept a key locked for too long. The call did not take effect.
     Locked,
-    /// The shard refused it as malformed: another version of libring, or a damaged message.
+    /// The shard rejected the call as malformed. The cause is another version of libring, or a
+    /// damaged message.
     Malformed,
-    /// The node halted or was closed. It may have happened only if `maybe`.
+    /// The node halted or was closed. The call can have taken effect only if `maybe` is set.
     Closed {
         /// True if the call was a write that had been sent.
         maybe: bool,
@@ -474,12 +485,12 @@ impl fmt::Display for Failure {
 impl core::error::Error for Failure {}
 
 impl Action {
-    /// The version of entries that it needs: with an older one some members would not understand
-    /// it.
+    /// The entry version that this action needs. In a cluster at an older version, some members
+    /// could not decode it.
     #[must_use]
     pub(crate) fn since(&self) -> u8 {
         match self {
-            // Without them nothing is held.
+            // Before version 2 a node holds no leases or claims, so these have nothing to release.
             Self::Semaphore(SemaphoreAction::ReleaseAll | SemaphoreAction::Cancel(_))
             | Self::Topic(TopicAction::Cancel(_) | TopicAction::Close) => 1,
             Self::PutLiving { .. } | Self::Semaphore(_) => 2,
@@ -507,7 +518,7 @@ impl Action {
         }
     }
 
-    /// Whether it changes something: an answer that is lost leaves its outcome unknown.
+    /// Whether the action changes state, so that a lost response leaves its outcome unknown.
     #[must_use]
     pub fn is_write(&self) -> bool {
         match self {
@@ -527,7 +538,7 @@ impl Action {
                 | SemaphoreAction::Leader { .. }
                 | SemaphoreAction::Busiest { .. }
                 | SemaphoreAction::Cancel(_)
-                // A caller without an answer holds nothing: what came of it is given back.
+                // A caller that gets no reply holds nothing: the node releases any lease granted.
                 | SemaphoreAction::Acquire { .. } => false,
                 SemaphoreAction::Create { .. }
                 | SemaphoreAction::Renew { .. }
@@ -547,7 +558,7 @@ impl Action {
         }
     }
 
-    /// Whether a node may hold something by it that others wait for.
+    /// Whether the action can make the node hold a lease or a claim that other nodes wait for.
     #[must_use]
     pub fn may_hold(&self) -> bool {
         matches!(
@@ -562,8 +573,8 @@ impl Action {
         )
     }
 
-    /// Whether it ends what the node would otherwise keep for ever. Such calls have room
-    /// of their own.
+    /// Whether the action releases a resource that the node would otherwise hold indefinitely. Such
+    /// calls have reserved capacity.
     #[must_use]
     pub fn frees(&self) -> bool {
         matches!(
@@ -576,7 +587,7 @@ impl Action {
         )
     }
 
-    /// Bytes of keys and values in it.
+    /// The size of the action's keys and values, in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
         let len = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);

@@ -1,4 +1,4 @@
-//! What an application asks about topics and procs.
+//! Calls on topics and procs (durable consumers).
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -11,39 +11,39 @@ use crate::shard::topic::id::{ClaimToken, Offset};
 use crate::shard::topic::query::{Log, ProcInfo, TopicQuery};
 use crate::time::Instant;
 
-/// What is asked of a topic: the call's partition is its name. A name that begins with
-/// `{partition}` lives in the shard of that partition. Each may be answered with `Reply::Topic` and
-/// a refusal. A commit over several topics, or with an ack, is a transaction.
+/// An operation on a topic, which the call's partition names. A name that begins with `{partition}`
+/// is stored in the shard of that partition. Any operation can return `Reply::Topic` with a
+/// refusal. A commit to several topics, or one with an ack, is a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicAction {
-    /// Adds or removes logs. Answered with `Reply::Topic`. Those of one topic keep their order.
+    /// Appends or removes records. Returns `Reply::Topic`. Writes to one topic keep their order.
     Write(TopicCommand<Bytes>),
-    /// A question. Answered with `Reply::TopicAnswer`.
+    /// Runs a query. Returns `Reply::TopicAnswer`.
     Ask {
-        /// The question.
+        /// The query.
         query: TopicQuery,
-        /// For lists: the shard, if it is not that of the topic.
+        /// For list queries, the shard to list if it is not the topic's shard.
         shard: Option<GroupId>,
     },
-    /// Changes a proc. Answered with `Reply::Committed`. The node keeps a subscription that it has
-    /// created until it destroys it.
+    /// Changes a proc. Returns `Reply::Committed`. The node renews a subscription that it has
+    /// created until it destroys that subscription.
     Proc {
         /// The proc.
         name: Bytes,
-        /// Any but `Claim`, `Bury` and `Keep`.
+        /// Any operation except `Claim`, `Bury` and `Keep`.
         op: ProcOp<Bytes>,
     },
-    /// Claims the next logs of one of some procs. Answered with `Reply::Claimed`. The call's
+    /// Claims the next records from one of several procs. Returns `Reply::Claimed`. The call's
     /// partition is ignored.
     Claim(ClaimWish),
-    /// Ends a `Claim` call with `Interrupted`, if it is under way. Answered with
-    /// `Reply::Committed`. The call's partition is ignored.
+    /// Ends a pending `Claim` call with `Interrupted`. Returns `Reply::Committed`. The call's
+    /// partition is ignored.
     Cancel(RequestId),
-    /// The node is about to close: ends its `Claim` calls and its subscriptions. Answered with
-    /// `Reply::Committed` once the claims that no caller got are given back, or at the deadline.
+    /// Ends the node's `Claim` calls and subscriptions before it closes. Returns `Reply::Committed`
+    /// once the claims that reached no caller have been released, or at the deadline.
     Close,
-    /// As `Claim`, and the given options also apply to procs that exist. The node stores them
-    /// before its first claim with them.
+    /// Like `Claim`, but the given options also apply to existing procs. The node stores the
+    /// options before its first claim with them.
     ClaimWith {
         /// The claim.
         wish: ClaimWish,
@@ -52,17 +52,17 @@ pub enum TopicAction {
     },
 }
 
-/// Which logs a caller wants to claim.
+/// A request to claim records.
 #[doc(alias = "ClaimRequest")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClaimWish {
-    /// The procs. Those that have logs take turns from call to call.
+    /// The procs to claim from. Successive calls rotate among the procs that have records.
     pub procs: Vec<Source>,
-    /// Most logs. It gets fewer if they have more bytes than a page of a scan.
+    /// Maximum number of records. A claim has fewer if their size exceeds that of a scan page.
     pub count: u32,
-    /// How long it waits for logs, at most until the call's deadline; zero: not at all.
+    /// The maximum time to wait for records, bounded by the call's deadline. Zero does not wait.
     pub wait: Duration,
-    /// Whether a disabled proc counts as one without logs. Otherwise it refuses the call.
+    /// Whether a disabled proc is treated as having no records. Otherwise it refuses the call.
     pub skips_disabled: bool,
 }
 
@@ -73,14 +73,15 @@ pub struct Source {
     pub topic: Bytes,
     /// Its name.
     pub name: Bytes,
-    /// How it is made if it does not exist; none: it must.
+    /// The offset and rules with which to create the proc if it does not exist. With `None` it must
+    /// exist.
     pub create: Option<(Offset, ProcRules<Bytes>)>,
 }
 
-/// The options of a proc that a caller has set. For each `None` the proc keeps what it has.
+/// The options of a proc that a caller has set. For each `None` the proc keeps its current value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct GivenOptions {
-    /// Where it begins. This applies only to a new proc.
+    /// The starting position. This applies only to a new proc.
     pub offset: Option<Offset>,
     /// As in [`ProcRules`].
     pub max_reclaims: Option<u32>,
@@ -90,16 +91,16 @@ pub struct GivenOptions {
     pub on_max_reclaims: Option<OnMaxReclaims<Bytes>>,
 }
 
-/// Logs that the caller alone holds.
+/// Records that the caller has claimed exclusively.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Claimed {
-    /// What ends the claim.
+    /// The token that is needed to end the claim.
     pub token: ClaimToken,
-    /// One at least, in order.
+    /// The records, in order. There is at least one.
     pub logs: Vec<Log>,
-    /// How many claims in a row have failed before this one.
+    /// The number of consecutive claims that failed before this one.
     pub reclaims: u32,
-    /// The claim does not time out before this; none: never.
+    /// The claim does not time out before this time. `None` means that it never times out.
     pub until: Option<Instant>,
 }
 
@@ -124,7 +125,7 @@ impl GivenOptions {
         *self == Self::default()
     }
 
-    /// `rules`, with each given option in place of its own.
+    /// Returns `rules`, overridden by each given option.
     #[must_use]
     pub fn over(&self, rules: &ProcRules<Bytes>) -> ProcRules<Bytes> {
         ProcRules {
@@ -138,7 +139,7 @@ impl GivenOptions {
         }
     }
 
-    /// The given offset, if the proc was created with another.
+    /// The given offset, if the proc was created with a different one.
     #[must_use]
     pub fn ignored_offset(&self, proc: &ProcInfo) -> Option<Offset> {
         self.offset.filter(|offset| *offset != proc.offset)
@@ -146,13 +147,13 @@ impl GivenOptions {
 }
 
 impl TopicAction {
-    /// What it wants to claim, if it is a claim.
+    /// The claim request, if this action is a claim.
     #[must_use]
     pub fn wish(&self) -> Option<&ClaimWish> {
         if let Self::Claim(wish) | Self::ClaimWith { wish, .. } = self { Some(wish) } else { None }
     }
 
-    /// Bytes of bodies in it, and of what holds them.
+    /// The size of the action's record bodies and their containers, in bytes.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Write(TopicCommand::Commit { bodies }) => {

@@ -1,8 +1,9 @@
-//! The limits that are options by name: in the configuration file, in C, Node.js and Python.
+//! The limits that can be set by name in the configuration file, C, Node.js and Python.
 //!
-//! A limit is listed if nodes may differ in it: it changes no result of applying an entry, and
-//! every value in its range produces messages that every release decodes. Keys and names are not
-//! listed. Their defaults are the most that a shard stores, and a lower limit hides stored keys.
+//! A limit is listed only if nodes may use different values: it must not affect the result of
+//! applying an entry, and every value in its range must produce messages that every release
+//! decodes. The limits on keys and names are not listed. Their defaults are the maximum that a
+//! shard stores, and a lower limit would hide stored keys.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -17,7 +18,7 @@ use crate::ids::{len_u64, len_usize};
 pub struct Limit {
     /// The name of its field in [`Limits`] or [`Timers`].
     pub name: &'static str,
-    /// What its value counts.
+    /// The unit of its value.
     pub unit: Unit,
     /// The lowest value allowed.
     pub min: u64,
@@ -32,13 +33,13 @@ pub struct Limit {
 }
 
 impl Limit {
-    /// The limit of this name.
+    /// Looks up a limit by name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         LIMITS.iter().find(|limit| limit.name == name)
     }
 
-    /// The limit that causes a refusal with this `what`; none if that limit is fixed.
+    /// The limit that causes a refusal with this `what`, or `None` if that limit is fixed.
     pub(crate) fn behind(what: &str) -> Option<&'static Self> {
         LIMITS.iter().find(|limit| limit.refusals.contains(&what))
     }
@@ -49,13 +50,13 @@ impl Limit {
         (self.read)(limits, timers)
     }
 
-    /// Its value unless it is set.
+    /// The limit's default value.
     #[must_use]
     pub fn default_value(&self) -> u64 {
         self.value(&Limits::default(), &Timers::default())
     }
 
-    /// Sets it in a configuration.
+    /// Sets the limit in a configuration.
     ///
     /// # Errors
     /// The value is out of range; nothing has changed.
@@ -73,14 +74,14 @@ impl Limit {
         Ok(())
     }
 
-    /// Its range in words: "1KiB to 12MiB are allowed".
+    /// The allowed range as text: "1KiB to 12MiB are allowed".
     #[must_use]
     pub fn allowed(&self) -> String {
         format!("{} to {} are allowed", self.unit.show(self.min), self.unit.show(self.max))
     }
 }
 
-/// What the value of a [`Limit`] counts.
+/// The unit of a [`Limit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Items, such as calls or clients.
@@ -92,7 +93,7 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// A value as the configuration file takes it: `4096`, `8MiB`, `30s`.
+    /// Formats a value in the syntax of the configuration file: `4096`, `8MiB`, `30s`.
     #[must_use]
     pub fn show(self, value: u64) -> String {
         let units: &[(&str, u64)] = match self {
@@ -108,9 +109,9 @@ impl Unit {
 /// The nodes on which a [`Limit`] has an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// It bounds the calls of the node that sets it, whether that is a member or a client.
+    /// The limit bounds the calls of the node that sets it, whether that is a member or a client.
     Caller,
-    /// It bounds what a member does for others, and has no effect on a client.
+    /// The limit bounds the work that a member does for other nodes, and has no effect on a client.
     Member,
     /// Caller and member each apply their own value.
     Both,
@@ -176,8 +177,8 @@ struct Parts<L, T> {
     timers: T,
 }
 
-/// Every limit that is an option by name. The typed declarations of the packages and the table in
-/// `docs/configuration.md` are tested against it.
+/// Every limit that can be set by name. The typed declarations of the packages and the table in
+/// `docs/reference/configuration.md` are tested against this list.
 pub static LIMITS: &[Limit] = table! {
     limits.value_bytes: Bytes, KIB, PAYLOAD_MAX, Caller, ["value", "body"];
     // A page of a watch ends with a whole batch, and a peer decodes at most 65,536 changes.

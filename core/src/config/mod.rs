@@ -1,4 +1,4 @@
-//! What a member is told at its start: who it is, whom it knows, and every limit.
+//! The configuration of a member: its identity, its peers, timers and limits.
 
 mod limits;
 mod validate;
@@ -15,111 +15,123 @@ use serde::{Deserialize, Serialize};
 pub use limits::{LIMITS, Limit, Scope, Unit};
 pub(crate) use validate::{EXPECT_MAX, REPLICAS, TEXT_MAX, validate};
 
-/// Shards of a new cluster whose founders were given no number.
+/// The number of shards of a new cluster if the initial members configure none.
 pub const SHARDS_DEFAULT: u32 = 16;
 
-/// The configuration of one member. Times are of the member's own monotonic clock.
+/// The configuration of one member. Durations are measured on the member's monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// Name of the cluster: members of two names never talk. 1 to 255 bytes.
+    /// The name of the cluster, 1 to 255 bytes. Nodes with different cluster names reject each
+    /// other.
     pub cluster: String,
-    /// This member's own name, one of `members` (any name for a client). 1 to 255 bytes.
+    /// This member's name, 1 to 255 bytes. It must be one of `members`, except on a client.
     pub name: String,
-    /// A client joins, routes and calls, and owns nothing; it stores nothing either.
+    /// Whether this node is a client. A client connects, routes and makes calls, but owns no keys
+    /// and stores no data.
     pub client: bool,
-    /// Name and address of every member of the cluster, itself included, the same list (in any order) on all. For
-    /// a client: the addresses to begin with, names ignored. Empty on a member: a cluster of one.
+    /// The name and address of every initial member, including this one. All members need the same
+    /// list, in any order. A client uses the addresses as seeds and ignores the names. On a member,
+    /// an empty list means a single-member cluster.
     pub members: Vec<(String, String)>,
-    /// Addresses of members of a cluster that exists, for a member that joins it: it asks any of them, again and again,
-    /// and creates no cluster. `members` is empty then, and shards and replication are the cluster's.
+    /// Seed addresses of an existing cluster to join. The member retries them until one responds,
+    /// and does not create a cluster. `members` must be empty, and the cluster's own shard count
+    /// and replication factor apply.
     pub join: Vec<String>,
-    /// How many members found the cluster, where no list of `members` says it: they find each other over `join` and
-    /// create it once, together, when all are there; whoever comes later joins it. The same on all. None: this member
-    /// only joins.
+    /// The number of initial members, for bootstrapping without a `members` list. They discover
+    /// each other through `join`, and create the cluster once, when all are present. Later members
+    /// join it. The value must be the same on all members. With `None` this member only joins.
     pub expect: Option<u16>,
-    /// Where others reach a member that joins.
+    /// The address at which peers reach a member that joins.
     pub address: String,
-    /// A member's share of the shards beside the others'; 0: none.
+    /// This member's share of the shards, relative to the other members. With 0 it holds none.
     pub weight: u16,
-    /// Whether the application is told at once what it owns and what it does not any more.
+    /// Whether the application receives an event as soon as this member gains or loses ownership of
+    /// keys.
     pub watch_ring: bool,
-    /// Where others reach this member with datagrams. None: it does not gossip, and takes those for alive to whom it is
-    /// connected. A client never gossips.
+    /// The address at which peers reach this member with datagrams. With `None` the member does not
+    /// gossip, and considers a peer alive while it is connected. A client never gossips.
     pub gossip: Option<SocketAddr>,
-    /// The application's own data about this member, which the others are told of by gossip: sorted by key, each key
-    /// once, at most 32, and with the name about 480 bytes.
+    /// Application-defined tags that are gossiped to the other members. Keys must be sorted and
+    /// unique. The limit is 32 tags, and about 480 bytes including the member's name.
     pub tags: Vec<(String, String)>,
-    /// Number of shards, fixed when the cluster is created. 0, the default, means what the cluster
-    /// has, and [`SHARDS_DEFAULT`] for a new one.
+    /// The number of shards, fixed when the cluster is created. 0, the default, means the existing
+    /// cluster's number, or [`SHARDS_DEFAULT`] for a new cluster.
     pub shards: u32,
-    /// Replicas of each shard of a new cluster, at most this many.
+    /// The replication factor of a new cluster: the maximum number of replicas per shard.
     pub replication: u32,
     /// All timers.
     pub timers: Timers,
-    /// How fast this member finds out who is alive, if it gossips.
+    /// The timing of the failure detector, if this member gossips.
     pub detector: Detector,
     /// All limits.
     pub limits: Limits,
 }
 
-/// Times that protocols wait.
+/// Timeouts and intervals of the protocols.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Timers {
-    /// A follower that hears nothing for a time drawn from `election_min..election_max` stands for election.
-    /// If its connection to the leader ends, it stands from a fifth of `election_min` on.
+    /// A follower starts an election after it has heard no leader for a random time in
+    /// `election_min..election_max`. If its connection to the leader closes, it starts after as
+    /// little as a fifth of `election_min`.
     pub election_min: Duration,
     /// See `election_min`.
     pub election_max: Duration,
-    /// A leader shows itself this often.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// A broken connection is dialled again after this long, doubled with each failure...
+    /// The initial backoff before a lost connection is dialled again. It doubles with each failure.
     pub redial_min: Duration,
-    /// ... up to this long.
+    /// The maximum reconnection backoff.
     pub redial_max: Duration,
-    /// A connection that has not shaken hands by then is closed.
+    /// A connection is closed if its handshake takes longer than this.
     pub handshake: Duration,
-    /// A call without an answer is sent again after this long.
+    /// The time after which a call without a response is sent again.
     pub retry: Duration,
-    /// A session idle for half of this is not used again: its group may have forgotten it. Groups do after 60 s of
-    /// shard time, whatever stands here.
+    /// A session that has been idle for half of this time is not reused, because its group may have
+    /// expired it. Groups expire sessions after 60 s of shard time, regardless of this value.
     pub session_ttl: Duration,
-    /// A scan's snapshot that nobody asks for is closed after this long.
+    /// The idle time after which a scan's snapshot is closed.
     pub cursor_ttl: Duration,
-    /// What a member holds is moved elsewhere when it has been away for this long.
+    /// The time for which a member must be unreachable before its replicas move to other members.
     pub replace_after: Duration,
 }
 
-/// How fast a member that gossips finds out who is alive: the failure detector of SWIM with Lifeguard, see
-/// [`membership`](crate::membership). Faster means more datagrams, and more members that are suspected because their machine
-/// was slow. Members of one cluster may differ; each detects at its own pace then.
+/// The timing of the failure detector, which is SWIM with Lifeguard; see
+/// [`membership`](crate::membership). Faster settings send more datagrams, and cause more false
+/// suspicions of members on slow machines. Members of one cluster may use different settings, and
+/// each then detects failures at its own rate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Detector {
-    /// Each member probes one other so often (SWIM's protocol period). At least 10 ms, at most an hour. Default: 1 s.
+    /// The interval at which each member probes one peer (SWIM's protocol period). 10 ms to 1 hour.
+    /// Default: 1 s.
     pub probe_interval: Duration,
-    /// A probe waits this long for a direct answer before others are asked to probe too. Less than `probe_timeout`, at
-    /// least 1 ms. Default: 300 ms.
+    /// The time that a probe waits for a direct response before it requests indirect probes. At
+    /// least 1 ms, and less than `probe_timeout`. Default: 300 ms.
     pub ping_timeout: Duration,
-    /// A probe that has no answer at all after this long makes its target a suspect. At most `probe_interval`. Default:
-    /// 750 ms.
+    /// The time after which a probe without any response marks its target as suspect. At most
+    /// `probe_interval`. Default: 750 ms.
     pub probe_timeout: Duration,
-    /// How many others are asked then (k in SWIM). At most 16. Default: 3.
+    /// The number of members that are asked for an indirect probe (k in SWIM). At most 16.
+    /// Default: 3.
     pub indirect_probes: u32,
-    /// A suspect has so many probe intervals to refute when others suspect it too, more in clusters of more than ten
-    /// (alpha in Lifeguard). 1 to 100. Default: 5.
+    /// The suspicion timeout, in probe intervals, when other members confirm the suspicion (alpha
+    /// in Lifeguard). The timeout is longer in clusters of more than 10 members. 1 to 100.
+    /// Default: 5.
     pub suspicion_min: u32,
-    /// ... and this times as long if nobody else does (beta in Lifeguard). 1 to 100. Default: 6.
+    /// The multiplier for the suspicion timeout while no other member confirms the suspicion (beta
+    /// in Lifeguard). 1 to 100. Default: 6.
     pub suspicion_max: u32,
-    /// Two members compare all that they know of the others this often. At least `probe_interval`, at most a day.
-    /// Default: 30 s.
+    /// The interval at which two members sync their full membership state. From `probe_interval` to
+    /// 1 day. Default: 30 s.
     pub sync_interval: Duration,
-    /// A member that is dead is probed this often, so that a healed split is noticed. At least `probe_interval`, at most a
-    /// day. Default: 10 s.
+    /// The interval at which a dead member is probed, to detect that a network split has healed.
+    /// From `probe_interval` to 1 day. Default: 10 s.
     pub dead_probe_interval: Duration,
 }
 
 impl Detector {
-    /// One that probes so often, and whose probes time out after `probe_timeout`; without, after the same share of the
-    /// interval as by default. `ping_timeout` has its share of that, the rest is as by default.
+    /// Returns settings with the given probe interval and timeout. `probe_timeout` defaults to 3/4
+    /// of the interval, and `ping_timeout` is 2/5 of `probe_timeout`. The other fields have their
+    /// default values.
     #[must_use]
     pub fn paced(probe_interval: Duration, probe_timeout: Option<Duration>) -> Self {
         let probe_timeout = probe_timeout.unwrap_or(probe_interval / 4 * 3);
@@ -130,7 +142,7 @@ impl Detector {
     /// Checks every field.
     ///
     /// # Errors
-    /// The first that cannot be used, what it may be, and what to change. The caller's fault.
+    /// A field is invalid. The error names the first such field, its allowed range and the remedy.
     pub fn check(&self) -> Result<(), ConfigError> {
         let (hour, day) = (Duration::from_secs(3600), Duration::from_secs(24 * 3600));
         let interval = self.probe_interval;
@@ -141,16 +153,16 @@ impl Detector {
         }
         if self.probe_timeout > interval {
             let problem = format!(
-                "{:?} is longer than probe_interval, {interval:?}: a probe ends before the next begins; lower the \
-                 one or raise the other",
+                "{:?} is longer than probe_interval, {interval:?}: a probe ends before the next \
+                 begins; lower this or raise probe_interval",
                 self.probe_timeout
             );
             return wrong("detector.probe_timeout", problem);
         }
         if self.ping_timeout < PING_TIMEOUT_MIN || self.ping_timeout >= self.probe_timeout {
             let problem = format!(
-                "{:?}; at least {PING_TIMEOUT_MIN:?} and less than probe_timeout, {:?}, are allowed, so that time is \
-                 left to ask others",
+                "{:?}; at least {PING_TIMEOUT_MIN:?} and less than probe_timeout, {:?}, are \
+                 allowed, so that time is left for indirect probes",
                 self.ping_timeout, self.probe_timeout
             );
             return wrong("detector.ping_timeout", problem);
@@ -161,7 +173,8 @@ impl Detector {
         ] {
             if time < interval || time > day {
                 let problem = format!(
-                    "{time:?}; probe_interval, {interval:?}, to a day are allowed: it is no work for every probe"
+                    "{time:?}; probe_interval, {interval:?}, to a day are allowed: it must not run \
+                     more often than probes"
                 );
                 return wrong(field, problem);
             }
@@ -197,96 +210,100 @@ impl Default for Detector {
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const PING_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
-/// Bounds of everything that grows. Bytes where bytes are held.
+/// Limits on every resource that can grow. Resources that hold data are limited in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Limits {
-    /// Longest key.
+    /// Maximum length of a key.
     pub key_bytes: usize,
-    /// Longest value.
+    /// Maximum length of a value.
     pub value_bytes: usize,
-    /// Longest name of a partition.
+    /// Maximum length of a partition name.
     pub name_bytes: usize,
-    /// Most bytes of keys and values in one batch command.
+    /// Maximum bytes of keys and values in one batch command.
     pub batch_bytes: usize,
-    /// Most operations in one batch command.
+    /// Maximum number of operations in one batch command.
     pub batch_ops: usize,
-    /// Most keys on one page of a scan...
+    /// Maximum number of keys in one page of a scan.
     pub scan_keys: usize,
-    /// ... and most bytes.
+    /// Maximum bytes in one page of a scan.
     pub scan_bytes: usize,
-    /// Most calls of the application in flight on this member...
+    /// Maximum number of application calls in flight on this member.
     pub calls: usize,
-    /// ... and most bytes in them.
+    /// Maximum total bytes of the application calls in flight on this member.
     pub calls_bytes: usize,
-    /// Most commands of one session in flight.
+    /// Maximum number of commands in flight in one session.
     pub session_window: u64,
-    /// Most bytes of proposals that a member holds, over all groups that it leads, without having applied them; a
-    /// group that holds none takes at least one.
+    /// Maximum bytes of unapplied proposals on a member, over all groups that it leads. A group
+    /// with no pending proposal always accepts one.
     pub proposal_bytes: usize,
-    /// Most bytes of entries in one append message.
+    /// Maximum bytes of entries in one append message.
     pub append_bytes: usize,
-    /// Most entries in one append message.
+    /// Maximum number of entries in one append message.
     pub append_entries: usize,
-    /// Most appends on their way to one follower of one group.
+    /// Maximum number of appends in flight to one follower of one group.
     pub appends_in_flight: usize,
-    /// Most bytes of a group's log kept in memory behind what its store has synced, for followers that lag.
+    /// Maximum bytes of a group's Raft log that stay in memory for lagging followers after the
+    /// store has synced them.
     pub log_tail_bytes: usize,
-    /// A segment of the log is closed when it has grown past this.
+    /// The size beyond which a WAL segment is closed.
     pub segment_bytes: u64,
-    /// When the log's files hold more than this the store is synced and the log cut.
+    /// The size of the WAL beyond which the store is synced and the WAL is compacted.
     pub log_bytes: u64,
-    /// Bytes of changes that a replica remembers for those who watch, in each group...
+    /// Bytes of change history that a replica keeps for watches, per group.
     pub history_bytes: usize,
-    /// ... and for how long, in shard time.
+    /// How long a replica keeps that history, in shard time.
     pub history_time: Duration,
-    /// Most bytes of changes that a member keeps for open watches that have not fetched them, over
-    /// all groups. Past it, the watches that are furthest behind depend on the history alone.
+    /// Maximum bytes of unfetched changes that a member keeps for open watches, over all groups.
+    /// Beyond it, the watches that are furthest behind depend on the history alone.
     pub watch_bytes: usize,
-    /// Bytes of one chunk of a snapshot.
+    /// The size of one snapshot chunk.
     pub chunk_bytes: usize,
-    /// Most bytes a second of snapshots that a member sends to replicas that move, over all groups that it leads, while it is
-    /// called; eight times as many while nobody calls it. What is left of the processor, the disk and the network is for
-    /// calls; how long a move takes follows from it. Past it a snapshot waits, but for one that would be outrun by the
-    /// log, and one for a voter. At least 4 KiB.
+    /// The rate limit, in bytes per second, for the snapshots that a member sends to moving
+    /// replicas, over all groups that it leads. It is eight times higher while the member serves no
+    /// calls. The limit leaves CPU, disk and network capacity for calls, and determines how long a
+    /// move takes. Snapshots for voters, and snapshots that the Raft log would outrun, are exempt.
+    /// At least 4 KiB.
     pub transfer_bytes: u64,
-    /// Most scan snapshots open on this member.
+    /// Maximum number of scan snapshots open on this member.
     pub cursors: usize,
-    /// Most reads waiting on this member, and as many that wait for changes.
+    /// Maximum number of pending reads on this member. The same limit applies separately to reads
+    /// that wait for changes.
     pub reads: usize,
-    /// Most bytes of responses to reads that wait to be sent on one connection. Further reads of
-    /// that peer wait before they reach the store. One response of any size always fits.
+    /// Maximum bytes of read responses queued on one connection. Further reads from that peer wait
+    /// before they reach the store. One response of any size always fits.
     pub response_bytes: usize,
-    /// Most connections that have not yet shaken hands, and most members that are connected and not registered.
+    /// Maximum number of connections with an incomplete handshake. The same limit applies to
+    /// members that are connected but not registered.
     pub strangers: usize,
-    /// Most clients connected to this member.
+    /// Maximum number of clients connected to this member.
     pub clients: usize,
-    /// Most groups that change their members at once.
+    /// Maximum number of groups that change their membership concurrently.
     pub moves: u64,
-    /// Most members of the cluster.
+    /// Maximum number of members in the cluster.
     pub members: usize,
-    /// Most keys that are tracked.
+    /// Maximum number of keys whose ownership is tracked.
     pub tracks: usize,
-    /// Longest body of a request or a response.
+    /// Maximum length of the body of a request or a response.
     pub body_bytes: usize,
-    /// Most bytes of headers of a request or a response.
+    /// Maximum bytes of headers in a request or a response.
     pub headers_bytes: usize,
-    /// Most requests of this node that wait for an answer...
+    /// Maximum number of this node's requests that await a response.
     pub requests: usize,
-    /// ... and most bytes in them.
+    /// Maximum total bytes of this node's requests that await a response.
     pub requests_bytes: usize,
-    /// Most requests that this node handles at once...
+    /// Maximum number of requests that this node handles concurrently.
     pub handlers: usize,
-    /// ... and most bytes in them and in their answers that are not sent.
+    /// Maximum total bytes of the requests being handled and of their unsent responses.
     pub handlers_bytes: usize,
-    /// Most ends of streams open on this node, of its own requests and of those that it handles. Each may hold
-    /// [`STREAM_WINDOW`](crate::request::STREAM_WINDOW) bytes.
+    /// Maximum number of stream ends open on this node, for both outgoing and incoming requests.
+    /// Each can buffer [`STREAM_WINDOW`](crate::request::STREAM_WINDOW) bytes.
     pub streams: usize,
 }
 
 impl Timers {
-    /// How long a scan may be idle after a page of this many keys. The replica cannot see its
-    /// reader work through the page, so each 32 keys add a `cursor_ttl`.
+    /// The idle timeout of a scan after a page of `keys` keys. The replica cannot observe the
+    /// reader's progress through the page, so every 32 keys add one `cursor_ttl`.
     pub(crate) fn cursor_idle(&self, keys: usize) -> Duration {
         self.cursor_ttl.saturating_mul(u32::try_from(1 + keys / 32).unwrap_or(u32::MAX))
     }
@@ -376,12 +393,12 @@ impl Default for Config {
     }
 }
 
-/// A configuration that cannot be used: names the field, what is wrong and what is allowed. The caller's fault.
+/// An invalid configuration. The error names the field, the problem and the allowed values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     /// The field of [`Config`].
     pub field: &'static str,
-    /// What is wrong with it, and what would be right.
+    /// The problem and the allowed values.
     pub problem: String,
 }
 
@@ -410,9 +427,10 @@ mod tests {
         assert_eq!(Detector::paced(Duration::from_secs(1), None), Detector::default());
     }
 
-    /// What is let in here is let in there: the failure detector begins when the member is up, too late to refuse.
+    /// The failure detector must accept all settings that pass validation here, because it starts
+    /// only when the member is up, which is too late to refuse them.
     #[test]
-    fn what_is_allowed_can_be_used() {
+    fn membership_accepts_every_valid_detector() {
         let (ms, hour) = (Duration::from_millis, Duration::from_secs(3600));
         let fastest = Detector {
             ping_timeout: PING_TIMEOUT_MIN,
@@ -440,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_named_with_the_way_out() {
+    fn an_invalid_detector_names_the_field_and_its_range() {
         let (ms, good) = (Duration::from_millis, Detector::default());
         for (detector, field, problem) in [
             (

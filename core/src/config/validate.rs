@@ -1,4 +1,4 @@
-//! What a configuration must be, so that a node can be made of it.
+//! Validation of a node's configuration.
 
 use alloc::format;
 use alloc::string::String;
@@ -9,14 +9,14 @@ use super::{Config, ConfigError, Limits, Timers};
 use crate::bounded::MEMBERS_MAX;
 use crate::ids::len_usize;
 
-/// Most bytes of a name and of an address.
+/// Maximum length of a name or an address, in bytes.
 pub(crate) const TEXT_MAX: usize = 255;
-/// The numbers of replicas that a cluster can have.
+/// The allowed replication factors.
 pub(crate) const REPLICAS: core::ops::RangeInclusive<u32> = 1..=9;
-/// Most members that found a cluster together.
+/// Maximum number of initial members.
 pub(crate) const EXPECT_MAX: usize = 255;
 
-/// A configuration that can be used, or the field that cannot.
+/// Validates a configuration. The error names the invalid field.
 pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
     let wrong = |field, problem| Err(ConfigError { field, problem });
     for (field, name) in [("cluster", &config.cluster), ("name", &config.name)] {
@@ -30,13 +30,14 @@ pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
     validate_timers(&config.timers)?;
     if config.client {
         if config.members.is_empty() {
-            return wrong("members", String::from("a client needs an address to begin with"));
+            return wrong("members", String::from("a client needs the address of a member"));
         }
         return Ok(());
     }
     if !config.join.is_empty() {
         if !config.members.is_empty() {
-            let problem = "given together with members: a member either joins a cluster or is one of its founders";
+            let problem =
+                "given together with members: a member either joins a cluster or bootstraps it";
             return wrong("join", String::from(problem));
         }
         if config.address.is_empty() {
@@ -49,7 +50,7 @@ pub(crate) fn validate(config: &Config) -> Result<(), ConfigError> {
         let mut names: Vec<&str> = config.members.iter().map(|member| member.0.as_str()).collect();
         names.sort_unstable();
         if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-            return wrong("members", format!("{:?} stands there twice", pair[0]));
+            return wrong("members", format!("{:?} is listed twice", pair[0]));
         }
         for (name, address) in &config.members {
             check_text("members", name)?;
@@ -79,7 +80,7 @@ fn validate_expect(config: &Config) -> Result<(), ConfigError> {
     let Some(expect) = config.expect else { return Ok(()) };
     let wrong = |field, problem| Err(ConfigError { field, problem });
     if !config.members.is_empty() {
-        let problem = "given together with members: the list says how many they are";
+        let problem = "given together with members: the list already sets their number";
         return wrong("expect", String::from(problem));
     }
     if expect == 0 || usize::from(expect) > config.limits.members.min(EXPECT_MAX) {
@@ -95,7 +96,8 @@ fn validate_expect(config: &Config) -> Result<(), ConfigError> {
     addresses.dedup();
     if addresses.len() > usize::from(expect) {
         let problem = format!(
-            "{} addresses, but {expect} members are expected, and who is at these addresses is to be one of them",
+            "{} addresses, but {expect} members are expected, and each address must belong to one \
+             of them",
             addresses.len()
         );
         return wrong("join", problem);
@@ -103,8 +105,8 @@ fn validate_expect(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// A name or an address as the directory's table takes it: longer ones and those with control
-/// characters are nobody's.
+/// Checks that a name or an address is valid in the registry table: at most `TEXT_MAX` bytes, and
+/// no control characters.
 fn check_text(field: &'static str, text: &str) -> Result<(), ConfigError> {
     if text.len() > TEXT_MAX {
         let problem = format!("{} bytes; {TEXT_MAX} are allowed", text.len());
@@ -117,7 +119,7 @@ fn check_text(field: &'static str, text: &str) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// The bounds of the protocol. They are wider than the ranges of [`LIMITS`](super::LIMITS).
+/// Checks the protocol's bounds, which are wider than the ranges of [`LIMITS`](super::LIMITS).
 fn validate_limits(limits: &Limits) -> Result<(), ConfigError> {
     let (items, payload) = (65_536, 12 << 20); // a peer refuses to decode more
     let ranges = [

@@ -1,4 +1,4 @@
-//! What a member is told about the failure detector: every time and every bound.
+//! The failure detector's timeouts and limits.
 
 use alloc::format;
 use core::time::Duration;
@@ -8,65 +8,74 @@ use super::wire::{BODY_BYTES_MAX, PREFIX_BYTES, UPDATE_BYTES_MAX};
 use crate::config::{ConfigError, Detector};
 use crate::ids::ClusterId;
 
-/// The configuration of the failure detector. Times are of the member's own monotonic clock. Members of one cluster
-/// may differ in all but `cluster`; they detect at their own pace then.
+/// The configuration of the failure detector. Times refer to the member's own monotonic clock.
+/// Members of one cluster may differ in everything but `cluster`; each then detects failures at its
+/// own pace.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// The cluster. Datagrams of others are dropped.
+    /// The cluster's id. Datagrams from other clusters are dropped.
     pub cluster: ClusterId,
-    /// The protocol period: each member probes one other so often. Default 1 s.
+    /// The protocol period: each member probes one other member per period. Default 1 s.
     pub period: Duration,
-    /// A probe waits this long for a direct answer before it asks others to probe as well, at most; less when the
-    /// round-trip time of the member is known. Default 300 ms.
+    /// Maximum wait for a direct ack before probing indirectly. The wait is shorter when the
+    /// target's round-trip time is known. Default 300 ms.
     pub ping_timeout: Duration,
-    /// The least of it. Default 50 ms.
+    /// Minimum wait for a direct ack. Default 50 ms.
     pub ping_timeout_min: Duration,
-    /// A probe that has no answer at all after this long makes its target a suspect. More than `ping_timeout`, at
-    /// most `period`. Default 750 ms.
+    /// Time after which a probe without any ack makes its target a suspect. More than
+    /// `ping_timeout`, at most `period`. Default 750 ms.
     pub probe_timeout: Duration,
-    /// How many others are asked to probe for one that does not answer (k in SWIM). 0 to 16. Default 3.
+    /// Number of members asked to probe an unresponsive member indirectly (k in SWIM). 0 to 16.
+    /// Default 3.
     pub indirect_probes: u32,
-    /// A suspect has at least `suspicion_min` * max(1, log10(n)) periods to refute (alpha in Lifeguard). 1 to 100.
-    /// Default 5.
+    /// A suspect has at least `suspicion_min` * max(1, log10(n)) periods to refute (alpha in
+    /// Lifeguard). 1 to 100. Default 5.
     pub suspicion_min: u32,
-    /// ... and this times as long if nobody else suspects it (beta in Lifeguard). 1 to 100. Default 6.
+    /// Multiplier for the suspicion timeout while no other member confirms the suspicion (beta in
+    /// Lifeguard). 1 to 100. Default 6.
     pub suspicion_max: u32,
-    /// So many others must suspect it too for the least time (K in Lifeguard). 0 to 7. Default 3.
+    /// Number of confirmations that reduce the suspicion timeout to its minimum (K in Lifeguard). 0
+    /// to 7. Default 3.
     pub suspicion_confirmations: u32,
-    /// The local health multiplier goes up to this (S in Lifeguard); 0 switches local health off. At most 16.
+    /// Maximum local health multiplier (S in Lifeguard); 0 disables local health. At most 16.
     /// Default 8.
     pub health_max: u32,
-    /// Each update is sent `transmissions` * ceil(log2(n + 1)) times (lambda in SWIM). 1 to 16. Default 3.
+    /// Each update is sent `transmissions` * ceil(log2(n + 1)) times (lambda in SWIM). 1 to 16.
+    /// Default 3.
     pub transmissions: u32,
-    /// Views are compared with another member's this often, over a stream. Default 30 s.
+    /// Interval between syncs of the view with another member, over a stream. Default 30 s.
     pub sync_interval: Duration,
-    /// Bytes of one message of a comparison, about. 1 KiB to 256 KiB. Default 16 KiB.
+    /// Approximate size limit of one sync message, in bytes. 1 KiB to 256 KiB. Default 16 KiB.
     pub sync_bytes: usize,
-    /// A dead member is probed this often, a random one each time, so that a healed split is noticed. Default 10 s.
+    /// Interval between probes of a random dead member, which detect a healed split. Default 10 s.
     pub dead_probe_interval: Duration,
-    /// The dead and the departed are remembered this long, so that late news does not bring them back. Default 1 h.
+    /// How long dead and departed members are remembered, so that late updates do not revive them.
+    /// Default 1 h.
     pub dead_retention: Duration,
-    /// Most dead and departed members remembered. Default 1,024.
+    /// Maximum number of dead and departed members remembered. Default 1,024.
     pub dead_max: usize,
-    /// Most members known, this one included, the dead not. Default 4,096.
+    /// Maximum number of known members, including this one and excluding dead ones. Default 4,096.
     pub members_max: usize,
-    /// A seed that does not answer is asked again after this long, doubled with each failure... Default 1 s.
+    /// Initial backoff before an unresponsive seed is contacted again. It doubles with each
+    /// failure. Default 1 s.
     pub join_retry_min: Duration,
-    /// ... up to this long. Default 30 s.
+    /// Maximum backoff for an unresponsive seed. Default 30 s.
     pub join_retry_max: Duration,
-    /// A departure is spread for this long, at most. Default 5 s.
+    /// Maximum time spent gossiping this member's departure. Default 5 s.
     pub leave_timeout: Duration,
-    /// Longest datagram, with what authentication adds. 773 to 65,507. Default 1,232, which
-    /// every network with IPv6 carries in one piece (RFC 8200, section 5); others may send longer ones.
+    /// Maximum datagram size in bytes, including authentication. 773 to 65,507. Default 1,232,
+    /// which every IPv6 network carries unfragmented (RFC 8200, section 5); others may send longer
+    /// ones.
     pub datagram_bytes: usize,
 }
 
-/// What the world adds to a datagram to protect it, at most: room kept free in each. A seal repeats what is in a
-/// [`Stamp`](super::Stamp), so that a datagram needs less room by that.
+/// Maximum number of bytes that authentication adds to a datagram. Every datagram reserves this
+/// space. The seal already carries the fields of a [`Stamp`](super::Stamp), which reduces the
+/// overhead by their size.
 pub const AUTHENTICATION_BYTES: usize = 7;
-/// Most seeds that are asked at once.
+/// Maximum number of seeds.
 pub const SEEDS_MAX: usize = 64;
-/// Most accusers that a suspicion names.
+/// Maximum number of accusers in a suspicion.
 pub const ACCUSERS_MAX: usize = 8;
 
 impl Config {
@@ -98,7 +107,7 @@ impl Config {
         }
     }
 
-    /// At the pace that a member was told.
+    /// Applies the member's configured detector settings.
     #[must_use]
     pub fn paced(self, detector: &Detector) -> Self {
         Self {
@@ -118,7 +127,7 @@ impl Config {
     /// Checks every field.
     ///
     /// # Errors
-    /// The first that does not hold.
+    /// The first invalid field.
     pub fn check(&self) -> Result<(), ConfigError> {
         let wrong = |field, problem| Err(ConfigError { field, problem });
         let hour = Duration::from_secs(3600);
@@ -171,7 +180,7 @@ impl Config {
         Ok(())
     }
 
-    /// Longest datagram without authentication.
+    /// Maximum datagram size in bytes, excluding authentication.
     pub(crate) fn plain_bytes(&self) -> usize {
         self.datagram_bytes - AUTHENTICATION_BYTES
     }

@@ -1,4 +1,4 @@
-//! What the machine asks of its world.
+//! The failure detector's outputs: effects, events and counters.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -8,117 +8,121 @@ use super::member::{Incarnation, Member};
 use super::wire::SyncMessage;
 use crate::ids::{ClusterId, MemberId};
 
-/// What has come together since the last flush. The world carries all of it out; order matters only for events.
+/// The effects accumulated since the last flush. The world carries out all of them; order matters
+/// only for events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Effects {
-    /// Datagrams, each to its address. They may be lost, repeated, late.
+    /// Datagrams with their destinations. They may be lost, duplicated or delayed.
     pub datagrams: Vec<(SocketAddr, Vec<u8>)>,
-    /// Messages for members, over a stream on which both have shaken hands. They may be lost.
+    /// Sync messages, each to be sent over a stream that has completed its handshake. They may be
+    /// lost.
     pub syncs: Vec<(MemberId, SyncMessage)>,
-    /// Who did not answer a datagram in time: to be asked over a stream too, if there is one. Whoever answers it is
-    /// vouched for ([`vouch`](super::Membership::vouch)).
+    /// Members that did not respond to a datagram in time. The world also pings them over a stream,
+    /// if there is one, and calls [`vouch`](super::Membership::vouch) for those that respond.
     pub asks: Vec<MemberId>,
-    /// To be made durable, the greatest suffices; then [`on_persisted`](super::Membership::on_persisted). Nothing
-    /// that depends on it leaves before.
+    /// Incarnations to persist; the highest suffices. Call
+    /// [`on_persisted`](super::Membership::on_persisted) afterwards. Nothing that depends on them
+    /// is sent before that.
     pub persist: Vec<Incarnation>,
-    /// For the application.
+    /// Events for the application.
     pub events: Vec<Event>,
 }
 
-/// What the application may want to know. A member is `Joined` and then `Failed` or `Left`, in turns.
+/// A membership event for the application. For each member, `Joined` alternates with `Failed` or
+/// `Left`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A member is there that was not.
+    /// A member has joined the view.
     Joined(Member),
-    /// A member does not answer somebody. It is still a member.
+    /// A member has failed a probe. It is still a member.
     Suspected(Member),
-    /// A suspect has refuted.
+    /// A suspect has refuted the suspicion.
     Recovered(Member),
-    /// A member is dead: it did not refute in time.
+    /// A member was declared dead because it did not refute a suspicion in time.
     Failed(Member),
-    /// A member left on its own account.
+    /// A member left voluntarily.
     Left(Member),
-    /// A present member says something else of itself than before.
+    /// A present member has changed its profile or restarted.
     Updated {
-        /// What it says now.
+        /// The member with its current profile.
         member: Member,
-        /// True if it was started again in between, unnoticed.
+        /// Whether the member restarted without being detected as failed.
         restarted: bool,
     },
-    /// Somebody accused this member, which has refuted with this incarnation.
+    /// This member was accused and has refuted the accusation.
     Refuted {
-        /// Its incarnation from now on.
+        /// This member's new incarnation.
         incarnation: Incarnation,
     },
-    /// A seed did not let this member in; it is asked again.
+    /// A seed did not admit this member. The attempt is retried.
     JoinFailed {
         /// The seed's address.
         address: core::net::SocketAddr,
-        /// How often it was asked since it answered last.
+        /// The number of attempts since the seed last responded.
         attempts: u32,
-        /// Why.
+        /// The cause of the failure.
         why: JoinFailure,
     },
-    /// The departure of this member is told as often as it will be: it can stop.
+    /// This member has finished gossiping its departure and can stop.
     Departed,
-    /// Somebody else uses this member's id, or this member was put back to an earlier state.
+    /// Another process uses this member's id, or this member was rolled back to an earlier state.
     Twin {
-        /// From where it speaks; none if it was only heard of.
+        /// The other process's address; `None` if it is known only through gossip.
         address: Option<SocketAddr>,
     },
-    /// This member did not run for so long; what it thought of others meanwhile does not count.
+    /// This process was paused. The paused time does not count against other members.
     Stalled {
-        /// How late its timer was.
+        /// How late the timer fired.
         lateness: Duration,
     },
 }
 
-/// Why a seed did not let a member in.
+/// The reason why a seed did not admit a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JoinFailure {
-    /// It said nothing.
+    /// The seed did not respond.
     Silent,
-    /// It belongs to another cluster.
+    /// The seed belongs to another cluster.
     OtherCluster(ClusterId),
-    /// It speaks another version of the protocol.
+    /// The seed uses another protocol version.
     OtherVersion,
-    /// What it said could not be read.
+    /// The seed's response could not be decoded.
     Garbage,
-    /// It is this member itself. It is not asked again.
+    /// The seed is this member itself, and is not contacted again.
     Own,
 }
 
-/// How often what happened, since the start. For metrics.
+/// Counters since startup, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Counters {
     /// Datagrams sent.
     pub sent: u64,
-    /// Bytes in them, without what authentication adds.
+    /// Bytes sent in datagrams, excluding authentication.
     pub sent_bytes: u64,
     /// Datagrams received, dropped ones included.
     pub received: u64,
-    /// Dropped: too long, not to be decoded, or with a profile out of bounds.
+    /// Dropped: too long, undecodable, or with a profile out of bounds.
     pub malformed: u64,
     /// Dropped: of another cluster.
     pub other_cluster: u64,
     /// Dropped: of another version.
     pub other_version: u64,
-    /// Dropped: seen before, or too late to know.
+    /// Dropped: a duplicate, or older than the replay window.
     pub replayed: u64,
     /// Dropped: of an earlier life of its sender.
     pub stale: u64,
-    /// Not believed: the sender has not proven that it speaks now. It was asked to.
+    /// Ignored: the sender has not proven that its datagrams are fresh. A proof was requested.
     pub unproven: u64,
-    /// Dropped: meant for who had this address before.
+    /// Dropped: meant for a previous owner of this address.
     pub misdirected: u64,
-    /// Dropped: from one who uses this member's id.
+    /// Dropped: from another process with this member's id.
     pub twin: u64,
-    /// News of members for whom there was no room.
+    /// Updates dropped because the member table was full.
     pub full: u64,
-    /// Probes begun.
+    /// Probes started.
     pub probes: u64,
-    /// Probes that nobody answered.
+    /// Probes that received no ack.
     pub probes_failed: u64,
-    /// Comparisons of views begun.
+    /// Syncs started.
     pub syncs: u64,
 }

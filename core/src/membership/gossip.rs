@@ -1,14 +1,17 @@
-//! Which news still has to be told: the least told first, of equals the newest (SWIM section 4.1).
+//! The queue of updates to gossip: the least transmitted first, and among those the newest (SWIM
+//! section 4.1).
 //!
-//! Each piece is told a bounded number of times. What a member hears again while it still tells it counts as told: who
-//! said it tells it too (Demers et al. 1987, section 1.4, rumors with feedback and counters). In a cluster where
-//! everybody knows it already it therefore dies out twice as fast, and where few do nothing changes.
+//! Each update is transmitted a bounded number of times. Receiving an update that is still queued
+//! counts as a transmission, because its sender is spreading it too (Demers et al. 1987, section
+//! 1.4, rumors with feedback and counters). An update that all members know therefore dies out
+//! twice as fast, and one that few know is unaffected.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::MemberId;
 
-/// Members of whom something new is known. What is told is what is known of the member when a datagram is made.
+/// The members with a pending update. The update is built from the member's entry when a datagram
+/// is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct News {
     order: BTreeSet<Place>,
@@ -25,18 +28,19 @@ struct Place {
 }
 
 impl News {
-    /// Something new is known of a member.
+    /// Queues an update about a member.
     pub(crate) fn add(&mut self, member: MemberId) {
         self.add_sent(member, 0);
     }
 
-    /// Something is known of a member that counts as told so often already.
+    /// Queues an update about a member with an initial transmission count of `told`.
     pub(crate) fn add_sent(&mut self, member: MemberId, sent: u32) {
         self.added += 1;
         self.put(Place { sent, age: u64::MAX - self.added, member });
     }
 
-    /// Somebody else tells the same of the member. That counts as told once; after `limit` times it is forgotten.
+    /// Counts the receipt of the same update from a peer as one transmission. The update is dropped
+    /// after `limit` transmissions.
     pub(crate) fn heard(&mut self, member: MemberId, limit: u32) {
         if let Some(place) = self.places.get(&member) {
             self.sent(*place, limit);
@@ -51,7 +55,7 @@ impl News {
         }
     }
 
-    /// There is nothing to tell of the member any more.
+    /// Drops the pending update about a member.
     pub(crate) fn remove(&mut self, member: MemberId) {
         if let Some(place) = self.places.remove(&member) {
             self.order.remove(&place);
@@ -66,8 +70,8 @@ impl News {
         self.places.len()
     }
 
-    /// Offers the members in order until `take` says to stop; those it took count as told, and are forgotten when
-    /// they were told `limit` times.
+    /// Offers the members to `take` in order until it returns `Taken::Full`. Counts a transmission
+    /// for each one taken, and drops it after `limit` transmissions.
     pub(crate) fn transmit(&mut self, limit: u32, mut take: impl FnMut(MemberId) -> Taken) {
         let mut sent = alloc::vec::Vec::new();
         for place in &self.order {
@@ -97,14 +101,14 @@ impl News {
     }
 }
 
-/// What became of news that was offered.
+/// The outcome of offering an update for a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// It is on its way.
+    /// The update was added.
     Sent,
-    /// Not this one.
+    /// The update was skipped.
     Passed,
-    /// There is no room for this one or any other.
+    /// There is no room for this update or any other.
     Full,
 }
 
@@ -127,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_told_comes_first_and_each_is_told_so_often() {
+    fn least_transmitted_goes_first_and_transmissions_are_bounded() {
         let mut news = News::default();
         news.add(MemberId(1));
         news.add(MemberId(2));
@@ -139,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_heard_counts_as_told() {
+    fn a_received_update_counts_as_a_transmission() {
         let mut news = News::default();
         news.add(MemberId(1));
         news.add_sent(MemberId(2), 3);
@@ -152,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_new_again_is_told_again() {
+    fn a_new_update_resets_the_transmission_count() {
         let mut news = News::default();
         news.add(MemberId(1));
         assert_eq!(round(&mut news, 2, 9), [1]);

@@ -1,4 +1,5 @@
-//! How a member finds the cluster: seeds are asked until they answer, and again while it knows nobody (trap G9).
+//! Joining the cluster: seeds are contacted until they respond, and again whenever this member
+//! knows no other member.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -13,16 +14,16 @@ use super::wire::Body;
 use crate::ids::MemberId;
 use crate::time::Instant;
 
-/// An address at which a member of the cluster may be.
+/// An address at which a member of the cluster may be listening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Seed {
     address: SocketAddr,
-    /// When it is asked next; none: it has answered, or is this member.
+    /// The time of the next attempt; `None` if the seed has responded or is this member.
     next: Option<Instant>,
     backoff: Duration,
-    /// How often it was asked since it answered last.
+    /// The number of attempts since the seed last responded.
     attempts: u32,
-    /// What came of the last time.
+    /// The outcome of the last attempt.
     failure: JoinFailure,
 }
 
@@ -54,7 +55,7 @@ impl Membership {
         self.seeds.iter().filter_map(|seed| seed.next).min()
     }
 
-    /// Asks each seed that is due.
+    /// Sends `Join` to each seed that is due.
     pub(super) fn ask_seeds(&mut self, t: Instant) {
         match self.phase {
             super::Phase::Running => {}
@@ -72,7 +73,7 @@ impl Membership {
             }
             seed.attempts = seed.attempts.saturating_add(1);
             seed.failure = JoinFailure::Silent;
-            // Members that were started together do not ask together for ever.
+            // Jitter, so that members that started together do not keep retrying together.
             let wait = self.rng.duration(seed.backoff, seed.backoff * 5 / 4);
             seed.next = Some(t + wait);
             seed.backoff = (seed.backoff * 2).min(self.config.join_retry_max);
@@ -81,7 +82,7 @@ impl Membership {
         }
     }
 
-    /// A seed let this member in.
+    /// Handles a seed's admission of this member.
     pub(super) fn on_seed_answer(&mut self, sender: MemberId, address: SocketAddr) {
         if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.address == address) {
             seed.next = None;
@@ -91,7 +92,7 @@ impl Membership {
         self.compare_with(sender);
     }
 
-    /// A seed that was asked has said something else than yes.
+    /// Handles a rejection or an unreadable response from a seed.
     pub(super) fn on_seed_failure(&mut self, address: SocketAddr, why: JoinFailure) {
         let seed = self.seeds.iter_mut().find(|seed| seed.address == address);
         let Some(seed) = seed.filter(|seed| seed.next.is_some()) else { return };
@@ -103,7 +104,7 @@ impl Membership {
         }
     }
 
-    /// A member is gone. If it was the last, the seeds are asked again.
+    /// Contacts the seeds again if the last other member is gone.
     pub(super) fn on_gone(&mut self, t: Instant) {
         if self.table.present() > 1 {
             return;

@@ -1,4 +1,4 @@
-//! Who a member is, as the others see it.
+//! A member's incarnation, profile and state.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -12,12 +12,13 @@ use serde::{Deserialize, Serialize};
 use crate::bounded;
 use crate::ids::{MemberId, len_u64};
 
-/// How late a member's statement about itself is: of two, the greater holds (SWIM section 4.2).
+/// The version of a member's statement about itself. The higher one wins (SWIM section 4.2).
 ///
-/// The upper 40 bits are the *life*: the number of the start (24 bits) and a drawn number (16 bits). Each start
-/// begins a life that is greater than all before it, so a member that was started again outranks whatever is said
-/// of its earlier lives. The drawn number tells two lives apart that counted alike, because a disk was rolled
-/// back. The lower 24 bits rise with each statement of one life.
+/// The upper 40 bits are the *life*: the start counter (24 bits) and a random number (16 bits).
+/// Each start begins a higher life than all earlier ones, so a restarted member overrides every
+/// update about its earlier lives. The random number distinguishes two lives that have the same
+/// counter because a disk was rolled back. The lower 24 bits increase with each statement within a
+/// life.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -28,14 +29,14 @@ const START_SHIFT: u32 = 40;
 const DRAWN_MASK: u64 = 0xffff;
 
 impl Incarnation {
-    /// Which start of the member it belongs to, with the number drawn at that start.
+    /// The start counter together with the random number of that start.
     #[must_use]
     pub fn life(self) -> u64 {
         self.0 >> LIFE_SHIFT
     }
 
-    /// The first incarnation of the start after this one. Past the last start that can be counted the next
-    /// incarnation; past that, this one.
+    /// The first incarnation of the next start. If the start counter is exhausted, this is the next
+    /// incarnation instead, saturating at the maximum.
     #[must_use]
     pub fn following(self, drawn: u64) -> Self {
         let start = (self.0 >> START_SHIFT) + 1;
@@ -45,8 +46,9 @@ impl Incarnation {
         Self((start << START_SHIFT) | ((drawn & DRAWN_MASK) << LIFE_SHIFT))
     }
 
-    /// What a member restores that counts its starts by itself, durably and from 1 on: below all that it says in this
-    /// start, above all that it said in those before, for the first 2^24 starts.
+    /// The incarnation to restore for a member that keeps its own durable start counter, beginning
+    /// at 1. It is below all incarnations of this start and above those of earlier starts, for the
+    /// first 2^24 starts.
     #[must_use]
     pub fn before_start(start: u64) -> Self {
         Self(start.saturating_sub(1).min(u64::MAX >> START_SHIFT) << START_SHIFT)
@@ -59,37 +61,38 @@ impl Incarnation {
     }
 }
 
-/// What a member says of itself. Equal incarnations mean equal profiles.
+/// A member's description of itself. Equal incarnations imply equal profiles.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Profile {
     /// Its name, 1 to [`NAME_BYTES_MAX`] bytes.
     pub name: String,
-    /// Where it takes datagrams. Neither a wildcard nor port 0: others send to it.
+    /// The address on which it receives datagrams. Other members send to it, so it must not be a
+    /// wildcard or have port 0.
     pub datagram: SocketAddr,
-    /// Where it takes connections. Neither a wildcard nor port 0.
+    /// The address on which it accepts connections. It must not be a wildcard or have port 0.
     pub stream: SocketAddr,
-    /// Its share of the ring, relative to the others. A client's is of no use.
+    /// Its share of the ring, relative to the other members. Ignored for clients.
     pub weight: u32,
     /// The application's own data, sorted by key, each key once, at most [`TAGS_MAX`].
     #[serde(deserialize_with = "bounded::list::<TAGS_MAX, _, _>")]
     pub tags: Vec<(String, String)>,
 }
 
-/// Longest name of a member, in bytes.
+/// Maximum length of a member's name, in bytes.
 pub const NAME_BYTES_MAX: usize = 255;
-/// Most tags of a member.
+/// Maximum number of tags of a member.
 pub const TAGS_MAX: usize = 32;
-/// Longest profile as it is sent, in bytes: name, addresses, weight and tags together.
+/// Maximum size of an encoded profile in bytes, including name, addresses, weight and tags.
 pub const PROFILE_BYTES_MAX: usize = 512;
 
-/// A profile that cannot be used. The caller's fault; nothing was changed.
+/// The reason why the caller's profile is invalid. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProfileError {
-    /// An address to which nothing can be sent: a wildcard, a group's, or port 0.
+    /// An unusable address: a wildcard, a multicast or broadcast address, or port 0.
     Address {
-        /// Which of the two.
+        /// The name of the profile's field.
         field: &'static str,
-        /// What it was.
+        /// The rejected address.
         address: SocketAddr,
     },
     /// A name that is empty or longer than [`NAME_BYTES_MAX`].
@@ -99,7 +102,7 @@ pub enum ProfileError {
     },
     /// More tags than [`TAGS_MAX`].
     Tags {
-        /// How many.
+        /// The number of tags.
         count: usize,
     },
     /// Tags that are not sorted by key, or a key twice.
@@ -109,7 +112,7 @@ pub enum ProfileError {
     },
     /// Longer than [`PROFILE_BYTES_MAX`] when encoded.
     TooLarge {
-        /// How long it is, in bytes.
+        /// The encoded size in bytes.
         len: usize,
     },
 }
@@ -129,7 +132,7 @@ impl fmt::Display for ProfileError {
                 write!(f, "profile: tags: {count} of them, the limit is {TAGS_MAX}")
             }
             Self::TagOrder { key } => {
-                write!(f, "profile: tags: {key:?} is out of order or there twice")
+                write!(f, "profile: tags: {key:?} is out of order or repeated")
             }
             Self::TooLarge { len } => write!(
                 f,
@@ -145,7 +148,7 @@ impl Profile {
     /// Checks every bound.
     ///
     /// # Errors
-    /// The first that does not hold.
+    /// The first bound that is violated.
     pub fn check(&self) -> Result<(), ProfileError> {
         for (field, address) in [("datagram", self.datagram), ("stream", self.stream)] {
             if !is_reachable(address) {
@@ -174,8 +177,8 @@ impl Profile {
     }
 }
 
-/// A profile as it was sent, and when. A member is told of far more often than it is asked about, so what it
-/// said is kept as bytes: they are compared, and copied into datagrams, as they are.
+/// An encoded profile and its incarnation. Profiles are gossiped far more often than they are read,
+/// so they are kept as bytes, which are compared and copied into datagrams without decoding.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Statement {
     pub(crate) at: Incarnation,
@@ -185,14 +188,14 @@ pub(crate) struct Statement {
 }
 
 impl Statement {
-    /// Takes a profile that was checked.
+    /// Encodes a validated profile.
     pub(crate) fn new(at: Incarnation, profile: &Profile) -> Self {
         let bytes = postcard::to_allocvec(profile).expect("a profile always encodes");
         let Profile { datagram, weight, .. } = *profile;
         Self { at, datagram, weight, bytes: bytes.into() }
     }
 
-    /// Takes bytes that [`ProfileRef::check`] has found to be a profile.
+    /// Copies bytes that [`ProfileRef::check`] has validated.
     pub(crate) fn read(at: Incarnation, bytes: &[u8]) -> Self {
         let profile: ProfileRef<'_> = postcard::from_bytes(bytes).expect(CHECKED);
         let ProfileRef { datagram, weight, .. } = profile;
@@ -209,7 +212,7 @@ impl Statement {
 }
 
 impl Profile {
-    /// The profile in bytes that [`ProfileRef::check`] has found to be one.
+    /// Decodes bytes that [`ProfileRef::check`] has validated.
     pub(crate) fn decoded(bytes: &[u8]) -> Self {
         postcard::from_bytes(bytes).expect(CHECKED)
     }
@@ -217,7 +220,7 @@ impl Profile {
 
 const CHECKED: &str = "only profiles that were checked are kept";
 
-/// A [`Profile`] where it lies in a datagram: to check it without copying it.
+/// A [`Profile`] borrowed from a datagram, for validation without copying.
 #[derive(Deserialize)]
 pub(crate) struct ProfileRef<'a> {
     name: &'a str,
@@ -228,8 +231,9 @@ pub(crate) struct ProfileRef<'a> {
 }
 
 impl ProfileRef<'_> {
-    /// How long the profile is that these bytes begin with. None: it is malformed, out of bounds, or not encoded in
-    /// the shortest way, so that equal profiles are equal bytes.
+    /// Returns the length of the profile at the start of `bytes`, or `None` if it is malformed, out
+    /// of bounds or not minimally encoded. Minimal encoding ensures that equal profiles have equal
+    /// bytes.
     pub(crate) fn check(bytes: &[u8]) -> Option<usize> {
         let (profile, rest) = postcard::take_from_bytes::<ProfileRef<'_>>(bytes).ok()?;
         let ProfileRef { name, datagram, stream, weight, tags } = profile;
@@ -245,7 +249,7 @@ impl ProfileRef<'_> {
     }
 }
 
-/// How long sorted tags are when encoded in the shortest way.
+/// The length of the minimal encoding of sorted tags.
 struct TagsLen(usize);
 
 impl<'de> Deserialize<'de> for TagsLen {
@@ -278,7 +282,7 @@ impl<'de> Visitor<'de> for TagsVisitor {
     }
 }
 
-/// Shortest encodings of postcard, in bytes.
+/// The length in bytes of a number's minimal postcard encoding.
 fn number_len(number: u64) -> usize {
     let bits = u64::BITS - (number | 1).leading_zeros();
     crate::ids::len_usize(u64::from(bits.div_ceil(7)))
@@ -303,16 +307,16 @@ pub(crate) fn is_reachable(address: SocketAddr) -> bool {
     address.port() != 0 && !ip.is_unspecified() && !ip.is_multicast() && !broadcast
 }
 
-/// What is thought of a member. Of two thoughts about one incarnation the later in this list holds.
+/// A member's state. For the same incarnation, a later variant overrides an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum State {
-    /// It answers, or nobody has said otherwise.
+    /// The member responds, or no failure has been reported.
     Alive,
-    /// Somebody got no answer. It is still a member, and may refute.
+    /// The member has failed a probe. It is still a member and may refute the suspicion.
     Suspect,
-    /// It did not refute in time.
+    /// The member did not refute a suspicion in time.
     Dead,
-    /// It said that it leaves.
+    /// The member announced its departure.
     Left,
 }
 
@@ -334,8 +338,8 @@ pub struct Member {
     pub id: MemberId,
     /// The latest incarnation that this member has heard of.
     pub incarnation: Incarnation,
-    /// What is thought of it.
+    /// Its state.
     pub state: State,
-    /// What it said of itself last.
+    /// Its latest profile.
     pub profile: Profile,
 }

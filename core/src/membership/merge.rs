@@ -1,12 +1,14 @@
-//! What news does to the table: the rules of SWIM section 4.2, with death and departure of an incarnation rather
-//! than of a member, so that it can come back.
+//! Merges updates into the table by the rules of SWIM section 4.2. Death and departure apply to an
+//! incarnation rather than to a member, so a member can return.
 //!
-//! News is a point (incarnation, state) of one member, and the greater point holds. So news may come late, twice
-//! and in any order, and an old one changes nothing. Two exceptions keep live members in:
+//! An update is an (incarnation, state) pair for one member, and the greater pair wins. Updates may
+//! therefore arrive late, twice and in any order, and an old one changes nothing. Two exceptions
+//! protect live members:
 //!
-//! 1. A member that hears an accusation of its own present incarnation refutes it with a greater one.
-//! 2. A death told in a comparison of views is taken for a suspicion where the member is thought to be present:
-//!    after a split each side holds the other for dead, and the accused must be heard first.
+//! 1. A member that receives an accusation of its current incarnation refutes it with a higher one.
+//! 2. A death received in a sync is treated as a suspicion if the member is present in the local
+//!    view. After a split each side considers the other dead, and the accused must get a chance to
+//!    refute.
 
 use core::cmp::Ordering;
 use core::net::SocketAddr;
@@ -22,19 +24,19 @@ use super::{Membership, Phase};
 use crate::ids::MemberId;
 use crate::time::Instant;
 
-/// How news came.
+/// The source of an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Via {
-    /// This member found out by itself.
+    /// This member's own observation.
     Own,
-    /// In a datagram of this member, from this address.
+    /// A datagram from the given member and address.
     Datagram(MemberId, SocketAddr),
-    /// In a comparison with this member.
+    /// A sync with the given member.
     Stream(MemberId),
 }
 
 impl Membership {
-    /// Takes in one piece of news.
+    /// Merges one update into the table.
     pub(super) fn learn(&mut self, t: Instant, claim: Claim<'_>, via: Via) {
         let (member, incarnation) = (claim.member(), claim.incarnation());
         if member == self.me {
@@ -117,7 +119,8 @@ impl Membership {
             if !newer {
                 self.emit(member, Event::Suspected);
             }
-            // It was thought gone, and speaks: it may have been on the other side of a split, with others.
+            // The member was considered gone but is sending. It may have been on the other side of
+            // a split, together with other members.
             if let Via::Datagram(sender, _) = via
                 && sender == member
             {
@@ -185,7 +188,7 @@ impl Membership {
         self.emit(member, Event::Suspected);
     }
 
-    /// Others suspect a suspect as well: it has less time (Lifeguard, "LHA-Suspicion").
+    /// Adds accusers to a suspicion, which shortens its timeout (Lifeguard, "LHA-Suspicion").
     fn confirm(&mut self, member: MemberId, accusers: &[MemberId]) {
         let (config, present) = (&self.config, self.table.present());
         self.table.update(member, &mut self.rng, |entry| {
@@ -197,7 +200,8 @@ impl Membership {
         self.news.add(member);
     }
 
-    /// A member is dead or has left. It is remembered, so that late news does not bring it back.
+    /// Marks a member as dead or departed. A tombstone remains, so that late updates do not revive
+    /// it.
     fn bury(
         &mut self,
         t: Instant,
@@ -246,13 +250,13 @@ impl Membership {
         self.news.remove(member);
     }
 
-    /// A suspicion is over: nobody has refuted it.
+    /// Declares a member dead after its suspicion has expired without a refutation.
     pub(super) fn on_suspicion_timeout(&mut self, t: Instant, member: MemberId) {
         let Some(entry) = self.table.get(member) else { return };
         self.bury(t, member, entry.incarnation, Standing::Dead, Via::Own);
     }
 
-    /// Somebody says something about this member.
+    /// Handles an update about this member itself.
     fn on_claim(&mut self, claim: &Claim<'_>) {
         let mine = self.incarnation();
         let theirs = claim.incarnation();
@@ -277,14 +281,14 @@ impl Membership {
             self.worsen_health(1);
             self.outrank(theirs);
         } else if accuses && !self.news.contains(self.me) {
-            // Who says so has not heard the refutation.
+            // The sender has missed the refutation.
             self.news.add(self.me);
         }
     }
 
-    /// Takes an incarnation above one that was heard of. Within this life it can be used at once: a restart begins a
-    /// greater life whatever was used. One above a later life must be durable first, or the next start could
-    /// begin below it.
+    /// Takes an incarnation above `theirs`. Within the current life it can be used immediately,
+    /// because a restart always begins a higher life. An incarnation above a later life must be
+    /// persisted first, or the next start could begin below it.
     fn outrank(&mut self, theirs: Incarnation) {
         if theirs.life() <= self.incarnation().life() && theirs.next().life() == theirs.life() {
             self.speak_as(theirs.next());
@@ -299,7 +303,7 @@ impl Membership {
         }
     }
 
-    /// This member is known by this incarnation from now on.
+    /// Adopts a new incarnation to refute an accusation.
     pub(super) fn speak_as(&mut self, incarnation: Incarnation) {
         self.set_own(|own| {
             own.incarnation = incarnation;
@@ -310,7 +314,7 @@ impl Membership {
         self.out.events.push(Event::Refuted { incarnation });
     }
 
-    /// Changes what this member says of itself, and tells it.
+    /// Changes this member's own entry and queues it for gossip.
     pub(super) fn set_own(&mut self, change: impl FnOnce(&mut Entry)) {
         let mut incarnation = self.incarnation;
         self.table.update(self.me, &mut self.rng, |own| {
@@ -321,8 +325,9 @@ impl Membership {
         self.news.add(self.me);
     }
 
-    /// Tells of a member that is there. In a comparison many are told of at once, and to a newcomer all: most of that
-    /// is known to everybody else. So this member tells it a few times only; for whom it is new tells it in full.
+    /// Queues an alive member for gossip. A sync delivers many members at once (all of them, to a
+    /// new member), and the rest of the cluster already knows most of them. So updates from a sync
+    /// are transmitted only a few times. A receiver to which one is new gossips it in full.
     fn pass_on(&mut self, member: MemberId, via: Via) {
         let sent = match via {
             Via::Stream(_) => self.tellings().saturating_sub(self.config.transmissions),
@@ -331,14 +336,14 @@ impl Membership {
         self.news.add_sent(member, sent);
     }
 
-    /// Who says what this member knows and tells, tells it too.
+    /// Counts a datagram that repeats a queued update as one transmission of that update.
     fn heard_again(&mut self, member: MemberId, via: Via) {
         if matches!(via, Via::Datagram(..)) && self.news.contains(member) {
             self.news.heard(member, self.tellings());
         }
     }
 
-    /// Asks whoever told about an unknown member what it knows of it (trap G3).
+    /// Requests a member's missing or outdated profile from the sender of an update about it.
     fn pull(&mut self, member: MemberId, via: Via) {
         if let Via::Datagram(teller, address) = via {
             self.send(address, Some(teller), Body::Pull { member }, &[]);
@@ -351,7 +356,7 @@ impl Membership {
         }
     }
 
-    /// Tells of a change of the view.
+    /// Increments the view's version and emits an event.
     fn emit_change(&mut self, member: MemberId, event: impl FnOnce(super::Member) -> Event) {
         self.version += 1;
         self.emit(member, event);

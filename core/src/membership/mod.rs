@@ -1,41 +1,52 @@
-//! Who is alive: SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar, Phillips, Currey 2018).
+//! Membership and failure detection: SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar,
+//! Phillips, Currey 2018).
 //!
-//! Each period a member probes one other, in a drawn order that visits everyone once a round (`probe`). No answer
-//! in time: it asks some others to probe as well. No answer to anyone: it *suspects* the member, which has some
-//! time to refute, the less the more members suspect it (`suspicion`). What is new is told in the datagrams that
-//! go out anyway, each piece a bounded number of times (`gossip`). From time to time two members compare their
-//! whole views over a stream, and a dead member is probed, so that a healed split is noticed (`sync`).
+//! In each protocol period a member probes one other member, in a random order that visits every
+//! member once per round (`probe`). If no ack arrives in time, it asks other members to probe
+//! indirectly. If that fails too, it *suspects* the target. The target has a limited time to refute
+//! the suspicion, and that time shrinks as more members confirm it (`suspicion`). Updates are
+//! piggybacked on outgoing datagrams, each a bounded number of times (`gossip`). Periodically two
+//! members sync their whole views over a stream, and a dead member is probed to detect a healed
+//! split (`sync`).
 //!
-//! # Promises
+//! # Guarantees
 //!
-//! - *Completeness*: a crashed member is suspected by whoever probes it next, within two rounds, and is dead when it
-//!   has not refuted; all that hear of it in time learn it in O(log n) periods.
-//! - *Convergence*: what is thought of a member only rises (`merge`), so members that hear the same news think the
-//!   same, in whatever order it came; comparisons bring the news that datagrams lost.
-//! - *Refutation*: a member that runs and can be heard outranks each accusation. Its incarnation never falls: within
-//!   one start it is in memory, and each start begins above everything said before, because the upper part counts
-//!   the starts and is durable before the first datagram leaves ([`Incarnation`]).
-//! - *No promise of agreement*: two members can think differently of a third for some periods. Nothing that needs
-//!   a majority rests on this machine.
+//! - *Completeness*: a crashed member is suspected by the next member that probes it, within two
+//!   rounds, and is declared dead if it does not refute. Members that the gossip reaches learn of
+//!   this in O(log n) periods.
+//! - *Convergence*: a member's (incarnation, state) only increases (`merge`), so members that
+//!   receive the same updates in any order have the same view. Syncs deliver the updates that
+//!   datagrams lost.
+//! - *Refutation*: a running, reachable member overrides every accusation. Its incarnation never
+//!   decreases. Within a run it is kept in memory. Each run starts above all earlier incarnations,
+//!   because the upper bits count the starts and are durable before the first datagram is sent
+//!   ([`Incarnation`]).
+//! - *No agreement*: two members can disagree about a third for several periods. No guarantee that
+//!   needs a majority depends on this state machine.
 //!
 //! # Faults
 //!
-//! | fault | what it does |
-//! |---|---|
-//! | lost datagram | a probe fails: others probe; news is told again, or comes with the next comparison |
-//! | repeated or old datagram | nothing: each datagram counts once, and none that its sender does not prove to have sent in this run of the receiver (`replay`) |
-//! | crash | the next start has a greater life; whatever was said of the last one does not count |
-//! | this process stopped for a while | it notices by its own late timer: the time does not count against others, the running probe has no verdict, and no suspicion ends before what has come meanwhile was read |
-//! | this process is slow | local health (Lifeguard) makes it patient |
-//! | split | each side buries the other; a probe of the dead finds it when the split heals, and a comparison brings the rest |
+//! - Lost datagram: if a probe fails, other members probe. Updates are retransmitted, or arrive
+//!   with the next sync.
+//! - Duplicate or old datagram: no effect. Each datagram is accepted once, and only if its sender
+//!   proves that it was sent during the receiver's current run (`replay`).
+//! - Crash: the next run has a higher life, so updates about the previous run no longer apply.
+//! - This process is paused: a late timer reveals the pause. The paused time does not count against
+//!   other members, the current probe is cancelled, and no suspicion expires before the datagrams
+//!   received in the meantime have been read.
+//! - This process is slow: local health (Lifeguard) lengthens its timeouts.
+//! - Network split: each side declares the other dead. When the split heals, a probe of a dead
+//!   member detects it, and a sync delivers the remaining updates.
 //!
-//! Clients (see [`MemberId::is_client`]) take part like everyone else, so their failure is noticed; they are not in
-//! [`Membership::ring_hash`]. A program that comes for one call should not join at all.
+//! Clients (see [`MemberId::is_client`]) take part like other members, so their failures are
+//! detected, but they are not included in [`Membership::ring_hash`]. A program that makes a single
+//! call should not join at all.
 //!
 //! # Limits
 //!
-//! A member that everybody has forgotten (`dead_retention`) and that one member alone, stopped for longer than that,
-//! still holds for alive, is a member again until that one's next probe of it fails.
+//! A dead member can reappear after the cluster has forgotten it (`dead_retention`), if one member
+//! was paused for longer than that and still considers it alive. It then stays a member until that
+//! member's next probe of it fails.
 
 mod config;
 mod effects;
@@ -80,22 +91,23 @@ use table::{Entry, Standing, Table};
 
 /// The failure detector of one member.
 ///
-/// The world gives it datagrams, messages of comparisons and the time, and carries out what
-/// [`flush`](Membership::flush) hands over. Inputs never fail: what peers send wrong is dropped and counted.
+/// The world passes in datagrams, sync messages and the time, and carries out the effects returned
+/// by [`flush`](Membership::flush). Inputs never fail: invalid input from peers is dropped and
+/// counted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Membership {
     config: Config,
     me: MemberId,
-    /// That of its own entry: each datagram says it.
+    /// The incarnation of this member's own entry. Every datagram carries it.
     incarnation: Incarnation,
     rng: Rng,
     phase: Phase,
     clock: Clock,
-    /// No verdict on anyone before this time: it follows a pause of this process.
+    /// No suspicion expires before this time. Set after a pause of this process.
     verdicts_from: Instant,
     /// An incarnation that is being made durable.
     pending: Option<Incarnation>,
-    /// The number of the last datagram.
+    /// The sequence number of the last datagram sent.
     seq: u64,
     /// The local health multiplier: 0 is healthy.
     health: u32,
@@ -106,9 +118,9 @@ pub struct Membership {
     next_probe: Instant,
     next_sync: Instant,
     next_grave: Instant,
-    /// Pings and requests that may still be answered.
+    /// Pings and requests that still await a response.
     asked: Queries,
-    /// Pings for others, by the time at which they are told that there was no answer yet.
+    /// Indirect pings for other members, ordered by the time at which a nack is due.
     relays: BTreeSet<(Instant, u64)>,
     seeds: Vec<Seed>,
     out: Effects,
@@ -125,25 +137,25 @@ enum Phase {
         until: Instant,
         next: Instant,
     },
-    /// Silent.
+    /// Has left, and sends nothing.
     Gone,
 }
 
-/// The time during which this member ran. What it did not run does not count.
+/// A clock that excludes the time during which this process was paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Clock {
-    /// The greatest time seen, on this clock.
+    /// The latest time seen, on this clock.
     now: Instant,
     /// How far the world's clock is ahead of this one.
     lost: Duration,
 }
 
-/// A machine that cannot be made. The caller's fault.
+/// An invalid argument to `Membership::new`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InvalidMembership {
-    /// The configuration.
+    /// The configuration is invalid.
     Config(ConfigError),
-    /// What the member says of itself.
+    /// The member's profile is invalid.
     Profile(ProfileError),
 }
 
@@ -159,8 +171,9 @@ impl fmt::Display for InvalidMembership {
 impl core::error::Error for InvalidMembership {}
 
 impl Membership {
-    /// A member that begins. `restored` is the greatest incarnation that it ever made durable; zero on an empty
-    /// directory. It is silent until the incarnation that the first flush asks to persist is durable.
+    /// Creates the state machine of a starting member. `restored` is the highest incarnation that
+    /// the member ever persisted, or zero in an empty data directory. The member sends nothing
+    /// until the incarnation returned by the first flush is durable.
     ///
     /// # Errors
     /// The configuration or the profile cannot be used.
@@ -179,7 +192,8 @@ impl Membership {
         own.profile = Some(Statement::new(incarnation, &profile));
         let mut table = Table::new(me);
         table.insert(me, own, &mut rng);
-        // Where numbers begin is drawn, so that no answer to an earlier run fits a question of this one.
+        // Start at a random sequence number, so that responses to an earlier run match no query of
+        // this run.
         let seq = rng.next() >> 33;
         let out = Effects { persist: alloc::vec![incarnation], ..Effects::default() };
         Ok(Self {
@@ -208,7 +222,7 @@ impl Membership {
         })
     }
 
-    /// An incarnation that a flush asked to persist is durable, and all below it.
+    /// Notes that an incarnation returned by a flush is durable, along with all lower ones.
     pub fn on_persisted(&mut self, now: Instant, incarnation: Incarnation) {
         let t = self.clock(now);
         if self.pending.is_none_or(|pending| pending > incarnation) {
@@ -225,7 +239,8 @@ impl Membership {
         }
     }
 
-    /// Members that start together do not probe together.
+    /// Starts the timers at random offsets, so that members that start together do not probe
+    /// together.
     fn begin(&mut self, t: Instant) {
         let after = |rng: &mut Rng, span| t + rng.duration(Duration::ZERO, span);
         self.next_probe = after(&mut self.rng, self.config.period);
@@ -234,14 +249,14 @@ impl Membership {
         self.ask_seeds(t);
     }
 
-    /// Looks for the cluster at these addresses, besides those given before. Each is asked until it answers, and
-    /// again whenever this member knows nobody. Addresses past [`SEEDS_MAX`] or to which nothing can be sent are left
-    /// out. After a departure this member comes back.
+    /// Adds seed addresses through which to join the cluster. Each seed is contacted until it
+    /// responds, and again whenever this member knows no other member. Unusable addresses and those
+    /// beyond [`SEEDS_MAX`] are ignored. If this member has left, it rejoins.
     pub fn join(&mut self, now: Instant, addresses: &[SocketAddr]) {
         let t = self.clock(now);
         let life = self.incarnation().life();
         if self.phase == Phase::Gone && self.pending.is_some_and(|at| at.life() == life) {
-            // It left before it had said a word.
+            // It left before it had sent anything.
             self.phase = Phase::Waiting;
         } else if self.phase == Phase::Gone {
             self.phase = Phase::Running;
@@ -260,7 +275,7 @@ impl Membership {
         self.ask_seeds(t);
     }
 
-    /// Says something else of itself from now on.
+    /// Replaces this member's profile.
     ///
     /// # Errors
     /// The profile cannot be used; nothing was changed.
@@ -276,7 +291,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Leaves: tells some members at once and more for a while, then [`Event::Departed`].
+    /// Leaves the cluster: notifies some members immediately and more over time, then emits
+    /// [`Event::Departed`].
     pub fn leave(&mut self, now: Instant) {
         let t = self.clock(now);
         match self.phase {
@@ -295,7 +311,7 @@ impl Membership {
         }
     }
 
-    /// A deadline is over.
+    /// Runs the timers that are due.
     pub fn on_wakeup(&mut self, now: Instant) {
         let t = self.clock(now);
         match self.phase {
@@ -314,18 +330,19 @@ impl Membership {
         }
     }
 
-    /// The least time that a suspect has to refute, among as many members as there are now.
+    /// The minimum suspicion timeout at the current cluster size.
     pub(crate) fn least_patience(&self) -> Duration {
         suspicion::timeout(&self.config, self.table.present(), usize::MAX)
     }
 
-    /// When [`on_wakeup`](Membership::on_wakeup) is due, on the world's clock. None: nothing is waited for.
+    /// The time at which [`on_wakeup`](Membership::on_wakeup) is due, on the world's clock. `None`
+    /// if no timer is pending.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.due().map(|at| at + self.clock.lost)
     }
 
-    /// Hands over what has come together.
+    /// Moves the accumulated effects into `effects`.
     pub fn flush(&mut self, effects: &mut Effects) {
         effects.datagrams.append(&mut self.out.datagrams);
         effects.syncs.append(&mut self.out.syncs);
@@ -334,73 +351,74 @@ impl Membership {
         effects.events.append(&mut self.out.events);
     }
 
-    /// Its own id.
+    /// This member's id.
     #[must_use]
     pub fn me(&self) -> MemberId {
         self.me
     }
 
-    /// Its own incarnation.
+    /// This member's incarnation.
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
 
-    /// The members present, this one and clients included, suspects too, sorted by id.
+    /// The members present, sorted by id. Includes this member, clients and suspects.
     pub fn present(&self) -> impl Iterator<Item = Member> {
         let present = self.table.iter().filter(|(_, entry)| entry.is_present());
         present.filter_map(|(id, entry)| entry.member(id))
     }
 
-    /// How many they are.
+    /// The number of members present.
     #[must_use]
     pub fn present_len(&self) -> usize {
         self.table.present()
     }
 
-    /// One member; the dead and departed are known for a while.
+    /// Looks up a member. Dead and departed members are retained for a while.
     #[must_use]
     pub fn member(&self, id: MemberId) -> Option<Member> {
         self.table.get(id)?.member(id)
     }
 
-    /// What is thought of one member; none if nothing is.
+    /// A member's state, or `None` if the member is unknown.
     #[must_use]
     pub fn state(&self, id: MemberId) -> Option<State> {
         self.table.get(id).map(Entry::state)
     }
 
-    /// What is thought of one member, and of which of its incarnations; none if nothing is.
+    /// A member's incarnation and state, or `None` if the member is unknown.
     #[must_use]
     pub fn thought(&self, id: MemberId) -> Option<(Incarnation, State)> {
         self.table.get(id).map(|entry| (entry.incarnation, entry.state()))
     }
 
-    /// What one member said of itself last; none if that has not come here.
+    /// A member's latest profile, or `None` if none has been received.
     #[must_use]
     pub fn profile(&self, id: MemberId) -> Option<Profile> {
         self.table.get(id)?.profile.as_ref().map(Statement::profile)
     }
 
-    /// True when what a member said of itself has come here.
+    /// Whether a member's profile has been received.
     #[must_use]
     pub fn has_profile(&self, id: MemberId) -> bool {
         self.table.get(id).is_some_and(|entry| entry.profile.is_some())
     }
 
-    /// All members of whom anything is known, the dead and departed too, sorted by id.
+    /// All known members, including dead and departed ones, sorted by id.
     pub fn known(&self) -> impl Iterator<Item = (MemberId, Incarnation, State)> + '_ {
         self.table.iter().map(|(id, entry)| (id, entry.incarnation, entry.state()))
     }
 
-    /// Rises with each change of the members present and of what they say of themselves.
+    /// A counter that increases whenever the set of members present or one of their profiles
+    /// changes.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// A hash over ids and weights of the members present, clients left out: what the ring depends on. Equal on two
-    /// members that see the same ring.
+    /// A hash of the ring's inputs: the ids and weights of the members present, excluding clients.
+    /// It is equal on two members that see the same ring.
     #[must_use]
     pub fn ring_hash(&self) -> u64 {
         self.table.ring_hash()
@@ -412,19 +430,21 @@ impl Membership {
         self.table.digest()
     }
 
-    /// The local health multiplier (Lifeguard): 0 is healthy; n makes this member n + 1 times as patient.
+    /// The local health multiplier (Lifeguard). 0 is healthy; n multiplies the probe interval and
+    /// probe timeouts by n + 1.
     #[must_use]
     pub fn health(&self) -> u32 {
         self.health
     }
 
-    /// What happened so far.
+    /// The counters since startup.
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.counters
     }
 
-    /// Asserts the invariants: the table's, and the bounds of everything that grows. Costs time in the number of members.
+    /// Asserts the table's invariants and the bounds of all collections. Its cost grows with the
+    /// number of members.
     pub fn check(&self) {
         self.table.check();
         self.news.check();
@@ -440,11 +460,11 @@ impl Membership {
         assert!(self.health <= self.config.health_max, "health is bounded");
     }
 
-    /// Now, on the clock of the time during which this member ran.
+    /// Converts `now` to the clock that excludes pauses.
     ///
-    /// A timer that is seen far too late means that this process was stopped, or starved: others went on
-    /// meanwhile and what they sent waits to be read. So the time does not count, the running probe is given up, and
-    /// there is no verdict on anyone for a period.
+    /// A timer that fires far too late means that this process was paused or starved. Other members
+    /// continued, and their datagrams are waiting to be read. So the lost time is not counted, the
+    /// current probe is cancelled, and no suspicion expires for one period.
     fn clock(&mut self, now: Instant) -> Instant {
         let t = (now - self.clock.lost).max(self.clock.now);
         if let Some(due) = self.due()
@@ -508,11 +528,12 @@ impl Membership {
         self.health = self.health.saturating_sub(1);
     }
 
-    /// A time of the configuration, stretched by local health (Lifeguard, "LHA-Probe").
+    /// Scales a configured duration by local health (Lifeguard, "LHA-Probe").
     fn stretched(&self, time: Duration) -> Duration {
         time * (self.health + 1)
     }
 }
 
-/// A timer that is later than this part of a period was late because this process did not run.
+/// A timer that is late by more than the period divided by this value indicates a pause of this
+/// process.
 const LATENESS_SHARE: u32 = 5;

@@ -11,19 +11,19 @@ use super::{Incarnation, Membership, Phase};
 use crate::ids::{MemberId, len_usize};
 use crate::time::Instant;
 
-/// The probe of the present period, until it is answered.
+/// The outstanding probe of the current period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Probe {
     target: MemberId,
-    /// Which incarnation is accused if there is no answer.
+    /// The incarnation to accuse if no ack arrives.
     incarnation: Incarnation,
-    /// When others are asked; none: they were.
+    /// When to start indirect probes; `None` once they have been started.
     indirect: Option<Instant>,
-    /// When the target is a suspect.
+    /// When the target becomes a suspect.
     verdict: Instant,
-    /// How many others were asked...
+    /// The number of members asked to probe indirectly.
     helpers: u32,
-    /// ... and said at least that they had no answer either.
+    /// The number of those that responded with a nack.
     nacks: u32,
 }
 
@@ -34,7 +34,7 @@ impl Probe {
 }
 
 impl Membership {
-    /// Begins the probe of a new period, or goes on with the present one.
+    /// Advances the current probe, and starts a new one when a period begins.
     pub(super) fn drive_probe(&mut self, t: Instant) {
         if let Some(probe) = self.probe {
             if probe.verdict <= t {
@@ -72,8 +72,9 @@ impl Membership {
         });
     }
 
-    /// No direct answer: others ping as well, and this member once more, for its own datagram may be what was lost. A
-    /// stream to it may do where datagrams are not let through.
+    /// Handles a missing direct ack. Asks other members to ping the target, and pings it again in
+    /// case the first datagram was lost. Also tries a stream, which may work where datagrams are
+    /// blocked.
     fn on_ping_timeout(&mut self, t: Instant, mut probe: Probe) {
         let target = probe.target;
         let count = len_usize(u64::from(self.config.indirect_probes));
@@ -93,14 +94,14 @@ impl Membership {
         self.probe = Some(probe);
     }
 
-    /// A member has said something over a stream, after it was asked there ([`Effects::asks`](super::Effects::asks)):
-    /// it is alive, whatever became of the datagrams.
+    /// Notes that a member responded over a stream ([`Effects::asks`](super::Effects::asks)). It
+    /// counts as alive even if the datagrams were lost.
     pub fn vouch(&mut self, member: MemberId) {
         self.on_probe_answer(member);
         self.notify_suspect(member);
     }
 
-    /// The target answered, to whomever.
+    /// Handles a direct or indirect ack from the target.
     pub(super) fn on_probe_answer(&mut self, target: MemberId) {
         if self.probe.is_some_and(|probe| probe.target == target) {
             self.probe = None;
@@ -108,8 +109,9 @@ impl Membership {
         }
     }
 
-    /// Nobody had an answer: the target is a suspect, and is told so at once (buddy notice). Where others did not
-    /// even say that they had none, it is this member that hears badly (Lifeguard, "LHA-Probe").
+    /// Handles a failed probe: suspects the target and notifies it immediately (Lifeguard's buddy
+    /// system). Missing nacks indicate a problem at this member and worsen its local health
+    /// (Lifeguard, "LHA-Probe").
     fn on_probe_timeout(&mut self, t: Instant, probe: Probe) {
         self.probe = None;
         self.counters.probes_failed += 1;
@@ -125,7 +127,7 @@ impl Membership {
         }
     }
 
-    /// Pings for another.
+    /// Pings a target on behalf of another member.
     pub(super) fn on_ping_for(
         &mut self,
         t: Instant,
@@ -138,7 +140,7 @@ impl Membership {
             self.send(from, Some(header.sender), Body::Nack { echo }, &[]);
             return;
         };
-        // Lifeguard: the nack must come before the one who asked gives up.
+        // Lifeguard: the nack must arrive before the requester's probe times out.
         let patience = self.config.probe_timeout - self.config.ping_timeout;
         let due = t + patience * 4 / 5;
         let seq = self.send(address, Some(target), Body::Ping { to: target.into() }, &[]);
@@ -146,7 +148,7 @@ impl Membership {
         self.relays.insert((due, seq));
     }
 
-    /// Tells those for whom this member pings that there was no answer so far.
+    /// Sends a nack for each indirect ping that has received no ack in time.
     pub(super) fn drive_relays(&mut self, t: Instant) {
         while let Some((at, seq)) = self.relays.first().copied()
             && at <= t
@@ -183,7 +185,7 @@ impl Membership {
         }
     }
 
-    /// Spreads its own departure.
+    /// Gossips this member's departure.
     pub(super) fn drive_leave(&mut self, t: Instant) {
         let Phase::Leaving { until, next } = self.phase else { return };
         if next > t && until > t {
@@ -203,7 +205,7 @@ impl Membership {
         self.phase = Phase::Leaving { until, next: t + self.config.period / 5 };
     }
 
-    /// Where a member takes datagrams, and the incarnation that would answer.
+    /// A member's datagram address and current incarnation.
     pub(super) fn reach(&self, member: MemberId) -> Option<(SocketAddr, Incarnation)> {
         let entry = self.table.get(member)?;
         let said = entry.profile.as_ref()?;

@@ -1,4 +1,4 @@
-//! What may still be answered.
+//! Outstanding queries: datagrams that await a response.
 
 use alloc::collections::VecDeque;
 use core::net::SocketAddr;
@@ -6,10 +6,10 @@ use core::net::SocketAddr;
 use crate::ids::MemberId;
 use crate::time::Instant;
 
-/// A datagram that may be answered.
+/// A datagram that awaits a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Query {
-    /// Who may answer; none: whoever is at the address.
+    /// The expected responder; `None` accepts any member at the address.
     pub(super) to: Option<MemberId>,
     pub(super) why: Why,
     pub(super) sent: Instant,
@@ -17,20 +17,20 @@ pub(super) struct Query {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Why {
-    /// A ping of the running probe, or of one before.
+    /// A ping of the current or an earlier probe.
     Probe,
-    /// A request to another to ping the probe's target.
+    /// A request to another member to ping the probe's target.
     Indirect { target: MemberId, nacked: bool },
-    /// A ping for another.
+    /// A ping on behalf of another member.
     Relay { origin: SocketAddr, echo: u64, due: Instant },
-    /// For a proof, to tell a suspect of its suspicion, or to look after the dead.
+    /// A request for a freshness proof, a notification to a suspect, or a probe of a dead member.
     Other,
-    /// To a seed.
+    /// A join request to a seed.
     Seed(SocketAddr),
 }
 
-/// Questions by the number of their datagram. Numbers rise, so the list is sorted; there are few, and the latest
-/// are answered first.
+/// Queries by the sequence number of their datagram. Numbers increase, so the list is sorted. It is
+/// short, and responses mostly concern the latest queries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Queries {
     list: VecDeque<(u64, Query)>,
@@ -58,7 +58,7 @@ impl Queries {
         self.list.remove(place).map(|(_, query)| query)
     }
 
-    /// Adds the question of the last datagram.
+    /// Adds the query for the datagram just sent.
     pub(super) fn push(&mut self, seq: u64, query: Query) {
         let last = self.list.back().map(|(last, _)| *last);
         assert!(last.is_none_or(|last| last < seq), "numbers rise");

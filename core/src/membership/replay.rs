@@ -1,4 +1,4 @@
-//! Which datagrams of a sender were seen already: a sliding window, as in RFC 4303 section 3.4.3.
+//! Replay protection: a sliding window over each sender's datagrams, as in RFC 4303 section 3.4.3.
 
 /// The window over the sequence numbers of one sender's life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -11,7 +11,8 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// The window of a sender that has just proven that it sent number `top` now: nothing before it counts.
+    /// Creates the window of a sender that has just proven datagram `top` to be fresh. Earlier
+    /// datagrams are rejected.
     pub(crate) fn proven(life: u64, top: u64) -> Self {
         Self { life, top, seen: u64::MAX }
     }
@@ -20,7 +21,7 @@ impl Window {
         self.life
     }
 
-    /// True if the number was not seen and is not too old to know; then it counts as seen.
+    /// Marks `seq` as seen. Returns false if it is a duplicate or older than the window.
     pub(crate) fn accept(&mut self, seq: u64) -> bool {
         if seq > self.top {
             let ahead = seq - self.top;
@@ -52,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_too_old_to_know_do_not_count() {
+    fn numbers_older_than_the_window_are_rejected() {
         let mut window = Window::proven(1, 0);
         assert!(window.accept(1000));
         assert!(window.accept(1000 - 63) && !window.accept(1000 - 64));
@@ -60,7 +61,7 @@ mod tests {
     }
 
     proptest! {
-        /// The slow twin remembers every number.
+        /// The reference model remembers every number.
         #[test]
         fn accepts_each_number_once(
             seqs in proptest::collection::vec(prop_oneof![0..200_u64, any::<u64>()], 0..300),

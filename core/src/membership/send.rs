@@ -1,9 +1,9 @@
-//! Datagrams out, and datagrams in until it is clear that they count.
+//! Sends datagrams, and validates and dispatches received ones.
 //!
-//! A datagram counts if it is of this cluster, of its sender's latest life, not seen before, and if its sender has
-//! proven that it speaks now, by an answer to a datagram of this run. What was recorded and is sent again, by whomever,
-//! an hour or a year later, therefore changes nothing: it makes this member ask for a proof, or answer
-//! "I am here", no more.
+//! A datagram is accepted if it belongs to this cluster and to its sender's latest life, is not a
+//! duplicate, and its sender has proven freshness by responding to a datagram of this run. A
+//! replayed datagram therefore changes nothing, however old it is. At most it makes this member
+//! request a proof or send an ack.
 
 use core::net::SocketAddr;
 
@@ -19,12 +19,12 @@ use super::{Membership, Phase, State};
 use crate::ids::{MemberId, len_u64};
 use crate::time::Instant;
 
-/// What a datagram tells besides news.
+/// An update that a datagram carries in addition to queued gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Piece {
-    /// What a member said of itself.
+    /// A member's profile.
     Said(MemberId),
-    /// What is thought of it.
+    /// A member's state.
     Thought(MemberId),
 }
 
@@ -36,13 +36,14 @@ impl Piece {
     }
 }
 
-/// Most questions that may be answered at a time; the oldest are forgotten first.
+/// Maximum number of outstanding queries. The oldest are dropped first.
 pub(super) const ASKED_MAX: usize = 4096;
-/// News that did not fit into a datagram before it is closed.
+/// Number of updates that may fail to fit before a datagram counts as full.
 const MISFITS_MAX: usize = 3;
 
 impl Membership {
-    /// Sends a datagram with these members' news first, and as much other news as fits. Returns its number.
+    /// Sends a datagram with the updates in `first`, followed by as much gossip as fits. Returns
+    /// its sequence number.
     pub(super) fn send(
         &mut self,
         to: SocketAddr,
@@ -52,7 +53,7 @@ impl Membership {
     ) -> u64 {
         let (seq, mut writer) = self.open(body);
         self.write(&mut writer, first);
-        // Buddy notice (Lifeguard): the accused hears of it from whoever talks to it.
+        // Buddy system (Lifeguard): every datagram to an accused member carries the accusation.
         let accused = receiver.filter(|receiver| {
             let entry = self.table.get(*receiver);
             entry.is_some_and(|entry| entry.state() != State::Alive)
@@ -81,12 +82,12 @@ impl Membership {
         seq
     }
 
-    /// How often news is told (SWIM section 4.1).
+    /// The number of times that an update is transmitted (SWIM section 4.1).
     pub(super) fn tellings(&self) -> u32 {
         self.config.transmissions * rounds(self.table.present())
     }
 
-    /// Sends a datagram with nothing but what the receiver needs, to one that may not be who it says.
+    /// Sends a datagram without gossip, for a receiver whose identity is unproven.
     pub(super) fn send_bare(&mut self, to: SocketAddr, body: Body, pieces: &[Piece]) -> u64 {
         let (seq, mut writer) = self.open(body);
         self.write(&mut writer, pieces);
@@ -125,7 +126,7 @@ impl Membership {
         self.out.datagrams.push((to, bytes));
     }
 
-    /// Remembers that a datagram may be answered.
+    /// Registers a datagram as awaiting a response.
     pub(super) fn ask(&mut self, t: Instant, seq: u64, to: Option<MemberId>, why: Why) {
         let keep = self.config.period * (self.config.health_max + 2);
         while let Some(&(oldest, query)) = self.asked.oldest()
@@ -139,7 +140,7 @@ impl Membership {
         self.asked.push(seq, Query { to, why, sent: t });
     }
 
-    /// A datagram came. Whatever it is, it is not the caller's fault: it counts, or is dropped and counted.
+    /// Handles a received datagram. Never fails: an invalid datagram is dropped and counted.
     pub fn on_datagram(&mut self, now: Instant, from: SocketAddr, bytes: &[u8]) {
         let t = self.clock(now);
         match self.phase {
@@ -212,14 +213,16 @@ impl Membership {
         }
     }
 
-    /// What a sender that is behind with what it says of itself must hear: that it is known by a later incarnation.
+    /// Returns an update about the sender if this member knows a higher incarnation for it than the
+    /// header's.
     fn outdated(&self, header: &Header) -> Option<Piece> {
         let known = self.table.get(header.sender);
         let later = known.is_some_and(|entry| entry.incarnation > header.incarnation);
         later.then_some(Piece::Thought(header.sender))
     }
 
-    /// From a sender that has proven nothing yet in this run of this member, or not in its present life.
+    /// Handles a datagram whose sender has not proven freshness during this run, or not in its
+    /// current life.
     fn on_unproven(
         &mut self,
         t: Instant,
@@ -263,13 +266,13 @@ impl Membership {
         }
     }
 
-    /// From a life of the sender that is over. If it is the sender itself, put back to an earlier state, it must hear
-    /// of its later life, to begin one after it.
+    /// Handles a datagram from an earlier life of its sender. The sender may have been rolled back.
+    /// It must then learn of its later life, so that it can begin a higher one.
     fn on_stale(&mut self, from: SocketAddr, header: &Header, body: Body) {
         self.counters.stale += 1;
         match body {
             Body::Join | Body::Ping { .. } => {
-                // The sender is known by a later life, so there is something to tell of it.
+                // The sender is known by a later life, so the table has an update about it.
                 let pieces = [Piece::Thought(self.me), Piece::Thought(header.sender)];
                 self.send_bare(from, Body::Ack { echo: header.seq }, &pieces);
             }
@@ -293,7 +296,7 @@ impl Membership {
             return;
         }
         self.counters.twin += 1;
-        // A datagram of an earlier life of this member may still be on its way.
+        // A datagram from an earlier life of this member may still be in flight.
         if header.incarnation.life() > self.incarnation().life() {
             self.out.events.push(Event::Twin { address: Some(from) });
         }
@@ -329,7 +332,7 @@ impl Membership {
         })
     }
 
-    /// A ping was answered by the one it went to.
+    /// Handles an ack from the target of a ping.
     fn on_answer(&mut self, t: Instant, sender: MemberId, echo: u64) {
         if !self.may_answer(sender, echo) {
             return;

@@ -1,4 +1,4 @@
-//! How long a suspect has to refute (Lifeguard, "LHA-Suspicion").
+//! The suspicion timeout (Lifeguard, "LHA-Suspicion").
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -10,13 +10,14 @@ use crate::time::Instant;
 /// A suspicion of one incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Suspicion {
-    /// Who got no answer, sorted; at most [`ACCUSERS_MAX`].
+    /// The members whose probes failed, sorted; at most [`ACCUSERS_MAX`].
     pub(crate) accusers: Vec<MemberId>,
     pub(crate) since: Instant,
 }
 
 impl Suspicion {
-    /// Adds accusers. True if one of them is new: then the suspicion is news to others as well.
+    /// Adds accusers. Returns true if one is new, in which case the suspicion must be gossiped
+    /// again.
     pub(crate) fn add(&mut self, accusers: &[MemberId]) -> bool {
         let before = self.accusers.len();
         for accuser in accusers {
@@ -35,15 +36,15 @@ impl Suspicion {
             && accusers.iter().any(|accuser| self.accusers.binary_search(accuser).is_err())
     }
 
-    /// When the suspect is taken for dead, in a cluster of `present` members.
+    /// The time at which the suspect is declared dead, in a cluster of `present` members.
     pub(crate) fn until(&self, config: &Config, present: usize) -> Instant {
         self.since + timeout(config, present, self.accusers.len())
     }
 }
 
-/// The time that a suspect has: from `suspicion_max` times the least, when one member suspects it, down to the
-/// least, when `suspicion_confirmations` others do; the logarithm of their number decides in between. Where fewer
-/// others exist, they suffice.
+/// The suspicion timeout. It is `suspicion_max` times the minimum with one accuser, and falls
+/// logarithmically to the minimum at `suspicion_confirmations` confirmations. In a cluster too
+/// small for that number, confirmations from all other members suffice.
 pub(crate) fn timeout(config: &Config, present: usize, accusers: usize) -> Duration {
     let present = len_u64(present).max(1);
     let log10 =
@@ -71,8 +72,8 @@ fn nanos(duration: Duration) -> u128 {
 const FIXED_BITS: u32 = 16;
 const FIXED_ONE: u64 = 1 << FIXED_BITS;
 
-/// log2 of a number from 1 on, in units of 1/65,536, rounded down: the integer part is the place of the highest
-/// bit; each further bit comes from squaring what is left.
+/// The log2 of a positive number, in units of 1/65,536, rounded down. The integer part is the
+/// position of the highest bit; each fractional bit comes from squaring the remainder.
 fn log2_fixed(number: u64) -> u64 {
     let whole = number.max(1).ilog2();
     // The fraction's argument, 1 to 2 in units of 2^-32.
@@ -89,7 +90,8 @@ fn log2_fixed(number: u64) -> u64 {
     log
 }
 
-/// ceil(log2(present + 1)): rounds until an epidemic has reached all of so many members, about.
+/// ceil(log2(present + 1)): the approximate number of gossip rounds needed to reach `present`
+/// members.
 pub(crate) fn rounds(present: usize) -> u32 {
     len_u64(present).saturating_add(1).next_power_of_two().trailing_zeros()
 }
@@ -113,7 +115,8 @@ mod tests {
     fn a_suspicion_alone_lasts_longest_and_confirmations_shorten_it() {
         let config = Config::new(ClusterId(1));
         let times = [1, 2, 3, 4, 5].map(|accusers| timeout(&config, 100, accusers).as_millis());
-        // 5 * log10(100) = 10 periods at least, 6 times that at most, and halfway with the first of three.
+        // The minimum is 5 * log10(100) = 10 periods and the maximum 6 times that. The first of
+        // three confirmations gives the midpoint.
         assert_eq!(times[0].div_ceil(10), 6_000);
         assert_eq!(times[1].div_ceil(10), 3_500);
         assert!(times[2] < times[1] && times[2] > times[3], "{times:?}");
@@ -122,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn with_nobody_to_confirm_the_least_time_counts() {
+    fn the_minimum_timeout_applies_if_no_member_can_confirm() {
         let config = Config::new(ClusterId(1));
         assert_eq!(timeout(&config, 2, 1), Duration::from_secs(5));
         assert_eq!(timeout(&config, 3, 1), Duration::from_secs(30));

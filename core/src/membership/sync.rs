@@ -1,8 +1,9 @@
-//! Comparisons of whole views, and a look after the dead.
+//! Anti-entropy: syncs of whole views, and probes of dead members.
 //!
-//! Datagrams carry news; what was lost on all ways, or is older than a split, comes by comparison. Two hashes first;
-//! only where they differ the hashes of 64 parts, and then what is known of the members of the parts that differ.
-//! A quiet cluster pays for one hash.
+//! Datagrams carry recent updates. A sync delivers the updates that gossip lost or that predate the
+//! healing of a split. Two members first compare one hash. If it differs they compare the hashes of
+//! 64 buckets, and then exchange the entries of the buckets that differ. In an idle cluster a sync
+//! costs one hash.
 
 use alloc::vec::Vec;
 
@@ -35,7 +36,8 @@ impl Membership {
         self.out.syncs.push((partner, SyncMessage::Digest { hash: self.table.digest() }));
     }
 
-    /// A stream to a member is there: what each knows is compared at once, whether they know of each other or not.
+    /// Starts a sync as soon as a stream to `member` is connected, whether or not the two members
+    /// know each other.
     pub fn on_connected(&mut self, now: Instant, member: MemberId) {
         self.clock(now);
         match self.phase {
@@ -47,8 +49,9 @@ impl Membership {
         }
     }
 
-    /// A suspect hears of it over a stream, if there is one (the buddy notice, where datagrams may be what fails), and answers with
-    /// what it says of itself. A comparison would not do: a suspect is present, and the hashes are equal.
+    /// Notifies a suspect of the suspicion over a stream, if there is one, and requests its own
+    /// entry in return. This is the buddy system for the case that datagrams fail. An ordinary sync
+    /// would not work: a suspect counts as present, so the hashes are equal.
     pub(super) fn notify_suspect(&mut self, member: MemberId) {
         let entry = self.table.get(member);
         let Some(entry) = entry.filter(|entry| entry.state() == State::Suspect) else { return };
@@ -57,7 +60,8 @@ impl Membership {
         self.out.syncs.push((member, SyncMessage::Records { updates, wanted }));
     }
 
-    /// A dead member that answers was on the other side of a split. The ping tells it that it is thought dead.
+    /// Pings a dead member, which may just have been on the other side of a split. The ping informs
+    /// it that it is considered dead.
     fn probe_the_dead(&mut self, t: Instant) {
         let Some(member) = self.table.next_grave(&mut self.rng) else { return };
         let Some((address, _)) = self.reach(member) else { return };
@@ -65,7 +69,7 @@ impl Membership {
         self.ask(t, seq, Some(member), Why::Other);
     }
 
-    /// A message of a comparison came, over a stream with a member that has shaken hands with this one.
+    /// Handles a sync message from a stream that has completed its handshake.
     pub fn on_sync(&mut self, now: Instant, from: MemberId, message: SyncMessage) {
         let t = self.clock(now);
         match self.phase {
@@ -107,8 +111,8 @@ impl Membership {
         }
     }
 
-    /// Sends what is known of the members of some parts, in messages of bounded size. The last one asks for the
-    /// same of the other.
+    /// Sends the entries of the buckets in `parts`, in messages of bounded size. The last message
+    /// requests the buckets in `wanted` in return.
     fn send_records(&mut self, to: MemberId, parts: &[u8], wanted: Vec<u8>) {
         let mut updates = Vec::new();
         let mut bytes = 0;
@@ -131,7 +135,8 @@ impl Membership {
     }
 }
 
-/// What one member tells of another: what it said, if it is present, and what is thought of it, if that is more.
+/// The updates that describe a member in a sync: its profile if it is present, and its state unless
+/// it is alive.
 fn records(id: MemberId, entry: &Entry) -> impl Iterator<Item = Claim<'_>> {
     let said = entry.said(id).filter(|_| entry.is_present());
     let thought = entry.thought(id).filter(|_| entry.state() != State::Alive);

@@ -1,4 +1,4 @@
-//! All members known, what is thought of each, and the order in which they are probed.
+//! The member table: all known members, their states and the probe order.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -15,28 +15,28 @@ use crate::ids::{MemberId, len_u64};
 use crate::rng::Rng;
 use crate::time::Instant;
 
-/// What is known of one member.
+/// The table's entry for one member.
 ///
-/// Two things grow, each by itself: what it said last (`profile` with its incarnation), and what is thought of it
-/// (incarnation and state, ordered by incarnation first and by state second). Both only ever rise, so the order in
-/// which news comes does not matter.
+/// Two values advance independently: the latest profile (`profile`, with its own incarnation), and
+/// the pair of incarnation and state, ordered by incarnation first. Both only increase, so the
+/// order in which updates arrive does not matter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
-    /// What it said of itself last. None: it was accused before anything was heard of it.
+    /// The latest profile. `None` if an accusation arrived before any profile.
     pub(crate) profile: Option<Statement>,
     pub(crate) incarnation: Incarnation,
     pub(crate) standing: Standing,
-    /// Its datagrams seen, once it has proven that it sends them now.
+    /// The replay window, once the member has proven freshness.
     pub(crate) window: Option<Window>,
     pub(crate) rtt: Option<RoundTrip>,
-    /// Whether it is in the list of those to probe, or of the dead.
+    /// Whether the member is in the probe order. `buried` is the same for the list of dead members.
     listed: bool,
     buried: bool,
-    /// When its state is over: the end of a suspicion, or of remembering.
+    /// When the suspicion or the tombstone expires.
     pub(crate) timer: Option<Instant>,
 }
 
-/// What is thought of a member.
+/// A member's state, with the details of a suspicion.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Standing {
     Alive,
@@ -53,7 +53,7 @@ pub(crate) struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// Takes a sample in.
+    /// Adds a sample to the estimate.
     pub(crate) fn with(before: Option<Self>, sample: Duration) -> Self {
         let Some(Self { smoothed, deviation }) = before else {
             return Self { smoothed: sample, deviation: sample / 2 };
@@ -64,7 +64,7 @@ impl RoundTrip {
         }
     }
 
-    /// How long an answer takes at most, most likely.
+    /// The likely upper bound of the response time.
     pub(crate) fn timeout(self) -> Duration {
         self.smoothed + self.deviation * 4
     }
@@ -93,7 +93,7 @@ impl Entry {
         }
     }
 
-    /// True for a member of the present view: not gone, and not just a name in an accusation.
+    /// Whether the member is in the current view: alive or suspect, and with a known profile.
     pub(crate) fn is_present(&self) -> bool {
         self.profile.is_some() && self.state().is_present()
     }
@@ -103,7 +103,8 @@ impl Entry {
         Some(Member { id, incarnation: self.incarnation, state: self.state(), profile })
     }
 
-    /// What is thought of it, for others. None for an alive member that never said who it is, which does not exist.
+    /// The member's state as an update. `None` for an alive member without a profile, which cannot
+    /// occur.
     pub(crate) fn thought(&self, member: MemberId) -> Option<Claim<'_>> {
         let incarnation = self.incarnation;
         match &self.standing {
@@ -117,19 +118,19 @@ impl Entry {
         }
     }
 
-    /// What it said of itself, for others.
+    /// The member's profile as an update.
     pub(crate) fn said(&self, member: MemberId) -> Option<Claim<'_>> {
         let statement = self.profile.as_ref()?;
         let (incarnation, profile) = (statement.at, statement.bytes());
         Some(Claim::Alive { member, incarnation, profile })
     }
 
-    /// What the rest of the table knows of it.
+    /// The parts of this entry that the table counts or indexes.
     fn trace(&self, id: MemberId) -> Trace {
         Trace { gone: !self.state().is_present(), timer: self.timer, mark: self.mark(id) }
     }
 
-    /// Its part in the hashes, if it is present.
+    /// The entry's contribution to the hashes, if the member is present.
     fn mark(&self, id: MemberId) -> Option<Mark> {
         let statement = self.profile.as_ref().filter(|_| self.is_present())?;
         let view = hash([id.0, self.incarnation.0]);
@@ -138,7 +139,7 @@ impl Entry {
     }
 }
 
-/// What of an entry is also counted or listed elsewhere in the table.
+/// The parts of an entry that are also counted or indexed elsewhere in the table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Trace {
     gone: bool,
@@ -160,7 +161,7 @@ fn hash(words: [u64; 2]) -> u64 {
     XxHash64::oneshot(0, &bytes)
 }
 
-/// The part of the view that a member belongs to.
+/// The sync bucket that a member belongs to.
 pub(crate) fn bucket_of(id: MemberId) -> usize {
     let bucket = hash([id.0, 0]) % len_u64(BUCKETS);
     usize::try_from(bucket).expect("less than BUCKETS")
@@ -169,16 +170,18 @@ pub(crate) fn bucket_of(id: MemberId) -> usize {
 /// All members known, this one included.
 ///
 /// Invariants, checked by [`Table::check`]:
-/// 1. `present`, `gone`, `ring_hash` and `buckets` are what the entries add up to.
-/// 2. Each entry's timer is in `ends` if the member is not gone, in `tombs` if it is; nothing else is there.
-/// 3. Each present member but this one is in `order` once; each dead one with a profile is in `graves` once.
+/// 1. `present`, `gone`, `ring_hash` and `buckets` match the entries.
+/// 2. Each entry's timer is in `ends` if the member is not gone, in `tombs` if it is; nothing else
+///    is there.
+/// 3. Each present member but this one is in `order` once; each dead one with a profile is in
+///    `graves` once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     me: MemberId,
     entries: BTreeMap<MemberId, Box<Entry>>,
-    /// Ends of suspicions.
+    /// Expiry times of suspicions.
     ends: BTreeSet<(Instant, MemberId)>,
-    /// When the gone are forgotten.
+    /// Expiry times of tombstones.
     tombs: BTreeSet<(Instant, MemberId)>,
     order: Round,
     graves: Round,
@@ -213,13 +216,14 @@ impl Table {
         self.present
     }
 
-    /// Members of whom there is an entry that is no tombstone, and always this one: it may come back.
+    /// The number of entries that are not tombstones. This member always counts, because it may
+    /// rejoin.
     pub(crate) fn known(&self) -> usize {
         let own = self.get(self.me).is_some_and(|own| !own.state().is_present());
         self.entries.len() - self.gone + usize::from(own)
     }
 
-    /// Tombstones.
+    /// The number of tombstones.
     pub(crate) fn gone(&self) -> usize {
         self.gone
     }
@@ -241,7 +245,8 @@ impl Table {
         self.entries.iter().map(|(&id, entry)| (id, entry.as_ref()))
     }
 
-    /// Changes what the rest of the table does not depend on: window and round-trip time.
+    /// Mutable access to the replay window and the round-trip time, on which the rest of the table
+    /// does not depend.
     pub(crate) fn contact(
         &mut self,
         id: MemberId,
@@ -249,7 +254,7 @@ impl Table {
         self.entries.get_mut(&id).map(|entry| (&mut entry.window, &mut entry.rtt))
     }
 
-    /// Adds a member of whom nothing is known.
+    /// Adds a member that has no entry yet.
     pub(crate) fn insert(&mut self, id: MemberId, entry: Entry, rng: &mut Rng) {
         let before = self.entries.insert(id, Box::new(entry));
         assert!(before.is_none(), "a member has one entry");
@@ -257,7 +262,7 @@ impl Table {
         self.count(id);
     }
 
-    /// Changes an entry, and all that depends on it. False if there is none.
+    /// Changes an entry and updates the derived state. Returns false if there is no entry.
     pub(crate) fn update(
         &mut self,
         id: MemberId,
@@ -283,7 +288,7 @@ impl Table {
         self.graves.forget(id, entry.buried);
     }
 
-    /// Takes an entry out of the sums and timers, as it was.
+    /// Removes an entry's previous contribution from the sums and timers.
     fn discount(&mut self, id: MemberId, Trace { gone, timer, mark }: Trace) {
         if let Some(at) = timer {
             if gone {
@@ -301,7 +306,7 @@ impl Table {
         }
     }
 
-    /// Brings an entry into the sums and timers.
+    /// Adds an entry's contribution to the sums and timers.
     fn count(&mut self, id: MemberId) {
         let Some(entry) = self.entries.get(&id) else { return };
         let Trace { gone, timer, mark } = entry.trace(id);
@@ -321,7 +326,8 @@ impl Table {
         }
     }
 
-    /// Brings an entry into the lists where it belongs. Where it does not any more it stays until its turn comes.
+    /// Adds an entry to the probe lists that it belongs in. Removal is lazy: a stale entry is
+    /// dropped when its turn comes.
     fn list(&mut self, id: MemberId, rng: &mut Rng) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         if id != self.me && entry.is_present() && !entry.listed {
@@ -339,12 +345,13 @@ impl Table {
         self.ends.first().copied()
     }
 
-    /// Who is forgotten next.
+    /// The tombstone that expires next.
     pub(crate) fn next_tomb(&self) -> Option<(Instant, MemberId)> {
         self.tombs.first().copied()
     }
 
-    /// The next member to probe: each present one once a round, each round in another order (SWIM section 4.3).
+    /// The next member to probe. Each round visits every present member once, in a new random order
+    /// (SWIM section 4.3).
     pub(crate) fn next_target(&mut self, rng: &mut Rng) -> Option<MemberId> {
         let entries = &mut self.entries;
         self.order.next(rng, |id| match entries.get_mut(&id) {
@@ -356,7 +363,7 @@ impl Table {
         })
     }
 
-    /// A dead member to probe: each in turn.
+    /// The next dead member to probe, in round-robin order.
     pub(crate) fn next_grave(&mut self, rng: &mut Rng) -> Option<MemberId> {
         let entries = &mut self.entries;
         self.graves.next(rng, |id| match entries.get_mut(&id) {
@@ -368,10 +375,10 @@ impl Table {
         })
     }
 
-    /// Up to `count` other present members, drawn, each once, none of them `except`.
+    /// Picks up to `count` distinct present members at random, other than this member and `except`.
     pub(crate) fn draw(&self, rng: &mut Rng, count: usize, except: MemberId) -> Vec<MemberId> {
         let mut drawn = Vec::with_capacity(count);
-        // A list of which half is gone gives enough after a few tries; a short list gives what it has.
+        // A few tries suffice even if half of the list is stale. A short list yields fewer members.
         for _ in 0..count * 4 {
             if drawn.len() == count {
                 break;
@@ -418,8 +425,7 @@ impl Table {
     }
 }
 
-/// Members in a drawn order, gone through again and again. Who does not belong any more is dropped when its turn
-/// comes.
+/// A shuffled round-robin list of members. A stale member is dropped when its turn comes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Round {
     ids: Vec<MemberId>,
@@ -427,7 +433,7 @@ struct Round {
 }
 
 impl Round {
-    /// Puts a member at a random place, as SWIM does with those that join.
+    /// Inserts a member at a random position, as SWIM does for joining members.
     fn add(&mut self, id: MemberId, rng: &mut Rng) {
         self.ids.push(id);
         let place = rng.below(len_u64(self.ids.len()));

@@ -1,12 +1,12 @@
-//! What members say to each other in datagrams, and over streams to compare their views.
+//! The wire format of membership datagrams and sync messages.
 //!
 //! ```text
 //! cluster (8) | sender (8) | seq (8) | incarnation (8) | version (1) | body | updates...
 //! ```
 //!
-//! The four numbers are little-endian. Body and updates are postcard. What protects a datagram on its way names
-//! cluster, sender and seq itself, so it need not carry them twice ([`Stamp`]). Everything is decoded before anything
-//! is believed.
+//! The four numbers are little-endian. Body and updates are postcard. The authentication layer
+//! already carries cluster, sender and seq, so they need not be sent twice ([`Stamp`]). A datagram
+//! is fully decoded before any of it is applied.
 
 use alloc::vec::Vec;
 
@@ -17,31 +17,31 @@ use super::member::{Incarnation, Profile, ProfileRef};
 use crate::bounded;
 use crate::ids::{ClusterId, MemberId};
 
-/// The version of the protocol that this code speaks.
+/// The protocol version.
 pub(crate) const VERSION: u8 = 1;
 /// Bytes before the version.
 pub(crate) const HEADER_BYTES: usize = 32;
 /// Bytes before the body.
 pub(crate) const PREFIX_BYTES: usize = HEADER_BYTES + 1;
-/// Longest body.
+/// Maximum size of a body in bytes.
 pub(crate) const BODY_BYTES_MAX: usize = 1 + 10 + 10;
-/// Longest update, but for the profile in it.
+/// Maximum size of an update in bytes, excluding its profile.
 pub(crate) const UPDATE_BYTES_MAX: usize = 1 + 10 + 8 + 1 + ACCUSERS_MAX * 10;
 /// Buckets by which two views are compared.
 pub(crate) const BUCKETS: usize = 64;
-/// Most updates in one message of a comparison: far more than fit in its bytes.
+/// Maximum number of updates in one sync message; far more than its size limit allows.
 const RECORDS_MAX: usize = 1 << 15;
 
-/// The numbers that a datagram begins with and that its protection repeats: from whom it is, and which of the sender's
-/// it is. A sender's `seq` rises with each datagram that it makes in one run, and is below 2⁴⁰ for longer than a run
-/// lasts: it can be the nonce of an authenticated encryption whose key is of this run only.
+/// The leading fields of a datagram, which the authentication layer also carries. `seq` increases
+/// with each datagram of a run and stays below 2⁴⁰ for longer than a run lasts. It can therefore be
+/// the nonce for authenticated encryption with a per-run key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
     /// The cluster.
     pub cluster: ClusterId,
     /// The sender.
     pub sender: MemberId,
-    /// Which datagram of the sender.
+    /// The sender's sequence number for the datagram.
     pub seq: u64,
 }
 
@@ -49,7 +49,7 @@ impl Stamp {
     /// Bytes of a stamp.
     pub const BYTES: usize = 24;
 
-    /// The stamp of a datagram, and what follows it. None: it is too short.
+    /// Splits a datagram into its stamp and the remainder. Returns `None` if it is too short.
     #[must_use]
     pub fn split(datagram: &[u8]) -> Option<(Self, &[u8])> {
         let (stamp, rest) = datagram.split_first_chunk::<{ Self::BYTES }>()?;
@@ -58,7 +58,7 @@ impl Stamp {
         Some((stamp, rest))
     }
 
-    /// The datagram that [`split`](Self::split) took apart.
+    /// Reassembles a datagram; the inverse of [`split`](Self::split).
     #[must_use]
     pub fn join(&self, rest: &[u8]) -> Vec<u8> {
         let mut datagram = Vec::with_capacity(Self::BYTES + rest.len());
@@ -79,44 +79,47 @@ fn words<const N: usize>(bytes: &[u8]) -> [u64; N] {
     })
 }
 
-/// What each datagram begins with.
+/// The header of every datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) cluster: ClusterId,
     pub(crate) sender: MemberId,
     /// The sender's incarnation.
     pub(crate) incarnation: Incarnation,
-    /// Rises with each datagram of the sender, to whomever it goes; drawn at its start.
+    /// Increases with each datagram of the sender, regardless of destination. Starts at a random
+    /// value.
     pub(crate) seq: u64,
 }
 
-/// What a datagram is for. Variants are only added, at the end. `echo` is the seq of the datagram that is answered.
+/// The kind of a datagram. Only add variants, at the end. `echo` is the seq of the datagram being
+/// responded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Body {
-    /// Are you there, `to`? Whoever else has its address now does not answer.
+    /// Probes `to`. Another member that now has its address does not respond.
     Ping { to: Recipient },
-    /// I am.
+    /// Acknowledges a ping.
     Ack { echo: u64 },
-    /// I am, and are you? I have no proof that you sent this now: answer with an `Ack`.
+    /// Acknowledges a ping and requests an `Ack` in return, as proof of freshness.
     AckProve { echo: u64 },
-    /// Ping `target` for me.
+    /// Asks the receiver to ping `target`.
     PingFor { target: MemberId },
-    /// It answered.
+    /// The target of a `PingFor` responded.
     Relayed { echo: u64 },
-    /// It has not answered so far, but I am there (Lifeguard's nack).
+    /// The target of a `PingFor` has not responded yet (Lifeguard's nack).
     Nack { echo: u64 },
-    /// Let me in. From a member that knows nobody's id.
+    /// Requests admission. The sender does not know the receiver's id.
     Join,
-    /// I belong to another cluster or speak another version; answer to `Join`.
+    /// Response to a `Join` from another cluster or protocol version.
     Foreign,
     /// Updates only.
     Gossip,
-    /// What do you know of this member?
+    /// Requests the receiver's entry for a member.
     Pull { member: MemberId },
 }
 
-/// The last 32 bits of a member's id, little-endian. It is only to tell those apart who have one address one after the
-/// other; an answer names its sender in full, so one of the wrong member counts for nothing.
+/// The low 32 bits of a member's id, little-endian. They only distinguish members that use the same
+/// address in sequence. A response carries its sender's full id, so a response from the wrong
+/// member is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Recipient([u8; 4]);
 
@@ -127,39 +130,39 @@ impl From<MemberId> for Recipient {
     }
 }
 
-/// The place of `Join` among the bodies: read from datagrams that cannot be decoded any further.
+/// The variant tag of `Join`, read from datagrams that cannot be decoded any further.
 const JOIN_TAG: u8 = 6;
 
-/// One thing known of one member (SWIM section 4.2; `Left` as a state of its own).
+/// An update about one member (SWIM section 4.2, with `Left` as a separate state).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Update {
-    /// What the member says of itself.
+    /// The member is alive.
     Alive {
         /// The member.
         member: MemberId,
-        /// Its incarnation when it said so.
+        /// The incarnation of the profile.
         incarnation: Incarnation,
-        /// What it said.
+        /// The member's profile.
         profile: Profile,
     },
-    /// It did not answer.
+    /// The member failed a probe.
     Suspect {
         /// The member.
         member: MemberId,
         /// The incarnation that is accused.
         incarnation: Incarnation,
-        /// Who got no answer.
+        /// The members whose probes failed.
         #[serde(deserialize_with = "bounded::list::<ACCUSERS_MAX, _, _>")]
         accusers: Vec<MemberId>,
     },
-    /// It did not refute.
+    /// The member did not refute a suspicion in time.
     Dead {
         /// The member.
         member: MemberId,
         /// The incarnation that is dead.
         incarnation: Incarnation,
     },
-    /// It said that it leaves.
+    /// The member announced its departure.
     Left {
         /// The member.
         member: MemberId,
@@ -169,7 +172,7 @@ pub enum Update {
 }
 
 impl Update {
-    /// Of whom.
+    /// The member that the update is about.
     #[must_use]
     pub fn member(&self) -> MemberId {
         match self {
@@ -180,7 +183,7 @@ impl Update {
         }
     }
 
-    /// Of which incarnation.
+    /// The incarnation that the update is about.
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         match self {
@@ -191,7 +194,8 @@ impl Update {
         }
     }
 
-    /// Hands it over as it would lie in a datagram. Not if a suspicion names too many accusers, or nobody.
+    /// Calls `take` with the update in its borrowed form. Does nothing for a suspicion with no
+    /// accusers or too many.
     pub(crate) fn with_claim(&self, take: impl FnOnce(Claim<'_>)) {
         let (member, incarnation) = (self.member(), self.incarnation());
         match self {
@@ -218,33 +222,35 @@ impl Update {
     }
 }
 
-/// A comparison of two views, over a stream between two members that have shaken hands. Each message stands alone:
-/// a lost one is made good by the next comparison.
+/// A message that compares two views, sent over a stream after the handshake. Each message is
+/// self-contained, and the next sync makes up for a lost one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SyncMessage {
-    /// The hash of the sender's view. Answered with `Buckets` if the receiver's differs, else not at all.
+    /// The hash of the sender's view. The receiver responds with `Buckets` only if its own hash
+    /// differs.
     Digest {
-        /// Over all members present.
+        /// The hash of all members present.
         hash: u64,
     },
-    /// The hashes of the parts of the sender's view. Answered with `Records` of the parts that differ.
+    /// The bucket hashes of the sender's view. The receiver responds with `Records` for the buckets
+    /// that differ.
     Buckets {
-        /// Over the members present of each part.
+        /// For each bucket, the hash of the members present.
         #[serde(deserialize_with = "bounded::list::<BUCKETS, _, _>")]
         hashes: Vec<u64>,
     },
-    /// What the sender knows of the members of some parts.
+    /// The sender's entries for some buckets.
     Records {
-        /// One or two for each member.
+        /// One or two updates for each member.
         #[serde(deserialize_with = "bounded::list::<RECORDS_MAX, _, _>")]
         updates: Vec<Update>,
-        /// The parts that the sender asks for in return.
+        /// The buckets that the sender requests in return.
         #[serde(deserialize_with = "bounded::list::<BUCKETS, _, _>")]
         wanted: Vec<u8>,
     },
 }
 
-/// Why a datagram was dropped. Nothing was changed by it.
+/// The reason why a datagram was dropped. It has had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Unreadable {
     Malformed,
@@ -252,7 +258,7 @@ pub(crate) enum Unreadable {
     Version { joins: bool },
 }
 
-/// Reads a datagram. Its updates are known to be readable then; nothing of them was copied.
+/// Decodes a datagram and validates its updates without copying them.
 pub(crate) fn decode(
     cluster: ClusterId,
     bytes: &[u8],
@@ -276,7 +282,7 @@ pub(crate) fn decode(
     Ok((header, body, claims))
 }
 
-/// The updates of a datagram that was found readable.
+/// The updates of a validated datagram.
 #[derive(Clone, Debug)]
 pub(crate) struct Claims<'a> {
     rest: &'a [u8],
@@ -292,7 +298,7 @@ impl<'a> Iterator for Claims<'a> {
     }
 }
 
-/// An [`Update`] where it lies: in a datagram, or in the table.
+/// An [`Update`] borrowed from a datagram or from the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim<'a> {
     Alive { member: MemberId, incarnation: Incarnation, profile: &'a [u8] },
@@ -301,7 +307,7 @@ pub(crate) enum Claim<'a> {
     Left { member: MemberId, incarnation: Incarnation },
 }
 
-/// What an [`Update`] begins with: its variant, the member, the incarnation.
+/// The leading fields of an [`Update`]: variant, member and incarnation.
 type Opening = (u32, MemberId, Incarnation);
 const ALIVE: u32 = 0;
 const SUSPECT: u32 = 1;
@@ -327,7 +333,8 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Reads the first of these bytes' updates. None: it is malformed, or a profile is out of bounds.
+    /// Decodes the first update in `bytes`. Returns `None` if it is malformed or its profile is out
+    /// of bounds.
     fn take(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (opening, rest) = postcard::take_from_bytes::<Opening>(bytes).ok()?;
         let (variant, member, incarnation) = opening;
@@ -368,7 +375,7 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// The same as a value of its own.
+    /// Converts the claim to an owned update.
     pub(crate) fn to_update(self) -> Update {
         match self {
             Self::Alive { member, incarnation, profile } => {
@@ -384,7 +391,7 @@ impl<'a> Claim<'a> {
     }
 }
 
-/// Who suspects a member: 1 to [`ACCUSERS_MAX`] members.
+/// The 1 to [`ACCUSERS_MAX`] members that suspect a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Accusers {
     count: usize,
@@ -392,7 +399,7 @@ pub(crate) struct Accusers {
 }
 
 impl Accusers {
-    /// None if there are none, or too many.
+    /// Returns `None` if there are no accusers or too many.
     pub(crate) fn new(accusers: &[MemberId]) -> Option<Self> {
         let mut ids = [MemberId(0); ACCUSERS_MAX];
         ids.get_mut(..accusers.len())?.copy_from_slice(accusers);
@@ -458,7 +465,7 @@ impl Writer {
         fits
     }
 
-    /// True if not even the shortest update finds room.
+    /// Whether even the shortest update no longer fits.
     pub(crate) fn is_full(&self) -> bool {
         self.bytes.len() + SHORTEST_UPDATE > self.limit
     }
@@ -468,5 +475,5 @@ impl Writer {
     }
 }
 
-/// `Dead` of a member with a short id.
+/// The size in bytes of `Dead` for a member with a short id.
 const SHORTEST_UPDATE: usize = 1 + 1 + 8;

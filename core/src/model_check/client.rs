@@ -13,18 +13,18 @@ use crate::router::{Reach, Router};
 use crate::time::Instant;
 use crate::wire::message::Message;
 
-/// What runs above a router: a machine's part of the node, and the application.
+/// The code above a router: the node's part of a state machine, and the application.
 pub(super) trait Program: Clone + Hash {
-    /// A call to the router has ended.
+    /// Handles the reply to a call to the router.
     fn on_answer(&mut self, now: Instant, request: RequestId, result: Result<Reply, Failure>);
 
-    /// Does what is due. True when there was something.
+    /// Runs the work that is due. Returns true if there was any.
     fn drive(&mut self, now: Instant, router: &mut Router) -> bool;
 
-    /// When `drive` has something to do again.
+    /// When `drive` must next be called.
     fn deadline(&self) -> Option<Instant>;
 
-    /// Asserts what holds at the end of each turn.
+    /// Asserts the invariants at the end of each turn.
     fn check(&self, now: Instant);
 }
 

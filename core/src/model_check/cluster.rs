@@ -1,8 +1,8 @@
 //! One state of a search, and the events that can follow it.
 //!
-//! Messages arrive in any order. Timers that are due fire in any order, before or after them.
-//! When no timer is due, time may jump to the next one. That is free while no message can arrive,
-//! and else a *delay*, of which the [`Budget`] has few.
+//! Messages arrive in any order. Due timers fire in any order, before or after the messages. When
+//! no timer is due, time may jump to the next one. The jump is free while no message can arrive.
+//! Otherwise it is a *delay*, and the [`Budget`] allows only a few.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -24,18 +24,18 @@ use crate::wire::message::Message;
 #[derive(Clone, Hash)]
 pub(super) struct Cluster<P> {
     pub(super) now: Time,
-    /// The clients that live.
+    /// The live clients.
     pub(super) clients: Vec<Host<Client<P>>>,
     pub(super) groups: Vec<Host<Group>>,
-    /// Sorted by hash: the order of sending makes no other state.
+    /// Sorted by hash, so that the order of sending does not distinguish states.
     network: Vec<Hashed<Envelope>>,
     budget: Budget,
     crashes: Hashed<&'static [Crash]>,
 }
 
 impl<P: Program> Cluster<P> {
-    /// A client for each program, and groups from 1 on. `rates` are the speeds of their clocks in
-    /// percent, the clients' first; there are as many groups as rates are left.
+    /// Creates a client for each program, and groups numbered from 1. `rates` are the clock speeds
+    /// in percent, the clients' first. Each remaining rate adds one group.
     pub(super) fn new(
         programs: &[P],
         rates: &[u64],
@@ -74,7 +74,7 @@ impl<P: Program> Cluster<P> {
         clients.chain(self.groups.iter().map(|host| host.rate)).collect()
     }
 
-    /// All that can happen next; faults come last. Nothing when the cluster is at rest.
+    /// All possible next events, with faults last. Empty when the cluster is quiescent.
     pub(super) fn events(&self) -> Vec<Event> {
         let clients = self.clients.iter().map(|host| (host.id, host.wakes, host.due));
         let hosts = clients.chain(self.groups.iter().map(|host| (host.id, host.wakes, host.due)));
@@ -154,7 +154,7 @@ impl<P: Program> Cluster<P> {
     fn pass(&mut self, to: Time) {
         assert!(to <= Time(0).after(HORIZON), "REST: something goes on after {HORIZON:?}");
         self.now = to;
-        // A client that goes on may read its messages before it looks at its timers.
+        // A client that resumes may read its messages before it checks its timers.
         for host in &mut self.clients {
             host.wakes.take_if(|wakes| *wakes <= to);
         }
@@ -194,32 +194,32 @@ pub(super) fn leader_of(group: GroupId) -> MemberId {
     MemberId(group.0.into())
 }
 
-/// The most faults on one path.
+/// The maximum number of faults on one path.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Budget {
     pub(super) crashes: u8,
     /// Messages that are lost or repeated.
     pub(super) messages: u8,
-    /// Jumps of time while messages are on their way.
+    /// Time jumps while messages are in flight.
     pub(super) delays: u8,
 }
 
-/// What a crash can be.
+/// The kinds of crash.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Crash {
-    /// A client ends for ever. What it has sent still arrives.
+    /// A client stops permanently. Its sent messages still arrive.
     Death,
-    /// A client stands still while its clock runs. Its messages wait for it.
+    /// A client pauses while its clock runs. Its incoming messages are queued.
     Pause(Duration),
-    /// A group loses its leader's memory, and all messages from and to it until the end of the
-    /// election. Clients notice the broken connection at once, or never.
+    /// A group loses its leader's memory, and all its messages until the election ends. Clients
+    /// detect the broken connection immediately or never.
     Leader { election: Duration, is_noticed: bool },
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Event {
     Arrive(Hashed<Envelope>),
-    /// A message arrives, and stays on its way.
+    /// A message is delivered and also stays in flight.
     Repeat(Hashed<Envelope>),
     Lose(Hashed<Envelope>),
     Timer(MemberId),
@@ -268,7 +268,7 @@ impl<A: Actor> Host<A> {
         Self { actor: Hashed::new(actor), id, rate, due, wakes: None }
     }
 
-    /// What its clock says.
+    /// The reading of its clock.
     pub(super) fn clock(&self, now: Time) -> Instant {
         Instant(now.0 * self.rate)
     }
@@ -295,7 +295,8 @@ impl<A: Actor> Host<A> {
     }
 }
 
-/// Recent turns with their results: an actor makes the same turn beside many states of the others.
+/// A cache of recent turns and their results. An actor makes the same turn in many states of the
+/// other actors.
 pub(super) struct Turns<P> {
     clients: Vec<Option<Turn<Client<P>>>>,
     groups: Vec<Option<Turn<Group>>>,
@@ -332,7 +333,7 @@ impl fmt::Debug for Time {
 
 /// The id of the first client. Leaders have lower ones.
 const CLIENT_FIRST: u64 = 101;
-/// Every path is at rest by then.
+/// Every path is quiescent by this time.
 const HORIZON: Duration = Duration::from_secs(60);
-/// Most turns remembered, of clients and of groups.
+/// Maximum number of cached turns, for clients and for groups.
 const TURNS_MAX: usize = 1 << 13;

@@ -1,8 +1,8 @@
-//! A group as one correct log, over the real shard. Raft has a search of its own.
+//! A group modelled as one correct Raft log over the real shard. Raft has its own model check.
 //!
-//! A proposal is one entry, which commits and applies when it arrives. Stamps and ticks follow
-//! `crate::node::replica`, but a tick comes at its very time and not with the next beat. The wall clock
-//! of each group stands still at the group's number.
+//! A proposal is one entry, which is committed and applied when it arrives. Stamps and ticks follow
+//! `crate::node::replica`, but a tick occurs at its exact time rather than with the next heartbeat.
+//! Each group's wall clock is fixed at the group's number.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -27,9 +27,9 @@ use crate::wire::message::Message;
 pub(super) struct Group {
     id: GroupId,
     pub(super) worker: Worker<MemoryStore>,
-    /// Questions that the worker has not answered.
+    /// Queries that the worker has not answered.
     pub(super) pending_queries: BTreeMap<ReadId, PendingQuery>,
-    /// Answers to writes that have met a lock. They leave when a lock is freed.
+    /// Responses to writes that hit a lock. They are sent when a lock is released.
     blocked: Sends,
     /// The leader as a caller of groups.
     member: Client<ResolverTasks>,
@@ -99,7 +99,7 @@ impl Group {
                 }
             }
             Message::Ask { call, group, query, linearizable: _ } => {
-                // A counter would tell states apart by questions that are long answered.
+                // A counter would distinguish states by queries that completed long ago.
                 let last = self.pending_queries.keys().next_back();
                 let read = last.map_or(ReadId(0), |last| last.next());
                 let until = now + WATCH_WAIT;
@@ -125,7 +125,7 @@ impl Group {
         }
     }
 
-    /// A new leader has only what the store has. Its shard time goes on from the last entry.
+    /// A new leader has only the store's state. Its shard time continues from the last entry.
     fn become_leader(&mut self, now: Instant, send: &mut Sends) {
         self.worker = load(self.worker.store().clone());
         self.pending_queries.clear();
@@ -158,7 +158,7 @@ impl Group {
         self.run(StoreTask::Apply { group: self.id, entries, answers: true }, send)
     }
 
-    /// Sends the answers to questions, and returns the outcomes of an entry.
+    /// Runs a store task, sends the responses to queries, and returns the outcomes of an entry.
     fn run(&mut self, task: StoreTask, send: &mut Sends) -> Vec<ItemOutcome> {
         let (mut done, mut all) = (Vec::new(), Vec::new());
         self.worker.run([task], &mut done);

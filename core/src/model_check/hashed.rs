@@ -46,7 +46,7 @@ impl<T: fmt::Debug> fmt::Debug for Hashed<T> {
     }
 }
 
-/// 128 bits that stand for a value.
+/// The 128-bit hash of a value.
 pub(super) fn hash_of(value: &impl Hash) -> u128 {
     let mut bytes = Gathered(Vec::with_capacity(1024));
     value.hash(&mut bytes);

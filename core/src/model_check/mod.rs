@@ -1,4 +1,5 @@
-//! Every order of events between clients and groups, within bounds, on the real machines.
+//! A model checker that explores every order of events between clients and groups, within bounds,
+//! on the real state machines.
 //!
 //! | module | what it is |
 //! |---|---|
@@ -11,11 +12,11 @@
 //! | `transaction` | the same for two transactions over two groups |
 //! | `topic` | the same for commits, claims and the names of procs |
 //!
-//! A search of another machine brings a [`Program`] and a [`Judge`], and calls [`search`].
+//! To check another state machine, implement a [`Program`] and a [`Oracle`], and call [`search`].
 //!
-//! The search goes depth first, and has no limit of depth or states: if it returns, it is complete.
-//! Every path must come to rest, so a cycle is a failure, and so is an event after the horizon.
-//! A failure is a panic, of a judge or of core. The events that led to it are printed.
+//! The search is depth-first, with no limit on depth or states, so it is complete if it returns.
+//! Every path must become quiescent: a cycle is a failure, and so is an event after the horizon. A
+//! failure is a panic in a checker or in core, and prints the events that led to it.
 //! `sim/EXPLORED.md` has the counts and the limits.
 
 extern crate std;
@@ -38,19 +39,19 @@ use client::Program;
 use cluster::{Cluster, Event, Time, Turns};
 use hashed::hash_of;
 
-/// Says what is right. Its memory of the path is part of the state.
+/// Checks the invariants. Its memory of the path is part of the state.
 trait Oracle<P>: Clone + Hash {
-    /// Panics if the state after an event is wrong. Notes the situations that it shows.
+    /// Panics if the state after an event is wrong. Records the situations that the state reaches.
     fn on_state(&mut self, cluster: &Cluster<P>, situations: &mut Situations);
 
     /// Panics if something is left undone in a state without messages and timers.
     fn on_idle(&self, cluster: &Cluster<P>);
 }
 
-/// Names of situations that came about. They show that the bounds reach what they are meant to.
+/// The names of the situations reached. They show that the bounds cover the intended cases.
 type Situations = BTreeSet<&'static str>;
 
-/// What a complete search saw.
+/// The statistics of a complete search.
 #[derive(Debug, Default)]
 struct Counts {
     states: usize,
@@ -59,7 +60,7 @@ struct Counts {
     situations: Situations,
 }
 
-/// Visits and judges every state that can follow one of `starts`.
+/// Visits and checks every state that is reachable from `starts`.
 fn search<P: Program>(starts: &[Cluster<P>], oracle: &impl Oracle<P>) -> Counts {
     let (mut counts, mut turns) = (Counts::default(), Turns::new());
     for start in starts {
@@ -74,7 +75,7 @@ fn search<P: Program>(starts: &[Cluster<P>], oracle: &impl Oracle<P>) -> Counts 
 struct Search<'a, P: Program> {
     start: &'a Cluster<P>,
     seen: BTreeSet<u128>,
-    /// The states on the way to the present one, each with the event that followed.
+    /// The states on the path to the current one, each with the event that followed.
     path: Vec<(u128, Time, Event)>,
     turns: &'a mut Turns<P>,
     counts: &'a mut Counts,

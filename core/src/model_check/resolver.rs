@@ -1,4 +1,4 @@
-//! What a group's leader does for transactions: the real `Resolver`, as a program over a router.
+//! A group leader's transaction tasks: the real `Resolver`, as a program over a router.
 
 use alloc::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ impl Program for ResolverTasks {
     fn check(&self, _: Instant) {}
 }
 
-/// Gives a call an id. A counter would tell states apart by calls that are long answered.
+/// Assigns an id to a call. A counter would distinguish states by calls that completed long ago.
 pub(super) fn note_call<T>(asked: &mut BTreeMap<RequestId, T>, what: T) -> RequestId {
     let request = asked.keys().next_back().map_or(RequestId::internal(0), |last| last.next());
     asked.insert(request, what);

@@ -1,8 +1,8 @@
 //! Two clients commit one transaction each over two groups. Each test is one configuration.
 //!
-//! Both groups have a key `k`, and each transaction also writes its own name in both. The judge
+//! Both groups have a key `k`, and each transaction also writes its own name in both. The checker
 //! applies a transaction to a plain map in the state in which its name appears in the deciding
-//! group. In every state each key that a get could read must be as in that map.
+//! group. In every state, each key that a get could read must match that map.
 //!
 //! `RING_SEARCH=all` widens the bounds to those of `sim/EXPLORED.md`.
 
@@ -40,14 +40,14 @@ fn write_skew() {
     explore([(&[FIRST], &[DECIDING]), (&[DECIDING], &[FIRST])], &[CONFLICT, IN_DOUBT]);
 }
 
-/// Both write both keys unread: both groups must see them in one order.
+/// Both write both keys without reading them: both groups must see the writes in the same order.
 #[test]
 fn blind_writes() {
     let both = [FIRST, DECIDING];
     explore([(&[], &both), (&[], &both)], &[BOTH, LOCKED, IN_DOUBT]);
 }
 
-/// Searches a configuration: of each transaction, the groups in which it reads and writes `k`.
+/// Searches a configuration, which gives the groups in which each transaction reads and writes `k`.
 fn explore(plans: [(&[GroupId], &[GroupId]); 2], expected: &[&str]) {
     let ops = [0, 1].map(|who| ops_of(NAMES[who], plans[who]));
     let callers = [0, 1].map(|who| Caller::new(who, &ops[who]));
@@ -121,8 +121,8 @@ impl Program for Caller {
         is_busy
     }
 
-    /// The first caller wakes late, at whole seconds. Its dozens of tries at the lock of a dead
-    /// rival would multiply the states and show nothing new.
+    /// The first caller wakes late, at whole seconds. Its dozens of attempts on the lock of a dead
+    /// rival would multiply the states without adding coverage.
     fn deadline(&self) -> Option<Instant> {
         let grain = if self.who == 0 { 1_000_000_000 } else { 1 };
         self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(grain)))
@@ -134,13 +134,13 @@ impl Program for Caller {
     }
 }
 
-/// The transactions one after the other.
+/// The serial reference model of the transactions.
 #[derive(Clone, Hash)]
 struct Serial {
     ops: Hashed<[Ops; 2]>,
     /// Those that have committed, in order, with their revisions in the deciding group.
     commits: Vec<(usize, Revision)>,
-    /// Whether a caller has heard that its transaction did not happen.
+    /// Whether each caller has learned that its transaction did not commit.
     denied: [bool; 2],
 }
 
@@ -209,7 +209,7 @@ impl Oracle<Caller> for Serial {
     }
 }
 
-/// What a get would find now; none if it would wait.
+/// The value that a get would return now, or `None` if it would wait.
 fn get(
     cluster: &Cluster<Caller>,
     group: GroupId,
@@ -222,7 +222,8 @@ const FIRST: GroupId = GroupId(1);
 const DECIDING: GroupId = GroupId(2);
 const PARTITION: &str = "p";
 const NAMES: [&str; 2] = ["a", "b"];
-/// The first caller outlasts every fault. The second has time for a few tries after a lock.
+/// The first caller outlasts every fault. The second has time for a few attempts after a lock
+/// conflict.
 const DEADLINES: [Duration; 2] = [Duration::from_secs(10), Duration::from_millis(2)];
 const CRASHES: &[Crash] = &[
     Crash::Death,

@@ -1,4 +1,4 @@
-//! The node's part in the gathering: members that found a cluster with whom they find.
+//! Bootstrap by peer discovery, as wired into the node.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -18,25 +18,26 @@ use crate::wal::Recovered;
 use crate::wal::record::Record;
 use crate::wire::message::{Gather, Message};
 
-/// Names the gathering's dice.
+/// The id of peer discovery's RNG stream.
 const DISCOVERY_RNG: u64 = 4;
 
-/// What the node notes beside its gathering.
+/// The node's bookkeeping for peer discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct DiscoveryState {
-    /// The batch that makes durable what the gathering asked for.
+    /// The WAL batch that persists the last step of the discovery protocol.
     asked_at: Option<LogSeq>,
-    /// The batch that makes durable that this member belongs to a cluster: nobody is told before, nor is the application of
-    /// one that it founds.
+    /// The WAL batch that persists this member's membership in a cluster. Until it is durable, no
+    /// peer is notified, and an initial member does not emit `Event::Up`.
     pub(super) bootstrapped_at: Option<LogSeq>,
-    /// Addresses that it was told.
+    /// Addresses learned from peers.
     pub(super) introduced: BTreeSet<String>,
     pub(super) names: Names,
-    /// What the application was told last.
+    /// The progress last reported to the application.
     reported: Option<Progress>,
 }
 
-/// The gathering of a member that has no cluster and is to found one with others, or may have agreed to.
+/// Starts peer discovery for a member without a cluster that is configured to bootstrap one, or may
+/// already have agreed to a proposal.
 pub(super) fn begin(
     config: &Config,
     recovered: &Recovered,
@@ -62,7 +63,7 @@ pub(super) fn begin(
 }
 
 impl Node {
-    /// With each tick.
+    /// Advances peer discovery. Runs on each tick.
     pub(super) fn drive_discovery(&mut self, now: Instant) {
         self.follow_names();
         let Some(discovery) = &mut self.discovery else { return };
@@ -81,7 +82,7 @@ impl Node {
         }
     }
 
-    /// A link is up.
+    /// Adds a newly connected member to peer discovery.
     pub(super) fn on_discovery_link(&mut self, member: MemberId) {
         let (Some(discovery), Some(connected_peer)) =
             (&mut self.discovery, self.connected_peers.get(&member))
@@ -99,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Who answered a dial: it may be one of those whom this member was told to join.
+    /// Records which member answered a dial, because the address may be one of the `join` seeds.
     pub(super) fn note_found_at(&mut self, conn: ConnId, peer: MemberId) {
         let Some(address) = self.links.dialled(conn).map(String::from) else { return };
         if let Some(discovery) = &mut self.discovery {
@@ -128,7 +129,7 @@ impl Node {
         self.on_discovery_step(now, step);
     }
 
-    /// A member of a cluster answers those who look for one.
+    /// Sends the genesis of the existing cluster to a peer that is still in discovery.
     fn send_cluster(&mut self, to: MemberId, report: &Gather) {
         let Some(genesis) = self.known_genesis().filter(|_| report.cluster.is_none()) else {
             return;
@@ -138,7 +139,7 @@ impl Node {
         self.send(to, Message::Gather(Box::new(answer)));
     }
 
-    /// Dials somebody whom another one is connected to, too.
+    /// Dials an address that was learned from a peer.
     pub(super) fn introduce(&mut self, now: Instant, address: String) {
         let is_known = address == self.config.address
             || self.config.join.contains(&address)
@@ -153,8 +154,9 @@ impl Node {
         match step {
             Step::Wait => return,
             Step::Hold(genesis) => {
-                // From now on they promise something, above all its proposer. Of who is not here its next word counts, and
-                // not that of whoever came under its name before.
+                // From now on the acknowledgements of these members count, above all the
+                // proposer's, so their starts are tracked. For a disconnected member, track the
+                // start in its next handshake, not that of an earlier node with the same name.
                 for founder in &genesis.members {
                     if let Some(conn) = self.links.conn_of(founder.id) {
                         self.boots.insert(founder.id, self.links.boot_of(conn));
@@ -172,7 +174,7 @@ impl Node {
         self.discovery_state.asked_at = Some(self.log.next_seq());
     }
 
-    /// The cluster exists: this member takes part in it, or joins it.
+    /// Ends peer discovery because the cluster exists. This member is an initial member, or joins.
     fn belong(&mut self, now: Instant, genesis: Genesis) {
         self.discovery = None;
         self.discovery_state.asked_at = None;
@@ -210,7 +212,7 @@ impl Node {
     }
 }
 
-/// As [`crate::registry`] takes it; empty where none is told.
+/// Whether an address is valid in [`crate::registry`]. An empty address means that none is known.
 pub(super) fn is_address(address: &str) -> bool {
     address.len() <= TEXT_MAX && !address.contains(char::is_control)
 }

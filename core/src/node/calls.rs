@@ -1,4 +1,4 @@
-//! The application's calls: what is allowed, and which shard each goes to.
+//! Validates the application's calls and routes each to its shard.
 
 use alloc::boxed::Box;
 
@@ -20,8 +20,8 @@ use crate::time::{Instant, Now};
 use crate::wire::message::Leave;
 
 impl Node {
-    /// The only way for the application to act on the node. Accepted calls are answered by one
-    /// [`Output::Reply`] each, at their deadline at the latest.
+    /// Submits an application's call. Each accepted call produces exactly one [`Output::Reply`], at
+    /// its deadline at the latest.
     ///
     /// # Errors
     /// The call was not accepted; nothing changed.
@@ -64,7 +64,7 @@ impl Node {
         Ok(())
     }
 
-    /// A call that was accepted goes to its shard.
+    /// Routes an accepted call to its shard.
     pub(super) fn route(&mut self, now: Instant, request: RequestId, call: Call) {
         let has_home = matches!(call.action, Action::Semaphore(_) | Action::Topic(_));
         let place = if has_home { home_shard } else { shard_of };
@@ -152,7 +152,7 @@ impl Node {
     }
 }
 
-/// Whether the way of a call depends on the number of shards.
+/// Whether routing the action requires the number of shards.
 fn needs_shards(action: &Action) -> bool {
     !matches!(
         action,
@@ -167,7 +167,7 @@ fn needs_shards(action: &Action) -> bool {
     )
 }
 
-/// A length, if it is within its limit.
+/// Returns `len` if it is within `limit`.
 pub(super) fn within(what: &'static str, len: usize, limit: usize) -> Result<usize, Refused> {
     if len > limit {
         let (len, limit) = (crate::ids::len_u64(len), crate::ids::len_u64(limit));

@@ -1,5 +1,4 @@
-//! What is told of promises that were lost, see [`Loss`]: one event for all shards that one cause concerns, not one
-//! for each.
+//! Reports lost acknowledged writes (see [`Loss`]). All shards that share a cause share one event.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -13,23 +12,24 @@ use crate::raft::{Loss, Raft};
 use crate::registry::genesis::Genesis;
 use crate::time::Instant;
 
-/// What was noticed and not told yet, and what was told.
+/// Detected losses that are not yet reported, and those that have been.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Losses {
     noticed: BTreeMap<Cause, Noticed>,
-    /// When each cause was told last.
+    /// When each cause was last reported.
     reported: BTreeMap<Cause, Instant>,
-    /// Members that are connected to another start of this one: since when they say so, and when last.
+    /// The peers that reject this member as a duplicate, each with the times of its first and
+    /// latest rejection.
     pub(super) rejected_by: BTreeMap<MemberId, (Instant, Instant)>,
 }
 
-/// What several shards may have in common.
+/// A cause that several shards can share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Cause {
     End(MemberId),
     /// See [`Node::waits`].
     Waits(MemberId),
-    /// Each shard for itself: an operator must look at each.
+    /// Reported per shard, because an operator must inspect each one.
     Forgotten(GroupId),
 }
 
@@ -50,25 +50,26 @@ impl Cause {
     }
 }
 
-/// A member that others take for a copy of itself for this many election time-outs halts.
+/// A member halts after peers have rejected it as a duplicate for this number of election timeouts.
 const REJECTED_TIMEOUTS_MAX: u32 = 10;
 
-/// A shard without a leader for this many election time-outs is reported. Others may still be electing before.
+/// A shard is reported after it has had no leader for this number of election timeouts. Before
+/// that, an election may still be in progress.
 const LEADERLESS: u32 = 10;
 
 impl Node {
-    /// The link to this member is lost, and its next start may hold less than this one had confirmed.
+    /// Handles a lost link to a member, which may restart with fewer entries than it acknowledged.
     pub(super) fn suspect_peer_data_loss(&mut self, now: Instant, member: MemberId) {
         if member.is_client() {
             return;
         }
-        // To its next start they would say that it has what only this one had.
+        // The queued heartbeats assume entries that the member may lack after a restart.
         self.heartbeats.remove(&member);
         self.losses.reported.remove(&Cause::End(member));
         self.with_led_groups(now, |raft| raft.on_peer_lost(member));
     }
 
-    /// The link to this member is lost: the groups that it leads may elect early.
+    /// Handles a lost link to a member. The groups that it leads may start an election early.
     pub(super) fn lose_leader(&mut self, now: Instant, member: MemberId) {
         if member.is_client() {
             return;
@@ -86,7 +87,7 @@ impl Node {
         }
     }
 
-    /// This start follows an end that was not clean: see [`crate::raft`].
+    /// Applies the data-loss rules after an unclean shutdown; see [`crate::raft`].
     pub(super) fn suspect_own_data_loss(&mut self, now: Instant) {
         let first = self.genesis.as_ref().filter(|_| self.table.is_none()).map(Genesis::layout);
         let is_preferred = |id| self.preferred_leader(id, first.as_ref()) == Some(self.me);
@@ -102,7 +103,7 @@ impl Node {
         }
     }
 
-    /// An earlier start was told that its group has forgotten something, and this replica is still the same.
+    /// Quarantines a replica again if an earlier start found that its group has lost entries.
     pub(super) fn quarantine(&mut self, now: Instant, id: GroupId, loss: Loss) {
         let Loss::Forgotten { replica, .. } = loss else { return };
         if self.groups.get(&id).is_some_and(|group| group.raft.id() == replica) {
@@ -110,19 +111,21 @@ impl Node {
         }
     }
 
-    /// True when no promise of an earlier start can matter that its disk has lost: see rule 4 of [`crate::raft`].
+    /// Whether it no longer matters if this member's disk lost writes that an earlier start
+    /// acknowledged. See rule 4 of [`crate::raft`].
     #[must_use]
     pub fn is_sure_of_its_log(&self, now: Instant) -> bool {
         self.groups.values().all(|group| group.raft.is_cast_off() || group.raft.is_sure(now))
     }
 
-    /// Another member is connected to another start of this one, and says so. True when it has said so for long: until
-    /// then the other one may be about to end.
+    /// Handles a peer's report that it is connected to another start of this member. Returns true
+    /// once such reports have persisted. Until then the other start may be about to exit.
     ///
-    /// Only whose address was dialled is known, not who answers there. On the machine of a member that is dead a copy of
-    /// this one may have been started, which says the same: so a member that gossip calls dead turns nobody away who is
-    /// connected to others. Nor does anybody before there is a cluster: two members may have been given one name by
-    /// mistake.
+    /// Only the dialled address is known, not the identity of the responder. A copy of this member
+    /// that runs on a dead member's machine would send the same report. A report from a member that
+    /// gossip does not consider alive is therefore ignored while this node is connected to others.
+    /// Reports before bootstrap are ignored too, because two members may have been given the same
+    /// name by mistake.
     pub(super) fn is_rejected_for_too_long(&mut self, now: Instant, by: Option<MemberId>) -> bool {
         let Some(by) = by.filter(|by| *by != self.me) else { return false };
         let is_gone = self.alive.gossip().is_some()
@@ -149,8 +152,8 @@ impl Node {
         }
     }
 
-    /// Whether nobody can be elected in this shard: enough of its voters are connected, and still it has no leader.
-    /// A replica that is cut off, or while others elect, knows nothing of the kind.
+    /// Whether this shard cannot elect a leader: a quorum of its voters is connected, yet it has
+    /// none. An isolated replica cannot conclude that.
     fn waits(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| {
             let membership = group.raft.membership();
@@ -163,7 +166,8 @@ impl Node {
         })
     }
 
-    /// With each tick. The shards of one member notice the same cause within a moment of each other.
+    /// Emits the pending loss events. Runs on each tick, and delays each event briefly, because a
+    /// member's shards detect the same cause at slightly different times.
     pub(super) fn emit_losses(&mut self, now: Instant) {
         let patience = self.config.timers.election_max;
         let again = patience * 60;

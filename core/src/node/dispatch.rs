@@ -15,8 +15,8 @@ impl Node {
     pub(super) fn on_message(&mut self, now: Instant, conn: ConnId, message: Message) {
         self.links.on_heard(now, conn, &message);
         match self.links.member_of(conn) {
-            // The side that was dialled is done with the handshake when it has said welcome; the dialler judges it
-            // only then.
+            // The accepting side completes the handshake when it sends `Welcome`. The dialler
+            // checks it only then, so a refusal can still follow.
             Some(from) if let Message::Refuse(reason) = message => {
                 if from.is_client() {
                     self.peer_fault(Some(from), "a client refused its member");
@@ -38,8 +38,8 @@ impl Node {
                     self.outputs.0.push(Output::Disconnect { conn });
                 }
             }
-            // It follows the welcome at once and is not said again. A member without replicas has
-            // no other way to learn it.
+            // `Version` directly follows the `Welcome` and is not repeated. A member without
+            // replicas has no other way to learn the version.
             None if let Message::Version(version) = message
                 && self.links.pending_peer(conn).is_some_and(|peer| !peer.is_client()) =>
             {
@@ -52,7 +52,7 @@ impl Node {
         }
     }
 
-    /// What a message breaks that its sender may not send.
+    /// The protocol violation, if `from` is not allowed to send this message.
     fn breach(&self, from: MemberId, message: &Message) -> Option<&'static str> {
         let of_member = matches!(
             message,
@@ -79,15 +79,15 @@ impl Node {
                 | Message::Version(_)
                 | Message::Replication(_)
         ) {
-            return Some("a client told what the directory says");
+            return Some("a client sent a registry update");
         }
-        // The directory's own commands come from its leader, by the way of its own calls.
+        // Only the registry's leader writes to the registry, through its internal calls.
         let writes = matches!(
             message,
             Message::Open { group: GroupId::DIRECTORY, .. }
                 | Message::Propose { group: GroupId::DIRECTORY, .. }
         );
-        writes.then_some("a client wrote to the directory")
+        writes.then_some("a client wrote to the registry")
     }
 
     pub(super) fn on_peer_message(&mut self, now: Instant, from: MemberId, message: Message) {
@@ -96,9 +96,9 @@ impl Node {
             return;
         }
         match message {
-            // Repeated or late: the handshake is over.
+            // Duplicate or late, because the handshake is complete.
             Message::Hello(_) | Message::Welcome(_) | Message::Refuse(_) | Message::Pong => {}
-            // Taken with their connection.
+            // `on_request_message` handles these, because they need their connection.
             Message::Request { .. }
             | Message::RequestsTaken { .. }
             | Message::RequestsSent { .. }
@@ -136,7 +136,7 @@ impl Node {
                 self.router.on_proposed(now, group, session, outcomes, &mut self.outputs.0);
             }
             Message::NotLeader { group, hint } => {
-                // Without a link to the leader the same question would go round in circles.
+                // Without a link to the leader, following the hint would loop.
                 let hint = hint.filter(|&hint| self.links.conn_of(hint).is_some());
                 self.router.on_not_leader(now, from, group, hint);
             }
@@ -188,7 +188,7 @@ impl Node {
         self.with_group(now, group, |group, fx| group.raft.on_message(now, from, message, fx));
     }
 
-    /// Whether a replica is one that the directory names no more.
+    /// Whether the registry no longer lists a replica.
     fn is_void(&self, member: MemberId, group: GroupId, id: ReplicaId) -> bool {
         let replica = Replica { id, member };
         self.table.as_ref().is_some_and(|table| table.is_void(group, replica))

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::ids::GroupId;
 
-/// Groups in rising order. Unlike a tree it keeps its memory when it is emptied.
+/// Group ids in ascending order. Unlike a tree, the set keeps its allocation when it is cleared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct GroupSet(Vec<GroupId>);
 

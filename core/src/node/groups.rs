@@ -1,4 +1,4 @@
-//! The replicas of this member: their effects, reads, snapshots, and the cutting of their logs.
+//! This member's replicas: their effects, reads, snapshots and Raft log compaction.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -23,16 +23,16 @@ use crate::wal::Recovered;
 use crate::wal::record::Record;
 use crate::wire::message::{BeatOf, Message};
 
-/// Most apply tasks of one group that the store has not answered.
+/// Maximum number of outstanding apply tasks per group.
 const APPLYING_MAX: usize = 8;
-/// Bytes of entries in one apply task, about.
+/// Approximate bytes of entries in one apply task.
 const APPLY_BYTES: usize = 1 << 20;
-/// More promises than this for one batch are looked through for repetitions.
+/// Beyond this number, the acknowledgements that wait for one WAL batch are deduplicated.
 const HELD_MAX: usize = 256;
-/// Most leaderships that are handed to their preferred members in one go.
+/// Maximum number of leadership transfers to preferred members that start together.
 const HAND_OVERS: usize = 4;
 
-/// Empty effects, which keep their memory for the next step.
+/// An empty `Effects` whose allocations are reused by the next step.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Spare(Option<Box<Effects>>);
 
@@ -49,14 +49,15 @@ impl Hash for Spare {
 }
 
 impl Node {
-    /// The cluster exists: this member's replicas begin.
+    /// Creates this member's replicas after bootstrap.
     pub(super) fn bootstrap_groups(&mut self, now: Instant) {
         let genesis = self.genesis.clone().expect("a founded node has a genesis");
         let layout = genesis.layout();
         for id in genesis.all_groups() {
             let membership = layout.membership(id);
             if let Some(replica) = membership.on_member(self.me) {
-                // In the batch that says that the cluster exists: a replica that the log does not name was dropped.
+                // This goes in the batch that records the bootstrap, because a replica that is
+                // absent from the WAL counts as dropped.
                 self.records.push(Record::Replica { group: id, replica: replica.id });
                 self.add_new_group(now, id, replica.id, &layout);
             }
@@ -64,7 +65,7 @@ impl Node {
         self.keep_links(now);
     }
 
-    /// This member's replicas as they were.
+    /// Restores this member's replicas from the WAL.
     pub(super) fn restore_groups(
         &mut self,
         now: Instant,
@@ -73,7 +74,7 @@ impl Node {
         let genesis = self.genesis.clone().expect("a founded node has a genesis");
         let layout = genesis.layout();
         for (id, log) in mem::take(&mut recovered.groups) {
-            // Before its first cut a group's membership is that of the genesis.
+            // Until its first compaction, a group's base membership is that of the genesis.
             let membership = match log.cut_index {
                 LogIndex(0) => layout.membership(id),
                 _ => log.membership,
@@ -89,7 +90,7 @@ impl Node {
             };
             self.add_group(now, id, log.replica, &layout, durable)?;
         }
-        // What the store still has of a replica that was dropped before the crash.
+        // Delete leftover state of replicas that were dropped before the crash.
         let orphans: Vec<GroupId> =
             self.store.keys().copied().filter(|id| !self.groups.contains_key(id)).collect();
         for group in orphans {
@@ -100,7 +101,7 @@ impl Node {
         Ok(())
     }
 
-    /// An empty replica, made just now.
+    /// Adds a new, empty replica.
     pub(super) fn add_new_group(
         &mut self,
         now: Instant,
@@ -141,8 +142,8 @@ impl Node {
         if store.index < durable.cut_index {
             return Err(Halt::Contradiction {
                 what: format!(
-                    "the log of {id} is cut at {}, but the store holds only {}: the store was lost or \
-                     rolled back",
+                    "the Raft log of {id} is compacted up to {}, but the store holds only {}: the \
+                     store was lost or rolled back",
                     durable.cut_index, store.index
                 ),
             });
@@ -170,7 +171,7 @@ impl Node {
         Ok(())
     }
 
-    /// A step of one group: whatever it asks for is taken up.
+    /// Runs one step of a group and processes its effects.
     pub(super) fn with_group(
         &mut self,
         now: Instant,
@@ -178,7 +179,8 @@ impl Node {
         step: impl FnOnce(&mut Group, &mut Effects),
     ) {
         let Some(group) = self.groups.get_mut(&id) else {
-            // Before the cluster is founded here others may have begun.
+            // Other members may finish bootstrap before this one, so an early message is not a
+            // fault.
             if self.bootstrap.is_bootstrapped()
                 && !self.dropping.contains(&id)
                 && self.table.is_none()
@@ -200,7 +202,7 @@ impl Node {
         self.spare.0 = Some(fx);
     }
 
-    /// Leaves `fx` empty.
+    /// Processes a group's effects, and leaves `fx` empty.
     fn absorb(&mut self, now: Instant, id: GroupId, fx: &mut Effects) {
         let group = self.groups.get_mut(&id).expect("effects come from a group");
         if !fx.records.is_empty() {
@@ -211,7 +213,7 @@ impl Node {
             self.records.append(&mut fx.records);
         }
         if !fx.promises.is_empty() {
-            // Every record that this replica has made so far comes first.
+            // An acknowledgement waits for all of this replica's WAL records so far.
             let seq = group.last_record;
             if seq <= self.log.stored() {
                 for (to, message) in fx.promises.drain(..) {
@@ -221,8 +223,8 @@ impl Node {
                 let held = self.held.entry(seq).or_default();
                 for (to, message) in fx.promises.drain(..) {
                     let acknowledgement = (to, Message::Raft(message));
-                    // While a disk stands still its leader repeats itself; what would only be said twice is not
-                    // gathered without end.
+                    // While the disk stalls, the leader retransmits. Do not accumulate duplicate
+                    // acknowledgements without bound.
                     if held.len() < HELD_MAX || !held.contains(&acknowledgement) {
                         held.push(acknowledgement);
                     }
@@ -264,7 +266,7 @@ impl Node {
         }
     }
 
-    /// Beats of all groups for one member travel together.
+    /// Sends a Raft message. The heartbeats of all groups for one member are batched.
     fn send_raft(&mut self, to: MemberId, message: RaftMessage) {
         let (group, from, replica, term) = (message.group, message.from, message.to, message.term);
         if let Body::Beat(beat) = message.body {
@@ -297,13 +299,13 @@ impl Node {
         self.event(Event::LeaderChanged { group: id, term, leader });
     }
 
-    /// The end of a turn for one group.
+    /// Runs a group's end-of-turn work.
     pub(super) fn drive_group(&mut self, now: Instant, id: GroupId) {
         let append_bytes = self.config.limits.append_bytes;
         let version = self.version_for(id);
         let clocks = Now { instant: now, wall_ms: self.wall_ms };
         let proposes = self.groups.get(&id).is_some_and(|group| {
-            // A round whose first entry is refused would hold up the other groups for nothing.
+            // A round whose first entry is refused would delay the other groups needlessly.
             let entry = (id, group.raft.log().last_index().next());
             group.raft.may_propose().is_ok() && self.rounds.admit(now, entry, group.staged())
         });
@@ -376,7 +378,7 @@ impl Node {
         }
     }
 
-    /// For the group that sends a snapshot.
+    /// Runs `step` on the group that is sending a snapshot, or closes the snapshot if no group is.
     pub(super) fn on_group_of_snapshot(
         &mut self,
         now: Instant,
@@ -400,7 +402,7 @@ impl Node {
         });
     }
 
-    /// Asks the store to sync when the log has grown enough to be cut.
+    /// Requests a store sync when the WAL or the in-memory Raft logs are large enough to compact.
     pub(super) fn maybe_persist(&mut self) {
         self.begin_wal_compaction();
         let log_bytes = self.log.bytes();
@@ -418,12 +420,12 @@ impl Node {
         self.outputs.0.push(Output::Store(StoreTask::Persist));
     }
 
-    /// Bytes of entries in memory at which the logs are cut.
+    /// Bytes of entries in memory at which the Raft logs are compacted.
     pub(super) fn log_memory_max(&self) -> usize {
         usize::try_from(self.config.limits.log_bytes / 4).unwrap_or(usize::MAX)
     }
 
-    /// The store is durable up to these indexes: the logs can be cut.
+    /// Compacts the Raft logs after the store has become durable up to these indexes.
     pub(super) fn on_persisted(&mut self, now: Instant, states: &[StoreState]) {
         self.persist.under_way = false;
         let tail_bytes = self.config.limits.log_tail_bytes;
@@ -441,7 +443,7 @@ impl Node {
             self.with_group(now, id, |group, fx| {
                 group.persisted = group.persisted.max(state.index);
                 let mut target = group.compaction_target(if pins { 0 } else { tail_bytes });
-                // Who is being brought up needs what it lacks, as long as that can be held.
+                // Keep the entries that a catching-up replica needs, as long as they fit in memory.
                 if let Some(floor) = group.raft.needed_index(now, is_early)
                     && group.raft.log().bytes() < memory_max
                 {
@@ -449,7 +451,8 @@ impl Node {
                 }
                 let compacts = target > group.raft.log().cut_index();
                 if pins {
-                    // What cannot be cut moves to the log's end, so that an idle group pins nothing.
+                    // Rewrite the remaining entries at the end of the WAL, so that an idle group
+                    // pins no segment.
                     group.raft.rewrite(target, fx);
                 }
                 if compacts || pins {
@@ -463,8 +466,8 @@ impl Node {
         self.on_wal_compacted();
     }
 
-    /// Leaderships go to the members that the placement prefers, a few at a time, only where the heir could take
-    /// over at once.
+    /// Transfers leadership to the members that the placement prefers, a few groups at a time, and
+    /// only where the target can take over immediately.
     pub(super) fn hand_over(&mut self, now: Instant) {
         let mut successors = Vec::new();
         let filling = self.members_being_filled();
@@ -490,7 +493,7 @@ impl Node {
         }
     }
 
-    /// The member that should lead a group while it lives: what the directory says, or else how the group begins.
+    /// A group's preferred leader, from the registry or else from the initial layout.
     pub(super) fn preferred_leader(
         &self,
         id: GroupId,
@@ -502,13 +505,13 @@ impl Node {
         }
     }
 
-    /// Begins to change who takes part in a group that this member leads: among the replicas that the genesis
-    /// named, with the ids they have had from then on. For the directory to come, and for tests; no call of an
-    /// application leads here.
+    /// Starts a membership change in a group that this member leads. Only the replicas in the
+    /// genesis can be named, and they keep their original ids. This is for tests: no application
+    /// call reaches it.
     ///
     /// # Errors
-    /// See [`ProposeRefused`]: a member without a replica of the group is [`ProposeRefused::BadMembership`]. Nothing
-    /// changed.
+    /// See [`ProposeRefused`]. Naming a member without a replica of the group gives
+    /// [`ProposeRefused::BadMembership`]. Nothing changed.
     pub fn change_membership(
         &mut self,
         now: Now,

@@ -1,42 +1,49 @@
-//! The node's part in who is alive: it runs the failure detector ([`Membership`]) and says which of the *registered*
-//! members are alive.
+//! Membership in the node: runs the failure detector ([`Membership`]) and determines which
+//! *registered* members are alive.
 //!
-//! # Who counts
+//! # Live members
 //!
-//! Alive is who is registered and whom the failure detector holds for present. Both are needed:
+//! A member is alive if it meets both of these conditions:
 //!
-//! 1. *Registered*: in the newest table that this node was told of; before there is one, a founder of the genesis. So
-//!    neither a stranger who gossips nor a member that was replaced or has left, and does not know, ever owns a slot,
-//!    however alive it is. Members of other clusters do not get so far: their datagrams name another cluster.
-//! 2. *Present*: alive or suspect. A suspect can still refute, and slots that moved for every lost datagram would serve
-//!    nobody.
+//! 1. *Registered*: the member is in the newest registry table that this node has received or,
+//!    before there is a table, in the genesis. An unknown node that gossips therefore never owns a
+//!    slot, nor does a member that is unaware of having been replaced or removed. Members of other
+//!    clusters are rejected earlier, because their datagrams name another cluster.
+//! 2. *Present*: the failure detector considers the member alive or suspect. A suspect can still
+//!    refute, and slots should not move for every lost datagram.
 //!
-//! Of a member of which the failure detector knows nothing (it does not gossip, or has not been heard of yet) the link
-//! decides: alive is who is connected. A node without an address for datagrams, and every client, goes by links alone.
-//! One that gossips gives who was known by its link alone as long to come back as a suspect has at least: two that dial
-//! each other end the one connection when the other is up, which one of them hears first.
-//! Members whose tables and views are equal hold the same members for alive. No promise that needs a majority rests
-//! on it: it decides where requests go and what the application is told.
+//! If the failure detector has no information about a member (it does not gossip, or has not been
+//! heard from yet), the member is alive while its link is connected. Clients, and nodes without a
+//! datagram address, use links alone.
+//!
+//! When a gossiping node loses the link to a member that it knows only by that link, it waits for
+//! the minimum suspicion timeout. The reason is that two members that dial each other close one
+//! connection once the other is up, and one side sees the close first.
+//!
+//! Members with equal tables and views agree on the set of live members. No guarantee that needs a
+//! majority depends on this set. It determines only where requests go and which events the
+//! application receives.
 //!
 //! # Incarnations
 //!
-//! Each start begins a life of the failure detector that is greater than all before it: its upper part is the start
-//! counter, which is durable before this node says anything ([`Incarnation::before_start`]). So no record is needed.
+//! Each start begins with an incarnation greater than all earlier ones. Its upper part is the start
+//! counter, which is durable before this node sends anything ([`Incarnation::before_start`]), so
+//! incarnations need no WAL record.
 //!
-//! A peer can accuse a life that is later than the present one only if a later start of this very directory has spoken:
-//! the directory was put back. That is not refuted. Peers that saw the later start refuse the handshake, which
-//! halts this node; until then they hold it for dead, and are right to.
+//! A peer can accuse an incarnation of a later start only if this data directory was rolled back
+//! after that start. The node does not refute such an accusation. Peers that saw the later start
+//! refuse the handshake, which halts this node. Until then they correctly consider it dead.
 //!
 //! # Faults
 //!
-//! | fault | what it does |
-//! |---|---|
-//! | stopped in good order | says so, like one that leaves; the next start outranks it |
-//! | crash | the next start begins a greater life; nothing else of the failure detector is needed again |
-//! | a datagram or a comparison lost, late, twice | see [`membership`](crate::membership) |
-//! | links lost, datagrams pass | nothing changes: others are alive as long as they answer |
-//! | datagrams lost, links up | who answers on its link is vouched for; a suspect hears of it there, and refutes |
-//! | an old table | a member that it lacks does not count yet, one that it still has counts while it is present |
+//! - Clean shutdown: the member announces its departure, and its next start overrides that.
+//! - Crash: the next start has a greater incarnation. The failure detector needs no other state.
+//! - Lost, late or duplicated datagrams and syncs: see [`membership`](crate::membership).
+//! - Links down, datagrams delivered: no change. Members are alive as long as they respond.
+//! - Datagrams lost, links up: a response on the link counts as proof of life. A suspect learns of
+//!   the suspicion over the link, and refutes it.
+//! - Stale table: a member that is missing from it does not count yet. A removed member that it
+//!   still lists counts while that member is present.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -58,43 +65,44 @@ use crate::registry::Registered;
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
 
-/// Who is alive, as far as this node knows.
+/// This node's view of the live members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Alive {
-    /// None: this node does not gossip, or not yet.
+    /// `None` if this node does not gossip, or has not started yet.
     gossip: Option<Membership>,
     /// The registered members that are alive, sorted, this one included, as of the last turn.
     members: Vec<MemberId>,
-    /// Rises when `members` changes.
+    /// Incremented when `members` changes.
     version: u64,
-    /// The other registered members, as the application was told.
+    /// The other registered members, as last reported to the application.
     peers: BTreeMap<MemberId, Known>,
-    /// The table that all this follows from, by its version, and whether the cluster existed.
+    /// The inputs of the last computation: the table's version, and whether the cluster existed.
     follows: (u64, bool),
-    /// The failure detector or a link changed since.
+    /// The failure detector or a link has changed since the last computation.
     is_due: bool,
-    /// Its own departure is told.
+    /// This member has announced its departure.
     is_leaving: bool,
-    /// The failure detector was acted on in this turn.
+    /// The failure detector received input in this turn.
     is_touched: bool,
-    /// The same of the turn that has just ended.
+    /// The value of `is_touched` in the previous turn.
     was_touched: bool,
-    /// Who was asked over its link for want of an answer to a datagram, and when.
+    /// The member that was pinged over its link after it missed a datagram probe, and when.
     asked: Option<(MemberId, Instant)>,
-    /// Who was known by its link alone, has lost it, and counts until then.
+    /// Disconnected members that were known only by their link, each with the end of its grace
+    /// period.
     unlinked: BTreeMap<MemberId, Instant>,
 }
 
-/// What the application was told of a member.
+/// The state of a member as last reported to the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Known {
     peer: Peer,
-    /// The life that it was in; none was heard of where only a link tells.
+    /// The start that its incarnation belongs to. `None` if the member is known only by its link.
     life: Option<u64>,
 }
 
 impl Alive {
-    /// When the failure detector waits for something.
+    /// The next deadline of the failure detector or of a grace period.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let gossip = self.gossip.as_ref().and_then(Membership::deadline);
         self.unlinked.values().copied().chain(gossip).min()
@@ -126,7 +134,8 @@ impl Alive {
         }
     }
 
-    /// What the failure detector thinks of a member. None: nothing, or it was only named in an accusation.
+    /// The failure detector's view of a member. `None` if the member is unknown, or was only named
+    /// in an accusation.
     fn opinion(&self, id: MemberId) -> Option<(State, u64)> {
         let gossip = self.gossip.as_ref()?;
         let (incarnation, state) = gossip.thought(id)?;
@@ -136,7 +145,8 @@ impl Alive {
 }
 
 impl Node {
-    /// A datagram came. Whatever it is, nobody is to blame: it counts, or is dropped and counted.
+    /// Handles a datagram. An invalid one is dropped and counted, but is not reported as a peer
+    /// fault.
     pub(super) fn on_datagram(&mut self, now: Instant, from: SocketAddr, bytes: &[u8]) {
         if let Some(gossip) = &mut self.alive.gossip {
             gossip.on_datagram(now, from, bytes);
@@ -144,7 +154,7 @@ impl Node {
         }
     }
 
-    /// A peer compares its view with this node's.
+    /// Handles a peer's state sync.
     pub(super) fn on_sync(&mut self, now: Instant, from: MemberId, message: SyncMessage) {
         if let Some(gossip) = &mut self.alive.gossip {
             gossip.on_sync(now, from, message);
@@ -152,8 +162,8 @@ impl Node {
         }
     }
 
-    /// A link to a member is up: views are compared at once. That is how two members find each other's addresses for
-    /// datagrams, and how the halves of a split cluster learn of each other.
+    /// Syncs state with a member as soon as its link is up. This is how two members learn each
+    /// other's datagram addresses, and how the halves of a split cluster rediscover each other.
     pub(super) fn compare_views(&mut self, now: Instant, with: MemberId) {
         self.alive.is_due = true;
         self.alive.unlinked.remove(&with);
@@ -163,7 +173,7 @@ impl Node {
         }
     }
 
-    /// The link to a member is lost.
+    /// Handles the loss of the link to a member.
     pub(super) fn miss_link(&mut self, now: Instant, to: MemberId) {
         self.alive.is_due = true;
         let was_here = self.alive.members.binary_search(&to).is_ok();
@@ -175,8 +185,9 @@ impl Node {
         }
     }
 
-    /// This node is stopped in good order, and comes back or does not: the others are told with the next flush, so that
-    /// they need not find out. Its next start outranks that.
+    /// Announces a clean shutdown, temporary or permanent. The next flush notifies the other
+    /// members, so that they need not detect a failure. The node's next start overrides the
+    /// announcement.
     pub fn stop(&mut self, now: Now) {
         if !self.halted {
             self.announce_departure(now.instant);
@@ -197,7 +208,8 @@ impl Node {
         }
     }
 
-    /// The end of a turn: the failure detector does what is due, what it asks for goes out, and what changed is told.
+    /// Runs the failure detector at the end of a turn: handles its timers, sends its messages and
+    /// emits membership events.
     pub(super) fn drive_alive(&mut self, now: Instant) {
         let follows = (self.table_version(), self.view().genesis().is_some());
         if follows != mem::replace(&mut self.alive.follows, follows) {
@@ -220,7 +232,8 @@ impl Node {
             }
             let mut effects = Effects::default();
             gossip.flush(&mut effects);
-            // An incarnation that must be durable first is one above a later start's: see "Incarnations".
+            // The detector asks to persist an incarnation only to outbid a later start. See
+            // "Incarnations" above.
             effects.persist.clear();
             self.carry_out_gossip(now, effects);
         }
@@ -257,7 +270,7 @@ impl Node {
                 | MembershipEvent::Left(_)
                 | MembershipEvent::Updated { .. } => self.alive.is_due = true,
                 MembershipEvent::Departed => {}
-                // Seen in its counters.
+                // These appear in the detector's counters.
                 MembershipEvent::Refuted { .. }
                 | MembershipEvent::JoinFailed { .. }
                 | MembershipEvent::Twin { .. }
@@ -266,8 +279,8 @@ impl Node {
         }
     }
 
-    /// The failure detector begins when this member belongs to the cluster: a founder when the cluster exists, one that
-    /// joins when it is registered for the first time.
+    /// Starts the failure detector once this member belongs to the cluster: after bootstrap for an
+    /// initial member, and after the first registration for a member that joins.
     fn begin_gossip(&mut self, now: Instant) {
         let belongs = self.bootstrap.is_bootstrapped() && (self.me.is_founder() || self.is_up);
         if self.alive.gossip.is_some() || self.config.client || !belongs {
@@ -280,7 +293,7 @@ impl Node {
         let rng = self.rng.fork(GOSSIP);
         let made = Membership::new(config, self.me, profile, restored, rng, now);
         let mut gossip = made.expect("profile and pace were checked when this node was made");
-        // The start counter is durable: nothing was said before that.
+        // The start counter is already durable, because the node sends nothing before that.
         gossip.on_persisted(now, gossip.incarnation());
         gossip.flush(&mut Effects::default());
         for member in self.links.connected().filter(|member| !member.is_client()) {
@@ -291,8 +304,8 @@ impl Node {
         self.add_seeds(now);
     }
 
-    /// The failure detector looks for the members at the addresses at which they are registered, as far as these are
-    /// addresses: a host's name is nothing that core could look up.
+    /// Seeds the failure detector with the members' registered addresses. Host names are skipped,
+    /// because core cannot resolve them.
     fn add_seeds(&mut self, now: Instant) {
         let me = self.me;
         let Some(gossip) = &mut self.alive.gossip else { return };
@@ -306,11 +319,11 @@ impl Node {
         self.alive.is_touched = true;
     }
 
-    /// Who has left the cluster says so by gossip.
+    /// Announces by gossip that this member has left the cluster.
     fn follow_departure(&mut self, now: Instant) {
         if self.departure == Departure::Left && !self.alive.is_leaving {
             self.announce_departure(now);
-            // It is not alive any more for itself either, whether or not it was counted before.
+            // The member no longer counts itself as alive, so the ring must be recomputed.
             self.ring_due = true;
         }
     }
@@ -327,7 +340,7 @@ impl Node {
         self.links.conn_of(id).is_some()
     }
 
-    /// Whether a member is there as far as its link says: it is connected, or was until just now.
+    /// Whether a member is connected, or within its grace period after a disconnection.
     fn is_linked(&self, id: MemberId) -> bool {
         self.is_connected(id) || self.alive.unlinked.contains_key(&id)
     }
@@ -351,7 +364,7 @@ impl Node {
         }
     }
 
-    /// Tells the application what is different from what it was told.
+    /// Emits an event for each member whose state differs from the last one reported.
     fn emit_member_changes(&mut self, registered: Vec<Registered>) {
         let registered = registered.into_iter().filter(|m| m.id != self.me);
         let registered: BTreeMap<MemberId, String> =
@@ -374,7 +387,7 @@ impl Node {
         }
     }
 
-    /// What is to be told of a member. None: nothing more than before.
+    /// The state of a member to report, or `None` if there is nothing new.
     fn known(&self, id: MemberId, name: String, before: Option<&Known>) -> Option<Known> {
         let (state, life) = match self.alive.opinion(id) {
             Some((state, life)) => (state, Some(life)),
@@ -390,7 +403,7 @@ impl Node {
     }
 }
 
-/// What leads from what was told of a member to what is to be told, in order.
+/// The changes, in order, that lead from a member's last reported state to its current state.
 fn changes(before: Option<&Known>, now: &Known) -> Vec<MemberChange> {
     let state = now.peer.state;
     let Some(before) = before else {
@@ -421,7 +434,7 @@ fn changes(before: Option<&Known>, now: &Known) -> Vec<MemberChange> {
     changes
 }
 
-/// What this member says of itself by gossip; none if it does not.
+/// The profile that this member gossips, or `None` if it does not gossip.
 fn profile(config: &Config) -> Option<Profile> {
     let address = config.gossip?;
     Some(profile_at(config, address))
@@ -437,8 +450,8 @@ fn profile_at(config: &Config, address: SocketAddr) -> Profile {
     }
 }
 
-/// Checks how this member will gossip, and what it will say of itself, also if it does not: the same is right or wrong on
-/// every member.
+/// Validates the detector settings and the gossip profile. This is done even if the member does not
+/// gossip, so that a configuration is equally valid on every member.
 pub(super) fn validate(config: &Config) -> Result<(), ConfigError> {
     config.detector.check()?;
     let anywhere = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
@@ -455,5 +468,5 @@ pub(super) fn validate(config: &Config) -> Result<(), ConfigError> {
     })
 }
 
-/// The stream of the node's dice that is the failure detector's.
+/// The id of the failure detector's RNG stream.
 const GOSSIP: u64 = 2;

@@ -1,4 +1,4 @@
-//! One member: where the machines meet.
+//! A member or client: `Node` connects all protocol state machines.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -119,43 +119,46 @@ pub use view::View;
 /// One member of a cluster (or a client), as a state machine.
 ///
 /// Invariants, checked by [`Node::check`]:
-/// 1. Every group's own (see [`crate::raft::Raft`]), and those of links and calls.
-/// 2. A promise is held under the last batch that has a record of its replica, and that batch is not stored.
-/// 3. Only a founded node has groups; a client never has.
+/// 1. The invariants of every group (see [`crate::raft::Raft`]), of the links and of the calls
+///    hold.
+/// 2. A pending acknowledgement waits for the last batch that has a WAL record of its replica, and
+///    that batch is not yet durable.
+/// 3. A node has groups only after bootstrap. A client never has any.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
     config: Config,
     me: MemberId,
     boot: Boot,
-    /// What was drawn at the starts before this one.
+    /// The random numbers of the previous starts.
     earlier: Vec<u32>,
     birth: u64,
     started: Instant,
     rng: Rng,
     /// Members by id: name and address.
     members: BTreeMap<MemberId, (String, String)>,
-    /// The starts in which peers were let in last.
+    /// The start in which each peer was last admitted.
     boots: BTreeMap<MemberId, Boot>,
-    /// The batch with which the last of them is durable that is to be.
+    /// The WAL batch that persists the latest change to `boots`.
     boots_at: LogSeq,
-    /// Members that joined and are not registered any more: their starts stay known. At most [`FORMER_MAX`].
+    /// Members that joined and are no longer registered, but whose starts are still tracked. At
+    /// most [`FORMER_MAX`].
     former: BTreeSet<MemberId>,
     bootstrap: Bootstrap,
-    /// The batch that makes the genesis durable.
+    /// The WAL batch that persists the genesis.
     genesis_at: Option<LogSeq>,
-    /// While this member looks for others to found a cluster with.
+    /// Set during peer discovery for bootstrap.
     discovery: Option<Discovery>,
     discovery_state: DiscoveryState,
     /// The number of shards until there is a genesis. Never 0.
     bootstrap_shards: u32,
     genesis: Option<Genesis>,
     log: Log,
-    /// Nothing is said before this batch, which holds this start's counter, is durable.
+    /// The WAL batch that holds this start's counter. The node sends nothing until it is durable.
     awake_at: Option<LogSeq>,
     links: Links,
     router: Router,
     groups: BTreeMap<GroupId, Group>,
-    /// Where the store stood when this member was started.
+    /// The state of each group in the store at startup.
     store: BTreeMap<GroupId, StoreState>,
     deadlines: BTreeSet<(Instant, GroupId)>,
     dirty: GroupSet,
@@ -163,9 +166,9 @@ pub struct Node {
     spare: groups::Spare,
     rounds: Rounds,
     records: Vec<Record>,
-    /// Promises that wait for their batch.
+    /// Acknowledgements that wait for their WAL batch to become durable.
     held: BTreeMap<LogSeq, Vec<(MemberId, Message)>>,
-    /// Groups that wait for a batch.
+    /// Groups that wait for a WAL batch to become durable.
     unstored: BTreeMap<LogSeq, GroupSet>,
     /// Messages of this node to itself.
     local: VecDeque<Message>,
@@ -177,44 +180,45 @@ pub struct Node {
     reads: Reads,
     responses: Responses,
     next_read: ReadId,
-    /// When the replicas ask how fresh they are.
+    /// When the replicas next request a read index, to bound their staleness.
     next_confirm: Instant,
     transfers: Transfers,
     /// Scans that the store may keep a snapshot for.
     cursors: BTreeMap<CursorId, OpenScan>,
-    /// Batches that are not stored, with their bytes.
+    /// WAL batches that are not yet durable, with their sizes in bytes.
     unstored_batches: VecDeque<(LogSeq, u64)>,
     unstored_bytes: u64,
     persist: Persist,
-    /// Bytes of proposals that wait, over all groups, as each counted them at its last turn.
+    /// Bytes of pending proposals over all groups, as counted in each group's last turn.
     proposals_bytes: usize,
     peer_faults: u64,
     halted: bool,
-    /// The newest directory that this node was told of.
+    /// The newest registry table that this node has received.
     table: Option<Table>,
     controller: Director,
     replicating: Replicating,
-    /// The director has something to do.
+    /// The registry controller has work to do.
     registry_due: bool,
     own: OwnCalls,
-    /// Members that are connected, as they called themselves.
+    /// Connected members, with the identity that each presented in its handshake.
     connected_peers: BTreeMap<MemberId, ConnectedPeer>,
-    /// Groups whose state the store has yet to forget.
+    /// Groups whose state the store has yet to delete.
     dropping: BTreeSet<GroupId>,
-    /// Those of them for which the log has yet to say so durably, and in which batch it does.
+    /// The groups in `dropping` whose removal is not yet durable, each with the WAL batch that
+    /// records it.
     drops: VecDeque<(LogSeq, GroupId)>,
     departure: Departure,
-    /// Why the directory did not let this member go the last time that it asked.
+    /// Why the registry refused this member's last request to leave.
     stays: Option<ChangeRefused>,
-    /// The application was told that this member, which joined, is up.
+    /// `Event::Up` has been emitted. Tracked for members that join.
     is_up: bool,
-    /// It was told that a majority is connected.
+    /// The last readiness event was `Event::Ready`.
     is_ready: bool,
-    /// More or fewer members are connected or registered than when that was counted.
+    /// The connected or registered members have changed since readiness was computed.
     ready_due: bool,
     requests: Requests,
     ring: RingView,
-    /// Other members are alive, or may be, than those of the ring.
+    /// The set of live members may have changed since the ring was computed.
     ring_due: bool,
     alive: Alive,
     losses: Losses,
@@ -224,34 +228,34 @@ pub struct Node {
     consumer: Consumer,
     subscriptions: Subscriptions,
     versions: Versions,
-    /// The wall clock at the last turn. It only goes into entries.
+    /// The wall-clock time of the last turn. It is used only in entries.
     wall_ms: u64,
 }
 
-/// Calls that the node makes of itself.
+/// The node's internal calls.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct OwnCalls {
     next: u64,
-    /// Those whose answers are waited for, and what for.
+    /// The pending calls and their purposes.
     asked: BTreeMap<RequestId, Purpose>,
 }
 
-/// What a call that the node made of itself is for.
+/// The purpose of an internal call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Purpose {
-    /// The director reads its table.
+    /// The registry controller reads its table.
     ReadTable,
-    /// It writes one.
+    /// The registry controller writes a table.
     WriteTable,
     /// This call of the application reads the number of replicas.
     Replication(RequestId),
-    /// Something about a lease.
+    /// An operation on a lease.
     Lease(CallPurpose),
     /// A step of a transaction of this node.
     Transaction(coordinator::CallPurpose),
-    /// A step that one of its replicas has asked for.
+    /// A resolver task that one of this node's replicas has requested.
     Chore(resolver::CallPurpose),
-    /// A step on the way to a claim.
+    /// A step towards a claim.
     Claim(consumer::CallPurpose),
     /// The renewal or the end of a subscription.
     Subscription,
@@ -263,55 +267,56 @@ impl Purpose {
     }
 }
 
-/// A member that is connected, as it called itself.
+/// The identity that a connected member presented in its handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct ConnectedPeer {
     name: String,
     birth: u64,
-    /// Which of its starts speaks.
+    /// The member's current start.
     boot: Boot,
     /// The protocol version of its last handshake.
     version: u16,
 }
 
-/// How far this member is on its way out of the cluster.
+/// This member's progress in leaving the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Departure {
-    /// It is one of the cluster's, or asks to be.
+    /// The member is registered, or is requesting registration.
     Stays,
-    /// It was told to go.
+    /// The member has received a request to leave.
     Leaves {
-        /// Also where members that are away must be given up for that.
+        /// Leave even if unreachable members must be declared dead for it.
         force: bool,
-        /// Since when too many members are away for the directory to decide about it.
+        /// The time since which a majority of the registry's voters has been unreachable.
         unheard: Option<Instant>,
     },
-    /// It holds nothing, and has said that it may be closed; it does not ask to be registered again.
+    /// The member holds no replicas and has emitted `Event::Left`. It does not register again.
     Left,
 }
 
-/// What this turn has produced so far.
+/// The outputs of the current turn.
 #[derive(Clone, Debug, Default)]
 struct Pending(Vec<Output>);
 
-/// When the store is synced, so that the log can be cut.
+/// Decides when to sync the store, so that the WAL can be compacted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 struct Persist {
     under_way: bool,
-    /// The logs were cut in this turn.
+    /// The Raft logs were compacted in this turn.
     settling: bool,
-    /// Bytes of the log's files after the last cut, with what was written once more for it: the next one waits for
-    /// a segment more than that. (Counted before the cut, rewriting alone would ask for the next cut, without end.)
+    /// The size of the WAL after the last compaction, including the entries rewritten for it. The
+    /// next compaction waits until the WAL has grown by one more segment. If the size were measured
+    /// before compaction, the rewrite alone would trigger the next compaction, endlessly.
     log_bytes: u64,
     /// Bytes of entries in memory, over all groups.
     memory_bytes: usize,
-    /// ... when it was last asked for.
+    /// The value of `memory_bytes` when the last sync was requested.
     memory_mark: usize,
     compaction: wal::WalCompaction,
 }
 
 impl Node {
-    /// The only way for the world to act on the node. Never fails, never blocks.
+    /// Processes one input from the world. Never fails and never blocks.
     pub fn handle(&mut self, now: Now, input: Input) {
         let now = now.instant;
         if self.halted {
@@ -324,7 +329,7 @@ impl Node {
             Input::Disconnected { conn } => self.on_disconnected(now, conn),
             Input::Sent { conn } => self.on_sent(now, conn),
             Input::Datagram { from, bytes } => self.on_datagram(now, from, &bytes),
-            // What is due is done at the end of every turn.
+            // Expired timers are handled at the end of every turn.
             Input::Wakeup => {}
             Input::Stored { upto } => self.on_stored(now, upto),
             Input::LogFailed { problem } => self.halt(Halt::Log { problem }),
@@ -332,7 +337,7 @@ impl Node {
         }
     }
 
-    /// The next deadline and why; cheap.
+    /// The next deadline and its timer. This is cheap to call.
     #[must_use]
     pub fn wakeup(&self) -> Option<Wakeup> {
         use crate::io::Timer;
@@ -377,7 +382,7 @@ impl Node {
         Some(Wakeup { at, timer })
     }
 
-    /// Asserts the invariants of what the last turn touched.
+    /// Asserts the invariants of the state that the last turn touched.
     pub fn check(&self) {
         for id in self.touched.iter() {
             if let Some(group) = self.groups.get(&id) {
@@ -418,7 +423,7 @@ impl Node {
     fn on_store_done(&mut self, now: Instant, done: StoreDone) {
         match done {
             StoreDone::Dropped { group } => self.on_dropped(now, group),
-            // What the store did before it forgot a group concerns nobody any more.
+            // Ignore results from before the store dropped the group.
             StoreDone::Applied { group, .. }
             | StoreDone::Staged { group, .. }
             | StoreDone::InstallRefused { group, .. }
@@ -451,7 +456,7 @@ impl Node {
         }
     }
 
-    /// Everything durable but the entries; opens a segment.
+    /// All durable state except the entries. A checkpoint begins each WAL segment.
     fn checkpoint(&self) -> Checkpoint {
         let groups = self.groups.iter().map(|(&id, group)| {
             let log = group.raft.log();
@@ -491,7 +496,8 @@ impl PartialEq for Pending {
 
 impl Eq for Pending {}
 
-/// Outputs are drained at the end of each turn, between which nodes are compared; they add nothing to a hash.
+/// Nodes are compared between turns, when the outputs are drained, so their contents are not
+/// hashed.
 impl core::hash::Hash for Pending {
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         self.0.len().hash(state);

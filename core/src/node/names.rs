@@ -24,7 +24,7 @@ use crate::ids::MemberId;
 use crate::io::{Dial, Output};
 use crate::time::{Instant, Now};
 
-/// What is known of the names in `join`.
+/// The resolution state of the names in `join`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Names {
     /// The addresses of each name, during peer discovery.
@@ -36,9 +36,9 @@ pub(super) struct Names {
 }
 
 impl Node {
-    /// Reports what a name in `join` resolves to; no address if the lookup failed. A world that
-    /// resolves a name first calls this before the first turn, without addresses. Only members with
-    /// `expect` use it.
+    /// Reports the addresses that a name in `join` resolves to, or none if the lookup failed. A
+    /// world that resolves a name must also call this before the first turn, with no addresses.
+    /// Only members with `expect` use it.
     ///
     /// Returns the addresses that do not answer, if there are too many of them to bootstrap.
     pub fn on_resolved(&mut self, now: Now, name: &str, found: &[SocketAddr]) -> Vec<SocketAddr> {
@@ -77,7 +77,8 @@ impl Node {
         self.follow_names();
     }
 
-    /// A dial failed. One unused address of a name is no event: the name itself is dialled too.
+    /// Handles a failed dial. An unused address of a name causes no event, because the name itself
+    /// is dialled too.
     pub(super) fn on_connect_failed(&mut self, now: Instant, dial: Dial) {
         let seeds = &self.discovery_state.names.seeds;
         let is_of_name = |event: &Event| {
@@ -115,7 +116,7 @@ impl Node {
         }
     }
 
-    /// The members behind a name with these addresses; none while the name is not covered.
+    /// The members behind a name with these addresses, or `None` while the name is not covered.
     fn behind(&self, addresses: &BTreeSet<SocketAddr>) -> Option<BTreeSet<MemberId>> {
         let found = &self.discovery_state.names.found;
         let has_answered = |address: &&SocketAddr| found.contains_key(*address);
@@ -132,7 +133,8 @@ impl Node {
         (is_majority || lists_all).then(|| members.collect())
     }
 
-    /// Dials once each address of a shared name at which no member of this cluster is known.
+    /// For a name with several addresses, dials once each address at which no member of this
+    /// cluster is known.
     fn probe_unknown(&mut self, now: Instant, addresses: &BTreeSet<SocketAddr>) {
         let ipv4 = addresses.iter().filter(|address| address.is_ipv4()).count();
         // Just after a start the links are not up yet, and every address would be unknown.

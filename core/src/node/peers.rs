@@ -1,4 +1,4 @@
-//! Connections, handshakes, the founding, and the messages of peers and clients.
+//! Connections, handshakes and the fixed-list bootstrap.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::wire::message::{
     Founding as BootstrapReport, Identity, MemberStatus, Message, Refusal, Welcome,
 };
 
-/// Most addresses that are dialled: those of all members, and as many more.
+/// Maximum number of addresses to dial: twice the maximum number of members.
 const TARGETS_MAX: usize = 2 * MEMBERS_MAX;
 
 impl Node {
@@ -59,10 +59,12 @@ impl Node {
         known.filter(|address| !address.is_empty())
     }
 
-    /// Dials these addresses, too, from now on: of members of this node's cluster, or of one that it is to join.
+    /// Adds seed addresses to dial. They belong to members of this node's cluster, or of the
+    /// cluster that it is to join.
     ///
     /// # Errors
-    /// [`Refused::Invalid`] for what is no address, [`Refused::Full`] when there are too many; nothing was changed.
+    /// [`Refused::Invalid`] for an invalid address, and [`Refused::Full`] if there are too many.
+    /// Nothing was changed.
     pub fn join(&mut self, now: Now, addresses: &[String]) -> Result<(), Refused> {
         if self.halted {
             return Err(Refused::Halted);
@@ -82,7 +84,8 @@ impl Node {
         Ok(())
     }
 
-    /// Tells whether a majority of the registered members is connected, when that has changed.
+    /// Emits `Ready` or `NotReady` when this node gains or loses a connected majority of the
+    /// registered members.
     pub(super) fn emit_ready(&mut self) {
         if !core::mem::take(&mut self.ready_due)
             || (self.is_up, self.config.client) == (false, false)
@@ -102,8 +105,8 @@ impl Node {
         }
     }
 
-    /// A link that went silent is asked for a sign of life, and broken off if none comes: a network can lose a
-    /// connection without telling either end.
+    /// Pings idle links and closes those that stay silent. A network can lose a connection without
+    /// notifying either end.
     pub(super) fn keep_alive(&mut self, now: Instant) {
         for (conn, is_broken) in self.links.idle(now, self.config.timers.election_max) {
             if is_broken {
@@ -115,7 +118,7 @@ impl Node {
         }
     }
 
-    /// Asks a connection for a sign of life.
+    /// Sends a ping on a connection.
     pub(super) fn ping(&mut self, conn: ConnId) {
         self.links.on_pinged(conn);
         self.outputs.0.push(Output::Send { conn, message: Message::Ping });
@@ -139,13 +142,13 @@ impl Node {
                 if !self.passes_duplicate_check(now, conn, peer.member, peer.boot) {
                     return;
                 }
-                // A client comes again when there is a cluster to tell it about.
+                // The client reconnects later, when the cluster exists.
                 if peer.member.is_client() && !self.may_send_genesis() {
                     self.links.drop_conn(now, conn);
                     self.outputs.0.push(Output::Disconnect { conn });
                     return;
                 }
-                // Who has no cluster yet has no use for a link over which it learns of none.
+                // A member without a cluster has no use for a link that does not provide a genesis.
                 let is_unborn = self.me.is_joiner() && self.genesis.is_none();
                 let is_discovering = self.discovery.is_some()
                     && (peer.agreement != 0 || peer.cluster.is_some())
@@ -166,17 +169,20 @@ impl Node {
                 let is_listed =
                     self.table.as_ref().is_some_and(|table| table.member(peer.member).is_some());
                 if !peer.member.is_client() {
-                    // Also of one that is registered: it may be forgotten while the link is up, and ask again.
+                    // Record registered members too. One may be removed while the link is up, and
+                    // then register again.
                     let (name, birth, boot) = (peer.name.clone(), peer.birth, peer.boot);
                     let connected_peer = ConnectedPeer { name, birth, boot, version };
                     self.connected_peers.insert(peer.member, connected_peer);
                 }
                 if peer.member.is_joiner() && !is_listed {
-                    // Not durable until it is registered: nobody has let it promise anything. The latest start
-                    // counts: it is the one that may be given replicas.
+                    // An unregistered member has acknowledged nothing, so its start is not
+                    // persisted yet. Keep the latest start, which is the one that may be assigned
+                    // replicas.
                     self.boots.insert(peer.member, peer.boot);
                 }
-                // A client remembers nothing, and promises nothing that a peer's lost memory could break.
+                // A client persists nothing, and gives no guarantee that a peer's rollback could
+                // break.
                 if let Some(boot) = new_boot.filter(|_| !self.config.client) {
                     self.boots.insert(peer.member, boot);
                     self.note_boot(peer.member);
@@ -187,7 +193,7 @@ impl Node {
                         self.boots.insert(peer.member, peer.boot);
                     }
                 }
-                // To the side that dialled the answer is still owed.
+                // The accepting side still has to send its `Welcome`.
                 let answer = if let Message::Hello(_) = message {
                     let wants = peer.member.is_client() || peer.cluster.is_none();
                     let genesis = if wants { self.known_genesis() } else { None };
@@ -203,7 +209,8 @@ impl Node {
                     }
                     None
                 };
-                // Also of a start that another connection has brought and that is not durable yet. A client has none.
+                // Also wait for a start that another connection introduced and that is not durable
+                // yet. A client has no start to persist.
                 let is_client = peer.member.is_client();
                 let seq = if is_client { self.log.stored() } else { self.boots_at };
                 self.links.hold(conn, (peer.member, peer.boot, version), seq, answer);
@@ -212,7 +219,8 @@ impl Node {
         }
     }
 
-    /// Whether no other start of this member is connected and answers; see [`Contest`].
+    /// Whether this start may connect, because no other start of the member is connected and
+    /// responsive. See [`DuplicateCheck`].
     fn passes_duplicate_check(
         &mut self,
         now: Instant,
@@ -239,12 +247,13 @@ impl Node {
         false
     }
 
-    /// Links whose peer's counter is durable by now are up.
+    /// Brings up the links whose peer's start counter is now durable.
     pub(super) fn open_ready_links(&mut self, now: Instant) {
         for (conn, member, answer) in self.links.ready(self.log.stored()) {
             let surplus = self.links.set_up(self.me, conn, member);
             let is_taken = answer.is_none();
-            // Who looks for others learns from it who is at the address that it dialled.
+            // During peer discovery even a surplus connection gets a `Welcome`, which identifies
+            // the member at the dialled address.
             if (surplus != Some(conn) || self.discovery.is_some())
                 && let Some(welcome) = answer
             {
@@ -260,7 +269,7 @@ impl Node {
             if surplus == Some(conn) {
                 continue;
             }
-            // Only the side that was dialled has judged the other one.
+            // Only a connection that this node dialled proves that the peer has admitted it.
             if is_taken {
                 self.losses.rejected_by.remove(&member);
             }
@@ -282,7 +291,8 @@ impl Node {
                 self.send(member, Message::Founding(report));
                 self.advance_bootstrap(now);
             }
-            // The side that was dialled has the link up as soon as it has said welcome, and sends what waited for it.
+            // The accepting side considers the link up as soon as it has sent `Welcome`, so its
+            // requests can arrive early.
             for (at, part) in self.links.take_early(conn) {
                 self.on_request_message(now, member, conn, Message::Request { at, part });
             }
@@ -306,7 +316,8 @@ impl Node {
         let met_itself = reason == Refusal::Itself;
         if met_itself && !by_us {
             self.note_found_at(conn, self.me);
-            // A name may lead to this node now and elsewhere next time: as long as it knows no other address it asks on.
+            // A host name may resolve to this node now and to another later. Keep dialling it until
+            // a table supplies other addresses.
             if self.table.is_some() {
                 self.links.on_dialled_itself(conn);
             }
@@ -340,8 +351,8 @@ impl Node {
                 | Refusal::Itself => {}
             }
         }
-        // One list of addresses may serve all members: that its own is among them is nothing to tell, unless another
-        // member is to be there. A member that this one replaces is not.
+        // All members may share one address list, so dialling itself is not reported unless another
+        // member should be at that address. A member that this one replaces does not count.
         let is_other = |name: &String| !is_called(name, &self.config.name);
         let is_anothers =
             peer.filter(|peer| *peer != self.me).is_some_and(|peer| match &self.table {
@@ -355,7 +366,7 @@ impl Node {
         }
     }
 
-    /// A client learns the cluster from the first member that welcomes it.
+    /// Adopts the genesis from the first member that welcomes this client.
     fn learn_genesis(&mut self, now: Instant, genesis: Option<Genesis>) {
         let Some(genesis) = genesis else { return };
         if self.genesis.is_some() {
@@ -372,7 +383,8 @@ impl Node {
         self.come_up();
     }
 
-    /// A member that joins takes the cluster's genesis for its own, durably, before it asks for anything.
+    /// Adopts and persists the cluster's genesis. A joining member does this before it sends any
+    /// request.
     pub(super) fn join_cluster(&mut self, now: Instant, from: MemberId, genesis: Option<Genesis>) {
         let Some(genesis) = genesis.filter(|_| self.genesis.is_none()) else { return };
         if let Some(discovery) = &mut self.discovery {
@@ -386,13 +398,14 @@ impl Node {
         self.route_early(now);
     }
 
-    /// The cluster that this member belongs to from now on becomes durable, with the starts of the founders that are
-    /// connected: it may be given replicas, and hears none of them on a copy of its directory that lacks those.
+    /// Persists the genesis of the cluster that this member now belongs to, with the starts of the
+    /// connected initial members. This member may be assigned replicas, so it must be able to
+    /// reject an initial member that returns on an older copy of its data directory.
     pub(super) fn take_genesis(&mut self, genesis: &Genesis) {
         for founder in &genesis.members {
             let named = (founder.name.clone(), founder.address.clone());
             self.members.insert(founder.id, named);
-            // On another directory somebody else may have had its id.
+            // A node with another data directory may have used the same id.
             let connected_peer = self
                 .connected_peers
                 .get(&founder.id)
@@ -412,7 +425,7 @@ impl Node {
         self.bootstrap.is_bootstrapped() && self.discovery_state.bootstrapped_at.is_none()
     }
 
-    /// The genesis, once the cluster exists; with the addresses that this member was configured with.
+    /// The genesis, once the cluster exists, with the members' currently known addresses.
     pub(super) fn known_genesis(&self) -> Option<Genesis> {
         let mut genesis = self.genesis.clone().filter(|_| self.may_send_genesis())?;
         for founder in &mut genesis.members {
@@ -458,14 +471,15 @@ impl Node {
             let founder = births.and_then(|founders| founders.iter().find(|f| f.id == *id));
             listed.map(|listed| listed.birth).or_else(|| founder.map(|founder| founder.birth))
         };
-        // A founder that was forgotten while it was away is no stranger: it may ask to be registered again.
+        // An initial member that was removed while it was down is still known, and may register
+        // again.
         let founders =
             births.into_iter().flatten().map(|f| (f.id, (f.name.clone(), Some(f.birth))));
         let known = self.members.iter().map(|(&id, (name, _))| (id, (name.clone(), birth(&id))));
         founders.chain(known).collect()
     }
 
-    /// Those whom the founders were configured with: members that join later are none of their agreement.
+    /// The initial members. Members that join later are not part of the agreement hash.
     fn founders(&self) -> BTreeMap<MemberId, (String, Option<u64>)> {
         match &self.genesis {
             Some(genesis) => {
@@ -476,7 +490,7 @@ impl Node {
         }
     }
 
-    /// A step of the founding, as far as this member can go.
+    /// Advances the fixed-list bootstrap as far as possible.
     pub(super) fn advance_bootstrap(&mut self, now: Instant) {
         if self.me.is_joiner() {
             return;
@@ -508,14 +522,16 @@ impl Node {
             }
             Step::Split(theirs) => self.halt(Halt::Contradiction {
                 what: format!(
-                    "another founder agreed on {theirs}: a directory was emptied while the cluster was being \
-                     created; nothing has been stored yet, empty all members' directories and start again"
+                    "another initial member agreed on {theirs}: a directory was emptied while the \
+                     cluster was being created; nothing has been stored yet, empty all members' \
+                     directories and start again"
                 ),
             }),
         }
     }
 
-    /// What this member knows of the founding, to all: with each tick until everyone is done.
+    /// Broadcasts this member's bootstrap state. It is repeated on each tick until bootstrap
+    /// completes.
     pub(super) fn send_bootstrap_report(&mut self) {
         let report = self.bootstrap.report();
         for member in self.connected_members() {
@@ -540,14 +556,15 @@ impl Node {
         let peer_is_bootstrapped = report.founded;
         self.on_bootstrap_step(now, step);
         self.advance_bootstrap(now);
-        // Who is not done yet hears from those who are.
+        // A member that has finished bootstrap responds to one that has not.
         if !peer_is_bootstrapped && self.bootstrap.is_bootstrapped() {
             let report = self.bootstrap.report();
             self.send(from, Message::Founding(report));
         }
     }
 
-    /// Sends a message to a member or client; to this node itself by a short cut. Dropped if there is no link.
+    /// Sends a message to a member or client, or drops it if there is no link. A message to this
+    /// node itself is queued locally.
     pub(super) fn send(&mut self, to: MemberId, message: Message) {
         if to == self.me {
             self.local.push_back(message);

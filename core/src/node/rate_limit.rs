@@ -1,39 +1,39 @@
-//! How much of something may be done in a time.
+//! A rate limiter for bytes.
 
 use core::time::Duration;
 
 use crate::time::Instant;
 
-/// A token bucket that is paid afterwards: a piece may go while nothing is owed, however long it is, and what it took is
-/// owed for as long as the rate takes to pay it back. So pieces of any size go, one at a time, and the mean keeps to
-/// the rate.
+/// A token bucket that is charged afterwards. A piece of any size may be sent while the bucket has
+/// no debt, and its size is then repaid at the configured rate. Pieces are thus sent one at a time,
+/// and the average stays within the rate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Budget {
     bytes_per_second: u64,
-    /// Nothing is owed from here on.
+    /// The time at which the debt is repaid.
     free_at: Instant,
 }
 
-/// What was not used is forgotten after this: a budget that lay idle begins with no more than that takes.
+/// The maximum credit that an idle budget accumulates, as time at the configured rate.
 const SAVED: Duration = Duration::from_millis(20);
 
 impl Budget {
-    /// With nothing owed.
+    /// Creates a budget without debt.
     pub(crate) fn new(bytes_per_second: u64) -> Self {
         Self { bytes_per_second: bytes_per_second.max(1), free_at: Instant(0) }
     }
 
-    /// True when a piece may go.
+    /// Whether a piece may be sent now.
     pub(crate) fn is_free(&self, now: Instant) -> bool {
         self.free_at <= now
     }
 
-    /// When the next one may.
+    /// When the next piece may be sent.
     pub(crate) fn free_at(&self) -> Instant {
         self.free_at
     }
 
-    /// A piece of this length went.
+    /// Charges a piece of `bytes` bytes.
     pub(crate) fn spend(&mut self, now: Instant, bytes: usize) {
         let bytes = u128::try_from(bytes).unwrap_or(u128::MAX);
         let nanos = bytes * 1_000_000_000 / u128::from(self.bytes_per_second);
@@ -50,7 +50,7 @@ mod tests {
         Instant(0) + Duration::from_millis(millis)
     }
 
-    /// As many pieces as the rate lets, of whatever length; time that was not used counts for little.
+    /// Pieces of any size are sent at the configured rate, and idle time earns little credit.
     #[test]
     fn the_mean_keeps_to_the_rate() {
         let mut budget = Budget::new(1 << 20);
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_spent_is_owed_for_as_long_as_it_takes() {
+    fn spent_bytes_are_repaid_at_the_rate() {
         let mut budget = Budget::new(1000);
         assert!(budget.is_free(at(0)));
         budget.spend(at(500), 100);

@@ -1,4 +1,4 @@
-//! What was asked of this member and is not answered.
+//! The queries that this member has received and not yet answered.
 
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Iter;
@@ -14,7 +14,7 @@ use crate::time::Instant;
 use crate::wire::message::{AskError, Message};
 
 impl Node {
-    /// A question of a caller, here or elsewhere.
+    /// Handles a query from a local or remote caller.
     pub(super) fn on_ask(
         &mut self,
         now: Instant,
@@ -28,7 +28,8 @@ impl Node {
             return;
         }
         let is_watch = query.may_wait() || matches!(query, Query::Watch(_));
-        // What its group has forgotten is shown to nobody; see rule 5 of `raft/doubts.rs`.
+        // A quarantined replica must not serve entries that its group has lost. See data-loss rule
+        // 5 in the `raft` module.
         let refuse = if self.groups.get(&id).is_none_or(|group| group.raft.is_cast_off()) {
             Some(AskError::NotReplica)
         } else if !self.reads.has_room(is_watch, self.config.limits.reads) {
@@ -98,13 +99,13 @@ impl Node {
         self.outputs.0.push(Output::Store(StoreTask::Read { read, group, peer, query }));
     }
 
-    /// The leader has told which index a read must wait for.
+    /// Handles the read index that a read must wait for.
     pub(super) fn on_read_index(&mut self, group: GroupId, read: ReadId, index: Option<LogIndex>) {
         if self.on_confirmed(group, read, index) {
             return;
         }
         let Some(pending) = self.reads.get_mut(read) else { return };
-        // A repeated answer: the read is on its way.
+        // A duplicate response: the read has already advanced.
         if !matches!(pending.stage, ReadStage::AwaitingIndex(_)) {
             return;
         }
@@ -122,14 +123,15 @@ impl Node {
         self.dirty.insert(id);
     }
 
-    /// A question to its leader would be lost.
+    /// Whether the group's leader is known but not connected, so a request to it would be lost.
     fn is_cut_off_from_leader(&self, id: GroupId) -> bool {
         let leader = self.groups.get(&id).and_then(|group| group.raft.leader());
         let leader = leader.filter(|leader| leader.member != self.me);
         leader.is_some_and(|leader| self.links.conn_of(leader.member).is_none())
     }
 
-    /// The connection to this member is lost, and with it what was asked there: the askers try elsewhere.
+    /// Fails the reads that await a read index from a disconnected member. Their callers retry
+    /// elsewhere.
     pub(super) fn cancel_reads_sent_to(&mut self, member: MemberId) {
         let is_leader = |id: &GroupId| {
             let group = self.groups.get(id);
@@ -148,13 +150,13 @@ impl Node {
         }
     }
 
-    /// Reads whose leader fell silent: the asker tries elsewhere.
+    /// Fails the reads whose leader has not responded in time. Their callers retry elsewhere.
     pub(super) fn time_out_old_reads(&mut self, now: Instant) {
         let patience = self.config.timers.election_max * 4;
         let old: Vec<ReadId> = self
             .reads
             .iter()
-            // What is with the store is answered, and counts against the limit until then.
+            // The store always answers its reads, and they count against the limit until then.
             .filter(|(_, read)| read.stage != ReadStage::Stored)
             .filter(|(_, read)| now.since(read.since) > patience)
             .map(|(&id, _)| id)
@@ -169,7 +171,7 @@ impl Node {
             let result = Err(AskError::NoLeader);
             self.send(read.asker, Message::Answer { call: read.call, result });
         }
-        // Its asker asks again, of a replica that shows anew that it is not behind.
+        // The caller repeats the query, which makes a replica confirm again that it is up to date.
         self.close_waits(|read| now.since(read.since) >= WATCH_WAIT);
     }
 
@@ -210,8 +212,8 @@ impl Node {
         }
     }
 
-    /// A question waits for an entry. A follower may hear of it a whole beat later than its leader,
-    /// so it sends the asker there, too.
+    /// Redirects a caller whose query waits for an entry to the leader. A follower may learn of the
+    /// entry a full heartbeat later.
     fn name_leader(&mut self, asker: MemberId, call: u64, group: GroupId) {
         let leader = self.groups.get(&group).and_then(|group| group.raft.leader());
         if let Some(leader) = leader.map(|leader| leader.member).filter(|&at| at != self.me)
@@ -221,8 +223,9 @@ impl Node {
         }
     }
 
-    /// A local read takes the value from before the lock after two beats. Any other is asked
-    /// again by its router, and must not keep its place here for as long as a part is stuck.
+    /// Times out the reads that wait for a lock. After two heartbeats a local read returns the
+    /// value from before the lock. Any other read later fails with `Busy` and its router retries
+    /// it, so that a stuck participant does not tie up read capacity.
     pub(super) fn time_out_locked_reads(&mut self, now: Instant) {
         let short = self.config.timers.heartbeat * 2;
         let long = short + self.config.timers.retry;
@@ -264,7 +267,7 @@ impl Node {
         }
     }
 
-    /// Scans that nobody continues: their snapshots would keep old versions of the store's data alive.
+    /// Closes idle scans, whose snapshots would keep old versions of the store's data alive.
     pub(super) fn close_idle_cursors(&mut self, now: Instant) {
         let is_idle = |_: &CursorId, scan: &mut OpenScan| {
             if scan.asker != self.me && self.links.conn_of(scan.asker).is_none() {
@@ -282,11 +285,11 @@ impl Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OpenScan {
     asker: MemberId,
-    /// When it is closed.
+    /// When the idle scan is closed.
     until: Instant,
 }
 
-/// A read asked of this member and not answered.
+/// A read that this member has not answered yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct PendingRead {
     pub(super) asker: MemberId,
@@ -295,11 +298,11 @@ pub(super) struct PendingRead {
     pub(super) since: Instant,
     /// The scan that it begins or continues.
     pub(super) cursor: Option<CursorId>,
-    /// It asks for changes.
+    /// Whether it waits for changes.
     pub(super) is_watch: bool,
     /// Whether the store lets it wait for a change.
     pub(super) waits: bool,
-    /// Whether it is a read of what this replica has.
+    /// Whether it is a local read.
     pub(super) is_local: bool,
     /// Whether the store lets it wait for a transaction's lock.
     pub(super) is_locked: bool,
@@ -307,48 +310,49 @@ pub(super) struct PendingRead {
     pub(super) is_deferred: bool,
     /// When it was deferred, or its caller last repeated it.
     pub(super) repeated: Instant,
-    /// Of a local read: everything that was acknowledged before this moment was handed to the store before it.
+    /// For a local read: all writes acknowledged before this time reached the store before the read
+    /// did.
     pub(super) known: Option<Instant>,
     pub(super) stage: ReadStage,
 }
 
 impl PendingRead {
-    /// Whether the store has it, and it waits neither for a change nor for a lock.
+    /// Whether the read is in the store, and waits for neither a change nor a lock.
     fn is_running(&self) -> bool {
         self.is_deferred || (self.stage == ReadStage::Stored && !self.is_watch && !self.is_locked)
     }
 
-    /// True when it was asked of a group and the store has not been asked yet.
+    /// Whether the read belongs to `group` and has not been sent to the store yet.
     pub(super) fn is_waiting_for(&self, group: GroupId) -> bool {
         self.group == group && self.stage != ReadStage::Stored
     }
 }
 
-/// How far a read has come.
+/// The stage of a pending read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum ReadStage {
-    /// The leader has yet to tell which index to wait for.
+    /// Waiting for the leader's read index.
     AwaitingIndex(Query),
-    /// A local read: whether the replica is fresh is asked first, for a moment.
+    /// A local read that waits briefly for a newer staleness bound.
     Confirming(Query),
-    /// The index is yet to be handed to the store.
+    /// Waiting for the entries up to the read index to be handed to the store.
     Waiting(LogIndex),
-    /// The store has it, and will answer.
+    /// Sent to the store, which will respond.
     Stored,
 }
 
-/// All of them. Those that wait for changes take no room from the others: they wait for seconds, and there are as many
-/// as somebody watches.
+/// All pending reads. Reads that wait for changes have a separate limit, because they wait for
+/// seconds and there is one for each watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Reads {
     all: BTreeMap<ReadId, PendingRead>,
     watches: usize,
-    /// By caller and call, those that the store is slow to answer. Most reads never get here.
+    /// Slow reads in the store, by caller and call. Most reads complete without being listed here.
     running: BTreeMap<(MemberId, u64), ReadId>,
 }
 
 impl Reads {
-    /// Whether there is room for one more, of so many that watch and as many that do not.
+    /// Whether another read fits. `most` applies separately to watches and to other reads.
     pub(super) fn has_room(&self, is_watch: bool, most: usize) -> bool {
         let taken = if is_watch { self.watches } else { self.all.len() - self.watches };
         taken < most
@@ -369,21 +373,21 @@ impl Reads {
         Some(read)
     }
 
-    /// From now on, [`Reads::running`] finds this read.
+    /// Indexes a read so that [`Reads::running`] finds it.
     pub(super) fn note_running(&mut self, id: ReadId) {
         if let Some(read) = self.all.get(&id) {
             self.running.insert((read.asker, read.call), id);
         }
     }
 
-    /// The same for all reads that the store works on.
+    /// Indexes all reads that the store is working on.
     pub(super) fn note_all_running(&mut self) {
         for (&id, read) in self.all.iter().filter(|(_, read)| read.is_running()) {
             self.running.insert((read.asker, read.call), id);
         }
     }
 
-    /// The read of this call that the store works on.
+    /// The read of this call, if the store is working on it.
     pub(super) fn running(&mut self, asker: MemberId, call: u64) -> Option<&mut PendingRead> {
         self.all.get_mut(self.running.get(&(asker, call))?).filter(|read| read.is_running())
     }

@@ -1,5 +1,6 @@
-//! The node's part in the directory: it takes the newest table it is told of, does what the table asks of its
-//! replicas and of the groups it leads, and, while it leads the directory's group, gives the orders.
+//! The registry in the node. The node adopts the newest table that it receives, and applies it to
+//! its replicas and to the groups that it leads. While it leads the registry's group, it also runs
+//! the registry controller.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -29,13 +30,13 @@ use crate::wal::Recovered;
 use crate::wal::record::Record;
 use crate::wire::message::{AskError, Message};
 
-/// The partition of the directory's group that holds the table, and its key.
+/// The partition and key under which the registry's group stores the table.
 const PARTITION: &[u8] = b"directory";
 const KEY: &[u8] = b"table";
 
 impl Node {
-    /// With each tick: what was asked for and is not in the table yet is asked for again, and the groups that this
-    /// member leads go on with their orders.
+    /// Runs on each tick. Repeats the requests that the table does not reflect yet, and advances
+    /// the membership changes of the groups that this member leads.
     pub(super) fn registry_tick(&mut self, now: Instant) {
         if self.config.client {
             return;
@@ -47,7 +48,7 @@ impl Node {
         self.registry_due = true;
     }
 
-    /// Now and then one peer is told which table this node has, so that a table that was lost on its way is noticed.
+    /// Sends this node's table version to one random peer, so that a lost table update is detected.
     pub(super) fn compare_tables(&mut self) {
         self.forget_connected_peers();
         let peers = self.connected_members();
@@ -58,8 +59,9 @@ impl Node {
         }
     }
 
-    /// What is known of members that are neither registered nor connected is forgotten: whoever comes on ever new
-    /// directories must not fill the memory and the log's checkpoints. They have promised nothing that counts.
+    /// Forgets members that are neither registered nor connected. Otherwise a peer that keeps
+    /// returning with a new data directory would fill memory and the WAL checkpoints. No
+    /// acknowledgement of such a member counts.
     fn forget_connected_peers(&mut self) {
         let (links, table, former) = (&self.links, &self.table, &self.former);
         let is_listed = |id: MemberId| table.as_ref().is_some_and(|t| t.member(id).is_some());
@@ -78,9 +80,9 @@ impl Node {
         self.table.as_ref().map_or(0, |table| table.version)
     }
 
-    /// Who has no link to the director is away, whatever gossip says: replicas live by links, and what cannot be reached
-    /// for so long that it is replaced is of no use. Where only these two cannot reach each other that moves more than it had
-    /// to, and loses nothing.
+    /// Reports each member's presence to the registry controller. A member without a link to the
+    /// controller is absent, regardless of gossip, because replication runs over links. If only
+    /// these two members cannot reach each other, replicas move needlessly, but no data is lost.
     fn note_presence(&mut self, now: Instant) {
         self.controller.on_lead(self.registry_term());
         let Some(table) = self.table.as_ref().filter(|_| self.controller.leads()) else { return };
@@ -90,16 +92,17 @@ impl Node {
         }
     }
 
-    /// The term in which this node leads the directory's group, if it does.
+    /// The term in which this node leads the registry's group, if it does.
     fn registry_term(&self) -> Option<Term> {
         let raft = self.groups.get(&GroupId::DIRECTORY).map(|group| &group.raft);
         raft.filter(|raft| raft.is_leader()).map(|raft| raft.term())
     }
 
-    /// A step of the director, if this node leads the directory's group. What it asks is asked like any call.
+    /// Runs one step of the registry controller, if this node leads the registry's group. Its reads
+    /// and writes are routed like any other call.
     pub(super) fn drive_controller(&mut self, now: Instant) {
         self.registry_due = false;
-        // Who is there is known before anything is judged by it.
+        // Update presence before any decision depends on it.
         self.note_presence(now);
         if !self.controller.leads() {
             return;
@@ -113,9 +116,8 @@ impl Node {
         let Some(ask) = self.controller.take_ask() else { return };
         let deadline = now + self.config.timers.retry * 10;
         let group = GroupId::DIRECTORY;
-        // What it asked before it ceased to lead and leads again may be answered only now, and says nothing about what
-        // it has asked since: taken for that, an earlier write would pass off a table that was never written as the
-        // directory.
+        // A call from an earlier period of leadership may complete only now. If its reply were
+        // taken for that of the new call, a table that was never written could be adopted.
         self.own.asked.retain(|_, purpose| !purpose.is_for_controller());
         match ask {
             Ask::Read => {
@@ -132,13 +134,13 @@ impl Node {
         }
     }
 
-    /// Reads the directory's value, linearizably; the answer is for [`Node::take_stored`].
+    /// Reads the registry linearizably. Pass the result to [`Node::take_stored`].
     pub(super) fn read_registry(&mut self, now: Instant, request: RequestId, deadline: Instant) {
         let query = Query::Get { partition: PARTITION.into(), key: KEY.into() };
         self.router.query(now, request, deadline, GroupId::DIRECTORY, query, true);
     }
 
-    /// The number of a new call of the node's own, whose answer comes to `on_own_answers`.
+    /// Allocates the id of an internal call. `on_own_answers` receives its reply.
     pub(super) fn own_call(&mut self, purpose: Purpose) -> RequestId {
         let request = RequestId::internal(self.own.next);
         self.own.next += 1;
@@ -146,7 +148,7 @@ impl Node {
         request
     }
 
-    /// Answers to calls that the node made of itself.
+    /// Dispatches the replies to the node's internal calls.
     pub(super) fn on_own_answers(&mut self, now: Instant) {
         for (request, result) in self.router.take_own() {
             match self.own.asked.remove(&request) {
@@ -166,7 +168,7 @@ impl Node {
         }
     }
 
-    /// What a read of the directory has found. The node goes by it, if it is news.
+    /// Decodes the result of a registry read, and adopts it if it is newer.
     pub(super) fn take_stored(
         &mut self,
         now: Instant,
@@ -206,7 +208,7 @@ impl Node {
         self.registry_due = true;
     }
 
-    /// What peers say about the directory. To any other message it does nothing.
+    /// Handles a peer's message about the registry. Ignores all other messages.
     pub(super) fn on_registry_message(&mut self, now: Instant, from: MemberId, message: Message) {
         if let Message::Table(table) = message {
             self.on_table(now, from, table);
@@ -221,8 +223,8 @@ impl Node {
         } else if let Message::Settled { group, order } = message {
             self.on_change(from, Change::Settle { group, order });
         } else if let Message::ChangeRefused(reason) = message {
-            // Answers to a leave; what else is refused was asked for before. One that came to be forced is not refused
-            // for what force is for.
+            // Only these reasons respond to a leave; any other refers to an earlier request. A
+            // leave that has since been forced ignores `NoMajority`.
             let is_answer = match self.departure {
                 Departure::Leaves { force, .. } => {
                     reason == ChangeRefused::LastMember
@@ -234,58 +236,63 @@ impl Node {
                 self.departure = Departure::Stays;
                 self.stays = Some(reason);
             }
-            // Who has left asks for nothing any more but to be forgotten.
+            // A member that has left no longer reports refusals.
             if self.departure != Departure::Left {
                 self.event(Event::ChangeRefused { reason });
             }
         }
     }
 
-    /// A member asks the director for something.
+    /// Passes a member's change request to the registry controller.
     fn on_change(&mut self, from: MemberId, change: Change) {
         if self.controller.leads() {
             self.controller.ask(change);
             self.registry_due = true;
         } else if matches!(change, Change::Settle { .. }) {
-            // It is repeated, to whoever leads then.
+            // The sender repeats it to the next leader.
         } else {
-            // Who asks the wrong one learns whom to ask, if it does not know that yet.
+            // The sender may have a stale table. Comparing versions lets it find the current
+            // leader.
             self.send(from, Message::TableVersion(self.table_version()));
         }
     }
 
-    /// A peer's table. It is believed from founders and from who is registered, be it in this very table: a member that
-    /// was just born, or was away while all others were replaced, knows none of those who could tell it. Who is not
-    /// registered has nothing to tell (see [`Node::on_table_version`]), and could name whomever it likes.
+    /// Handles a peer's table. The sender must be an initial member, or be registered in the
+    /// current table or in the new one. The last case is needed because a new member, or one that
+    /// was down while all others were replaced, knows no current member. An unregistered sender is
+    /// rejected (see [`Node::on_table_version`]), because its table could name any members.
     fn on_table(&mut self, now: Instant, from: MemberId, table: Table) {
-        // A member whose genesis a crash has taken may hear of the directory before it has the genesis again.
+        // A member that lost its genesis in a crash may receive a table before it has the genesis
+        // again.
         let Some(genesis) = &self.genesis else { return };
         if !table.is_of(genesis) {
-            return self.peer_fault(Some(from), "a directory that is not this cluster's");
+            return self.peer_fault(Some(from), "a registry of another cluster");
         }
         let is_listed = |table: &Table| table.member(from).is_some();
         let is_known =
             genesis.founder(from).is_some() || self.table.as_ref().is_some_and(is_listed);
         if !is_known && !is_listed(&table) {
-            return self.peer_fault(Some(from), "a directory from a member that is in none");
+            return self.peer_fault(Some(from), "a registry from an unregistered member");
         }
         self.take_table(now, table);
     }
 
-    /// True when others believe what this node says of the directory.
+    /// Whether peers accept a registry table from this node.
     pub(super) fn may_send_table(&self) -> bool {
         let is_listed = self.table.as_ref().is_some_and(|table| table.member(self.me).is_some());
         is_listed || self.is_initial_member(self.me)
     }
 
-    /// True for those whom the cluster's genesis names.
+    /// Whether the genesis lists `id` as an initial member.
     pub(super) fn is_initial_member(&self, id: MemberId) -> bool {
         self.genesis.as_ref().is_some_and(|genesis| genesis.founder(id).is_some())
     }
 
-    /// A peer's word of which table it has. Clients, and members that are not registered, only ask.
+    /// Handles a peer's table version. Clients and unregistered members request tables but never
+    /// send one.
     pub(super) fn on_table_version(&mut self, from: MemberId, version: u64) {
-        // First, so that the peer judges a table by the number that goes with it.
+        // Send the replication factor first, so that the peer evaluates the table with the matching
+        // factor.
         self.send_replication(from);
         match &self.table {
             Some(table) if table.version > version && self.may_send_table() => {
@@ -299,7 +306,8 @@ impl Node {
         }
     }
 
-    /// Takes a table if it is newer than the one this node has; tells the others if this node leads the directory.
+    /// Adopts a table if it is newer than the current one. The registry's leader also broadcasts
+    /// it.
     pub(super) fn take_table(&mut self, now: Instant, table: Table) {
         if table.version <= self.table_version() || !table.is_sound() {
             return;
@@ -312,8 +320,8 @@ impl Node {
         }
         self.event(Event::DirectoryChanged { table: Box::new(table.clone()) });
         if !self.config.client {
-            // Before anything that follows from it: a member that knew an older one after its next start could make a
-            // replica under an id that it had and dropped.
+            // Record the table before any of its consequences. A member that restarted with an
+            // older table could recreate a replica under an id that it has already dropped.
             self.record_table(&table);
         }
         self.controller.on_version(table.version);
@@ -329,8 +337,9 @@ impl Node {
         self.note_departure();
     }
 
-    /// A batch holds one table, however many came in one turn: the newest, in the place of the first. It is durable as a
-    /// whole or not at all, so nothing that followed from an earlier one stands in it without this.
+    /// Adds the table to the current WAL batch. If several tables arrive in one turn, the newest
+    /// replaces the first in place. A batch is atomic, so no consequence of an earlier table is
+    /// durable without it.
     fn record_table(&mut self, table: &Table) {
         let staged = self.records.iter_mut().find_map(|record| match record {
             Record::Table(staged) => Some(staged),
@@ -353,12 +362,12 @@ impl Node {
         }
     }
 
-    /// Names, addresses and links follow the table.
+    /// Updates names, addresses and links from the table.
     fn take_members(&mut self, now: Instant, before: Option<&Table>) {
         let table = self.table.clone().expect("just taken");
         for member in before.iter().flat_map(|table| &table.members) {
-            // Founders are dialled on: they cannot ask to be let in again, or hear that they have left, where the
-            // other side dials. What is known of them stands in the genesis.
+            // Keep dialling removed initial members. Where this side dials, they could not
+            // otherwise register again or learn of their removal. The genesis has their details.
             if table.member(member.id).is_none() && !self.is_initial_member(member.id) {
                 self.members.remove(&member.id);
                 self.links.readdress(now, member.id, None);
@@ -374,7 +383,7 @@ impl Node {
         for member in &table.members {
             let known = self.members.get(&member.id).map(|(_, address)| address);
             if known.is_some_and(|known| !known.is_empty() && member.address.is_empty()) {
-                continue; // a founder that was named to this node only
+                continue; // Only this node's configuration has the initial member's address.
             }
             let is_new = known.is_none();
             self.members.insert(member.id, (member.name.clone(), member.address.clone()));
@@ -386,14 +395,15 @@ impl Node {
         self.keep_links(now);
         let me = self.me;
         let listed = |table: &Table| table.member(me).is_some();
-        // One of the cluster's for the first time: a founder was from the beginning, and one that starts again is
-        // when it wakes.
+        // A joining member is up when it is first registered. An initial member is up from
+        // bootstrap, and a restarted member once its first WAL batch is durable.
         if self.me.is_joiner() && !self.is_up && listed(&table) {
             self.come_up();
         }
     }
 
-    /// A member's start is remembered from the moment when it may be given replicas, or founds a cluster with this member.
+    /// Persists a member's start. This is needed as soon as the member can be assigned replicas, or
+    /// bootstraps a cluster with this member.
     pub(super) fn note_boot(&mut self, member: MemberId) {
         if let Some(&boot) = self.boots.get(&member) {
             self.records.push(Record::PeerBoot { member, boot });
@@ -401,7 +411,7 @@ impl Node {
         }
     }
 
-    /// Makes and drops replicas as the table says.
+    /// Creates and drops replicas according to the table.
     pub(super) fn do_duties(&mut self, now: Instant) {
         if !self.bootstrap.is_bootstrapped() || self.awake_at.is_some() {
             return;
@@ -411,7 +421,7 @@ impl Node {
         let layout = OnceCell::new();
         for assignment in &table.groups {
             let id = assignment.group;
-            // What is being dropped is made anew only when the store is done with it.
+            // A group is recreated only after the store has deleted its old state.
             if self.dropping.contains(&id) {
                 continue;
             }
@@ -420,11 +430,11 @@ impl Node {
                 Duty::Keep => {}
                 Duty::Drop => self.drop_replica(id),
                 Duty::Make(_) if held.is_some() => self.drop_replica(id),
-                // Its application may end any moment: who has left promises nothing any more.
+                // A member that has left may exit at any moment, so it takes no new replicas.
                 Duty::Make(_) if self.departure == Departure::Left => {}
                 Duty::Make(replica) => {
-                    // Before its first entry a group's membership is that of the genesis; this replica learns of
-                    // its own part from the log, or with a snapshot.
+                    // Before its first entry, a group has the membership from the genesis. The new
+                    // replica learns of its own role from the Raft log or a snapshot.
                     let layout = layout.get_or_init(|| genesis.layout());
                     self.records.push(Record::Replica { group: id, replica });
                     self.add_new_group(now, id, replica, layout);
@@ -433,8 +443,9 @@ impl Node {
         }
     }
 
-    /// Forgets a replica: nothing that it promised can be needed any more. Its state goes only when the log durably says
-    /// so: a log that was cut and has no state left contradicts itself.
+    /// Drops a replica whose acknowledgements are no longer needed. Its state is deleted only after
+    /// the WAL durably records the drop, because a compacted Raft log without state is
+    /// inconsistent.
     pub(super) fn drop_replica(&mut self, id: GroupId) {
         let Some(mut group) = self.groups.remove(&id) else { return };
         self.deadlines.remove(&(group.raft.deadline(), id));
@@ -447,11 +458,12 @@ impl Node {
         for held in self.held.values_mut() {
             held.retain(|(_, message)| !matches!(message, Message::Raft(raft) if raft.group == id));
         }
-        // It says nothing more, not even what it might: its end comes first in this turn's batch.
+        // Discard even the replica's unconditional messages, because the drop comes first in this
+        // turn's batch.
         self.outputs.0.retain(|output| {
             !matches!(output, Output::Send { message: Message::Raft(raft), .. } if raft.group == id)
         });
-        // Its own records of this turn would follow its end in the log.
+        // The replica's WAL records from this turn must not follow the drop.
         self.records.retain(|record| record.group() != Some(id));
         self.records.push(Record::Dropped { group: id });
         for member in group.drop_waiters() {
@@ -478,7 +490,7 @@ impl Node {
         self.event(Event::LeaderChanged { group: id, term: group.raft.term(), leader: None });
     }
 
-    /// The log says durably which replicas are gone: the store may forget them.
+    /// Lets the store delete the replicas whose drop is now durable.
     pub(super) fn drop_states(&mut self, upto: LogSeq) {
         while let Some(&(seq, group)) = self.drops.front()
             && seq <= upto
@@ -488,17 +500,19 @@ impl Node {
         }
     }
 
-    /// The store has forgotten a group: what the table gives this member of it can be made now.
+    /// Handles the store's deletion of a group. A new replica of that group can now be created.
     pub(super) fn on_dropped(&mut self, now: Instant, group: GroupId) {
         self.dropping.remove(&group);
         self.do_duties(now);
         self.note_departure();
     }
 
-    /// A member that was told to go has gone when it is not registered, and what it held is forgotten. It may never
-    /// have been registered, or not know that it is by now: what it may have asked for is taken back, and again as often
-    /// as it finds itself registered. It takes no replicas then; if it is not there any more, the cluster takes it for
-    /// lost later, and nothing is lost with it.
+    /// Completes a requested leave once this member is not registered and its replicas are deleted.
+    ///
+    /// An earlier registration request may still be in flight, or may have succeeded without this
+    /// member's knowledge. The member therefore sends `Leave`, and repeats it whenever it finds
+    /// itself registered. It takes no replicas in that state, so if it has exited by then, the
+    /// cluster later declares it dead and loses no data.
     fn note_departure(&mut self) {
         let is_gone = self.table.as_ref().is_some_and(|table| table.member(self.me).is_none());
         let holds = !self.groups.is_empty() || !self.dropping.is_empty();
@@ -519,7 +533,7 @@ impl Node {
         }
     }
 
-    /// The groups that this member leads take the next step of their orders.
+    /// Advances the ordered membership changes of the groups that this member leads.
     fn follow_orders(&mut self, now: Instant) {
         let span = self.config.timers.election_max / 2;
         for group in self.groups.values_mut() {
@@ -553,7 +567,8 @@ impl Node {
                 else {
                     return;
                 };
-                // Refused while a change is under way or leadership is handed over: asked again with the next tick.
+                // Raft refuses during another change or a leadership transfer. The next tick
+                // retries.
                 let _ =
                     group.raft.change_membership(now, next.voters, next.learners, next.order, fx);
             });
@@ -563,14 +578,14 @@ impl Node {
         }
     }
 
-    /// To every member that may lead the directory: the one that does takes it up.
+    /// Sends a message to every member that may lead the registry. Only the leader acts on it.
     fn send_to_registry(&mut self, message: Message) {
         for member in self.registry_members() {
             self.send(member, message.clone());
         }
     }
 
-    /// The members that may lead the directory.
+    /// The members that may lead the registry.
     pub(super) fn registry_members(&self) -> Vec<MemberId> {
         let assigned = self.table.as_ref().and_then(|table| table.group(GroupId::DIRECTORY));
         let voters: Vec<MemberId> =
@@ -578,7 +593,8 @@ impl Node {
         if voters.is_empty() { self.connected_members() } else { voters }
     }
 
-    /// A member that is not in the table as it would be says so; one that goes says that.
+    /// Requests registration if this member's table entry is missing or out of date. A leaving
+    /// member requests its removal instead.
     fn ask_to_be_registered(&mut self, now: Instant) {
         if !self.bootstrap.is_bootstrapped() {
             return;
@@ -587,12 +603,12 @@ impl Node {
         let leaves = match self.departure {
             Departure::Stays => None,
             Departure::Leaves { force, .. } => Some(force),
-            // An earlier word of its own may come late, and it is registered after all.
+            // A delayed registration request may have registered this member after all.
             Departure::Left => Some(false),
         };
         if let Some(force) = leaves {
             let is_asking = listed.is_some_and(|listed| listed.standing != Standing::Leaving);
-            // Founders are members before they know of a table.
+            // Initial members belong to the cluster before they have a table.
             if (is_asking || (self.table.is_none() && self.is_initial_member(self.me)))
                 && self.is_unheard(now)
             {
@@ -605,7 +621,7 @@ impl Node {
             }
             return self.note_departure();
         }
-        // Without a table nobody knows yet whom to ask, unless this member is none of the founders.
+        // An initial member waits for the first table before it sends a request.
         if self.table.is_none() && self.is_initial_member(self.me) {
             return;
         }
@@ -620,8 +636,9 @@ impl Node {
         }
     }
 
-    /// Whether this member asks in vain to be let go: for longer than an election takes no majority of the directory's
-    /// voters is connected. It would else leave by surprise, long after, when they are back.
+    /// Whether a request to leave should fail because no majority of the registry's voters has been
+    /// connected for longer than an election takes. Otherwise the member would leave unexpectedly,
+    /// much later, when the voters return.
     fn is_unheard(&mut self, now: Instant) -> bool {
         let id = GroupId::DIRECTORY;
         let assigned = self.table.as_ref().and_then(|table| table.group(id));
@@ -639,14 +656,14 @@ impl Node {
         if !self.config.address.is_empty() {
             return self.config.address.clone();
         }
-        // What it was told at this start counts more than where it was at an earlier one.
+        // The currently configured address takes precedence over one from an earlier start.
         let named = self.config.members.iter().find(|(name, _)| *name == self.config.name);
         let known = || self.members.get(&self.me).map(|(_, address)| address.clone());
         named.map(|(_, address)| address.clone()).or_else(known).unwrap_or_default()
     }
 
-    /// What a member that asks to be registered said of itself in its handshake. None when that could not stand in
-    /// the table, which goes to everyone.
+    /// Builds a member's registration from its handshake. Returns `None` if the data is not valid
+    /// in the table, which every node receives.
     pub(super) fn registration(
         &mut self,
         id: MemberId,
@@ -660,7 +677,7 @@ impl Node {
         let (name, birth) = connected_peer.or_else(|| {
             let listed = self.table.as_ref().and_then(|table| table.member(id));
             let listed = listed.map(|listed| (listed.name.clone(), listed.birth));
-            // A founder that was forgotten while it was away.
+            // An initial member that was removed while it was down.
             listed.or_else(|| {
                 let mut founders = self.genesis.as_ref()?.members.iter();
                 let founder = founders.find(|founder| founder.id == id)?;
@@ -675,12 +692,13 @@ impl Node {
         Some(Registration { id, name, address, birth, weight })
     }
 
-    /// Asks to be let go: what this member holds moves elsewhere, then [`Event::Left`] says that it may be closed for
-    /// good. Until then it serves as before. [`Event::ChangeRefused`] says that it may not go; where that is because
-    /// others are away ([`ChangeRefused::NoMajority`]), `force` gives those up.
+    /// Requests that this member leave the cluster. It keeps serving while its replicas move to
+    /// other members. [`Event::Left`] then reports that it can be closed permanently.
+    /// [`Event::ChangeRefused`] reports that it may not leave. If the reason is that other members
+    /// are unreachable ([`ChangeRefused::NoMajority`]), `force` declares them dead.
     pub fn leave(&mut self, force: bool) {
         match self.departure {
-            // Who asks now has not heard it.
+            // Repeat the event for a caller that missed it.
             Departure::Left => self.event(Event::Left),
             Departure::Leaves { force: forced, unheard } => {
                 self.departure = Departure::Leaves { force: force || forced, unheard };
@@ -693,7 +711,8 @@ impl Node {
     }
 }
 
-/// Who was registered before this start, as far as starts of those who are not any more are known.
+/// Recovers the former members: those that joined, have a recorded start, and are no longer
+/// registered.
 pub(super) fn former(recovered: &Recovered) -> BTreeSet<MemberId> {
     let is_listed =
         |id: MemberId| recovered.table.as_ref().is_some_and(|table| table.member(id).is_some());
@@ -701,10 +720,11 @@ pub(super) fn former(recovered: &Recovered) -> BTreeSet<MemberId> {
     former.filter(|&id| id.is_joiner() && !is_listed(id)).take(FORMER_MAX).collect()
 }
 
-/// Former members whose starts are remembered: as many as can be registered at once by default.
+/// Maximum number of former members whose starts are tracked: as many as can ever be registered at
+/// once.
 const FORMER_MAX: usize = 1024;
 
-/// Where the shards belong, on the members that are to hold replicas.
+/// The target placement of the shards on the active members.
 fn placed(table: &Table, genesis: &Genesis, replicas: u32) -> impl Placement + use<> {
     let placement = ShardPlacement::new(table.active(), genesis.shards, replicas);
     Limited { placement: move |group| placement.replicas(group).to_vec(), replicas }

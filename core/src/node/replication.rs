@@ -1,15 +1,19 @@
-//! The number of replicas: calls that read and set it, and how nodes hear of it.
+//! The replication factor: the calls that read and set it, and its propagation to other nodes.
 //!
-//! 1. A call reads the directory's value. A call that sets the number then sends the director a
-//!    wish with the next serial, and repeats it until it hears of that serial or a later one.
-//! 2. If the serial went to another number, the wish can never apply. The call wishes anew.
-//! 3. If a later serial is heard first, the call is done. That setting was asked for while this
-//!    call ran, so it counts as the later of the two. To wish anew could apply this call twice.
+//! 1. A call reads the registry's value. A call that sets the factor then sends the registry
+//!    controller a request with the next serial number. It repeats the request until it sees that
+//!    serial or a later one.
+//! 2. If the serial was used for another factor, the request can never apply, and the call sends a
+//!    new one.
+//! 3. If the call sees a later serial first, it succeeds. That setting was requested while this
+//!    call ran, so it is ordered after this call. Sending a new request could apply this call
+//!    twice.
 //!
 //! # Limits
 //!
-//! Only the directory's group stores the number. After its start a node goes by the genesis until
-//! a peer or a read tells it more. No replica is placed by what a node has only heard.
+//! Only the registry's group stores the factor. After startup a node uses the value in the genesis
+//! until a peer or a read supplies a newer one. Replica placement never uses a value that was only
+//! received from a peer.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,29 +28,29 @@ use crate::registry::Replication;
 use crate::time::Instant;
 use crate::wire::message::Message;
 
-/// What this node knows of the number of replicas, and its calls about it.
+/// This node's view of the replication factor, and its pending calls about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Replicating {
-    /// The newest setting that this node has heard of.
+    /// The newest setting that this node has received.
     known: Option<Replication>,
     calls: BTreeMap<RequestId, Call>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Call {
-    /// The directory is being read; the router watches the deadline.
+    /// The registry is being read. The router enforces the deadline.
     Reads { deadline: Instant, set: Option<u32> },
-    /// The wish was sent, and is sent `again` at that time.
+    /// The request has been sent, and is repeated at `again`.
     Sets { deadline: Instant, requested: Replication, again: Instant },
 }
 
 impl Replicating {
-    /// Calls under way.
+    /// The number of pending calls.
     pub(super) fn len(&self) -> usize {
         self.calls.len()
     }
 
-    /// When the next wish is repeated or given up.
+    /// When the next request is repeated or times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let due = self.calls.values().filter_map(|call| match *call {
             Call::Reads { .. } => None,
@@ -57,7 +61,7 @@ impl Replicating {
 }
 
 impl Node {
-    /// Begins a call that reads the number, or sets it.
+    /// Starts a call that reads or sets the replication factor.
     pub(super) fn route_replication(
         &mut self,
         now: Instant,
@@ -91,13 +95,13 @@ impl Node {
         }
     }
 
-    /// The number of a setting, or else of the genesis.
+    /// The replication factor of `setting`, or else that of the genesis.
     pub(super) fn replicas_under(&self, setting: Option<Replication>) -> u32 {
         let first = self.genesis.as_ref().map_or(self.config.replication, |g| g.replication);
         setting.map_or(first, |setting| setting.replicas)
     }
 
-    /// Ends the wishes that are decided or overdue, and repeats those whose time has come.
+    /// Completes the requests that are decided or overdue, and repeats those that are due.
     pub(super) fn drive_replication_calls(&mut self, now: Instant) {
         for (request, call) in self.replicating.calls.clone() {
             let Call::Sets { deadline, requested, again } = call else { continue };
@@ -119,21 +123,21 @@ impl Node {
         }
     }
 
-    /// A node asks for another number.
+    /// Handles a request to change the replication factor.
     pub(super) fn on_set_replication(&mut self, from: MemberId, requested: Replication) {
         if !requested.is_sound() {
             return self.peer_fault(Some(from), UNSOUND);
         }
-        // An older member could not read what the director would store.
+        // An older member could not decode the value that the registry controller would store.
         if self.versions.cluster >= SINCE {
             self.controller.request_replication(requested);
             self.registry_due = true;
         }
-        // The asker may have missed the outcome.
+        // The sender may have missed the outcome.
         self.send_replication(from);
     }
 
-    /// A member says which setting is stored.
+    /// Handles a member's report of the stored setting.
     pub(super) fn on_replication(&mut self, now: Instant, from: MemberId, setting: Replication) {
         match setting.is_sound() {
             true => self.take_replication(now, Some(setting)),
@@ -141,7 +145,7 @@ impl Node {
         }
     }
 
-    /// Takes a stored setting if it is news. The directory's leader passes it on to all.
+    /// Adopts a stored setting if it is newer. The registry's leader also broadcasts it.
     pub(super) fn take_replication(&mut self, now: Instant, setting: Option<Replication>) {
         let known = self.replicating.known;
         let is_news = |new: &Replication| known.is_none_or(|known| known.serial < new.serial);
@@ -167,7 +171,7 @@ impl Node {
         }
     }
 
-    /// The node has halted: every call ends.
+    /// Fails all pending calls after a halt.
     pub(super) fn close_replication(&mut self) {
         for (request, call) in mem::take(&mut self.replicating.calls) {
             let maybe = matches!(call, Call::Sets { .. });
@@ -197,6 +201,6 @@ impl Node {
     }
 }
 
-/// The version that brings the setting and its messages.
+/// The version that introduced the setting and its messages.
 const SINCE: u8 = 5;
 const UNSOUND: &str = "a number of replicas that no cluster can have";

@@ -1,4 +1,4 @@
-//! The node's part in requests: whom they may go to, and what comes about them.
+//! Requests in the node: finds their destinations and dispatches their messages.
 
 use alloc::vec::Vec;
 
@@ -17,7 +17,7 @@ use crate::time::{Instant, Now};
 use crate::wire::message::Message;
 use crate::wire::request::{Fault, Part};
 
-/// Whom this node can reach, and who is responsible for what.
+/// The node's view of reachable members, key owners and partition leaders.
 struct Responsible<'a> {
     reach: Reachable<'a>,
     ring: &'a RingView,
@@ -61,10 +61,11 @@ impl Reach for Responsible<'_> {
 }
 
 impl Node {
-    /// A request of the application. An accepted one ends with one [`Effect::Answered`], at its deadline at the latest.
+    /// Submits an application's request. Each accepted request produces exactly one
+    /// [`Effect::Answered`], at its deadline at the latest.
     ///
     /// # Errors
-    /// It was not accepted; nothing changed.
+    /// The request was not accepted. Nothing changed.
     ///
     /// [`Effect::Answered`]: crate::request::Effect::Answered
     pub fn request(&mut self, now: Now, request: RequestId, what: Request) -> Result<(), Refused> {
@@ -74,29 +75,30 @@ impl Node {
         self.requests.request(now.instant, request, what)
     }
 
-    /// Gives a request up, and what is open of its streams. One that is not answered ends with
+    /// Cancels a request and its open streams. A request without a response ends with
     /// [`Failure::Cancelled`](crate::request::Failure::Cancelled).
     pub fn cancel_request(&mut self, request: RequestId) {
         self.requests.cancel(request);
     }
 
-    /// From now on this node is handed the requests that it is responsible for. Before, they are answered with
-    /// [`Fault::NoRoute`].
+    /// Starts passing the requests that this node is responsible for to the application. Until then
+    /// they fail with [`Fault::NoRoute`].
     pub fn serve_requests(&mut self) {
         self.requests.serve();
     }
 
-    /// Answers a request that was handed out. True when its response, with the streams that it adds, is on its way; false
-    /// when it is an error, or became one, or nobody waits for it any more.
+    /// Responds to an incoming request. Returns true if the response and its streams are being
+    /// sent. Returns false if the result is an error or was turned into one, or if the caller no
+    /// longer waits.
     pub fn respond(&mut self, handle: HandleId, result: Result<Response, Fault>) -> bool {
         self.requests.respond(handle, result)
     }
 
-    /// Writes to a stream, or ends it with the last bytes. Nothing happens if it has ended.
+    /// Writes to a stream, and ends it if `last` is set. Does nothing if the stream has ended.
     ///
     /// # Errors
-    /// More than [`STREAM_CHUNK_MAX`](crate::request::STREAM_CHUNK_MAX), or than the last
-    /// [`Effect::Credit`](crate::request::Effect::Credit) allows; nothing changed.
+    /// `data` is longer than [`STREAM_CHUNK_MAX`](crate::request::STREAM_CHUNK_MAX), or than the
+    /// last [`Effect::Credit`](crate::request::Effect::Credit) allows. Nothing changed.
     pub fn stream_write(
         &mut self,
         stream: StreamId,
@@ -106,17 +108,17 @@ impl Node {
         self.requests.stream_write(stream, data, last)
     }
 
-    /// A stream's reader has done with so many more bytes.
+    /// Reports that a stream's reader has consumed another `bytes` bytes.
     pub fn stream_taken(&mut self, stream: StreamId, bytes: u64) {
         self.requests.stream_taken(stream, bytes);
     }
 
-    /// Gives a direction of a stream up.
+    /// Aborts one direction of a stream.
     pub fn stream_give_up(&mut self, stream: StreamId, half: Half) {
         self.requests.stream_give_up(stream, half);
     }
 
-    /// Takes what is about requests; gives back anything else.
+    /// Handles a message about requests. Returns any other message unchanged.
     pub(super) fn on_request_message(
         &mut self,
         now: Instant,
@@ -125,7 +127,8 @@ impl Node {
         message: Message,
     ) -> Option<Message> {
         if let Message::Request { at, part } = message {
-            // Only who owns a key is asked of the ring, and a new one may take milliseconds to make.
+            // Only requests to a key's owner need the ring, and rebuilding it can take
+            // milliseconds.
             if let Part::Ask(ask) = &part
                 && matches!(ask.target, Target::Key(_))
             {
@@ -149,13 +152,13 @@ impl Node {
         None
     }
 
-    /// A group's leader is known: requests to its partitions go there.
+    /// Redirects the requests for a group's partitions to its newly known leader.
     pub(super) fn on_leader_for_requests(&mut self, now: Instant, group: GroupId) {
         let shards = self.shards();
         self.requests.on_leader(now, |partition| shard_of(partition, shards) == group);
     }
 
-    /// Does what is due of requests.
+    /// Runs the requests' due work and emits their outputs.
     pub(super) fn drive_requests(&mut self, now: Instant) {
         if self.requests.wants_ring(now) {
             self.refresh_ring();
@@ -172,7 +175,7 @@ impl Node {
         }
     }
 
-    /// Ends overdue requests while nothing may be sent.
+    /// Times out overdue requests while the node may not send.
     pub(super) fn expire_requests(&mut self, now: Instant) {
         self.requests.expire(now);
         self.outputs.0.extend(self.requests.effects().map(Output::Request));

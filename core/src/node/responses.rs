@@ -1,13 +1,14 @@
-//! Responses to reads on their way out, and queries that are repeated meanwhile.
+//! Flow control for read responses, and deduplication of repeated queries.
 //!
-//! The store's worker keeps the budgets (`shard/admission.rs`). The node relays its requests for a
-//! confirmation to the world, and the confirmations back.
+//! The store's worker keeps the budgets (`shard/admission.rs`). When it needs confirmation that
+//! responses were sent, the node relays the request to the world, and the confirmation back.
 //!
-//! A caller repeats a query that is not answered within `retry`, at the next replica. A replica
-//! that has deferred the query, or is sending a large response to it, says [`AskError::Pending`],
-//! and the caller then repeats it there. That replica does not run it again, and says `Pending`
-//! again only while its store or the connection is at work, so a stuck replica loses its callers.
-//! Without `Pending`, which callers before version 6 do not know, each replica runs the query once.
+//! A caller that gets no response within `retry` repeats its query at the next replica. A replica
+//! that has deferred the query, or is sending a large response to it, sends [`AskError::Pending`],
+//! and the caller then repeats the query there. That replica does not run the query again. It
+//! repeats `Pending` only while its store or the connection makes progress, so callers move away
+//! from a stuck replica. Callers before version 6 do not know `Pending`, and for them each replica
+//! runs the query once.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -34,7 +35,7 @@ pub(super) struct Responses {
 struct Outgoing {
     /// The connection whose confirmation is awaited, and the calls that it covers.
     awaited: Option<(ConnId, BTreeSet<u64>)>,
-    /// Calls that were answered since.
+    /// Calls that were answered after that confirmation was requested.
     later: BTreeSet<u64>,
 }
 
@@ -84,7 +85,7 @@ impl Node {
         self.outputs.0.push(Output::Store(StoreTask::Step));
     }
 
-    /// The store wants to know when the responses to a peer have been sent.
+    /// Notifies the store once the queued responses to a peer have been sent.
     pub(super) fn await_sent(&mut self, now: Instant, peer: MemberId) {
         let Some(conn) = self.links.conn_of(peer) else {
             self.responses.by_peer.remove(&peer);
@@ -114,7 +115,8 @@ impl Node {
         self.outputs.0.push(Output::Store(StoreTask::Sent { peer }));
     }
 
-    /// Whether this query is already being run or answered. Its caller is then told to wait.
+    /// Whether this query is already being run or answered. If it is making progress, the caller is
+    /// sent `Pending`.
     pub(super) fn absorb_repeat(&mut self, now: Instant, asker: MemberId, call: u64) -> bool {
         let outgoing = self.responses.by_peer.get(&asker);
         let is_pending = if outgoing.is_some_and(|outgoing| outgoing.has(call)) {
@@ -132,8 +134,8 @@ impl Node {
         true
     }
 
-    /// With each heartbeat: releases what closed connections held, and cancels deferred reads
-    /// whose caller is gone or has stopped repeating them.
+    /// Runs on each heartbeat. Releases the budget of closed connections, and cancels deferred
+    /// reads whose caller has disconnected or has stopped repeating them.
     pub(super) fn drive_responses(&mut self, now: Instant) {
         let is_closed = |(&peer, outgoing): (&MemberId, &Outgoing)| {
             (self.links.conn_of(peer) != Some(outgoing.awaited_conn()?)).then_some(peer)

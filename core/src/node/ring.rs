@@ -1,7 +1,8 @@
-//! The node's part in the hash ring: who owns a key among the members that are alive.
+//! The hash ring in the node, which maps each key to its owner among the live members.
 //!
-//! A placement takes some milliseconds to make, so it is made when it is needed: at the end of a turn where the
-//! application wants to know what changes ([`Config::watch_ring`]) or tracks a key, else with the next question.
+//! Computing a placement takes a few milliseconds, so it is done lazily. If the application watches
+//! the ring ([`Config::watch_ring`]) or tracks a key, that is at the end of a turn. Otherwise it is
+//! at the next lookup.
 //!
 //! [`Config::watch_ring`]: crate::Config::watch_ring
 
@@ -15,33 +16,35 @@ use crate::ids::MemberId;
 use crate::registry::Registered;
 use crate::ring::{Place, RingView, TrackError, TrackId};
 
-/// Which change of a key's owner or of the one behind it is waited for.
+/// The ownership change that a tracked key waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Awaited {
     /// The key leaves this member, which owns it.
     Leaving,
-    /// The same, and each change of the next in line.
+    /// Like `Leaving`, and also each change of the next owner in line.
     LeavingOrNext,
-    /// The key comes to this member, which does not own it.
+    /// The key moves to this member, which does not own it yet.
     Coming,
 }
 
 impl Node {
-    /// The ring of the members that are alive, as far as this node knows.
+    /// The ring of the members that this node considers alive.
     pub fn ring(&mut self) -> &RingView {
         self.refresh_ring();
         &self.ring
     }
 
-    /// Takes placements from `place` from now on.
+    /// Uses `place` to compute all further placements.
     pub fn place_with(&mut self, place: Place) {
         self.ring.place_with(place);
     }
 
-    /// Tells, with [`Event::Ring`], what is awaited of a key. Ends by itself as [`RingView`] says.
+    /// Tracks a key, and emits [`Event::Ring`] when the awaited change occurs. The track ends
+    /// automatically as [`RingView`] describes.
     ///
     /// # Errors
-    /// [`TrackError`]: the key is not where it would have to be, or too many are tracked.
+    /// [`TrackError`] if the key's current owner does not match `awaited`, or too many keys are
+    /// tracked.
     pub fn track(&mut self, key: &[u8], awaited: Awaited) -> Result<TrackId, TrackError> {
         self.refresh_ring();
         match awaited {
@@ -57,12 +60,13 @@ impl Node {
         }
     }
 
-    /// Ends a track without a word. False if it has ended before.
+    /// Ends a track without an event. Returns false if it had already ended.
     pub fn untrack(&mut self, track: TrackId) -> bool {
         self.ring.cancel(track)
     }
 
-    /// The cluster exists and this node is part of it; who hears that can ask for owners at once.
+    /// Emits `Event::Up`. The ring is updated first, so that the application can look up owners
+    /// immediately.
     pub(super) fn come_up(&mut self) {
         let genesis = self.genesis.clone().expect("who comes up knows the cluster");
         self.ring_due = true;
@@ -72,14 +76,15 @@ impl Node {
         self.event(Event::Up { genesis });
     }
 
-    /// At the end of a turn: what has changed is told to those who asked for it.
+    /// Emits ring changes at the end of a turn, if the application watches the ring or tracks a
+    /// key.
     pub(super) fn emit_ring_events(&mut self) {
         if self.config.watch_ring || self.ring.tracked() > 0 {
             self.refresh_ring();
         }
     }
 
-    /// Makes the placement anew if another set of members is alive.
+    /// Recomputes the placement if the set of live members has changed.
     pub(super) fn refresh_ring(&mut self) {
         if !mem::take(&mut self.ring_due) {
             return;
@@ -96,8 +101,7 @@ impl Node {
         }
     }
 
-    /// Those who can own keys, with their weights: registered, not on their way out, and alive as far as this node
-    /// knows.
+    /// The members that can own keys, with their weights: registered, not leaving, and alive.
     fn alive_members(&self) -> Vec<(MemberId, u16)> {
         let mut able: Vec<(MemberId, u16)> = match (&self.table, &self.genesis) {
             (Some(table), _) => table.active().collect(),

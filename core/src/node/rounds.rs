@@ -1,15 +1,16 @@
-//! Rounds: under load, the leaders on a member make their entries together.
+//! Group commit across shards: under load, all leaders on a member create their entries together,
+//! in *rounds*.
 //!
-//! Commands of many clients come one or two at a time. An entry for each would cost a write to
-//! each follower's socket, its answer, and a share of three syncs. So a round takes a few commands
-//! as they come, and the rest wait until its first entry is committed. They then begin the next
-//! round: one entry a group, one write a follower, one batch of the log.
+//! Commands from many clients arrive one or two at a time. An entry for each would cost a socket
+//! write per follower, a response, and a share of three syncs. A round therefore admits a few
+//! commands as they arrive, and later commands wait until its first entry is committed. They then
+//! form the next round, with one entry per group, one write per follower and one WAL batch.
 //!
-//! Followers on the member wait, too, before they give their store what is committed. The store
-//! then works once a round, for all groups.
+//! Followers on the member also wait before they hand committed entries to the store. The store
+//! then works once per round for all groups.
 //!
-//! A round only delays, by [`WAIT_MAX`] at most. That bounds what a group without a majority, or a
-//! long way between members, costs the other commands.
+//! A round delays a command by at most [`WAIT_MAX`]. That bounds the cost that a group without a
+//! majority, or a high network latency, imposes on other commands.
 
 use core::mem;
 use core::time::Duration;
@@ -18,16 +19,16 @@ use super::group_set::GroupSet;
 use crate::ids::{GroupId, LogIndex};
 use crate::time::Instant;
 
-/// A round is full with so many commands. Fewer callers never wait for each other.
+/// The number of commands that fill a round. Fewer concurrent callers never wait for each other.
 const COMMANDS: usize = 4;
-/// So many bytes are worth an entry at any time.
+/// An entry of at least this size never waits for a round.
 const ENTRY_BYTES: usize = 32 << 10;
 const WAIT_MAX: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Rounds {
     running: Option<Round>,
-    /// Decided as a turn begins: the commands of one turn go together.
+    /// Set at the start of a turn, so that all commands of one turn are treated alike.
     is_full: bool,
     /// Groups that wait for the next round.
     waiting: GroupSet,
@@ -41,8 +42,8 @@ struct Round {
 }
 
 impl Rounds {
-    /// Ends the running round if its time is over or its first entry no longer `is_awaited`.
-    /// Returns the groups that have waited for that.
+    /// Ends the running round if it has timed out or `is_awaited` is false for its first entry.
+    /// Returns the groups that may now proceed.
     pub(super) fn begin_turn(
         &mut self,
         now: Instant,
@@ -53,7 +54,7 @@ impl Rounds {
         if self.is_full { GroupSet::default() } else { mem::take(&mut self.waiting) }
     }
 
-    /// Whether a group may make this entry now, of so many commands and bytes.
+    /// Whether a group may create this entry now, given its number of commands and bytes.
     pub(super) fn admit(
         &mut self,
         now: Instant,

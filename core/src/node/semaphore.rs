@@ -1,5 +1,5 @@
-//! Semaphores, locks, elections and living keys: from the application's calls to commands of
-//! shards, and back.
+//! Translates calls on semaphores, locks, elections and ephemeral keys into shard commands, and
+//! their outcomes into replies.
 
 use alloc::format;
 use alloc::string::String;
@@ -24,7 +24,7 @@ use crate::shard::ttl::{LIFE_MAX, Life};
 use crate::time::{Instant, nanos};
 
 impl Node {
-    /// Something about a semaphore, a lock or an election.
+    /// Routes a call on a semaphore, a lock or an election.
     pub(super) fn route_semaphore(
         &mut self,
         now: Instant,
@@ -79,7 +79,7 @@ impl Node {
         }
     }
 
-    /// A key that ends.
+    /// Routes the put of a key with a TTL, or of an ephemeral key.
     pub(super) fn route_expiring_put(
         &mut self,
         now: Instant,
@@ -102,7 +102,7 @@ impl Node {
         }
     }
 
-    /// What the leases want done. True when there was something.
+    /// Executes the pending steps of the leases. Returns true if there were any.
     pub(super) fn drive_leases(&mut self, now: Instant) -> bool {
         self.leases.drive(now);
         let steps = self.leases.take_steps();
@@ -136,7 +136,8 @@ impl Node {
         is_busy
     }
 
-    /// The node has halted: whoever waits for a lease is told, and what it holds ends by itself.
+    /// Fails all pending lease calls after a halt. The leases that the node holds expire on their
+    /// own.
     pub(super) fn close_leases(&mut self) {
         for (request, result) in self.router.take_own() {
             if let Some(Purpose::Lease(
@@ -159,10 +160,10 @@ impl Node {
     }
 }
 
-/// Checks what is asked of a semaphore.
+/// Validates a semaphore call.
 pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
     let is_holder = |holder: &Bytes| match holder.len() {
-        0 => Err(Refused::Invalid { what: "an empty name of a holder" }),
+        0 => Err(Refused::Invalid { what: "an empty holder name" }),
         len => within("holder's name", len, HOLDER_BYTES_MAX).map(|_| ()),
     };
     match action {
@@ -171,7 +172,7 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
             Err(Refused::Invalid { what: "a semaphore without permits: it needs one at least" })
         }
         SemaphoreAction::Acquire { want: Want::Life, .. } => {
-            Err(Refused::Invalid { what: "the lease of living keys: put them with a life instead" })
+            Err(Refused::Invalid { what: "the lease of ephemeral keys: use put_while_up" })
         }
         SemaphoreAction::Acquire { holder, lease, value, .. } => {
             is_holder(holder)?;
@@ -193,13 +194,11 @@ pub(super) fn check(action: &SemaphoreAction) -> Result<(), Refused> {
     }
 }
 
-/// Checks for how long a key is to live.
+/// Validates a key's TTL.
 pub(super) fn check_life(life: KeyLife) -> Result<(), Refused> {
     match life {
         KeyLife::For(time) if time.is_zero() || time > Duration::from_nanos(LIFE_MAX) => {
-            Err(Refused::Invalid {
-                what: "a key may live for up to ten years, and not for no time",
-            })
+            Err(Refused::Invalid { what: "a key's TTL must be above zero and at most ten years" })
         }
         KeyLife::For(_) | KeyLife::WithNode => Ok(()),
     }
@@ -209,7 +208,7 @@ fn check_lease(lease: Duration) -> Result<(), Refused> {
     match (LEASE_MIN..=LEASE_MAX).contains(&lease) {
         true => Ok(()),
         false => Err(Refused::Invalid {
-            what: "a lease may last from 100 ms to 24 hours; it can be renewed for ever",
+            what: "a lease may last from 100 ms to 24 hours; it can be renewed indefinitely",
         }),
     }
 }

@@ -1,14 +1,14 @@
-//! The number of shards, and how founders that were given none agree on one.
+//! The number of shards, and how initial members that configure none agree on one.
 //!
-//! A handshake carries the number only inside a hash. Without a number a founder offers
-//! [`SHARDS_DEFAULT`], and one of release 0.1.0 offers [`SHARDS_0_1`], which its genesis keeps. So
-//! a founder with neither a number nor a genesis gives way:
+//! A handshake carries the number only inside a hash. An initial member without a configured number
+//! offers [`SHARDS_DEFAULT`]. One of release 0.1.0 offers [`SHARDS_0_1`], which its genesis then
+//! keeps. An initial member with neither a number nor a genesis therefore adapts:
 //!
-//! 1. It adopts 0.1.0's number from a peer whose hello or welcome has it.
-//! 2. A refusal names no number. The next hello to that peer offers 0.1.0's, and only the second
-//!    refusal halts the founder.
-//! 3. When it adopts the number it closes its other connections. The cluster's id does not cover
-//!    the number, so founders may confirm a genesis only over links that agreed on it.
+//! 1. It adopts the 0.1.0 default from a peer whose `Hello` or `Welcome` uses it.
+//! 2. A refusal names no number, so the next `Hello` to that peer offers the 0.1.0 default. Only a
+//!    second refusal halts the member.
+//! 3. When it adopts the number, it closes its other connections. The cluster id does not cover the
+//!    number, so initial members may confirm a genesis only over links that agreed on it.
 
 use super::Node;
 use crate::bootstrap::discovery::Discovery;
@@ -22,7 +22,7 @@ use crate::wire::message::Message;
 /// The default of release 0.1.0.
 const SHARDS_0_1: u32 = 64;
 
-/// The number with which a member that starts would found a cluster.
+/// The number of shards with which a starting member would bootstrap a cluster.
 pub(super) fn at_start(config: &Config, recovered: &Recovered) -> u32 {
     match config.shards {
         0 => recovered.genesis.as_ref().map_or(SHARDS_DEFAULT, |genesis| genesis.shards),
@@ -31,7 +31,7 @@ pub(super) fn at_start(config: &Config, recovered: &Recovered) -> u32 {
 }
 
 impl Node {
-    /// How many shards the cluster has, or would have if this member founded it now.
+    /// The number of shards that the cluster has, or would have if this member bootstrapped it now.
     pub(super) fn shards(&self) -> u32 {
         self.genesis.as_ref().map_or(self.bootstrap_shards, |genesis| genesis.shards)
     }
@@ -41,7 +41,7 @@ impl Node {
         self.genesis.is_some() || (self.me.is_founder() && self.config.shards != 0)
     }
 
-    /// Whether this member is a founder that can still adopt 0.1.0's number.
+    /// Whether this is an initial member that can still adopt the 0.1.0 default.
     pub(super) fn may_adopt_shards(&self) -> bool {
         let is_unbound = match self.discovery.as_ref().map(Discovery::written) {
             Some(held) => held.is_none(),
@@ -50,16 +50,16 @@ impl Node {
         is_unbound && self.config.shards == 0 && self.bootstrap_shards != SHARDS_0_1
     }
 
-    /// The number for the hello of a dial (rule 2).
+    /// The number to offer in the `Hello` of a dial (rule 2).
     pub(super) fn shards_to_offer(&mut self, dial: Option<Dial>) -> u32 {
         let is_second =
             self.may_adopt_shards() && dial.is_some_and(|d| self.links.has_disagreed(d));
         if is_second { SHARDS_0_1 } else { self.shards() }
     }
 
-    /// Looks at a handshake before it is judged (rules 1 and 3).
+    /// Inspects a handshake before it is validated (rules 1 and 3).
     pub(super) fn adopt_shards(&mut self, now: Instant, conn: ConnId, message: &Message) {
-        // A client needs only the right to read, and must not decide anything.
+        // A client needs only read permission, so it must not influence the number.
         let theirs = if let Message::Hello(hello) = message
             && !hello.who.member.is_client()
         {

@@ -1,14 +1,18 @@
-//! Reads of what a replica has, and how stale that can be.
+//! Local reads from one replica, with a bound on their staleness.
 //!
-//! A replica asks its leader for a read index (Raft dissertation, section 6.4) and notes when. When it has applied that
-//! index it has every write that was acknowledged before it *asked*: this is proven by the leader's quorum after
-//! the question, so a leader that was deposed without knowing it proves nothing, and no clock but the replica's own is
-//! looked at. What is lost, late or repeated only makes the bound larger: an answer counts for the question that it
-//! names. Nothing of it is durable: after a restart nothing is known until the leader was asked again.
+//! A replica requests a read index from its leader (Raft dissertation, section 6.4) and records the
+//! time of the request. Once it has applied that index, it has every write that was acknowledged
+//! before it *sent* the request. The leader confirms its quorum after the request, so a leader that
+//! was unknowingly deposed cannot respond. Only the replica's own clock is used.
 //!
-//! A local read tells the age of the last such question. If that is long ago, and there is a leader to ask, the read waits a
-//! moment for a newer one; without a leader it is answered at once. Every replica asks now and then of its own accord, so
-//! that one that is cut off can say since when.
+//! A response counts only for the request that it names, so lost, late or duplicated messages can
+//! only loosen the bound. None of this state is durable: after a restart the staleness is unknown
+//! until the leader responds again.
+//!
+//! A local read reports the age of the last confirmed request. If that is old and there is a
+//! leader, the read waits briefly for a newer one. Without a leader it returns immediately. Every
+//! replica also requests a read index periodically, so that an isolated replica can still report a
+//! bound.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -19,10 +23,10 @@ use crate::ids::{GroupId, LogIndex, ReadId};
 use crate::shard::command::Query;
 use crate::time::Instant;
 
-/// A replica asks its leader at least this often.
+/// The maximum interval between a replica's read index requests.
 const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 
-/// How fresh a replica is known to be.
+/// A replica's staleness bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Freshness {
     /// Every write that was acknowledged before this moment has been handed to the store.
@@ -30,12 +34,12 @@ pub(crate) struct Freshness {
     asked: Option<ReadIndexRequest>,
 }
 
-/// A question to the leader.
+/// A pending read index request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct ReadIndexRequest {
     read: ReadId,
     at: Instant,
-    /// Its answer, which the store has yet to be handed.
+    /// The read index from the response, until it has been handed to the store.
     index: Option<LogIndex>,
 }
 
@@ -52,20 +56,21 @@ impl Freshness {
         self.asked = Some(ReadIndexRequest { read, at, index: None });
     }
 
-    /// The leader's answer, or word that there is none. False if it answers no question that is open.
+    /// Handles the leader's read index, or `None` if the request failed. Returns false if `read` is
+    /// not the pending request.
     fn on_answer(&mut self, read: ReadId, index: Option<LogIndex>) -> bool {
         let Some(asked) = self.asked.as_mut().filter(|asked| asked.read == read) else {
             return false;
         };
         match index {
-            // A repeated answer says the same.
+            // A duplicate response carries the same index.
             Some(_) => asked.index = index,
             None => self.asked = None,
         }
         true
     }
 
-    /// Everything up to this index was handed to the store.
+    /// Notes that all entries up to `handed` have been handed to the store.
     pub(crate) fn on_handed(&mut self, handed: LogIndex) {
         if let Some(ReadIndexRequest { at, index: Some(index), .. }) = self.asked
             && index <= handed
@@ -77,7 +82,7 @@ impl Freshness {
 }
 
 impl Node {
-    /// A read of what this replica has.
+    /// Starts a local read.
     pub(super) fn read_local(
         &mut self,
         now: Instant,
@@ -102,7 +107,8 @@ impl Node {
         }
     }
 
-    /// With each tick: every replica asks now and then, and local reads whose leader does not answer wait no more.
+    /// Runs on each tick. Sends the periodic read index requests, and runs the local reads that
+    /// have waited too long for their leader.
     pub(super) fn drive_local_reads(&mut self, now: Instant) {
         if now >= self.next_confirm {
             self.next_confirm = now + CONFIRM_EVERY;
@@ -120,7 +126,7 @@ impl Node {
         }
     }
 
-    /// Asks the leader, unless a question is under way that may yet be answered.
+    /// Requests a read index, unless an earlier request is pending and has not timed out.
     fn confirm(&mut self, now: Instant, id: GroupId) {
         let patience = self.config.timers.election_max;
         let read = self.next_read;
@@ -135,7 +141,8 @@ impl Node {
         });
     }
 
-    /// The leader has answered a question of a replica. False: it was none of these.
+    /// Handles a read index for a replica's staleness bound. Returns false if `read` belongs to
+    /// another request.
     pub(super) fn on_confirmed(
         &mut self,
         id: GroupId,
@@ -150,7 +157,8 @@ impl Node {
         is_taken
     }
 
-    /// At the end of a group's turn: what the store was handed may be what a question asked for.
+    /// Updates the staleness bound at the end of a group's turn, and runs the reads that waited for
+    /// it.
     pub(super) fn note_freshness(&mut self, now: Instant, id: GroupId) {
         let patience = self.config.timers.election_max;
         let group = self.groups.get_mut(&id).expect("driven just now");
@@ -163,7 +171,7 @@ impl Node {
         }
     }
 
-    /// The store is asked. What was known until then is what the answer tells.
+    /// Sends a local read to the store. Its response reports the staleness bound known now.
     fn read_now(&mut self, now: Instant, read: ReadId) {
         let Some(pending) = self.reads.get_mut(read) else { return };
         let stage = core::mem::replace(&mut pending.stage, ReadStage::Stored);

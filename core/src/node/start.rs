@@ -38,27 +38,28 @@ use crate::transaction::resolver::Resolver;
 use crate::wal::record::GroupCheckpoint;
 use crate::wal::{Log, Recovered};
 
-/// What was durable when a member was started.
+/// The durable state that a member recovered at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
-    /// What the log says; the default for an empty directory.
+    /// The state recovered from the WAL, or the default for an empty data directory.
     pub log: Recovered,
-    /// Where the store stands, as [`crate::shard::Worker::states`] tells.
+    /// The state of each group in the store, from [`crate::shard::Worker::states`].
     pub store: Vec<StoreState>,
-    /// The member was closed, with everything that it had promised stored, and nothing has been written since.
-    /// After any other end it lets the others elect first, in case that its disk has lost something.
+    /// Whether the member shut down cleanly, with all acknowledged writes stored, and nothing has
+    /// been written since. After any other shutdown the member lets its peers start elections
+    /// first, in case its disk has lost writes.
     pub closed: bool,
-    /// Every [`Loss::Forgotten`] that earlier starts of this member told, with its shard: the only copy of what was
-    /// forgotten may be here, and must outlast a restart.
+    /// Every [`Loss::Forgotten`] that earlier starts of this member reported, with its shard. This
+    /// member may hold the only copy of the lost entries, so that copy must survive a restart.
     pub forgotten: Vec<(GroupId, Loss)>,
 }
 
-/// A member that cannot be started. Nothing was changed.
+/// The reason why a member cannot start. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartError {
-    /// The configuration cannot be used.
+    /// The configuration is invalid.
     Config(ConfigError),
-    /// What is durable contradicts itself.
+    /// The durable state is inconsistent.
     Halt(Halt),
 }
 
@@ -74,11 +75,11 @@ impl core::fmt::Display for StartError {
 impl core::error::Error for StartError {}
 
 impl Node {
-    /// A member rebuilt from what was durable, or a new one.
+    /// Creates a new member, or rebuilds one from its durable state.
     ///
     /// # Errors
-    /// [`StartError::Config`] names the field that cannot be used; [`StartError::Halt`] says how what is durable
-    /// contradicts itself.
+    /// [`StartError::Config`] names the invalid field. [`StartError::Halt`] describes an
+    /// inconsistency in the durable state.
     #[expect(clippy::too_many_lines, reason = "one line for each field")]
     pub fn new(
         config: Config,
@@ -91,7 +92,7 @@ impl Node {
         let birth = if recovered.birth == 0 { rng.next().max(1) } else { recovered.birth };
         let (me, mut members) = initial_identity(&config, &recovered, birth, &mut rng);
         let discovery = bootstrap::begin(&config, &recovered, me, birth, &rng);
-        // What is only held while members gather is no cluster yet.
+        // During peer discovery the stored genesis is only a proposal.
         let genesis = recovered.genesis.clone().filter(|_| discovery.is_none());
         members.extend(listed(&recovered, me));
         check_identity(&config, &recovered, me).map_err(StartError::Config)?;
@@ -135,7 +136,8 @@ impl Node {
             next_hand_over: now.instant + config.timers.election_max,
             reads: Reads::default(),
             responses: Responses::default(),
-            // Drawn: a late answer of the leader to this member's last life must find no read of this one.
+            // Random, so that a late response to this member's previous run matches no read of this
+            // run.
             next_read: ReadId(rng.next() >> 2),
             next_confirm: now.instant,
             transfers: Transfers::new(config.limits.transfer_bytes),
@@ -188,7 +190,8 @@ impl Node {
         for address in self.config.join.clone() {
             self.links.add_target(now, None, address);
         }
-        // Founders that were all given other addresses while they were down: nobody is where the directory says.
+        // If all initial members changed address while they were down, every address in the
+        // registry is stale. Dial the configured addresses too.
         let is_known = |address: &String| self.members.values().any(|(_, known)| known == address);
         let others = self.config.members.iter().filter(|(name, _)| *name != self.config.name);
         let moved: Vec<String> =
@@ -207,8 +210,9 @@ impl Node {
                 self.introduce(now, founder.address);
             }
         }
-        // The first batch opens a segment and holds this start's counter; nothing is said before it is durable.
-        // It tells what the log held so far; what the store knows beyond that follows in records of its own.
+        // The first batch opens a segment and holds this start's counter. The node sends nothing
+        // until it is durable. Its checkpoint describes the recovered WAL. Any newer state in the
+        // store follows in separate WAL records.
         let mut checkpoint = self.checkpoint();
         checkpoint.groups = self.recovered_groups(&recovered);
         self.log.open_segment(checkpoint);
@@ -225,7 +229,7 @@ impl Node {
         Ok(())
     }
 
-    /// The groups as the log has them; none of them is in `self.groups` yet.
+    /// The groups as recovered from the WAL. None of them is in `self.groups` yet.
     fn recovered_groups(&self, recovered: &Recovered) -> Vec<GroupCheckpoint> {
         let groups = recovered.groups.iter().map(|(&group, log)| GroupCheckpoint {
             group,
@@ -247,7 +251,7 @@ fn links(config: &Config) -> Links {
     Links::new(config.timers.clone(), config.limits.strangers, clients)
 }
 
-/// A configuration that can be used, or the field that cannot.
+/// Validates a configuration. The error names the invalid field.
 fn check(config: &Config) -> Result<(), ConfigError> {
     validate(config)?;
     if config.client { Ok(()) } else { membership::validate(config) }
@@ -262,7 +266,8 @@ fn controller(config: &Config) -> Director {
     })
 }
 
-/// Where the members were last, whoever they are by now; a founder is where it was told to be now.
+/// The members and addresses in the recovered registry table. An initial member omits itself,
+/// because its configured address takes precedence.
 fn listed(
     recovered: &Recovered,
     me: MemberId,
@@ -273,8 +278,9 @@ fn listed(
     listed.map(|member| (member.id, (member.name.clone(), member.address.clone())))
 }
 
-/// This node's id, and the members that it knows of from the start. A founder is known by the birth that stands in the
-/// genesis; whoever has another directory joined later. Founders that found each other have ids as if they joined.
+/// Returns this node's id and the members that it knows at startup. An initial member is identified
+/// by its birth number in the genesis; a member with any other data directory joined later. Initial
+/// members that bootstrapped by discovery have the same kind of id as members that joined.
 fn initial_identity(
     config: &Config,
     recovered: &Recovered,
@@ -305,7 +311,7 @@ fn initial_identity(
     (*mine.expect("validated: the name is one of the members").0, members)
 }
 
-/// The directory must belong to this member of this cluster.
+/// Checks that the data directory belongs to this member of this cluster.
 fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Result<(), ConfigError> {
     let Some(genesis) = &recovered.genesis else { return Ok(()) };
     let wrong = |field, problem| Err(ConfigError { field, problem });
@@ -338,7 +344,7 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
         return wrong("members", String::from(problem));
     };
     if mine.id.is_joiner() {
-        let problem = "this cluster was founded with expect, or by a restore: give no list of \
+        let problem = "this cluster was bootstrapped with expect, or by a restore: give no list of \
                        members, only the address to listen at";
         return wrong("members", String::from(problem));
     }
@@ -357,7 +363,8 @@ fn check_identity(config: &Config, recovered: &Recovered, me: MemberId) -> Resul
         let problem = format!("the cluster was created with {} shards", genesis.shards);
         return wrong("shards", problem);
     }
-    // Once the cluster exists its number may have been set, also while this member was down.
+    // After bootstrap the replication factor may have been changed, even while this member was
+    // down.
     if genesis.replication != config.replication && !recovered.founded {
         let problem = format!("the cluster was created with replication {}", genesis.replication);
         return wrong("replication", problem);

@@ -1,4 +1,4 @@
-//! Small clusters of real nodes in one thread, with a disk and a network that do as they are told.
+//! Small clusters of real nodes in one thread, with a scripted disk and network.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
@@ -39,12 +39,12 @@ use crate::store::MemoryStore;
 use crate::wal::Recovered;
 use crate::wal::record::Batch;
 
-/// One member and what its world holds.
+/// One member and the state of its world.
 struct Member {
     node: Node,
     outbox: Outbox,
     worker: Worker<MemoryStore>,
-    /// Appended and not stored.
+    /// WAL batches that are appended but not yet durable.
     appended: Vec<Batch>,
     inputs: VecDeque<Input>,
     replies: BTreeMap<RequestId, Result<Reply, Failure>>,
@@ -75,7 +75,7 @@ impl Member {
     }
 }
 
-/// Connections between members: who is at which end.
+/// The connections between members, and the network's faults.
 #[derive(Default)]
 struct Net {
     ends: BTreeMap<ConnId, (usize, ConnId)>,
@@ -83,21 +83,21 @@ struct Net {
     cut: bool,
     /// How often each address was dialled.
     dials: BTreeMap<String, u64>,
-    /// They reach nobody, and nobody them.
+    /// Members that are cut off from all others.
     isolated: BTreeSet<usize>,
-    /// They reach each other, and nobody else.
+    /// Members that reach only each other.
     aside: BTreeSet<usize>,
-    /// They have no connections; datagrams pass.
+    /// Members that cannot connect, but whose datagrams are delivered.
     unlinked: BTreeSet<usize>,
-    /// Nobody lets datagrams through; connections pass.
+    /// Whether all datagrams are dropped. Connections still work.
     no_datagrams: bool,
-    /// They are of an older release, as far as anybody can see.
+    /// Members that present themselves as an older release.
     old: BTreeSet<usize>,
-    /// The version that they speak, if not 1.
+    /// The version of those members, if it is not 1.
     old_version: Option<u16>,
-    /// Which messages get lost.
+    /// Selects the messages to drop.
     loses: Option<fn(&Message) -> bool>,
-    /// While set, connections confirm nothing as sent. It holds the confirmations that are awaited.
+    /// While set, connections confirm nothing as sent. Holds the pending confirmations.
     unconfirmed: Option<Vec<(usize, ConnId)>>,
     /// Bytes of all responses to reads so far.
     response_bytes: usize,
@@ -221,7 +221,7 @@ fn config(names: &[String], name: &str) -> Config {
     Config { name: name.to_string(), members, shards: 4, gossip, ..Config::default() }
 }
 
-/// Where the member at this place takes datagrams.
+/// The datagram address of the member at this index.
 fn datagram_address(place: usize) -> SocketAddr {
     let port = PORT + u16::try_from(place).unwrap();
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
@@ -245,7 +245,7 @@ impl Cluster {
         cluster
     }
 
-    /// A client that knows this address only; its place.
+    /// Adds a client that knows only this address, and returns its index.
     fn client(&mut self, address: &str, config: Config) -> usize {
         let members = alloc::vec![("x".to_string(), address.to_string())];
         let config = Config { name: "client".to_string(), client: true, members, ..config };
@@ -256,7 +256,7 @@ impl Cluster {
         self.members.len() - 1
     }
 
-    /// What the log of a member says to its next start.
+    /// The state that a member would recover from its WAL.
     fn log_of(&self, member: usize) -> Recovered {
         let node = &self.members[member].node;
         Recovered {
@@ -269,7 +269,7 @@ impl Cluster {
         }
     }
 
-    /// Member `i` is started again on this log; all connections break.
+    /// Restarts member `i` from this WAL state. All connections break.
     fn restart(&mut self, i: usize, log: Recovered) {
         let names: Vec<String> = (0..self.members.len()).map(|i| alloc::format!("m{i}")).collect();
         let config = config(&names, &names[i]);
@@ -290,7 +290,7 @@ impl Cluster {
         member.appended.clear();
     }
 
-    /// The connections of such pairs break, and both ends hear of it.
+    /// Breaks the connections between matching pairs, and notifies both ends.
     fn break_links(&mut self, between: impl Fn(usize, usize) -> bool) {
         let ends = core::mem::take(&mut self.net.ends);
         for (&conn, &(to, there)) in &ends {
@@ -303,7 +303,7 @@ impl Cluster {
         }
     }
 
-    /// One turn of every member; true when anything happened.
+    /// Runs one turn of every member. Returns true if anything happened.
     fn turn(&mut self) -> bool {
         let addresses: Vec<String> =
             (0..self.members.len()).map(|i| alloc::format!("m{i}")).collect();
@@ -357,7 +357,7 @@ impl Cluster {
         panic!("the members never come to rest");
     }
 
-    /// Lets time pass, from deadline to deadline.
+    /// Advances time, from deadline to deadline.
     fn run(&mut self, time: Duration) {
         let end = self.now.instant + time;
         loop {

@@ -1,4 +1,4 @@
-//! Topics and procs: from the application's calls to commands, questions and transactions.
+//! Translates calls on topics and procs into commands, queries and transactions.
 
 use alloc::vec::Vec;
 
@@ -83,7 +83,7 @@ impl Node {
         }
     }
 
-    /// Takes the steps that claims and subscriptions want. True when there were any.
+    /// Executes the pending steps of claims and subscriptions. Returns true if there were any.
     pub(super) fn drive_topics(&mut self, now: Instant) -> bool {
         self.consumer.drive(now);
         let holds = |purpose: &Purpose| {
@@ -128,7 +128,7 @@ impl Node {
         is_busy
     }
 
-    /// The node has halted: every call for a claim ends.
+    /// Fails all pending claim calls after a halt.
     pub(super) fn close_topics(&mut self) {
         self.consumer.close();
         self.consumer.end_closing(Instant(u64::MAX), || false);
@@ -140,7 +140,7 @@ impl Node {
     }
 }
 
-/// Checks what is asked of a topic.
+/// Validates a topic call.
 pub(super) fn check(topic: &[u8], action: &TopicAction, limits: &Limits) -> Result<(), Refused> {
     match action {
         TopicAction::Claim(wish) => return check_claim(wish),
@@ -181,13 +181,13 @@ pub(super) fn check_op(topic: &[u8], op: &TopicOp<Bytes>, limits: &Limits) -> Re
         return check_bodies(bodies, limits);
     }
     let TopicOp::Proc { name, op: ProcOp::Ack(_) } = op else {
-        return Err(Refused::Invalid { what: "a transaction may only add logs and ack claims" });
+        return Err(Refused::Invalid { what: "a transaction may only add records and ack claims" });
     };
     check_name(name)
 }
 
 fn check_claim(wish: &ClaimWish) -> Result<(), Refused> {
-    demand(wish.count > 0, "a claim of no logs: ask for one at least")?;
+    demand(wish.count > 0, "a claim of no records: request at least one")?;
     demand(!wish.procs.is_empty(), "an empty list of procs")?;
     within("list of procs", wish.procs.len(), SOURCES_MAX)?;
     wish.procs.iter().try_for_each(|source| {
@@ -200,7 +200,7 @@ fn check_claim(wish: &ClaimWish) -> Result<(), Refused> {
 }
 
 fn check_bodies(bodies: &[Bytes], limits: &Limits) -> Result<(), Refused> {
-    demand(!bodies.is_empty(), "a commit without logs")?;
+    demand(!bodies.is_empty(), "a commit without records")?;
     within("commit (logs)", bodies.len(), LOGS_MAX)?;
     within("body", bodies.iter().map(Bytes::len).max().unwrap_or(0), limits.value_bytes)?;
     within("commit", bodies.iter().map(Bytes::len).sum(), limits.batch_bytes).map(|_| ())
@@ -209,7 +209,7 @@ fn check_bodies(bodies: &[Bytes], limits: &Limits) -> Result<(), Refused> {
 fn check_rules(topic: &[u8], rules: &ProcRules<Bytes>) -> Result<(), Refused> {
     demand(rules.max_reclaims > 0, "max_reclaims of 0: for no limit let the proc continue")?;
     let is_long = rules.reclaim_timeout.is_none_or(|timeout| timeout >= PERIOD_MIN);
-    demand(is_long, "a reclaim time-out below 100 ms")?;
+    demand(is_long, "a reclaim timeout below 100 ms")?;
     let OnMaxReclaims::DeadLetter(to) = &rules.on_max_reclaims else { return Ok(()) };
     demand(to != topic, "a dead-letter topic that is the proc's own: name another")?;
     check_topic(to)
@@ -228,5 +228,5 @@ fn demand(holds: bool, what: &'static str) -> Result<(), Refused> {
     if holds { Ok(()) } else { Err(Refused::Invalid { what }) }
 }
 
-/// Most procs in the list of one call.
+/// Maximum number of procs in one claim call.
 const SOURCES_MAX: usize = 1024;

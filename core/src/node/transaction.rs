@@ -1,4 +1,4 @@
-//! Transactions: from the application's calls and the replicas' chores to commands of shards.
+//! Translates transaction calls and resolver tasks into shard commands.
 
 use alloc::vec::Vec;
 
@@ -36,7 +36,7 @@ impl Node {
         }
     }
 
-    /// Begins a transaction of the application, or of the node's own.
+    /// Starts an application's transaction or an internal one.
     pub(super) fn commit(
         &mut self,
         now: Instant,
@@ -57,13 +57,14 @@ impl Node {
         self.coordinator.commit(now, request, deadline, placed);
     }
 
-    /// Takes the steps that transactions want. True when there were any.
+    /// Executes the pending steps of transactions. Returns true if there were any.
     pub(super) fn drive_transactions(&mut self, now: Instant) -> bool {
         self.coordinator.drive(now);
         self.resolver.drive(now);
         let (steps, chores) = (self.coordinator.take_steps(), self.resolver.take_steps());
         let is_busy = !steps.is_empty() || !chores.is_empty();
-        // Chores come first: they free the locks that this node's next transaction would meet.
+        // Resolver tasks go first, because they release locks that this node's next transaction
+        // would hit.
         for resolver::Step { group, command, what } in chores {
             if !(1..=self.shards()).contains(&group.0) {
                 self.peer_fault(None, "a transaction that names a shard which does not exist");
@@ -103,7 +104,7 @@ impl Node {
         is_busy
     }
 
-    /// The node has halted: every transaction ends for its caller.
+    /// Fails all pending transactions after a halt.
     pub(super) fn close_transactions(&mut self) {
         self.coordinator.close();
         for step in self.coordinator.take_steps() {
@@ -116,7 +117,7 @@ impl Node {
     }
 }
 
-/// Checks every length of a transaction; returns the bytes it holds.
+/// Checks every size limit of a transaction, and returns its size in bytes.
 pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused> {
     within("transaction (operations)", ops.len(), OPS_MAX)?;
     within("batch (operations)", ops.len(), limits.batch_ops)?;
@@ -143,7 +144,7 @@ pub(super) fn check(ops: &[Op<Bytes>], limits: &Limits) -> Result<usize, Refused
                 within("value", value.len(), limits.value_bytes)?;
             }
             Op::ExpectRange { to, keys, .. } => {
-                // The end behind the longest key is one byte longer.
+                // The exclusive bound after the longest key is one byte longer than that key.
                 within("key", to.as_ref().map_or(0, Bytes::len), limits.key_bytes + 1)?;
                 range_keys = range_keys.saturating_add(len_usize(u64::from(*keys)));
             }

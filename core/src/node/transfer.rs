@@ -1,25 +1,30 @@
-//! How fast this member sends snapshots to replicas elsewhere.
+//! Rate limiting of the snapshots that this member sends to other replicas.
 //!
-//! They take processor, disk and connections from the calls under way, on this member and on the one that catches up. So they
-//! share one budget a member ([`Limits::transfer_bytes`](crate::config::Limits::transfer_bytes)), and one chunk at a time
-//! takes from it. It is meant for a member that is called; where nobody has called for a while each byte counts for an eighth, so
-//! that a cluster at rest moves its data soon. First come the chunks of the snapshot that began first: that one ends soonest,
-//! and the log behind it can be cut again. All at once would all take long, and each log grow meanwhile.
+//! Snapshots compete with calls for CPU, disk and connections, on both the sender and the receiver.
+//! All snapshots of a member therefore share one budget
+//! ([`Limits::transfer_bytes`](crate::config::Limits::transfer_bytes)), which is charged one chunk
+//! at a time. On an idle member each byte is charged at one eighth, so that an idle cluster moves
+//! its data quickly.
 //!
-//! Some wait for nothing, and nothing is counted for them:
+//! The oldest snapshot has priority. It finishes soonest, and its Raft log can then be compacted
+//! again. If all advanced together, all would take long, and all their logs would grow meanwhile.
 //!
-//! 1. Snapshots whose log fills half of what may be kept: a snapshot whose log is cut before it has arrived is in vain, and a
-//!    budget that is too small for the load would repeat it for ever.
-//! 2. Snapshots for a voter: its group may be able to commit nothing until it has arrived.
+//! Two kinds of snapshot neither wait nor are charged:
 //!
-//! The log itself is not paced. What a learner lacks when its snapshot has arrived is kept for it
-//! ([`Raft::needed_index`](crate::raft::Raft::needed_index)) and follows as fast as it takes it: were it to wait, it could
-//! fall behind the cut again.
+//! 1. A snapshot whose Raft log fills half of the memory allowed. If the log is compacted before
+//!    the snapshot arrives, the transfer is wasted, and a budget that is too small for the load
+//!    would repeat it forever.
+//! 2. A snapshot for a voter. Its group may be unable to commit until it has arrived.
 //!
-//! The store is asked for one chunk at a time, so no call waits there behind more than one.
+//! Raft log replication is not rate limited. The entries that a learner needs after its snapshot
+//! are kept ([`Raft::needed_index`](crate::raft::Raft::needed_index)) and sent as fast as it
+//! accepts them. If they waited, the learner could fall behind the compaction point again.
 //!
-//! Limits: each sender keeps to its own budget, and the one that receives asks each as fast as its store goes; as many may
-//! send to it at once as groups change their members at once ([`Limits::moves`](crate::config::Limits::moves)).
+//! The store reads one chunk at a time, so a call never waits there behind more than one.
+//!
+//! Each sender applies only its own budget, and a receiver requests chunks from each sender as fast
+//! as its store allows. A receiver can have as many senders as there are concurrent membership
+//! changes ([`Limits::moves`](crate::config::Limits::moves)).
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -32,28 +37,31 @@ use crate::io::Output;
 use crate::shard::task::StoreTask;
 use crate::time::Instant;
 
-/// The snapshots that this member sends. Lost chunks that are sent again are not counted.
+/// The snapshots that this member sends. Retransmitted chunks are not charged.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Transfers {
-    /// Snapshots that the store has open, each with its group and when it began, counted.
+    /// The snapshots that the store has open, each with its group and its position in starting
+    /// order.
     open: BTreeMap<SnapshotId, (GroupId, u64)>,
     begun: u64,
-    /// Snapshots that wait for a place among them.
+    /// Snapshots that wait for a free slot in `open`.
     waiting: VecDeque<(SnapshotId, GroupId)>,
-    /// Chunks to be read: at most one a snapshot.
+    /// Chunks to read, at most one per snapshot.
     chunks: BTreeMap<SnapshotId, u64>,
-    /// The store reads one; whether it is counted. It answers each, whatever becomes of the snapshot.
+    /// Set while the store reads a chunk, to whether that chunk is charged. The store always
+    /// responds, even if the snapshot has ended.
     reading: Option<bool>,
     budget: Budget,
-    /// When a call last came to a group that this member leads.
+    /// When a group that this member leads last received a call.
     called: Instant,
 }
 
-/// A member is at rest when nobody has called it for so long.
+/// A member is idle when it has received no call for this duration.
 const CALLED: Duration = Duration::from_millis(100);
-/// So many times the rate is sent then.
+/// The rate multiplier for an idle member.
 const IDLE_RATE_FACTOR: usize = 8;
-/// Most snapshots sent at once. The store keeps sixteen open: one more, and each would push another out.
+/// Maximum number of snapshots sent concurrently. The store keeps 16 open, and beyond that they
+/// would evict each other.
 const SENDING_MAX: usize = 8;
 
 impl Transfers {
@@ -69,7 +77,7 @@ impl Transfers {
         }
     }
 
-    /// A caller wants something of this member.
+    /// Records that this member has received a call.
     pub(super) fn on_call(&mut self, now: Instant) {
         self.called = now;
     }
@@ -85,7 +93,7 @@ impl Transfers {
         self.open.get(&snapshot).map(|&(group, _)| group)
     }
 
-    /// A chunk is to be sent. The first one waits for a place.
+    /// Queues a chunk for sending. A snapshot's first chunk waits for a free slot.
     pub(super) fn want_chunk(&mut self, group: GroupId, snapshot: SnapshotId, chunk: u64) {
         if self.open.contains_key(&snapshot) {
             self.chunks.insert(snapshot, chunk);
@@ -95,7 +103,7 @@ impl Transfers {
         }
     }
 
-    /// A snapshot is no longer sent. True if the store has it open.
+    /// Ends a snapshot. Returns true if the store has it open.
     pub(super) fn end(&mut self, snapshot: SnapshotId) -> bool {
         self.waiting.retain(|&(waiting, _)| waiting != snapshot);
         let was_open = self.open.remove(&snapshot).is_some();
@@ -104,7 +112,7 @@ impl Transfers {
         was_open
     }
 
-    /// A group's replica is gone: its snapshots that the store has open.
+    /// Ends all snapshots of a dropped replica, and returns those that the store has open.
     pub(super) fn end_group(&mut self, group: GroupId) -> Vec<SnapshotId> {
         self.waiting.retain(|&(_, waiting)| waiting != group);
         let gone = self.open.extract_if(.., |_, (of, _)| *of == group);
@@ -133,7 +141,7 @@ impl Transfers {
         }
     }
 
-    /// The chunk that is to be read now.
+    /// The next chunk to read, if one may be read now.
     fn next_chunk(
         &mut self,
         now: Instant,
@@ -154,7 +162,8 @@ impl Transfers {
         Some((snapshot, group, chunk))
     }
 
-    /// When something that waits may go; none while nothing waits, or only for the store.
+    /// When the budget allows the next chunk. `None` if no chunk is queued or the store is reading
+    /// one.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let waits = !self.chunks.is_empty() && self.reading.is_none();
         waits.then(|| self.budget.free_at())
@@ -162,8 +171,8 @@ impl Transfers {
 }
 
 impl Node {
-    /// Members to which a replica of one of this member's groups still moves. They are handed no
-    /// leadership: their store is busy with snapshots, and a leader's callers wait for its store.
+    /// The members that are still receiving a replica of one of this member's groups. Leadership is
+    /// not transferred to them, because their store is busy with snapshots and would delay callers.
     pub(super) fn members_being_filled(&self) -> BTreeSet<MemberId> {
         let mut members = BTreeSet::new();
         for assignment in self.table.iter().flat_map(|table| &table.groups) {
@@ -175,7 +184,7 @@ impl Node {
         members
     }
 
-    /// The store is asked for the next chunk, if it is time.
+    /// Requests the next chunk from the store, if one is due.
     pub(super) fn load_next_chunk(&mut self, now: Instant) {
         let kept_max = self.log_memory_max() / 2;
         let groups = &self.groups;
@@ -200,7 +209,7 @@ mod tests {
         false
     }
 
-    /// One chunk is read at a time, and the next when what was sent is paid for.
+    /// One chunk is read at a time, and the next waits until the budget has covered it.
     #[test]
     fn a_chunk_waits_for_the_store_and_for_the_budget() {
         let mut transfers = Transfers::new(1000);
@@ -221,7 +230,8 @@ mod tests {
         assert_eq!(transfers.next_chunk(paid, no_group), Some((SnapshotId(7), GroupId(1), 1)));
     }
 
-    /// The snapshot that began first comes first, unless the log of another one presses; that one waits for nothing.
+    /// The oldest snapshot goes first, unless another one's Raft log is too large. That one never
+    /// waits.
     #[test]
     fn a_snapshot_that_its_log_outruns_does_not_wait() {
         let mut transfers = Transfers::new(1000);
@@ -246,9 +256,9 @@ mod tests {
         assert_eq!(transfers.next_chunk(now, second), Some((SnapshotId(3), GroupId(2), 2)));
     }
 
-    /// Eight times the rate while nobody calls; from the next call on no more than that.
+    /// An idle member sends at eight times the rate. The next call restores the normal rate.
     #[test]
-    fn a_member_at_rest_sends_faster() {
+    fn an_idle_member_sends_faster() {
         let mut transfers = Transfers::new(1000);
         let now = Instant(SECOND);
         for (called, millis) in [(None, 80), (Some(now), 980), (Some(now - CALLED), 80)] {
@@ -264,7 +274,7 @@ mod tests {
         }
     }
 
-    /// A ninth snapshot begins when one of eight has ended; what has ended is not read.
+    /// A ninth snapshot starts when one of eight has ended. An ended snapshot is not read.
     #[test]
     fn few_snapshots_are_open_at_once() {
         let mut transfers = Transfers::new(u64::MAX);

@@ -1,4 +1,4 @@
-//! The end of a turn: timers, calls, groups, the log's batch, and everything that is sent.
+//! The end of a turn: runs timers, calls and groups, seals the WAL batch, and emits the outputs.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -16,10 +16,10 @@ use crate::router::Reach;
 use crate::time::{Instant, Now};
 use crate::wire::message::Message;
 
-/// More rounds than this of a node's talk with itself in one turn are a defect.
+/// Maximum iterations of local message delivery in one turn. Exceeding it is a bug.
 const SETTLE_MAX: usize = 10_000;
 
-/// Whom this node can reach.
+/// The node's view of reachable members and replicas, for the router.
 pub(super) struct Reachable<'a> {
     pub(super) me: MemberId,
     pub(super) client: bool,
@@ -36,7 +36,7 @@ impl Reach for Reachable<'_> {
 
     fn replicas(&self, group: GroupId) -> Vec<MemberId> {
         if let Some(assignment) = self.table.and_then(|table| table.group(group)) {
-            // Who is about to go may still have what who comes lacks.
+            // Include outgoing replicas: they may hold entries that incoming ones lack.
             return assignment.replicas().map(|replica| replica.member).collect();
         }
         let Some(genesis) = self.genesis else { return Vec::new() };
@@ -50,7 +50,7 @@ impl Reach for Reachable<'_> {
 }
 
 impl Node {
-    /// Ends a turn: everything that the node asks of the world because of this turn's inputs, in order.
+    /// Ends a turn, and appends all outputs that its inputs caused to `out`, in order.
     pub fn flush(&mut self, now: Now, out: &mut Outbox) {
         self.wall_ms = now.wall_ms;
         let now = now.instant;
@@ -69,7 +69,7 @@ impl Node {
         } else {
             self.router.expire(now, &mut self.outputs.0);
             if !self.halted {
-                // Their steps wait in the router, and end at their deadlines.
+                // Their steps wait in the router, and time out at their deadlines.
                 self.on_own_answers(now);
                 while self.drive_topics(now) | self.drive_transactions(now) {}
                 self.drive_leases(now);
@@ -148,7 +148,7 @@ impl Node {
         freed.iter().filter(|id| self.groups.contains_key(id)).for_each(|id| self.dirty.insert(id));
     }
 
-    /// Lets everything that this node says to itself arrive, until nothing is left to do.
+    /// Delivers the node's messages to itself until no work is left.
     fn settle(&mut self, now: Instant) {
         for _ in 0..SETTLE_MAX {
             let reach = Reachable {
@@ -185,8 +185,8 @@ impl Node {
         panic!("the node talks to itself for ever");
     }
 
-    /// Hands this turn's records to the log; a full segment is followed by a new one at once, while what the
-    /// replicas hold is exactly what was handed over.
+    /// Passes this turn's records to the WAL. A full segment is followed by a new one immediately,
+    /// while the replicas' state matches exactly the records written.
     fn seal(&mut self) {
         for record in self.records.drain(..) {
             self.log.push(record);
@@ -207,7 +207,7 @@ impl Node {
         if mem::take(&mut self.persist.settling) {
             self.persist.log_bytes = self.log.bytes();
         }
-        // First of all, so that the disk works while the rest is carried out.
+        // WAL writes go first, so that the disk works while the other outputs are executed.
         self.outputs.0.splice(0..0, batches);
     }
 
@@ -220,7 +220,7 @@ impl Node {
         }
     }
 
-    /// All batches up to this one are durable: whatever waited for them goes on.
+    /// Resumes the work that waited for WAL batches up to `upto`, which are now durable.
     pub(super) fn on_stored(&mut self, now: Instant, upto: LogSeq) {
         assert!(upto < self.log.next_seq(), "only what was appended is stored");
         self.log.on_stored(upto);
@@ -266,7 +266,7 @@ impl Node {
         self.end_wal_compaction();
     }
 
-    /// This start's counter is durable: the member may speak.
+    /// Activates the member once this start's counter is durable. It may now send messages.
     fn wake(&mut self, now: Instant) {
         self.next_heartbeat = now;
         if self.bootstrap.is_bootstrapped() {
@@ -280,10 +280,10 @@ impl Node {
         self.advance_bootstrap(now);
     }
 
-    /// Of two members the one with the lower id dials, and the other a little later if it has not: the first may not know
-    /// of it, or not where it is.
+    /// Ensures that every known member is dialled. Of two members, the one with the lower id dials
+    /// first. The other dials after a delay, because the first may not know it or its address.
     ///
-    /// A client dials all that the directory knows.
+    /// A client dials every member in the registry.
     pub(super) fn keep_links(&mut self, now: Instant) {
         if self.config.client {
             let listed = self.table.iter().flat_map(|table| &table.members);

@@ -1,18 +1,19 @@
-//! Which version of entries all members of the cluster understand, and how it rises.
+//! The cluster version, which is the entry format that all members understand, and its upgrade.
 //!
-//! 1. The leader of the directory's group decides, once: when all that are registered or hold
-//!    replicas are connected and understand a greater version, it writes an entry of that version
-//!    in its group.
-//! 2. Whoever applies an entry of a version knows that it is the cluster's, and tells it to all it
-//!    talks to. From then on each leader writes such entries, and no member lets one in that does
-//!    not understand them. Clients stay welcome.
-//! 3. Versions never fall in a log (`Group::on_lead`), so a member that was down learns the version
-//!    from its own store.
+//! 1. The registry's leader makes the decision. When all members that are registered or hold
+//!    replicas are connected and support a greater version, it writes an entry of that version in
+//!    its group.
+//! 2. A member that applies an entry of a version adopts it as the cluster version, and sends it to
+//!    all its peers. From then on every leader writes entries of that version, and members reject
+//!    peers that do not support it. Older clients are still admitted.
+//! 3. Versions never decrease along a Raft log (`Group::on_lead`), so a restarted member learns the
+//!    version from its own store.
 //! 4. A new cluster starts with the version that its initial members showed in their handshakes,
 //!    so a majority serves every call even if one of them stops right after the bootstrap.
 //!
-//! Without one decision a dead member would make the first new call fail long after an upgrade; and
-//! if only some members refused old ones, a shard could lose its majority where nobody sees it.
+//! Without a single decision, a dead member could make the first new kind of call fail long after
+//! an upgrade. And if only some members rejected old ones, a shard could lose its majority
+//! unnoticed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -27,19 +28,19 @@ use crate::store::StoreState;
 use crate::time::Instant;
 use crate::wire::message::{Message, Refusal};
 
-/// What this node knows of the cluster's version.
+/// This node's view of the cluster version.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Versions {
     /// The version of entries that all members understand, as far as this node knows.
     pub(super) cluster: u8,
-    /// The one that the directory's group is to have, where this node leads it.
+    /// The version that the registry's group should move to, if this node leads that group.
     next: u8,
     /// Calls that wait for a greater version, or for the number of shards.
     pub(super) early: BTreeMap<RequestId, Call>,
 }
 
 impl Versions {
-    /// What was known before a restart stands in the groups' states.
+    /// Recovers the cluster version from the stored states of the groups.
     pub(super) fn of(store: &[StoreState]) -> Self {
         let cluster = store.iter().map(|state| state.version).max().unwrap_or(1);
         Self { cluster, next: 1, early: BTreeMap::new() }
@@ -55,7 +56,7 @@ impl Node {
         }
     }
 
-    /// The directory's leader looks whether all members understand a greater version by now.
+    /// On the registry's leader, checks whether all members now support a greater version.
     pub(super) fn consider_version(&mut self) {
         self.versions.next = 1;
         if self.versions.cluster >= PAYLOAD_VERSION || !self.is_up {
@@ -87,7 +88,8 @@ impl Node {
         u8::try_from(speaks).unwrap_or(u8::MAX).min(PAYLOAD_VERSION)
     }
 
-    /// Tells a node the cluster's version. An older client hears the newest one that it knows.
+    /// Sends the cluster version to a node. An older client receives the newest version that it
+    /// supports.
     pub(super) fn send_version(&mut self, to: MemberId) {
         let version = self.versions.cluster.min(self.version_of(to));
         if version > 1 && !self.config.client {
@@ -95,13 +97,13 @@ impl Node {
         }
     }
 
-    /// The cluster has this version, at least.
+    /// Raises the known cluster version to `version`.
     pub(super) fn learn_version(&mut self, now: Instant, version: u8) {
         if version <= self.versions.cluster || version > PAYLOAD_VERSION {
             return;
         }
         self.versions.cluster = version;
-        // A client has it from a member, and tells nobody.
+        // A client learns the version from a member and does not forward it.
         let connected: Vec<MemberId> = match self.config.client {
             true => Vec::new(),
             false => self.links.connected().collect(),
@@ -128,7 +130,7 @@ impl Node {
         }
     }
 
-    /// A member does not understand what the others write.
+    /// Disconnects a member that does not support the cluster version.
     fn let_go(&mut self, now: Instant, member: MemberId) {
         if let Some(conn) = self.links.conn_of(member) {
             let (min, max) = (u16::from(self.versions.cluster), crate::wire::message::VERSION_MAX);
@@ -136,8 +138,8 @@ impl Node {
         }
     }
 
-    /// A call that not all members may understand yet. It waits, unless one of them is known not
-    /// to.
+    /// Holds a call until the cluster version supports it. Fails it immediately if a connected
+    /// member is too old.
     pub(super) fn wait_for_version(&mut self, request: RequestId, call: Call) {
         if self.knows_older(&call) {
             self.outputs.0.push(Output::Reply { request, result: Err(Failure::Older) });
@@ -146,7 +148,7 @@ impl Node {
         }
     }
 
-    /// Whether a member is connected that does not understand a call.
+    /// Whether a connected member is too old for a call.
     fn knows_older(&self, call: &Call) -> bool {
         let is_old =
             |member: MemberId| !member.is_client() && self.version_of(member) < call.action.since();

@@ -1,4 +1,4 @@
-//! Questions about a node that change nothing.
+//! Read-only access to a node's state.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,16 +16,16 @@ use crate::shard::transaction::TransactionCounts;
 use crate::time::Instant;
 use crate::wire::message::MemberStatus;
 
-/// A node, read-only.
+/// A read-only view of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a>(&'a Node);
 
-/// One replica, read-only.
+/// A read-only view of one replica.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupView<'a>(&'a Group);
 
 impl Node {
-    /// Questions about this node.
+    /// Returns a read-only view of this node.
     #[must_use]
     pub fn view(&self) -> View<'_> {
         View(self)
@@ -39,7 +39,7 @@ impl<'a> View<'a> {
         self.0.me
     }
 
-    /// The cluster, once it exists and is known here.
+    /// The cluster's genesis, once the cluster exists and this node knows it.
     #[must_use]
     pub fn genesis(&self) -> Option<&'a Genesis> {
         self.0
@@ -48,14 +48,15 @@ impl<'a> View<'a> {
             .filter(|_| self.0.config.client || self.0.bootstrap.is_bootstrapped())
     }
 
-    /// The directory, as far as this node knows it.
+    /// The newest registry table that this node knows.
     #[doc(alias = "registry")]
     #[must_use]
     pub fn directory(&self) -> Option<&'a Table> {
         self.0.table.as_ref()
     }
 
-    /// Everyone who is registered, sorted by id, as far as this node knows; before the first directory the founders.
+    /// The registered members known to this node, sorted by id. Before the first registry table,
+    /// these are the initial members.
     #[must_use]
     pub fn registered(&self) -> Vec<Registered> {
         let table = self.0.table.as_ref().map(|table| table.members.clone());
@@ -72,31 +73,33 @@ impl<'a> View<'a> {
         self.0.members.iter().map(|(&id, (name, address))| (id, name, address))
     }
 
-    /// Who leads a group, as far as this node knows.
+    /// The leader of a group, if this node knows it.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<MemberId> {
         let local = self.0.groups.get(&group).and_then(|group| group.raft.leader());
         local.map(|leader| leader.member).or_else(|| self.0.router.leader(group))
     }
 
-    /// The registered members that are alive, sorted by id, as of the last turn; this one included, if it is
-    /// registered. Alive is who is registered and who is present by gossip; who does not gossip, while it is connected.
+    /// The registered members that were alive in the last turn, sorted by id. This member is
+    /// included if it is registered. A member is alive if gossip considers it present or, if it
+    /// does not gossip, while it is connected.
     pub fn alive(&self) -> impl Iterator<Item = MemberId> + use<'a> {
         self.0.alive.members().iter().copied()
     }
 
-    /// Rises when the members that are alive change.
+    /// A counter that increases when the set of live members changes.
     #[must_use]
     pub fn alive_version(&self) -> u64 {
         self.0.alive.version()
     }
 
-    /// The other registered members of whom anything was heard, sorted by id, as the application was told of them.
+    /// The other registered members that this node has heard of, sorted by id, as last reported to
+    /// the application.
     pub fn peers(&self) -> impl Iterator<Item = &'a Peer> + use<'a> {
         self.0.alive.peers()
     }
 
-    /// One of them.
+    /// One of the members that `peers` lists.
     #[must_use]
     pub fn peer(&self, id: MemberId) -> Option<&'a Peer> {
         self.0.alive.peer(id)
@@ -108,7 +111,7 @@ impl<'a> View<'a> {
         self.0.alive.gossip()
     }
 
-    /// This start.
+    /// The current start of this member.
     #[must_use]
     pub fn boot(&self) -> Boot {
         self.0.boot
@@ -131,7 +134,7 @@ impl<'a> View<'a> {
         node.touched.iter().filter_map(|id| node.groups.get(&id).map(|g| (id, GroupView(g))))
     }
 
-    /// What this member says of itself.
+    /// This member's status.
     #[must_use]
     pub fn status(&self, now: Instant) -> MemberStatus {
         self.0.status(now)
@@ -162,37 +165,39 @@ impl<'a> View<'a> {
         led.map(|group| group.news.procs).fold(ProcCounts::default(), ProcCounts::plus)
     }
 
-    /// Calls of the application under way.
+    /// The number of pending application calls.
     #[must_use]
     pub fn calls(&self) -> usize {
         self.0.router.len()
     }
 
-    /// Requests of this node that wait for an answer, and requests that it handles.
+    /// The number of this node's requests that await a response, and the number that it is
+    /// handling.
     #[must_use]
     pub fn requests(&self) -> (usize, usize) {
         (self.0.requests.asked(), self.0.requests.handled())
     }
 
-    /// The last durable batch of the log.
+    /// The last durable WAL batch.
     #[must_use]
     pub fn stored(&self) -> LogSeq {
         self.0.log.stored()
     }
 
-    /// Messages of peers that broke the protocol and were dropped.
+    /// The number of peer messages that violated the protocol and were dropped.
     #[must_use]
     pub fn peer_faults(&self) -> u64 {
         self.0.peer_faults
     }
 
-    /// The peer that was let in on a connection.
+    /// The peer that was admitted on a connection.
     #[must_use]
     pub fn member_on(&self, conn: ConnId) -> Option<MemberId> {
         self.0.links.member_of(conn)
     }
 
-    /// True for a connection whose peer is checked, and is believed once what it said is durable.
+    /// Whether a connection's peer has passed the handshake, and waits for its start counter to
+    /// become durable.
     #[must_use]
     pub fn is_pending(&self, conn: ConnId) -> bool {
         self.0.links.is_pending(conn)

@@ -1,7 +1,8 @@
 //! Compaction of the WAL on request, before it reaches `limits.log_bytes`.
 //!
 //! 1. A new segment is opened, so that all others can be removed, and the store is synced.
-//! 2. Each Raft log is compacted, as when the WAL is too long. The rest moves to the new segment.
+//! 2. Each Raft log is compacted, as when the WAL is too long. The remaining entries move to the
+//!    new segment.
 //! 3. The old segments are discarded when those records are durable.
 
 use super::Node;
@@ -13,11 +14,12 @@ use crate::shard::task::StoreTask;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct WalCompaction {
     is_wanted: bool,
-    /// The sync that is under way belongs to it.
+    /// Whether the store sync in progress belongs to this compaction.
     is_syncing: bool,
-    /// The batch that ends it, while that is not durable.
+    /// The WAL batch that completes the compaction, until it is durable.
     ends_at: Option<LogSeq>,
-    /// The least size of the WAL since the last one. That much could not be removed.
+    /// The smallest size of the WAL since the last compaction, which is the part that could not be
+    /// removed.
     left_bytes: u64,
 }
 
@@ -32,8 +34,8 @@ impl WalCompaction {
 }
 
 impl Node {
-    /// Removes from the WAL all that the store has applied, if the WAL has grown by at least
-    /// `bytes_min` since the last time. A member that lacks those entries then needs a snapshot.
+    /// Removes all applied entries from the WAL, if it has grown by at least `bytes_min` since the
+    /// last compaction. A member that lacks those entries then needs a snapshot.
     pub fn compact_wal(&mut self, bytes_min: u64) {
         let wal = &mut self.persist.compaction;
         let grown = self.log.bytes().saturating_sub(wal.left_bytes);
@@ -41,7 +43,7 @@ impl Node {
         wal.is_wanted |= is_due && !self.config.client;
     }
 
-    /// Step 1. It waits for a sync that is under way, which may cover too little.
+    /// Step 1. It waits for any sync in progress, because that sync may not cover enough.
     pub(super) fn begin_wal_compaction(&mut self) {
         let wal = &mut self.persist.compaction;
         wal.left_bytes = wal.left_bytes.min(self.log.bytes());

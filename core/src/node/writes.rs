@@ -1,4 +1,4 @@
-//! The leader's side of writes: sessions are opened, commands gathered for the next entry.
+//! The leader's side of writes: opens sessions and stages commands for the next entry.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::shard::command::version_of;
 use crate::time::Instant;
 use crate::wire::message::Message;
 
-/// No command is longer: with its entry it must fit one message.
+/// Maximum size of a command, which must fit in one message together with its entry.
 const COMMAND_BYTES_MAX: usize = 14 << 20;
 /// The part of `proposal_bytes` that large commands cannot take.
 const SMALL_RESERVE: usize = 1 << 20;
@@ -44,7 +44,8 @@ impl Node {
         };
         let version = self.versions.cluster;
         for command in commands {
-            // The next answer of somebody who knows says that the cluster has this version.
+            // The sender retries, by which time this member should have learned the new cluster
+            // version.
             if version < PAYLOAD_VERSION && version_of(&command.1) > version {
                 self.send(from, Message::Busy { group: id });
                 break;
@@ -62,7 +63,8 @@ impl Node {
                 command,
                 bytes_max.saturating_sub(reserve),
             ) {
-                // The rest would leave a gap; all that is not answered comes again.
+                // Staging the remaining commands would leave a gap. The router resends all
+                // unanswered commands.
                 self.send(from, Message::Busy { group: id });
                 break;
             }
@@ -70,7 +72,7 @@ impl Node {
         self.dirty.insert(id);
     }
 
-    /// With each beat: writes that have waited for a lock for long try again.
+    /// Runs on each heartbeat. Lets writes that have waited too long for a lock retry.
     pub(super) fn let_blocked_writes_go(&mut self, now: Instant) {
         let mut answers = Vec::new();
         for (&id, group) in &mut self.groups {
@@ -81,11 +83,11 @@ impl Node {
         }
     }
 
-    /// How many bytes of proposals a group may hold, given what the others do.
+    /// The bytes of proposals that a group may hold, given the usage of the other groups.
     fn room_for(&self, id: GroupId) -> usize {
         let own = self.groups.get(&id).map_or(0, |group| group.counted_waiting);
-        // What the own disk has not stored counts too: a quorum of others commits without it, and
-        // nothing else would ever slow the callers down.
+        // Count the bytes that the local disk has not stored yet. A quorum of other members can
+        // commit without it, so nothing else would apply backpressure.
         let unstored = usize::try_from(self.unstored_bytes).unwrap_or(usize::MAX);
         let held = (self.proposals_bytes - own).saturating_add(unstored.saturating_sub(own));
         self.config.limits.proposal_bytes.saturating_sub(held)

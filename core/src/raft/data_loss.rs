@@ -1,28 +1,33 @@
-//! What a replica does because a member's disk may hold less than the member confirmed.
+//! Data-loss rules: how a replica copes with a member whose disk holds less than the member
+//! acknowledged.
 //!
-//! A disk that lies about a sync, a copy of a directory that is put back, a lost end of the log: the member then
-//! starts again without promises that others rely on. Raft takes such promises for granted (dissertation, 3.8), and
-//! without these rules a leader would wait for ever, commit with words that are void, or serve data that the rest
-//! has forgotten.
+//! A member can restart without writes that it has acknowledged: its disk may not honour fsync, its
+//! data directory may be restored from a copy, or the tail of its WAL may be lost. Raft assumes
+//! that this never happens (dissertation, 3.8). Without these rules a leader could stall, count
+//! acknowledgements of lost entries, or serve entries that the other replicas have lost.
 //!
-//! 1. **A confirmation counts for the connection on which it came.** When that ends, its other side may have ended,
-//!    too, and may come back with less. The leader asks anew what it holds ([`Raft::on_peer_lost`]), and counts it
-//!    for nothing until then. What it confirmed before serves only to tell a loss.
-//! 2. **A replica is silent towards a leader that counts it for entries that it lacks.** Released leaders do not know
-//!    rule 1. Without an answer they step down, and the next leader asks anew. The silence ends by itself. For the
-//!    same reason a beat commits only an entry of its own term, which no older entry can be taken for.
-//! 3. **No vote for a log that ends before what is known to be committed**, and no candidacy with one. Where no
-//!    promise was lost such a candidate could not win anyway.
-//! 4. **After an end that was not clean the others elect.** For one election time-out the replica neither votes nor
-//!    stands, and for three more it votes only for logs that are not behind one that has asked since. It stands in a
-//!    term in which no earlier start of it can have stood. A replica without other voters is exempt.
-//! 5. **Terms are compared below the own commit index, too.** If they differ, the group has forgotten what was
-//!    committed here. This replica then takes part in nothing: it may hold the only copy.
+//! 1. **An acknowledgement is valid only for the connection on which it arrived.** When the
+//!    connection closes, the peer may have crashed and may restart with fewer entries. The leader
+//!    probes the peer's log again ([`Raft::on_peer_lost`]) and counts none of its entries until it
+//!    responds. Earlier acknowledgements are used only to detect a loss.
+//! 2. **A replica does not respond to a leader that counts it for entries that it lacks.** Leaders
+//!    of earlier releases do not implement rule 1. Without responses they step down, and the next
+//!    leader probes again. The silence ends after a timeout. For the same reason a heartbeat
+//!    commits only an entry of its own term, which cannot be confused with an older entry.
+//! 3. **A log that ends before a known commit index gets no vote**, and a replica with such a log
+//!    does not campaign. If no acknowledged write was lost, such a candidate could not win anyway.
+//! 4. **After an unclean shutdown a replica leaves the election to the others.** For one election
+//!    timeout it neither votes nor campaigns. For three more it votes only for logs that are not
+//!    behind that of any candidate seen since startup. It campaigns in a term that it cannot have
+//!    used before the restart. A replica without other voters is exempt.
+//! 5. **Terms are also compared below the replica's own commit index.** If they differ, the group
+//!    has lost entries that were committed here. This replica may hold the only copy, so it is
+//!    quarantined and takes no further part.
 //!
-//!    It does so after a restart, too: the node is given back what it told ([`Raft::rest`]).
+//!    The quarantine survives a restart: the node restores it ([`Raft::rest`]).
 //!
-//! Limits: a write that only the leader and the torn replica held is lost if the leader never comes back, and nobody
-//! can tell. Rule 5 sees nothing where the entries that differ are cut off the log.
+//! Limits: a write held only by the leader and the damaged replica is lost undetectably if the
+//! leader never returns. Rule 5 detects nothing if the differing entries have been compacted.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -33,24 +38,26 @@ use super::{Effects, Mode, Raft, State};
 use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, Term};
 use crate::time::Instant;
 
-/// A promise that somebody has lost.
+/// A detected loss of acknowledged writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Loss {
-    /// A follower confirmed its log up to `had`, and after its restart it ends at `has`, or differs from there on.
+    /// A follower acknowledged its log up to `had`, but after a restart the log ends or diverges at
+    /// `has`.
     End {
-        /// Where the replica lives.
+        /// The member that hosts the follower.
         member: MemberId,
-        /// The last index that it had confirmed.
+        /// The last index that the follower had acknowledged.
         had: LogIndex,
         /// The last index at which its log may agree with the leader's.
         has: LogIndex,
     },
-    /// Nobody can be elected here before this member, which led last, is back: committed entries are only there.
+    /// No leader can be elected until the last leader returns, because only it has some committed
+    /// entries.
     Waits {
-        /// The member that said last what is committed.
+        /// The member that reported the latest commit index.
         holder: MemberId,
     },
-    /// The group has other entries where this replica has committed ones.
+    /// The group's log conflicts with entries that this replica has committed.
     Forgotten {
         /// This replica.
         replica: ReplicaId,
@@ -61,28 +68,29 @@ pub enum Loss {
     },
 }
 
-/// What a replica remembers for these rules. Nothing of it is durable.
+/// A replica's state for the data-loss rules. It is not persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct DataLossState {
-    /// Rule 3: an index beyond the own commit index that is committed, and the leader that said so.
+    /// Rule 3: a committed index above this replica's commit index, and the leader that reported
+    /// it.
     ahead: Option<(LogIndex, Replica)>,
-    /// Rule 2: the greatest index that beats of the present term take for durable here...
+    /// Rule 2: the highest index that heartbeats of the current term assume to be durable here.
     claimed: LogIndex,
-    /// ... and until when the leader gets no word.
+    /// Rule 2: the replica does not respond to the leader before this time.
     silent_until: Instant,
-    /// Rule 4: until then the others elect...
+    /// Rule 4: the replica neither votes nor campaigns before this time.
     quiet_until: Instant,
-    /// ... until then no log behind `shown` gets a vote...
+    /// Rule 4: before this time, a log that is behind `shown` gets no vote.
     choosy_until: Instant,
-    /// ... which is the last entry of the best log that has asked since the start...
+    /// Rule 4: the last entry of the most up-to-date candidate log seen since startup.
     shown: (Term, LogIndex),
-    /// ... and this replica stands in no term before this one.
+    /// Rule 4: the lowest term in which this replica may campaign.
     first_term: Term,
-    /// Rule 5: the group has forgotten what was committed here.
+    /// Rule 5: whether this replica is quarantined.
     is_cast_off: bool,
 }
 
-/// A replica that lost the end of its log may have stood in this many terms that it does not know of.
+/// Maximum number of terms in which a replica is assumed to have campaigned in a lost WAL tail.
 const TERMS_LOST_MAX: u64 = 16;
 
 impl DataLossState {
@@ -99,7 +107,7 @@ impl DataLossState {
         }
     }
 
-    /// The term has changed: what its leader claimed does not count for the next one.
+    /// Resets rule 2 on a term change: the old leader's claims do not apply to the next leader.
     pub(super) fn on_term(&mut self, now: Instant) {
         self.claimed = LogIndex(0);
         self.silent_until = now;
@@ -107,7 +115,7 @@ impl DataLossState {
 }
 
 impl Raft {
-    /// Rule 4: this replica is rebuilt after an end that was not clean.
+    /// Rule 4: restricts voting and campaigning after an unclean shutdown.
     #[doc(alias = "suspect_own_data_loss")]
     pub fn doubt_own_log(&mut self, now: Instant) {
         let is_alone = self.membership().has_quorum(|id| id == self.id);
@@ -122,7 +130,8 @@ impl Raft {
             self.data_loss.quiet_until + self.rng.duration(patience / 4, patience * 3 / 4);
     }
 
-    /// Rule 1: the connection to this member has ended. A snapshot on its way goes on where it broke off.
+    /// Rule 1: handles the loss of the connection to `member`. A snapshot transfer in progress
+    /// resumes where it was interrupted.
     pub fn on_peer_lost(&mut self, member: MemberId) {
         let next = self.log.last_index().next();
         let State::Leader(leader) = &mut self.state else { return };
@@ -136,7 +145,7 @@ impl Raft {
         }
     }
 
-    /// Rule 1: this member is connected: it is asked at once what it holds.
+    /// Rule 1: probes the log of `member` as soon as it has connected.
     pub fn on_peer_linked(&mut self, member: MemberId) {
         let State::Leader(leader) = &mut self.state else { return };
         for progress in leader.progress.values_mut().filter(|p| p.replica.member == member) {
@@ -146,13 +155,14 @@ impl Raft {
         }
     }
 
-    /// True when the group has forgotten what was committed here: see rule 5.
+    /// Whether this replica is quarantined because the group has lost entries committed here (rule
+    /// 5).
     #[must_use]
     pub fn is_cast_off(&self) -> bool {
         self.data_loss.is_cast_off
     }
 
-    /// A leader says what is committed.
+    /// Notes a commit index reported by a leader.
     pub(super) fn hear_commit(&mut self, leader: Replica, commit: LogIndex) {
         let known = self.data_loss.ahead.map_or(LogIndex(0), |(index, _)| index);
         if commit > known {
@@ -161,17 +171,17 @@ impl Raft {
         self.forget_ahead();
     }
 
-    /// What is committed here needs no second memory.
+    /// Clears `ahead` once the local commit index has reached it.
     pub(super) fn forget_ahead(&mut self) {
         self.data_loss.ahead = self.data_loss.ahead.filter(|&(index, _)| index > self.commit);
     }
 
-    /// Rule 3: whether a log that ends here lacks what is known to be committed.
+    /// Rule 3: whether a log that ends at `last_index` lacks entries known to be committed.
     fn lacks_committed(&self, last_index: LogIndex) -> bool {
         last_index < self.data_loss.ahead.map_or(self.commit, |(index, _)| index)
     }
 
-    /// Rules 3 and 4, for a vote or the promise of one.
+    /// Whether rules 3 and 4 allow granting a vote or pre-vote.
     pub(super) fn may_elect(&mut self, now: Instant, last: (Term, LogIndex)) -> bool {
         self.data_loss.shown = match now < self.data_loss.choosy_until {
             true => self.data_loss.shown.max(last),
@@ -182,7 +192,7 @@ impl Raft {
             && !self.lacks_committed(last.1)
     }
 
-    /// Rules 3 and 4, for a candidacy.
+    /// Whether rules 3 and 4 allow this replica to campaign.
     pub(super) fn may_stand(&self, now: Instant, fx: &mut Effects) -> bool {
         if self.lacks_committed(self.log.last_index())
             && let Some((_, leader)) = self.data_loss.ahead
@@ -193,22 +203,22 @@ impl Raft {
         now >= self.data_loss.quiet_until
     }
 
-    /// Rule 4: until then the others elect.
+    /// Rule 4: the time before which this replica neither votes nor campaigns.
     pub(super) fn quiet_until(&self) -> Instant {
         self.data_loss.quiet_until
     }
 
-    /// Rule 4: the term in which this replica would stand.
+    /// Rule 4: the term in which this replica would campaign.
     pub(super) fn term_to_stand(&self) -> Term {
         self.term.next().max(self.data_loss.first_term)
     }
 
-    /// Rule 2: whether the present leader gets no word.
+    /// Rule 2: whether responses to the current leader are withheld.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         now < self.data_loss.silent_until
     }
 
-    /// Rule 2, for a beat: it claims that this replica has everything up to `claimed`.
+    /// Rule 2: handles a heartbeat's claim that this replica has all entries up to `claimed`.
     pub(super) fn on_claim(&mut self, now: Instant, claimed: LogIndex) {
         if claimed > self.log.last_index() {
             self.fall_silent(now);
@@ -217,20 +227,21 @@ impl Raft {
         }
     }
 
-    /// Rule 2, for an append: its leader takes this replica for one that has what comes before, and it does not.
+    /// Rule 2: handles an append whose preceding entry this replica lacks.
     pub(super) fn on_missing(&mut self, now: Instant, prev_index: LogIndex) {
         if prev_index <= self.data_loss.claimed {
             self.fall_silent(now);
         }
     }
 
-    /// The cause is forgotten, so that the silence ends.
+    /// Starts withholding responses. Clears the claim that caused this, so that the silence ends.
     fn fall_silent(&mut self, now: Instant) {
         self.data_loss.claimed = LogIndex(0);
         self.data_loss.silent_until = now + self.settings.election_max * 2;
     }
 
-    /// Rule 5: true when a leader's entries contradict what is committed here. This replica then rests for good.
+    /// Rule 5: returns true if a leader's entries conflict with entries committed here, and then
+    /// quarantines this replica permanently.
     pub(super) fn contradicts(
         &mut self,
         prev: (LogIndex, Term),
@@ -261,7 +272,7 @@ impl Raft {
         true
     }
 
-    /// Rule 5: this replica takes part in nothing from now on, and says again why.
+    /// Rule 5: quarantines this replica, and reports `why` as the reason.
     #[doc(alias = "quarantine")]
     pub fn rest(&mut self, why: Loss, fx: &mut Effects) {
         self.data_loss.is_cast_off = true;
@@ -273,8 +284,9 @@ impl Raft {
         fx.losses.push(why);
     }
 
-    /// Rule 4 is over: a leader counts on this replica in its term, so that no promise of an earlier start that was
-    /// lost can matter. Until then its next start must doubt again.
+    /// Whether rule 4 has ended: a leader counts on this replica in its term, so an acknowledgement
+    /// lost in an earlier run no longer matters. Until then, the next startup must apply rule 4
+    /// again.
     #[must_use]
     pub fn is_sure(&self, now: Instant) -> bool {
         let is_led = self.leader.is_some() || self.is_leader();
@@ -283,7 +295,8 @@ impl Raft {
 }
 
 impl Loss {
-    /// What was lost in these shards and what to do, for people. `name` is that of [`Loss::member`].
+    /// Describes the loss in these shards and its remedy for an operator. `name` is the name of
+    /// [`Loss::member`].
     #[must_use]
     pub fn explain(&self, name: &str, groups: &[GroupId]) -> String {
         let shards = shards(groups);
@@ -294,8 +307,9 @@ impl Loss {
                 had.0, has.0
             ),
             Self::Waits { .. } => format!(
-                "{shards}: no leader without {name}, since nobody here has the last writes: start {name}; if it is \
-                 lost for good, restart the other members to go on without these writes"
+                "{shards}: no leader without {name}, since no reachable member has the last \
+                 writes: start {name}; if it is lost for good, restart the other members to go on \
+                 without these writes"
             ),
             Self::Forgotten { first, last, .. } => format!(
                 "{shards}: the other members have forgotten committed entries {} to {}; only this member has them, \
@@ -306,7 +320,7 @@ impl Loss {
         }
     }
 
-    /// The member that it names: the one that lost something, or that is waited for.
+    /// The member that has lost entries or that the group waits for.
     #[must_use]
     pub fn member(&self) -> Option<MemberId> {
         match self {
@@ -317,11 +331,11 @@ impl Loss {
     }
 }
 
-/// As in "shard 7" and "2 shards (3, directory)".
+/// Formats a list of shards, for example `shard 7` or `2 shards (3, registry)`.
 fn shards(groups: &[GroupId]) -> String {
     const SHOWN: usize = 8;
     let name = |group: &GroupId| match *group {
-        GroupId::DIRECTORY => String::from("directory"),
+        GroupId::DIRECTORY => String::from("registry"),
         group => group.0.to_string(),
     };
     let names: Vec<String> = groups.iter().take(SHOWN).map(name).collect();

@@ -12,7 +12,7 @@ impl Raft {
     pub(super) fn on_election_timeout(&mut self, now: Instant, fx: &mut Effects) {
         self.reset_election_deadline(now);
         self.schedule_next_turn(now);
-        // Who is no voter never stands: a learner, or a replica that was removed.
+        // Learners and removed replicas never campaign.
         if self.as_candidate().is_none() {
             return;
         }
@@ -25,10 +25,11 @@ impl Raft {
         }
     }
 
-    /// This replica, if it may stand: as a voter of the membership in force, or of an earlier one as long as it does not
-    /// know a later one to be committed. It may be the only one that has that later one, and then nobody else can be elected: the
-    /// rest need its vote, and its log is ahead of theirs (dissertation 4.2.2, figure 4.6). Whom it asks, and whose votes
-    /// count, says the membership in force.
+    /// Returns this replica if it may campaign: it is a voter of the current membership, or of an
+    /// earlier one whose successor is not known to be committed. It may be the only replica that
+    /// has the successor. No other replica can be elected then, because they need its vote and its
+    /// log is ahead of theirs (dissertation 4.2.2, figure 4.6). The current membership determines
+    /// which replicas are asked and which votes count.
     fn as_candidate(&self) -> Option<Replica> {
         let mut memberships = self.log.memberships_since(self.commit);
         memberships.find_map(|membership| {
@@ -36,14 +37,14 @@ impl Raft {
         })
     }
 
-    /// A replica that should lead stands a little before the others would, when nobody leads yet. Where somebody
-    /// does, pre-vote makes it harmless.
+    /// Makes the preferred leader campaign shortly before the other replicas would. If there is a
+    /// leader already, pre-vote makes this harmless.
     pub fn stand_early(&mut self, now: Instant) {
         let (low, high) = (self.settings.election_min / 4, self.settings.election_min / 2);
         self.deadline = self.quiet_until().max(now) + self.rng.duration(low, high);
     }
 
-    /// Asks the others whether they would vote, and changes nothing: neither term nor vote.
+    /// Sends pre-vote requests. Changes neither term nor vote.
     fn become_pre_candidate(&mut self, now: Instant, fx: &mut Effects) {
         let grants = BTreeSet::from([self.id]);
         if self.membership().has_quorum(|id| grants.contains(&id)) {
@@ -58,7 +59,8 @@ impl Raft {
         }
     }
 
-    /// Stands for election. The requests leave, and the own vote counts, when the vote is durable.
+    /// Starts an election. The vote requests are sent, and this replica's own vote counts, once
+    /// that vote is durable.
     pub(super) fn become_candidate(&mut self, now: Instant, transfer: bool, fx: &mut Effects) {
         assert!(!self.is_leader(), "a leader does not stand");
         self.reset_election_deadline(now);
@@ -109,7 +111,7 @@ impl Raft {
         granted: bool,
         fx: &mut Effects,
     ) {
-        // A grant of another attempt says nothing about this one.
+        // Ignore denials, and grants from other attempts.
         if !granted || asked != self.term_to_stand() {
             return;
         }
@@ -123,8 +125,9 @@ impl Raft {
         }
     }
 
-    /// A replica votes when it is asked, also one that takes itself for a learner: its candidate may know of a
-    /// promotion that it does not, and could otherwise wait for ever. What a learner says is never *counted*.
+    /// Handles a vote request. A replica votes even if it considers itself a learner: the candidate
+    /// may know of a promotion that this replica has not seen, and could otherwise wait forever. A
+    /// learner's vote is never *counted*.
     pub(super) fn on_vote(
         &mut self,
         now: Instant,
@@ -175,11 +178,12 @@ impl Raft {
         };
         grants.insert(from);
         let grants = grants.clone();
-        // The own vote is among them: without it this replica could vote for another after a crash.
+        // This replica's own vote must be durable. Otherwise it could vote for another candidate
+        // after a crash.
         if !grants.contains(&self.id) || !self.membership().has_quorum(|id| grants.contains(&id)) {
             return;
         }
-        // What was installed meanwhile may say that its removal is committed.
+        // A snapshot installed in the meantime may show that this replica's removal is committed.
         match self.as_candidate() {
             Some(this) => self.become_leader(now, this, fx),
             None => self.become_follower(now, self.term, None, fx),
@@ -200,16 +204,19 @@ impl Raft {
         self.heard = None;
         fx.leader_changed = true;
         self.rebuild_progress(now, fx);
-        // Nothing of earlier terms is committed, read or changed before this entry is (3.6.2, 6.4).
+        // No entry of an earlier term is committed, no read is served and no membership is changed
+        // before this entry commits (3.6.2, 6.4).
         self.append_own(EntryBody::Noop, fx);
         self.schedule_quorum_check(now);
         self.beat(fx);
     }
 
-    /// The leader hands over: the target must be a voter; it is told once it has the whole log.
+    /// Starts a leadership transfer to a voter. The target receives `TimeoutNow` once it has the
+    /// whole log.
     ///
     /// # Errors
-    /// This replica does not lead, is handing over already, or the target is not another voter.
+    /// This replica is not the leader, a transfer is in progress, or the target is not another
+    /// voter.
     pub fn transfer(
         &mut self,
         now: Instant,
@@ -233,7 +240,8 @@ impl Raft {
         Ok(())
     }
 
-    /// True when this leader's follower has everything that is committed: it could take over at once.
+    /// Whether this replica is the leader and `to` has all committed entries, so that it could take
+    /// over immediately.
     #[must_use]
     pub fn could_hand_over(&self, to: ReplicaId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
@@ -244,15 +252,15 @@ impl Raft {
             && self.holds(to, self.commit)
     }
 
-    /// True when this replica leads and the other has, as far as is known, its log up to this index.
+    /// Whether this replica is the leader and `replica` is known to have its log up to `upto`.
     #[must_use]
     pub fn holds(&self, replica: ReplicaId, upto: LogIndex) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         leader.progress.get(&replica).is_some_and(|progress| progress.matched >= upto)
     }
 
-    /// True when this replica leads, and the other is itself or was heard of within the time in which a leader must
-    /// hear of a majority.
+    /// Whether this replica is the leader, and `replica` is either itself or has responded within
+    /// the check-quorum timeout.
     #[must_use]
     pub fn hears(&self, now: Instant, replica: ReplicaId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
@@ -261,7 +269,7 @@ impl Raft {
         replica == self.id() || heard.is_some_and(|since| since < self.settings.election_max)
     }
 
-    /// Tells the target of a transfer to stand as soon as it has everything.
+    /// Sends `TimeoutNow` to the target of a transfer as soon as it has the whole log.
     pub(super) fn drive_transfer(&mut self, fx: &mut Effects) {
         let last = self.log.last_index();
         let State::Leader(leader) = &mut self.state else {
@@ -282,7 +290,8 @@ impl Raft {
 
     pub(super) fn on_timeout_now(&mut self, now: Instant, sender: Replica, fx: &mut Effects) {
         let from_leader = self.leader.is_some_and(|leader| leader.id == sender.id);
-        // A leader of the first release may take this replica for one that has what its disk has lost.
+        // A leader of the first release may assume that this replica has entries that its disk has
+        // lost.
         let is_able = from_leader && !self.is_leader() && self.is_voter();
         if is_able && self.may_stand(now, fx) {
             self.become_candidate(now, true, fx);

@@ -1,20 +1,21 @@
-//! An early election when the connection to the leader ends.
+//! Fast failover: an early election when the connection to the leader closes.
 //!
-//! The connections of a process end with it, long before its silence says anything. A leader that
-//! is only slow keeps its connections, and so has the whole election time-out.
+//! A process's connections close when it exits, long before a timeout would reveal the failure. A
+//! leader that is merely slow keeps its connections, and so gets the full election timeout.
 //!
-//! 1. A follower whose connection to its leader ends has no leader, and grants pre-votes.
-//! 2. It waits two *slots*, each a tenth of `election_min`: a leader that lives can connect again.
-//! 3. Then the remaining voters stand in turn, one a slot, round after round for `election_max`.
-//!    A voter may have to ask twice, because the others notice the loss later.
-//! 4. Of two voters that ask at once, the later in turn withdraws. A split vote would cost a whole
-//!    time-out.
+//! 1. A follower whose connection to the leader closes forgets the leader and grants pre-votes.
+//! 2. It waits two *slots*, each a tenth of `election_min`, so that a live leader can reconnect.
+//! 3. Then the remaining voters campaign in turn, one per slot, in repeated rounds for
+//!    `election_max`. A voter may have to try twice, because the others may notice the failure
+//!    later.
+//! 4. If two voters campaign at once, the one later in the order withdraws. A split vote would cost
+//!    a full timeout.
 //!
-//! They stand through pre-vote (section 9.6), so a leader that a majority hears stays. The vote
-//! itself waits for disks and keeps the whole time-out.
+//! Voters campaign through pre-vote (section 9.6), so a leader that a majority still hears from
+//! stays in place. The vote itself waits for disk writes and keeps the full timeout.
 //!
-//! No promise rests on the time between two leaders. A read asks a majority, and shard time goes
-//! on from the last entry. The rules of `doubts.rs` hold here as in any election.
+//! No guarantee depends on the time between two leaders: a read consults a majority, and shard time
+//! continues from the last entry. The data-loss rules apply as in any election.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -23,16 +24,17 @@ use super::{Effects, Raft, State};
 use crate::ids::{MemberId, ReplicaId};
 use crate::time::Instant;
 
-/// An early election under way. It ends with the next leader or term.
+/// An early election in progress. It ends with the next leader or term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Failover {
-    /// The voters without the lost leader, in the order in which they stand.
+    /// The voters except the lost leader, in the order in which they campaign.
     line: Vec<ReplicaId>,
     until: Instant,
 }
 
 impl Raft {
-    /// Rules 1 and 2: the connection to this member has ended. Nothing happens unless it leads.
+    /// Rules 1 and 2: handles the loss of the connection to `member`. Does nothing unless that
+    /// member is the leader.
     pub fn on_leader_lost(&mut self, now: Instant, member: MemberId, fx: &mut Effects) {
         if self.is_leader() || self.leader.take_if(|leader| leader.member == member).is_none() {
             return;
@@ -43,7 +45,7 @@ impl Raft {
         let mut line: Vec<ReplicaId> = others.map(|voter| voter.id).collect();
         line.sort_unstable();
         line.dedup();
-        // The groups of one leader go to different members.
+        // Spread the lost leader's groups over different members.
         let first = usize::try_from(self.group.0).unwrap_or(0) % line.len().max(1);
         line.rotate_left(first);
         let Some(place) = line.iter().position(|&id| id == self.id) else { return };
@@ -51,7 +53,7 @@ impl Raft {
         self.failover = Some(Failover { line, until: now + self.settings.election_max });
     }
 
-    /// Rule 3: this replica's turn has come, and its next one is a round later.
+    /// Rule 3: schedules this replica's next attempt for one round later.
     pub(super) fn schedule_next_turn(&mut self, now: Instant) {
         self.failover.take_if(|failover| now >= failover.until);
         if let Some(failover) = &self.failover {
@@ -59,7 +61,7 @@ impl Raft {
         }
     }
 
-    /// Rule 4: this replica has granted a pre-vote to `rival`.
+    /// Rule 4: withdraws after granting a pre-vote to `rival`, if `rival` is earlier in the order.
     pub(super) fn give_way(&mut self, rival: ReplicaId) {
         let Some(Failover { line, .. }) = &self.failover else { return };
         let is_earlier = line.iter().take_while(|&&id| id != self.id).any(|&id| id == rival);
@@ -74,5 +76,5 @@ impl Raft {
     }
 }
 
-/// Slots before the first voter stands.
+/// Number of slots before the first voter campaigns.
 const REDIAL_SLOTS: usize = 2;

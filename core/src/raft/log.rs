@@ -1,4 +1,5 @@
-//! A replica's log in memory: the entries behind the cut, and the memberships that they set.
+//! A replica's in-memory Raft log: the entries after the compaction point, and the memberships that
+//! they set.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -6,24 +7,24 @@ use alloc::vec::Vec;
 use super::message::{Entry, EntryBody, Membership};
 use crate::ids::{LogIndex, Term, len_u64};
 
-/// The log behind the cut. What lies before is in the store, durably.
+/// The Raft log after the compaction point. Earlier entries are durably applied to the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
     cut_index: LogIndex,
     cut_term: Term,
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// Up to here the entries are durable on this member.
+    /// The last index that is durable on this member.
     stored: LogIndex,
-    /// The membership at the cut, then those that entries behind it set. Never empty.
+    /// The membership at the compaction point, then those set by later entries. Never empty.
     memberships: VecDeque<(LogIndex, Membership)>,
 }
 
 impl Log {
-    /// A log as recovery found it: all of it durable.
+    /// Creates a log from recovered entries, all of which count as durable.
     ///
     /// # Panics
-    /// When the entries are not contiguous from the cut on; recovery has made sure of that.
+    /// If the entries are not contiguous from the compaction point. Recovery has checked this.
     #[must_use]
     pub fn new(
         cut_index: LogIndex,
@@ -46,19 +47,19 @@ impl Log {
         log
     }
 
-    /// The last index that is cut off.
+    /// The last compacted index.
     #[must_use]
     pub fn cut_index(&self) -> LogIndex {
         self.cut_index
     }
 
-    /// Its term.
+    /// The term at that index.
     #[must_use]
     pub fn cut_term(&self) -> Term {
         self.cut_term
     }
 
-    /// The membership in force at the cut.
+    /// The membership at the compaction point.
     #[must_use]
     pub fn cut_membership(&self) -> &Membership {
         &self.memberships.front().expect("never empty").1
@@ -70,25 +71,25 @@ impl Log {
         self.entries.back().map_or(self.cut_index, |entry| entry.index)
     }
 
-    /// Its term.
+    /// The term at that index.
     #[must_use]
     pub fn last_term(&self) -> Term {
         self.entries.back().map_or(self.cut_term, |entry| entry.term)
     }
 
-    /// Up to here the entries are durable on this member.
+    /// The last index that is durable on this member.
     #[must_use]
     pub fn stored(&self) -> LogIndex {
         self.stored
     }
 
-    /// Bytes of the entries behind the cut.
+    /// Size in bytes of the entries after the compaction point.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The term of an index; none before the cut and behind the end.
+    /// The term at an index; `None` before the compaction point or past the end.
     #[must_use]
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.cut_index {
@@ -104,20 +105,20 @@ impl Log {
         self.entries.get(usize::try_from(place).ok()?)
     }
 
-    /// The membership in force: the last one in the log.
+    /// The current membership: the last one in the log.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.memberships.back().expect("never empty").1
     }
 
-    /// Where the membership in force stands in the log.
+    /// The index of the current membership.
     #[must_use]
     pub fn membership_index(&self) -> LogIndex {
         self.memberships.back().expect("never empty").0
     }
 
-    /// The memberships that may be in force for all that is known when this index is committed: the last one up to it, and
-    /// those after it.
+    /// The memberships that may be in effect given the commit index `commit`: the last one up to
+    /// that index, and all later ones.
     pub(super) fn memberships_since(&self, commit: LogIndex) -> impl Iterator<Item = &Membership> {
         let later = self.memberships.iter().skip(1).map(|(at, _)| *at).chain([LogIndex(u64::MAX)]);
         let spans = self.memberships.iter().zip(later);
@@ -145,8 +146,9 @@ impl Log {
         slice
     }
 
-    /// The greatest index up to `index` whose term is at most `term`: where two logs may still agree (the
-    /// dissertation's faster back-tracking, section 3.5). Never before the cut.
+    /// The highest index up to `index` whose term is at most `term`, which is where two logs may
+    /// still agree (the dissertation's faster backtracking, section 3.5). Never before the
+    /// compaction point.
     #[must_use]
     pub fn agree_at_most(&self, index: LogIndex, term: Term) -> (LogIndex, Term) {
         let mut index = index.min(self.last_index());
@@ -160,7 +162,8 @@ impl Log {
         (self.cut_index, self.cut_term)
     }
 
-    /// True when a log that ends so is at least as up to date as this one (section 3.6.1): terms first.
+    /// Whether a log with this last index and term is at least as up to date as this one (section
+    /// 3.6.1). Terms are compared first.
     #[must_use]
     pub fn is_up_to_date(&self, last_index: LogIndex, last_term: Term) -> bool {
         (last_term, last_index) >= (self.last_term(), self.last_index())
@@ -189,9 +192,10 @@ impl Log {
         self.stored = self.stored.min(index.prev());
     }
 
-    /// The entry (`last`, `term`) and all before it are durable. True when that is news.
+    /// Marks the entry (`last`, `term`) and all earlier ones as durable. Returns true if the
+    /// durable index advanced.
     pub(super) fn on_stored(&mut self, last: LogIndex, term: Term) -> bool {
-        // An entry that was replaced since says nothing about the one in its place.
+        // The entry may have been replaced since, and its replacement may not be durable.
         if self.term_at(last) != Some(term) || last <= self.stored {
             return false;
         }
@@ -209,8 +213,8 @@ impl Log {
         self.memberships.front_mut().expect("never empty").0 = index;
     }
 
-    /// A snapshot takes the log's place up to `index`. What follows stays only if the log holds that very entry
-    /// (section 5.1).
+    /// Replaces the log up to `index` with a snapshot. Later entries are kept only if the log holds
+    /// the entry (`index`, `term`) (section 5.1).
     pub(super) fn reset(&mut self, index: LogIndex, term: Term, membership: Membership) {
         if self.term_at(index) == Some(term) {
             self.drop_front(index, term);
@@ -247,5 +251,5 @@ impl Log {
     }
 }
 
-/// Room is made for so many entries of a slice before it is known how many fit.
+/// Maximum number of entries preallocated for a slice, before it is known how many fit.
 const SLICE_AT_ONCE: usize = 256;

@@ -1,4 +1,4 @@
-//! What one group's replicas keep and say: entries, membership, messages.
+//! Raft entries, membership and messages.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -12,32 +12,33 @@ use serde::{Deserialize, Serialize};
 use crate::bounded::{self, ENTRIES_MAX, MEMBERS_MAX};
 use crate::ids::{GroupId, LogIndex, MemberId, ReplicaId, SnapshotId, Term};
 
-/// One replica of a group and the member it lives on.
+/// One replica of a group and the member that hosts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Replica {
-    /// Its name in the protocol, never used twice.
+    /// The replica's id, which is never reused.
     pub id: ReplicaId,
-    /// Where it lives.
+    /// The member that hosts the replica.
     pub member: MemberId,
 }
 
-/// What a replica is.
+/// The Raft role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// It follows a leader, or waits for one.
     Follower,
-    /// It asks whether it would be elected.
+    /// It is in the pre-vote phase.
     PreCandidate,
     /// It stands for election.
     Candidate,
     /// It leads.
     Leader,
-    /// It receives the log and does not vote.
+    /// It receives the Raft log and does not vote.
     Learner,
 }
 
-/// Who takes part in a group. While `outgoing` is not empty the group is in a joint configuration (Raft
-/// dissertation, section 4.3): every decision needs a majority of `voters` and a majority of `outgoing`.
+/// The replicas of a group. While `outgoing` is not empty the group is in a joint configuration
+/// (Raft dissertation, section 4.3): every decision needs a majority of `voters` and a majority of
+/// `outgoing`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Membership {
     /// Voters; in a joint configuration the new ones. Sorted by id.
@@ -46,30 +47,31 @@ pub struct Membership {
     /// The old voters of a joint configuration, else empty. Sorted by id.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub outgoing: Vec<Replica>,
-    /// They receive the log and never vote. Sorted by id, none of them in `voters`.
+    /// Replicas that receive the log but do not vote. Sorted by id and disjoint from `voters`.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub learners: Vec<Replica>,
-    /// The directory's order that this membership follows; 0 for the genesis. See [`crate::registry`].
+    /// The number of the registry's order that this membership implements; 0 for the genesis. See
+    /// [`crate::registry`].
     pub order: u64,
 }
 
-/// One position of a group's log.
+/// One entry of a group's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its position.
+    /// The entry's position in the log.
     pub index: LogIndex,
-    /// The term of the leader that made it.
+    /// The term of the leader that created the entry.
     pub term: Term,
-    /// What it says.
+    /// The content.
     pub body: EntryBody,
 }
 
-/// What an entry says. Part of the log's format: variants are only added, at the end.
+/// The content of an entry. Part of the WAL format: only add variants, at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum EntryBody {
     /// A new leader's first entry.
     Noop,
-    /// A new membership, in force from the moment it stands in the log.
+    /// A new membership, which takes effect as soon as it is in the log.
     Membership(Box<Membership>),
     /// Commands of the shard (an encoded [`crate::shard::command::Payload`]); opaque to Raft.
     Data(Bytes),
@@ -94,49 +96,50 @@ pub struct Message {
     pub group: GroupId,
     /// The sending replica.
     pub from: ReplicaId,
-    /// The replica meant; any other drops the message.
+    /// The destination replica; any other replica drops the message.
     pub to: ReplicaId,
-    /// The sender's term (for pre-votes and their grants: the term that is asked for).
+    /// The sender's term; in a pre-vote request or grant, the proposed term.
     pub term: Term,
-    /// What it says.
+    /// The content.
     pub body: Body,
 }
 
-/// What a Raft message says. Part of the wire's format: variants are only added, at the end.
+/// The content of a Raft message. Part of the wire format: only add variants, at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Body {
-    /// Would you vote for me in this term? Changes nothing at the receiver (dissertation, section 9.6).
+    /// Asks whether the receiver would vote for the sender in this term. Changes nothing at the
+    /// receiver (dissertation, section 9.6).
     PreVote {
         /// Last index of the candidate's log.
         last_index: LogIndex,
-        /// Its term.
+        /// The term at that index.
         last_term: Term,
     },
-    /// Answer to `PreVote`. A grant carries the asked-for term, a denial the answerer's own.
+    /// Response to `PreVote`. A grant carries the proposed term, a denial the responder's own term.
     PreVoteAnswer {
-        /// Whether the answerer would vote for the asker.
+        /// Whether the responder would vote for the candidate.
         granted: bool,
     },
-    /// Vote for me in this term (section 3.4).
+    /// Requests a vote in this term (section 3.4).
     Vote {
         /// Last index of the candidate's log.
         last_index: LogIndex,
-        /// Its term.
+        /// The term at that index.
         last_term: Term,
-        /// True when the leader itself asked for this election (section 3.10): it may be granted although a
-        /// leader was heard of recently.
+        /// Whether the leader requested this election (section 3.10). If so, the vote may be
+        /// granted even though a leader was heard from recently.
         transfer: bool,
     },
-    /// Answer to `Vote`; a grant is sent only when it is durable.
+    /// Response to `Vote`. A grant is sent only once it is durable.
     VoteAnswer {
-        /// Whether the vote was given.
+        /// Whether the vote was granted.
         granted: bool,
     },
     /// Entries to append (section 3.5).
     Append {
         /// Index of the entry before the first of `entries`.
         prev_index: LogIndex,
-        /// Its term.
+        /// The term at that index.
         prev_term: Term,
         /// The leader's commit index.
         commit: LogIndex,
@@ -144,58 +147,59 @@ pub enum Body {
         #[serde(deserialize_with = "entries_together")]
         entries: Vec<Entry>,
     },
-    /// Answer to `Append`: my log equals yours up to `index`, durably.
+    /// Response to `Append`: the follower's log durably matches the leader's up to `index`.
     Accepted {
         /// The last index that is known to match and is durable.
         index: LogIndex,
     },
-    /// Answer to `Append`: my log does not have the entry before yours.
+    /// Response to `Append`: the follower's log lacks the preceding entry.
     Rejected {
         /// `prev_index` of the refused append.
         prev_index: LogIndex,
-        /// The greatest index at which the logs may still agree...
+        /// The highest index at which the logs may still agree.
         hint_index: LogIndex,
-        /// ... and the term there.
+        /// The term at `hint_index`.
         hint_term: Term,
     },
-    /// Sent at once, outside the tick, when reads wait for the leader to prove itself (section 6.4) or a
-    /// follower should learn of a commit.
+    /// A heartbeat. Sent immediately, outside the tick, when reads wait for leadership to be
+    /// confirmed (section 6.4) or a follower should learn of a commit.
     #[doc(alias = "Heartbeat")]
     Beat(Beat),
-    /// Answer to `Beat`.
+    /// Response to `Beat`.
     BeatAnswer(BeatAnswer),
-    /// A part of a snapshot (section 5). The parts are numbered from 0.
+    /// A chunk of a snapshot (section 5). Chunks are numbered from 0.
     Snapshot {
-        /// Names the sending of this snapshot.
+        /// Identifies this snapshot transfer.
         id: SnapshotId,
-        /// The last index that the snapshot contains...
+        /// The last index that the snapshot contains.
         index: LogIndex,
-        /// ... and its term.
+        /// The term at `index`.
         last_term: Term,
         /// Number of this chunk.
         chunk: u64,
-        /// Its bytes.
+        /// The chunk's data.
         data: Bytes,
         /// True on the last chunk.
         last: bool,
     },
-    /// Answer to `Snapshot`: send this chunk next.
+    /// Response to `Snapshot`: requests the next chunk.
     SnapshotNext {
-        /// The sending.
+        /// Identifies the snapshot transfer.
         id: SnapshotId,
         /// The chunk wanted.
         chunk: u64,
     },
-    /// Stand for election now: the leader hands over (section 3.10).
+    /// Makes the receiver start an election immediately, for a leadership transfer (section 3.10).
     TimeoutNow,
-    /// What index must I have applied to read linearizably? From a follower to the leader.
+    /// A follower's request to the leader for the index that it must apply before a linearizable
+    /// read.
     ReadIndex {
-        /// The follower's number of the question.
+        /// The follower's number for this request.
         read: u64,
     },
-    /// Answer to `ReadIndex`; none when the asked replica is not (or no longer) the leader.
+    /// Response to `ReadIndex`. The index is `None` if the responder is not the leader.
     ReadIndexAnswer {
-        /// The number of the question.
+        /// The number of the request.
         read: u64,
         /// The index to wait for.
         index: Option<LogIndex>,
@@ -203,7 +207,7 @@ pub enum Body {
 }
 
 impl Body {
-    /// The greatest index that the message speaks of, the entries' own excepted, which follow `prev_index`.
+    /// The highest index in the message, excluding those of the entries, which follow `prev_index`.
     #[must_use]
     pub fn greatest_index(&self) -> LogIndex {
         match self {
@@ -223,35 +227,36 @@ impl Body {
     }
 }
 
-/// A leader's sign of life for one follower of one group. All beats between two members travel in one frame.
+/// A leader's heartbeat to one follower of one group. All heartbeats between two members share one
+/// frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Beat {
-    /// The least of the leader's commit index and what the follower is known to have.
+    /// The minimum of the leader's commit index and the follower's matched index.
     pub commit: LogIndex,
-    /// Rises by one with each round of beats; the answer says which round it answers.
+    /// The heartbeat round. It increases by one per round, and the response echoes it.
     pub round: u64,
 }
 
 /// A leader's heartbeat to one follower: the standard name of [`Beat`].
 pub type Heartbeat = Beat;
 
-/// A follower's answer to a beat.
+/// A follower's response to a heartbeat.
 #[doc(alias = "HeartbeatResponse")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BeatAnswer {
-    /// The round answered.
+    /// The round of the heartbeat.
     pub round: u64,
     /// The last index of the follower's log, matching or not; lets the leader notice a lost append.
     pub last_index: LogIndex,
 }
 
-/// Decodes the entries of an append, their data copied together: one allocation for all of it, shared by the
-/// entries, which are appended together and cut together.
+/// Decodes the entries of an append and copies their data into one shared allocation. The entries
+/// are appended together and compacted together.
 fn entries_together<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Entry>, D::Error> {
     deserializer.deserialize_seq(Entries)
 }
 
-/// An entry whose data still lies where it came.
+/// An entry whose data is borrowed from the input buffer.
 #[derive(Deserialize)]
 struct EntryThere<'a> {
     index: LogIndex,
@@ -260,7 +265,7 @@ struct EntryThere<'a> {
     body: BodyThere<'a>,
 }
 
-/// The twin of [`EntryBody`]: the same variants in the same order.
+/// The borrowed form of [`EntryBody`]. It must have the same variants in the same order.
 #[derive(Deserialize)]
 enum BodyThere<'a> {
     Noop,

@@ -1,9 +1,10 @@
 //! One replica of one Raft group.
 //!
-//! After Ongaro, *Consensus: Bridging Theory and Practice* (2014); the sections cited are its. Pre-vote (9.6),
-//! check-quorum (6.2), leadership transfer (3.10), learners (4.2.1), joint consensus as the only change algorithm
-//! (4.3), pipelined appends (10.2.2) that leave while the leader's own disk still writes (10.2.1), snapshots in
-//! chunks (5), ReadIndex reads in batches, from any replica (6.4).
+//! Based on Ongaro, *Consensus: Bridging Theory and Practice* (2014); section numbers refer to it.
+//! This module implements pre-vote (9.6), check-quorum (6.2), leadership transfer (3.10), learners
+//! (4.2.1), joint consensus as the only way to change membership (4.3), pipelined appends (10.2.2)
+//! sent in parallel with the leader's own disk write (10.2.1), chunked snapshots (5), and batched
+//! ReadIndex reads from any replica (6.4).
 //!
 //! | file | what it is |
 //! |---|---|
@@ -18,12 +19,12 @@
 //! | `snapshot.rs` | sending and receiving a snapshot |
 //! | `data_loss.rs` | the rules for members that have lost acknowledged writes |
 //!
-//! What becomes durable when: everything a replica promises (a vote, a term, an accepted entry) is first a
-//! [`Record`] in [`Effects::records`]; the messages that rest on it are in [`Effects::promises`], which the node
-//! holds back until every record that this replica has made so far is stored. [`Raft::on_stored`] then lets the
-//! replica count its own vote and its own copy of an entry, never before.
+//! Durability: a replica writes each vote, term and accepted entry as a WAL [`Record`] to
+//! [`Effects::records`]. The messages that depend on these WAL records go to [`Effects::promises`],
+//! which the node holds back until all of this replica's WAL records so far are durable. The
+//! replica counts its own vote and its own copy of an entry only after [`Raft::on_stored`].
 //!
-//! Limits: no lease reads; a read costs a round of beats.
+//! Limits: there are no lease reads; a read costs one round of heartbeats.
 
 mod data_loss;
 mod election;
@@ -54,24 +55,25 @@ use log::Log;
 use message::{Body, Entry, EntryBody, Membership, Message, Replica};
 use snapshot::{Installing, Receiving, Sending};
 
-/// What a replica may wait for and hold, taken from the node's configuration.
+/// A replica's timeouts and size limits, taken from the node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
-    /// Shortest election time-out.
+    /// Minimum election timeout.
     pub election_min: Duration,
-    /// Longest election time-out.
+    /// Maximum election timeout.
     pub election_max: Duration,
-    /// Most bytes of entries in one append.
+    /// Maximum bytes of entries in one append.
     pub append_bytes: usize,
-    /// Most entries in one append.
+    /// Maximum number of entries in one append.
     pub append_entries: usize,
-    /// Most appends on their way to one follower.
+    /// Maximum number of appends in flight to one follower.
     pub appends_in_flight: usize,
-    /// A follower whose log has grown past this takes no more until its store has applied what is committed.
+    /// Log size in bytes above which a follower accepts no entries until its store has applied the
+    /// committed ones.
     pub log_bytes_max: usize,
 }
 
-/// What was durable about a replica when its member was started.
+/// A replica's durable state at member startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Durable {
     /// Current term.
@@ -80,13 +82,13 @@ pub struct Durable {
     pub vote: Option<ReplicaId>,
     /// An index known to be committed.
     pub commit: LogIndex,
-    /// The last index cut off the log...
+    /// The last compacted index.
     pub cut_index: LogIndex,
-    /// ... and its term.
+    /// The term at `cut_index`.
     pub cut_term: Term,
-    /// The membership in force there.
+    /// The membership at `cut_index`.
     pub membership: Membership,
-    /// The entries behind the cut.
+    /// The entries after `cut_index`.
     pub entries: Vec<Entry>,
 }
 
@@ -96,8 +98,8 @@ pub struct Durable {
 /// 1. `log.cut_index <= handed <= commit <= log.last_index`.
 /// 2. `log.stored <= log.last_index`.
 /// 3. A leader's log ends with an entry of its own term, and it voted for itself in that term.
-/// 4. `matched < next` for every follower; `matched` never passes the leader's last index.
-/// 5. Entries are contiguous and their terms never fall.
+/// 4. `matched < next` for every follower; `matched` never exceeds the leader's last index.
+/// 5. Entries are contiguous and their terms never decrease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft {
     group: GroupId,
@@ -112,11 +114,12 @@ pub struct Raft {
     handed: LogIndex,
     state: State,
     leader: Option<Replica>,
-    /// When the present leader was last heard; none while nobody leads.
+    /// Time of the last message from the current leader; `None` while there is no leader.
     heard: Option<Instant>,
-    /// Election time-out of a follower or candidate; the next quorum check of a leader.
+    /// Election deadline of a follower or candidate; time of a leader's next quorum check.
     deadline: Instant,
-    /// Records whose durability this replica waits for; without a seq until the node has staged them.
+    /// WAL records that are not durable yet. The sequence number is `None` until the node has
+    /// staged the WAL record.
     unstored: VecDeque<(Option<LogSeq>, Waiting)>,
     receiving: Option<Receiving>,
     installing: Installing,
@@ -137,11 +140,11 @@ struct Leader {
     progress: BTreeMap<ReplicaId, Progress>,
     /// The index of the no-op that opened this term.
     term_start: LogIndex,
-    /// Number of the last round of beats.
+    /// Number of the last heartbeat round.
     round: u64,
     /// Reads that wait for a round to begin.
     reads_waiting: Vec<ReadFrom>,
-    /// Reads whose round is under way, in order.
+    /// Reads whose round is in progress, in order.
     reads_asked: VecDeque<ReadRound>,
     transfer: Option<Transfer>,
 }
@@ -150,7 +153,7 @@ struct Leader {
 struct Transfer {
     to: ReplicaId,
     until: Instant,
-    /// Whether the target was told to stand.
+    /// Whether `TimeoutNow` has been sent to the target.
     notified: bool,
 }
 
@@ -161,27 +164,28 @@ struct ReadRound {
     reads: Vec<ReadFrom>,
 }
 
-/// Who asked for a read index.
+/// The origin of a read index request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum ReadFrom {
     Here(u64),
     Replica(Replica, u64),
 }
 
-/// What a leader knows of one other replica.
+/// The leader's replication state for one other replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Progress {
     replica: Replica,
-    /// The greatest index known to be durable there: confirmed on the present connection.
+    /// The highest index that the replica has acknowledged as durable on the current connection.
     matched: LogIndex,
-    /// What was confirmed on earlier ones, until it has said again what it holds.
+    /// The highest index acknowledged on earlier connections. Kept until the replica has reported
+    /// its log again.
     confirmed: LogIndex,
     /// The next index to send.
     next: LogIndex,
     mode: Mode,
-    /// When anything of this term last came from it.
+    /// Time of the last message from the replica in this term.
     heard: Instant,
-    /// The last round of beats that it answered.
+    /// The last heartbeat round that the replica responded to.
     round: u64,
     /// The round that was current when an append or a chunk was last sent to it.
     sent_round: u64,
@@ -193,9 +197,9 @@ struct Progress {
 enum Mode {
     /// One append at a time, to find where the logs agree.
     Probe { sent: bool },
-    /// Many at a time; the last index and the bytes of each append that is on its way.
+    /// Pipelined appends; holds the last index and the size in bytes of each append in flight.
     Replicate { flight: VecDeque<(LogIndex, usize)> },
-    /// It is so far behind that the log no longer reaches back to it.
+    /// The replica needs entries that have been compacted.
     Snapshot(Sending),
 }
 
@@ -206,21 +210,22 @@ enum Waiting {
         last: LogIndex,
         term: Term,
     },
-    /// An installed snapshot's cut.
+    /// The compaction point of an installed snapshot.
     Cut,
 }
 
-/// What one or more steps of a replica ask of its node.
+/// The output of one or more steps of a replica, for the node to carry out.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Effects {
-    /// To be made durable, in order.
+    /// WAL records to persist, in order.
     pub records: Vec<Record>,
-    /// To be sent now.
+    /// Messages to send immediately.
     pub sends: Vec<(MemberId, Message)>,
-    /// To be sent when every record that this replica has made so far is durable.
+    /// Messages to send once all of this replica's WAL records so far are durable.
     #[doc(alias = "acknowledgements")]
     pub promises: Vec<(MemberId, Message)>,
-    /// Reads of this member that may be answered once the index is applied; none: ask again, elsewhere.
+    /// Local reads, each with the index that must be applied before it is served. `None` means that
+    /// the read must be retried elsewhere.
     pub reads: Vec<(u64, Option<LogIndex>)>,
     /// Chunks to be read from the store.
     pub loads: Vec<(SnapshotId, u64)>,
@@ -228,50 +233,52 @@ pub struct Effects {
     pub unloads: Vec<SnapshotId>,
     /// Chunks to be written to the store.
     pub installs: Vec<Install>,
-    /// The leader (or the lack of one) is another than before.
+    /// Whether the known leader has changed, including to or from no leader.
     pub leader_changed: bool,
-    /// A peer's message broke the protocol: who it was, and what it did.
+    /// Protocol violations: the peer and a description.
     pub faults: Vec<(MemberId, &'static str)>,
-    /// Promises that somebody has lost.
+    /// Detected losses of acknowledged writes.
     pub losses: Vec<Loss>,
 }
 
 /// A chunk of a snapshot for the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Install {
-    /// Names the snapshot.
+    /// The snapshot's id.
     pub id: SnapshotId,
     /// Number of the chunk.
     pub chunk: u64,
-    /// Its bytes.
+    /// The chunk's data.
     pub data: bytes::Bytes,
-    /// True on the last.
+    /// Whether this is the last chunk.
     pub last: bool,
 }
 
-/// A proposal or change that was not taken; nothing changed.
+/// The reason why a proposal or membership change was rejected. No state has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposeRefused {
-    /// This replica does not lead.
+    /// This replica is not the leader.
     NotLeader,
-    /// Leadership is being handed over.
+    /// A leadership transfer is in progress.
     Transferring,
     /// A membership change needs an entry of this term to be committed first.
     NoCommitInTerm,
     /// Another membership change is not finished.
     ChangePending,
-    /// The asked-for membership has no voter, or a replica twice, or is the present one.
+    /// The requested membership has no voter, lists a replica twice, or equals the current one.
     BadMembership,
 }
 
 impl Raft {
-    /// A replica rebuilt from what was durable: its log, and where its store stands.
+    /// Rebuilds a replica from its durable log and the state of its store.
     ///
-    /// The store may be ahead of the log: entries are applied when a quorum has them, which may be before this
-    /// member has stored them, and a snapshot is installed before the log says so. Then the store is right.
+    /// The store may be ahead of the log. Entries are applied once a quorum has them, which may be
+    /// before this member has persisted them, and a snapshot is installed before the log records
+    /// it. In that case the store takes precedence.
     ///
     /// # Panics
-    /// When the store stands before the log's cut; the node has refused such a directory.
+    /// If the store is behind the log's compaction point. The node rejects such a data directory
+    /// earlier.
     #[must_use]
     pub fn new(
         (group, id): (GroupId, ReplicaId),
@@ -323,7 +330,7 @@ impl Raft {
         raft
     }
 
-    /// A message from another replica of the group.
+    /// Handles a message from another replica of the group.
     pub fn on_message(&mut self, now: Instant, from: MemberId, message: Message, fx: &mut Effects) {
         if self.is_cast_off() {
             return;
@@ -390,7 +397,7 @@ impl Raft {
         }
     }
 
-    /// The deadline has come.
+    /// Runs the election timeout or the quorum check if its deadline has passed.
     pub fn on_wakeup(&mut self, now: Instant, fx: &mut Effects) {
         if now < self.deadline {
             return;
@@ -404,7 +411,7 @@ impl Raft {
         }
     }
 
-    /// The node has staged the records of the last effects in this batch.
+    /// Notes that the node has staged the WAL records of the latest effects in batch `seq`.
     pub fn on_recorded(&mut self, seq: LogSeq) {
         for (staged, _) in self.unstored.iter_mut().rev() {
             if staged.is_some() {
@@ -414,7 +421,7 @@ impl Raft {
         }
     }
 
-    /// All batches up to this one are durable.
+    /// Notes that all WAL batches up to `upto` are durable.
     pub fn on_stored(&mut self, now: Instant, upto: LogSeq, fx: &mut Effects) {
         let mut advanced = false;
         while let Some(&(Some(seq), waiting)) = self.unstored.front() {
@@ -433,11 +440,12 @@ impl Raft {
         }
     }
 
-    /// Counts the log's batches from `by` later on: what waits for batch `n` waits for `n - by`. An exhaustive
-    /// search calls it where its disk numbers only what it has not stored, so that equal states are equal.
+    /// Subtracts `by` from the number of each WAL batch that this replica waits for. The model
+    /// checker numbers only batches that are not yet stored, and calls this so that equivalent
+    /// states compare equal.
     ///
     /// # Panics
-    /// When this replica waits for one of the first `by` batches.
+    /// If this replica waits for one of the first `by` batches.
     pub fn renumber_batches(&mut self, by: u64) {
         for (seq, _) in &mut self.unstored {
             if let Some(seq) = seq {
@@ -446,8 +454,8 @@ impl Raft {
         }
     }
 
-    /// Committed entries that the store has not been given yet, at most about `bytes`; none while a snapshot is
-    /// about to replace what they would be applied to.
+    /// Takes up to about `bytes` of committed entries that have not been passed to the store yet.
+    /// Returns none while a snapshot is about to replace the store's state.
     pub fn take_committed(&mut self, bytes: usize) -> Vec<Entry> {
         if self.installing.is_closing() || self.handed >= self.commit {
             return Vec::new();
@@ -459,7 +467,8 @@ impl Raft {
         entries
     }
 
-    /// Drops the log up to `index`, which the store holds durably. Before the present cut it does nothing.
+    /// Compacts the log up to `index`, which must be durable in the store. Does nothing if `index`
+    /// is before the current compaction point.
     pub fn cut(&mut self, index: LogIndex, fx: &mut Effects) {
         assert!(index <= self.handed, "only what the store has is cut");
         if index < self.log.cut_index() {
@@ -470,7 +479,8 @@ impl Raft {
         self.unstored.push_back((None, Waiting::Cut));
     }
 
-    /// Writes the entries behind `index` once more; the cut at `index` that follows lets the log's old segments go.
+    /// Writes the entries after `index` to the WAL again, so that the following compaction at
+    /// `index` frees old WAL segments.
     pub fn rewrite(&mut self, index: LogIndex, fx: &mut Effects) {
         let from = index.max(self.log.cut_index()).next();
         let entries = self.log.slice(from, self.log.last_index(), usize::MAX, usize::MAX);
@@ -515,37 +525,37 @@ impl Raft {
         self.handed
     }
 
-    /// The log behind the cut.
+    /// The log after the compaction point.
     #[must_use]
     pub fn log(&self) -> &Log {
         &self.log
     }
 
-    /// The membership in force: the last one in the log, committed or not (section 4.1).
+    /// The current membership: the last one in the log, committed or not (section 4.1).
     #[must_use]
     pub fn membership(&self) -> &Membership {
         self.log.membership()
     }
 
-    /// The membership in force, if its entry is committed.
+    /// The current membership, if its entry is committed.
     #[must_use]
     pub fn committed_membership(&self) -> Option<&Membership> {
         (self.log.membership_index() <= self.commit).then(|| self.log.membership())
     }
 
-    /// Who leads, as far as known.
+    /// The leader, if known.
     #[must_use]
     pub fn leader(&self) -> Option<Replica> {
         self.leader
     }
 
-    /// True while this replica leads.
+    /// Whether this replica is the leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         matches!(self.state, State::Leader(_))
     }
 
-    /// What this replica is.
+    /// This replica's role.
     #[must_use]
     pub fn role(&self) -> Role {
         match self.state {
@@ -574,7 +584,7 @@ impl Raft {
         self.log.check();
     }
 
-    /// True when this replica votes in the membership in force.
+    /// Whether this replica is a voter in the current membership.
     fn is_voter(&self) -> bool {
         self.membership().all_voters().any(|voter| voter.id == self.id)
     }
@@ -591,7 +601,7 @@ impl Raft {
         fx.promises.push(self.message(to, self.term, body));
     }
 
-    /// A message of a higher term: false when it must not be looked at further.
+    /// Handles a message with a higher term. Returns false if the message must be dropped.
     fn follow_higher_term(
         &mut self,
         now: Instant,
@@ -600,9 +610,10 @@ impl Raft {
         fx: &mut Effects,
     ) -> bool {
         match message.body {
-            // A question about a term, or the answer to one, changes no term (section 9.6).
+            // A pre-vote request or grant does not change the term (section 9.6).
             Body::PreVote { .. } | Body::PreVoteAnswer { granted: true } => true,
-            // Who hears a leader does not let others depose it (section 4.2.3), unless the leader asked for it.
+            // A replica that hears from a leader ignores vote requests (section 4.2.3), except
+            // during a leadership transfer.
             Body::Vote { transfer: false, .. } if self.hears_leader(now) => false,
             Body::Append { .. } | Body::Beat(_) | Body::Snapshot { .. } => {
                 self.become_follower(now, message.term, Some(sender), fx);
@@ -624,9 +635,10 @@ impl Raft {
         }
     }
 
-    /// A message of a lower term is void; but its sender may not know that its term is over. Without the answer
-    /// a leader could go on in vain while a replica of a higher term ignores it and pre-vote keeps that replica
-    /// from being elected (etcd's trap with check-quorum).
+    /// Rejects a message with a lower term, and responds so that the sender learns the current
+    /// term. Without the response a stale leader could continue while a replica with a higher term
+    /// ignores it, and pre-vote would keep that replica from being elected (a pitfall of
+    /// check-quorum known from etcd).
     fn answer_lower_term(&mut self, sender: Replica, message: &Message, fx: &mut Effects) {
         match message.body {
             Body::Append { .. } | Body::Snapshot { .. } | Body::Beat(_) => {
@@ -641,8 +653,8 @@ impl Raft {
             Body::ReadIndex { read } => {
                 self.send(sender, Body::ReadIndexAnswer { read, index: None }, fx);
             }
-            // An answer to a read that this replica asked of the leader of an earlier term: the index was right
-            // when it was given, and that was after the read was asked for.
+            // A read index from the leader of an earlier term is still valid: it was correct when
+            // it was issued, which was after the read was requested.
             Body::ReadIndexAnswer { read, index } => fx.reads.push((read, index)),
             Body::PreVoteAnswer { .. }
             | Body::VoteAnswer { .. }
@@ -654,7 +666,8 @@ impl Raft {
         }
     }
 
-    /// Bows to the leader of the current term. False when the sender cannot be that.
+    /// Accepts the sender as the leader of the current term. Returns false if the term already has
+    /// another leader.
     fn accept_leader(&mut self, now: Instant, sender: Replica, fx: &mut Effects) -> bool {
         if self.is_leader() || self.leader.is_some_and(|leader| leader.id != sender.id) {
             fx.faults.push((sender.member, "two leaders in one term"));
@@ -693,7 +706,7 @@ impl Raft {
         self.reset_election_deadline(now);
     }
 
-    /// Ends what only a leader has under way.
+    /// Cancels a leader's pending reads and snapshot transfers.
     fn abandon_leadership(&mut self, fx: &mut Effects) {
         let State::Leader(leader) = &mut self.state else {
             return;
@@ -703,7 +716,7 @@ impl Raft {
         for read in waiting.chain(asked) {
             match read {
                 ReadFrom::Here(read) => fx.reads.push((read, None)),
-                // The asker's own retry finds the next leader.
+                // The requesting replica retries and finds the next leader.
                 ReadFrom::Replica(..) => {}
             }
         }
@@ -744,7 +757,7 @@ impl Raft {
             now + self.rng.duration(self.settings.election_min, self.settings.election_max);
     }
 
-    /// Where the store stands after it installed a snapshot; see `snapshot.rs`.
+    /// Adopts the store's state after it has installed a snapshot; see `snapshot.rs`.
     fn adopt(&mut self, state: &StoreState, fx: &mut Effects) {
         self.log.reset(state.index, state.term, state.membership.clone());
         self.commit = self.commit.max(state.index);
@@ -754,7 +767,8 @@ impl Raft {
     }
 }
 
-/// Terms and indexes from peers have at most this many bits, so that counting on from them never overflows.
+/// Maximum width in bits of terms and indexes from peers, so that incrementing them never
+/// overflows.
 const NUMBER_BITS: u32 = 62;
 
 /// Appends an entry to a replica's own log.
@@ -763,7 +777,7 @@ impl Raft {
         let entry = Entry { index: self.log.last_index().next(), term: self.term, body };
         let index = entry.index;
         self.log.push(entry.clone());
-        // What is proposed in one turn becomes one record.
+        // Entries proposed in one turn share one WAL record.
         if let Some(Record::Entries { group, replica, entries }) = fx.records.last_mut()
             && (*group, *replica) == (self.group, self.id)
             && entries.last().is_some_and(|last| last.index == index.prev())
@@ -783,7 +797,7 @@ impl Raft {
     }
 
     fn await_entries(&mut self, last: LogIndex, term: Term) {
-        // Entries of one term never replace each other: who waits for the later one waits for both.
+        // Entries of one term never replace each other, so waiting for the later one covers both.
         if let Some((None, Waiting::Entries { last: before, term: same })) =
             self.unstored.back_mut()
             && *same == term

@@ -6,8 +6,8 @@ use super::message::{Membership, Replica};
 use crate::ids::{LogIndex, ReplicaId};
 
 impl Membership {
-    /// True when the replicas for which `holds` answers true decide: a majority of the voters and, in a joint
-    /// configuration, a majority of the outgoing voters too. Learners never count.
+    /// Whether the replicas for which `holds` returns true form a quorum: a majority of the voters
+    /// and, in a joint configuration, also a majority of the outgoing voters. Learners never count.
     #[must_use]
     pub fn has_quorum(&self, holds: impl Fn(ReplicaId) -> bool) -> bool {
         let majority = |voters: &[Replica]| {
@@ -29,12 +29,12 @@ impl Membership {
         if self.outgoing.is_empty() { index } else { index.min(majority(&self.outgoing)) }
     }
 
-    /// Everyone who votes; who stays in a joint configuration twice.
+    /// All voters. A replica in both sets of a joint configuration appears twice.
     pub(super) fn all_voters(&self) -> impl Iterator<Item = &Replica> {
         self.voters.iter().chain(&self.outgoing)
     }
 
-    /// Everyone who receives the log, each once, sorted by id.
+    /// All replicas that receive the log, without duplicates, sorted by id.
     #[must_use]
     pub fn replicas(&self) -> Vec<Replica> {
         let all = self.all_voters().chain(&self.learners);
@@ -44,7 +44,7 @@ impl Membership {
         replicas
     }
 
-    /// The replica that lives on a member, if one does.
+    /// The replica hosted by `member`, if any.
     #[must_use]
     pub fn on_member(&self, member: crate::ids::MemberId) -> Option<Replica> {
         let mut all = self.all_voters().chain(&self.learners);
@@ -57,7 +57,7 @@ impl Membership {
         !self.outgoing.is_empty()
     }
 
-    /// True when ids are sorted, none stands twice, and there is a voter.
+    /// Whether the ids are sorted and unique, and there is a voter.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let sorted = |replicas: &[Replica]| replicas.is_sorted_by(|a, b| a.id < b.id);
@@ -83,7 +83,8 @@ mod tests {
         ids.iter().map(|&id| Replica { id: ReplicaId(id), member: MemberId(id) }).collect()
     }
 
-    /// The definition, by counting: an index is reached by a quorum if a majority of each set has it.
+    /// The definition, by counting: an index is reached by a quorum if a majority of each set has
+    /// it.
     fn slow_quorum_index(membership: &Membership, reached: &BTreeMap<u64, u64>) -> u64 {
         let has = |voters: &[Replica], index: u64| {
             let mut count = 0;
@@ -106,7 +107,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn quorum_index_is_what_counting_says(
+        fn quorum_index_matches_counting(
             voters in proptest::sample::subsequence((0..7).collect::<Vec<u64>>(), 1..=7),
             outgoing in proptest::sample::subsequence((0..7).collect::<Vec<u64>>(), 0..=7),
             reached in proptest::collection::vec(0..20u64, 7),

@@ -1,8 +1,10 @@
-//! Linearizable reads without the log: ReadIndex (section 6.4), many reads to a round, from any replica.
+//! Linearizable reads that bypass the log: ReadIndex (section 6.4), batched per heartbeat round,
+//! from any replica.
 //!
-//! The order that makes it right: the read is asked for; *then* the leader takes its commit index and begins a
-//! round of beats; *then* a quorum answers that round in the leader's term. So the leader was the leader after
-//! the read was asked for, and nothing that was committed before is beyond the index.
+//! Correctness depends on this order: the read is requested; *then* the leader notes its commit
+//! index and starts a heartbeat round; *then* a quorum responds to that round in the leader's term.
+//! So the leader was still the leader after the read was requested, and the index covers every
+//! entry committed before the request.
 
 use alloc::vec::Vec;
 
@@ -10,12 +12,13 @@ use super::message::{Body, Replica};
 use super::{Effects, Raft, ReadFrom, ReadRound, State};
 use crate::ids::LogIndex;
 
-/// Rounds under way at once; what is asked meanwhile shares the next one.
+/// Maximum number of read rounds in progress. Further reads share the next round.
 const ROUNDS_MAX: usize = 4;
 
 impl Raft {
-    /// Asks for the index that a read of this member must wait for; answered in [`Effects::reads`], maybe never
-    /// (the leader may be gone): ask again under a new number.
+    /// Requests the index that a local read must wait for. The result appears in
+    /// [`Effects::reads`], but may never arrive if the leader has failed. Retry with a new number
+    /// in that case.
     pub fn read_index(&mut self, read: u64, fx: &mut Effects) {
         if let State::Leader(leader) = &mut self.state {
             leader.reads_waiting.push(ReadFrom::Here(read));
@@ -34,13 +37,14 @@ impl Raft {
         }
     }
 
-    /// Begins a round for the reads that wait, if this term may read already.
+    /// Starts a round for the waiting reads, if reads are already allowed in this term.
     pub(super) fn start_read_round(&mut self, fx: &mut Effects) {
         let commit = self.commit;
         let State::Leader(leader) = &mut self.state else {
             return;
         };
-        // Before an entry of its own term is committed a leader does not know what is (6.4, step 1).
+        // A leader does not know the commit index until an entry of its own term is committed (6.4,
+        // step 1).
         let may_read = commit >= leader.term_start;
         if leader.reads_waiting.is_empty() || !may_read || leader.reads_asked.len() >= ROUNDS_MAX {
             return;
@@ -52,7 +56,7 @@ impl Raft {
         self.finish_reads(fx);
     }
 
-    /// Answers the reads whose round a quorum has answered.
+    /// Completes the reads whose round a quorum has responded to.
     pub(super) fn finish_reads(&mut self, fx: &mut Effects) {
         let mut done: Vec<(ReadFrom, LogIndex)> = Vec::new();
         let id = self.id;

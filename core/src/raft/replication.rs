@@ -1,4 +1,5 @@
-//! Replication: appends (section 3.5), commit (3.6.2), beats, check-quorum (6.2), membership changes (4.3).
+//! Replication: appends (section 3.5), commit (3.6.2), heartbeats, check-quorum (6.2), membership
+//! changes (4.3).
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -17,26 +18,27 @@ impl Raft {
     /// Appends an entry of the application. Sent by the next [`Raft::flush`].
     ///
     /// # Errors
-    /// This replica does not lead, or is handing over. Nothing changed.
+    /// This replica is not the leader, or is transferring leadership. No state has changed.
     pub fn propose(&mut self, data: Bytes, fx: &mut Effects) -> Result<LogIndex, ProposeRefused> {
         self.may_propose()?;
         Ok(self.append_own(EntryBody::Data(data), fx))
     }
 
-    /// What [`Self::propose`] would refuse with now.
+    /// Returns the error that [`Self::propose`] would return now, if any.
     pub(crate) fn may_propose(&self) -> Result<(), ProposeRefused> {
         let State::Leader(leader) = &self.state else {
             return Err(ProposeRefused::NotLeader);
         };
-        // A leader that removes itself needs an heir with its whole log, so that log must not grow.
+        // A leader that removes itself needs a successor with its whole log, so the log must not
+        // grow.
         if leader.transfer.is_some() || !self.is_voter() {
             return Err(ProposeRefused::Transferring);
         }
         Ok(())
     }
 
-    /// Begins to change who takes part: to these voters and learners. A change of voters goes through a joint
-    /// configuration, which the leader leaves by itself once it is committed.
+    /// Starts a membership change to these voters and learners. A change of voters goes through a
+    /// joint configuration, which the leader leaves automatically once it is committed.
     ///
     /// # Errors
     /// See [`ProposeRefused`]. Nothing changed.
@@ -75,20 +77,21 @@ impl Raft {
         Ok(index)
     }
 
-    /// Ends a turn: reads that waited begin their round, and whatever the followers lack is sent.
+    /// Ends a turn: starts a round for the waiting reads, and sends followers the entries that they
+    /// lack.
     pub fn flush(&mut self, fx: &mut Effects) {
         self.start_read_round(fx);
         self.send_appends(fx);
     }
 
-    /// The node's tick: a leader shows itself.
+    /// Handles the node's tick: a leader sends heartbeats.
     pub fn on_beat_due(&mut self, now: Instant, fx: &mut Effects) {
         let patience = self.settings.election_max;
         let State::Leader(leader) = &mut self.state else { return };
-        // Everything sent before this round and unanswered after it is asked about.
+        // Anything sent before this round and still unacknowledged after it triggers a probe.
         for progress in leader.progress.values_mut() {
             progress.tick_round = leader.round + 1;
-            // Who has fallen silent takes no snapshot, and others may be waiting for one.
+            // Abort a snapshot transfer to an unresponsive follower: others may be waiting for one.
             if let Mode::Snapshot(sending) = &progress.mode
                 && now.since(progress.heard) > patience
             {
@@ -135,14 +138,15 @@ impl Raft {
         if self.contradicts((prev_index, prev_term), &entries, fx) {
             return;
         }
-        // A store that does not keep up must not fill the memory with what it has yet to apply: the leader asks
-        // again, tick by tick.
+        // Backpressure: unapplied entries must not fill memory when the store is slow. The leader
+        // retries on each tick.
         if self.handed < self.commit && self.log.bytes() > self.settings.log_bytes_max {
             return;
         }
         let last_new = entries.last().map_or(prev_index, |entry| entry.index);
         if prev_index < self.commit {
-            // What is committed here is in every later leader's log (section 3.6.3): it matches unseen.
+            // Entries committed here are in every later leader's log (section 3.6.3), so they need
+            // no comparison.
             entries.retain(|entry| entry.index > self.commit);
             prev_index = self.commit;
         } else if self.log.term_at(prev_index) != Some(prev_term) {
@@ -155,7 +159,8 @@ impl Raft {
             return;
         }
         let last_new = last_new.max(prev_index);
-        // Only a conflict truncates: a late, shorter append must not shorten a log that matches (planted bug R6).
+        // Only a conflict truncates: a late, shorter append must not shorten a log that matches
+        // (planted bug R6).
         let known = entries
             .iter()
             .take_while(|entry| self.log.term_at(entry.index) == Some(entry.term))
@@ -193,7 +198,7 @@ impl Raft {
         if self.is_silent(now) {
             return;
         }
-        // Of another term it may be an old entry that a lost end of the log has brought back.
+        // An entry of another term may be a stale one that reappeared when the WAL tail was lost.
         if self.log.term_at(beat.commit) == Some(self.term) {
             self.commit = self.commit.max(beat.commit);
             self.forget_ahead();
@@ -222,13 +227,14 @@ impl Raft {
         };
         progress.heard = now;
         progress.round = progress.round.max(answer.round);
-        // Sent before the last tick and still unanswered: lost, or its answer was. Ask once a tick.
+        // A message sent before the last tick is still unacknowledged, so it or its response was
+        // lost. Probe once per tick.
         let overdue =
             progress.tick_round > progress.sent_round && answer.round >= progress.tick_round;
         if overdue {
             match &mut progress.mode {
-                // Beats overtake entries: what is unanswered may only be late, so the entries are not sent again
-                // before the follower has said that it lacks them.
+                // Heartbeats overtake entries, so unacknowledged entries may only be late. Resend
+                // them only after the follower has reported them missing.
                 Mode::Probe { sent: true } => {
                     progress.sent_round = round;
                     let prev_index = progress.next.prev();
@@ -252,8 +258,8 @@ impl Raft {
         self.finish_reads(fx);
     }
 
-    /// An append without entries: do you have everything up to here? If the log no longer reaches back to that
-    /// place, what was lost on the way cannot be sent again, and only a snapshot helps.
+    /// Sends an empty append to check whether the follower has the log up to `prev_index`. If that
+    /// index has been compacted, lost entries cannot be resent, and a snapshot is sent instead.
     fn send_probe(&mut self, to: Replica, prev_index: LogIndex, fx: &mut Effects) {
         let Some(prev_term) = self.log.term_at(prev_index) else {
             self.begin_snapshot(to.id, fx);
@@ -299,7 +305,7 @@ impl Raft {
                 }
             }
             Mode::Snapshot(sending) => {
-                // It has the snapshot, or caught up without it.
+                // The follower has the snapshot, or has caught up without it.
                 if sending.index.is_some_and(|upto| index >= upto) || index >= cut {
                     fx.unloads.push(sending.id);
                     progress.next = progress.matched.next();
@@ -343,7 +349,7 @@ impl Raft {
             let had = mem::take(&mut progress.confirmed);
             fx.losses.push(Loss::End { member: sender.member, had, has });
         }
-        // The logs agree nowhere behind the cut: only a snapshot helps.
+        // The logs agree nowhere after the compaction point, so the follower needs a snapshot.
         if hint_index < cut.0 || ((agree, agree_term) == cut && agree_term > hint_term) {
             self.begin_snapshot(sender.id, fx);
             return;
@@ -423,8 +429,9 @@ impl Raft {
         fx.loads.push((id, 0));
     }
 
-    /// Commits what a quorum has stored, if it is of this term: an entry of an earlier one may still be replaced
-    /// although a majority has it (section 3.6.2, figure 3.7). The own copy counts only when it is durable.
+    /// Commits the highest index that a quorum has stored, if its entry is of this term. An entry
+    /// of an earlier term may still be replaced even though a majority has it (section 3.6.2,
+    /// figure 3.7). The leader's own copy counts only once it is durable.
     pub(super) fn advance_commit(&mut self, now: Instant, fx: &mut Effects) {
         let State::Leader(leader) = &self.state else {
             return;
@@ -458,7 +465,8 @@ impl Raft {
         if self.is_voter() {
             return;
         }
-        // The leader has removed itself and its work is done (section 4.2.2): the best of the rest takes over.
+        // The leader's own removal is committed (section 4.2.2). Hand over to a voter that has the
+        // whole log.
         let last = self.log.last_index();
         let State::Leader(leader) = &self.state else {
             return;
@@ -500,7 +508,7 @@ impl Raft {
         self.deadline = now + self.settings.election_min / 2;
     }
 
-    /// Follows whoever the membership in force names, and nobody else.
+    /// Tracks progress for exactly the other replicas of the current membership.
     pub(super) fn rebuild_progress(&mut self, now: Instant, fx: &mut Effects) {
         let next = self.log.last_index().next();
         let replicas = self.membership().replicas();
@@ -528,12 +536,13 @@ impl Raft {
                 fx.unloads.push(sending.id);
             }
         }
-        // Rounds that waited for somebody who has no voice any more may be complete, and nobody else answers them.
+        // Rounds that waited for a removed voter may now have a quorum, and no further response
+        // would complete them.
         self.finish_reads(fx);
     }
 }
 
-/// So many full appends' bytes may be on their way to one follower.
+/// Maximum bytes in flight to one follower, in multiples of a full append.
 const FLIGHT_APPENDS: usize = 2;
 
 fn is_contiguous(prev_index: LogIndex, prev_term: Term, entries: &[Entry], term: Term) -> bool {

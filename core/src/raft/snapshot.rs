@@ -1,9 +1,9 @@
-//! Snapshots (section 5): sent chunk by chunk from the store of the leader to that of a follower whose log the
-//! leader's no longer reaches.
+//! Snapshots (section 5): sent in chunks from the leader's store to the store of a follower that
+//! needs compacted entries.
 //!
-//! One chunk is on its way at a time; the follower says which it wants next, so that a lost one is sent again and
-//! a broken connection goes on where it broke. The follower accepts the snapshot's index only when its store has
-//! installed it durably *and* its log says so durably.
+//! One chunk is in flight at a time. The follower requests the next one, so a lost chunk is resent
+//! and a transfer resumes after a broken connection. The follower acknowledges the snapshot's index
+//! only once its store has durably installed the snapshot *and* its WAL has durably recorded that.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crate::ids::{LogIndex, SnapshotId, Term};
 use crate::store::StoreState;
 use crate::time::Instant;
 
-/// A snapshot on its way to a follower.
+/// A snapshot being sent to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Sending {
     pub(super) id: SnapshotId,
@@ -21,23 +21,24 @@ pub(super) struct Sending {
     pub(super) index: Option<LogIndex>,
     term: Term,
     chunk: u64,
-    /// The present chunk; none while it is read from the store.
+    /// The current chunk; `None` while it is being read from the store.
     data: Option<(Bytes, bool)>,
 }
 
-/// A snapshot on its way from the leader into the store.
+/// A snapshot being received from the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Receiving {
     id: SnapshotId,
     from: Replica,
 }
 
-/// Chunks that the store has not answered, of whichever snapshot.
+/// The chunks, of any snapshot, that the store has not finished processing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Installing {
     tasks: u64,
-    /// A last chunk is among them: until all are answered nothing may be applied, because what it would be
-    /// applied to may be about to be replaced. (A repeated chunk's answer must not end this early.)
+    /// Whether a final chunk is among them. If so, no entry may be applied until the store has
+    /// processed all of them, because its state may be about to be replaced. (The result for a
+    /// duplicate chunk must not clear this early.)
     closing: bool,
 }
 
@@ -76,7 +77,7 @@ impl Sending {
 }
 
 impl Raft {
-    /// The store has read a chunk.
+    /// Sends a chunk that the store has read.
     pub fn on_loaded(
         &mut self,
         id: SnapshotId,
@@ -102,7 +103,7 @@ impl Raft {
             fx.unloads.push(id);
             return;
         };
-        // A store that lost the snapshot begins a new one under the same name.
+        // A store that lost the snapshot starts a new one with the same id.
         if sending.chunk != chunk && chunk != 0 {
             return;
         }
@@ -115,9 +116,9 @@ impl Raft {
         }
     }
 
-    /// The least index behind which the log will be needed: of the snapshots that are being sent, and of the learners that
-    /// are heard of, which would have to begin with another snapshot if what they lack were cut.
-    /// With `of_voters`, voters count as learners do.
+    /// The lowest index after which the log is still needed: by snapshots being sent, and by
+    /// responsive learners, which would need another snapshot if the entries they lack were
+    /// compacted. With `of_voters`, voters are treated like learners.
     #[must_use]
     pub fn needed_index(&self, now: Instant, of_voters: bool) -> Option<LogIndex> {
         let State::Leader(leader) = &self.state else { return None };
@@ -125,7 +126,7 @@ impl Raft {
         let needed = leader.progress.values().filter_map(|progress| match &progress.mode {
             Mode::Snapshot(sending) => sending.index,
             Mode::Probe { .. } | Mode::Replicate { .. } => {
-                // One that was started again most probably holds what it had confirmed.
+                // A restarted replica most likely still has the entries that it acknowledged.
                 let held = progress.matched.max(progress.confirmed);
                 let is_brought_up = (of_voters || learners.contains(&progress.replica))
                     && held > LogIndex(0)
@@ -136,7 +137,8 @@ impl Raft {
         needed.min()
     }
 
-    /// Whether a snapshot is sent to a voter: its group may be able to commit nothing until it has arrived.
+    /// Whether a snapshot is being sent to a voter. The group may be unable to commit until it has
+    /// arrived.
     #[must_use]
     pub fn sends_to_voter(&self) -> bool {
         let State::Leader(leader) = &self.state else { return false };
@@ -178,12 +180,13 @@ impl Raft {
             progress.sent_round = round;
             fx.loads.push((id, chunk));
         } else if chunk < sending.chunk {
-            // The follower has lost what it had (it was restarted): begin again.
+            // The follower has restarted and lost the earlier chunks. Start over.
             fx.unloads.push(id);
             progress.next = progress.matched.next();
             progress.mode = Mode::Probe { sent: false };
         }
-        // Otherwise it lacks the present chunk: the next tick sends it again, unless it was only late.
+        // Otherwise the follower lacks the current chunk. The next tick resends it, unless it was
+        // only late.
     }
 
     pub(super) fn on_snapshot(
@@ -219,7 +222,7 @@ impl Raft {
         fx.installs.push(install);
     }
 
-    /// The store has put a chunk aside, or wants another one.
+    /// Requests chunk `next` after the store has staged a chunk or asked for a different one.
     pub fn on_staged(&mut self, id: SnapshotId, next: u64, fx: &mut Effects) {
         self.installing.end();
         let Some(receiving) = &mut self.receiving else { return };
@@ -230,10 +233,10 @@ impl Raft {
         self.send(to, Body::SnapshotNext { id, chunk: next }, fx);
     }
 
-    /// The store has made a snapshot its state, or had done so before.
+    /// Handles the store's report that a snapshot is installed, now or earlier.
     pub fn on_installed(&mut self, state: &StoreState, fx: &mut Effects) {
         self.installing.end();
-        // A repeated chunk of a finished snapshot is answered with where the store stands by now.
+        // For a duplicate chunk of a finished snapshot, the store reports its current state.
         if state.index <= self.handed {
             return;
         }
@@ -244,7 +247,7 @@ impl Raft {
         }
     }
 
-    /// The store could not make sense of a snapshot, or it was late.
+    /// Handles the store's rejection of an invalid or outdated snapshot.
     pub fn on_install_refused(&mut self, id: SnapshotId) {
         self.installing.end();
         if self.receiving.as_ref().is_some_and(|receiving| receiving.id == id) {

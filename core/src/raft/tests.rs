@@ -95,7 +95,7 @@ fn from(id: u64, term: u64, body: Body) -> (MemberId, Message) {
     (MemberId(id), message)
 }
 
-/// A message of replica 1.
+/// A message from replica 1.
 fn to(id: u64, term: u64, body: Body) -> (MemberId, Message) {
     let message =
         Message { group: GROUP, from: ReplicaId(1), to: ReplicaId(id), term: Term(term), body };
@@ -127,7 +127,7 @@ fn accepted(index: u64) -> Body {
     Body::Accepted { index: LogIndex(index) }
 }
 
-/// Everything recorded so far is durable.
+/// Makes all WAL records so far durable.
 fn store(raft: &mut Raft, now: Instant) -> Effects {
     let mut fx = Effects::default();
     raft.on_recorded(LogSeq(1));
@@ -157,9 +157,10 @@ fn flush(raft: &mut Raft) -> Effects {
     fx
 }
 
-/// One record and one wait for all that is proposed in a turn, none for what an earlier turn recorded.
+/// Entries proposed in one turn share one WAL record and one wait, separate from those of earlier
+/// turns.
 #[test]
-fn what_is_proposed_in_one_turn_is_one_record() {
+fn proposals_of_one_turn_share_one_wal_record() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1]);
     let mut fx = Effects::default();
     for _ in 0..3 {
@@ -177,9 +178,9 @@ fn what_is_proposed_in_one_turn_is_one_record() {
     assert_eq!(raft.log().stored(), LogIndex(5));
 }
 
-/// Section 3.6.1; planted bug R2: the vote is a record, and the grant waits for it.
+/// Section 3.6.1; planted bug R2: the vote is a WAL record, and the grant waits for it.
 #[test]
-fn a_vote_is_promised_after_its_record() {
+fn a_vote_is_granted_after_its_wal_record() {
     let mut raft = three(1, &[1]);
     let vote = Body::Vote { last_index: LogIndex(1), last_term: Term(1), transfer: false };
     let fx = step(&mut raft, at(0), from(2, 2, vote.clone()));
@@ -190,7 +191,7 @@ fn a_vote_is_promised_after_its_record() {
     };
     assert_eq!(fx, expected);
 
-    // One vote a term; the same candidate may ask again (R3).
+    // One vote per term; the same candidate may ask again (R3).
     let fx = step(&mut raft, at(0), from(3, 2, vote.clone()));
     assert_eq!(fx.sends, [to(3, 2, Body::VoteAnswer { granted: false })]);
     let fx = step(&mut raft, at(0), from(2, 2, vote));
@@ -231,9 +232,10 @@ fn a_pre_vote_changes_no_term() {
     assert_eq!(raft.term(), Term(1));
 }
 
-/// Sections 4.2.3 and 9.6: who hears a leader helps nobody to depose it; the leader itself may ask for it.
+/// Sections 4.2.3 and 9.6: a replica that hears from a leader grants no vote, except for a
+/// leadership transfer.
 #[test]
-fn who_hears_a_leader_deposes_no_one() {
+fn a_replica_that_hears_a_leader_grants_no_vote() {
     let mut raft = three(1, &[1]);
     step(&mut raft, at(0), from(2, 1, append((1, 1), 0, vec![])));
     let ask = Body::PreVote { last_index: LogIndex(1), last_term: Term(1) };
@@ -249,7 +251,7 @@ fn who_hears_a_leader_deposes_no_one() {
     assert_eq!(fx.promises, [to(3, 2, Body::VoteAnswer { granted: true })]);
 }
 
-/// Planted bugs R2, R7: the own vote counts when it is durable, not before.
+/// Planted bugs R2, R7: a candidate's own vote counts only once it is durable.
 #[test]
 fn a_candidate_counts_its_own_vote_when_stored() {
     let mut raft = three(1, &[1]);
@@ -263,7 +265,7 @@ fn a_candidate_counts_its_own_vote_when_stored() {
     assert!(raft.is_leader());
 }
 
-/// A grant of an earlier pre-election elects nobody now.
+/// A grant from another pre-vote attempt does not count.
 #[test]
 fn grants_of_another_attempt_do_not_count() {
     let mut raft = three(1, &[1]);
@@ -277,7 +279,7 @@ fn grants_of_another_attempt_do_not_count() {
 }
 
 #[test]
-fn a_learner_never_stands_and_its_vote_never_counts() {
+fn a_learner_never_campaigns_and_its_vote_never_counts() {
     let mut raft = with_log(membership(&[2, 3], &[1]), 1, &[1]);
     let mut fx = Effects::default();
     raft.on_election_timeout(at(1000), &mut fx);
@@ -292,7 +294,7 @@ fn a_learner_never_stands_and_its_vote_never_counts() {
     assert!(raft.is_leader());
 }
 
-/// Section 3.5: entries are recorded, the answer waits for the record.
+/// Section 3.5: the acknowledgement of entries waits for their WAL record.
 #[test]
 fn an_append_is_accepted_after_its_record() {
     let mut raft = three(1, &[1]);
@@ -339,9 +341,9 @@ fn a_conflict_truncates_and_replaces() {
     assert_eq!(raft.log().stored(), LogIndex(2));
 }
 
-/// An entry that was replaced before it was stored makes nothing stored.
+/// Storing an entry that has since been replaced does not make its replacement durable.
 #[test]
-fn a_replaced_entry_says_nothing_about_its_place() {
+fn a_stored_entry_does_not_make_its_replacement_durable() {
     let mut raft = three(1, &[]);
     step(&mut raft, at(0), from(2, 1, append((0, 0), 0, vec![entry(1, 1)])));
     raft.on_recorded(LogSeq(1));
@@ -353,7 +355,8 @@ fn a_replaced_entry_says_nothing_about_its_place() {
     assert_eq!(raft.log().stored(), LogIndex(1));
 }
 
-/// What an append does not say is not committed, however far the leader is.
+/// A follower commits only entries that the append shows to match, however high the leader's commit
+/// index is.
 #[test]
 fn commit_stops_at_what_is_known_to_match() {
     let mut raft = three(2, &[1, 1, 1]);
@@ -361,16 +364,17 @@ fn commit_stops_at_what_is_known_to_match() {
     assert_eq!(raft.commit(), LogIndex(1));
 }
 
-/// A leader of an earlier term hears that its time is over, and nothing else happens.
+/// A leader of an earlier term is sent the current term, and nothing else happens.
 #[test]
-fn a_deposed_leader_is_told() {
+fn a_deposed_leader_is_sent_the_current_term() {
     let mut raft = three(5, &[1]);
     let fx = step(&mut raft, at(0), from(2, 4, append((1, 1), 1, vec![entry(2, 4)])));
     let answer = Body::BeatAnswer(BeatAnswer { round: 0, last_index: LogIndex(1) });
     assert_eq!(fx, Effects { sends: vec![to(2, 5, answer)], ..Effects::default() });
 }
 
-/// Section 3.6.2, figure 3.7; planted bug R1: an entry of an earlier term commits only with one of the own.
+/// Section 3.6.2, figure 3.7; planted bug R1: an entry of an earlier term commits only together
+/// with one of the current term.
 #[test]
 fn a_majority_of_an_old_entry_commits_nothing() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1]);
@@ -420,7 +424,7 @@ fn appends_are_pipelined_and_bounded() {
     assert_eq!((*prev_index, entries.len()), (LogIndex(5), 2), "the rest in one");
 }
 
-/// A follower that refuses is asked further back; an old refusal changes nothing.
+/// A rejection moves the probe back; a stale rejection changes nothing.
 #[test]
 fn a_refusal_moves_the_probe_back() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1, 1]);
@@ -438,9 +442,10 @@ fn a_refusal_moves_the_probe_back() {
     assert_eq!(flush(&mut raft).sends, []);
 }
 
-/// An append or its answer was lost: the tick after next asks again, once a tick.
+/// If an append or its response is lost, the leader probes again after the next tick, once per
+/// tick.
 #[test]
-fn what_is_unanswered_for_a_tick_is_asked_again() {
+fn an_append_unacknowledged_for_a_tick_triggers_a_probe() {
     let mut raft = leader(membership(&[1, 2], &[]), &[]);
     flush(&mut raft);
     step(&mut raft, at(0), from(2, 2, accepted(1)));
@@ -454,7 +459,7 @@ fn what_is_unanswered_for_a_tick_is_asked_again() {
     assert_eq!(step(&mut raft, at(1), from(2, 2, answer)).sends, []);
 }
 
-/// Section 6.4; planted bug R8: no read before an entry of the own term is committed, and none without a quorum.
+/// Section 6.4; planted bug R8: a read needs a committed entry of the current term, and a quorum.
 #[test]
 fn a_read_waits_for_the_terms_first_commit_and_a_quorum() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1]);
@@ -471,7 +476,7 @@ fn a_read_waits_for_the_terms_first_commit_and_a_quorum() {
     assert_eq!(step(&mut raft, at(0), from(2, 2, answer(2))).reads, [(7, Some(LogIndex(2)))]);
 }
 
-/// A leader that steps down answers no read.
+/// A leader that steps down serves no read.
 #[test]
 fn a_deposed_leader_refuses_its_reads() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);
@@ -484,7 +489,7 @@ fn a_deposed_leader_refuses_its_reads() {
     assert!(fx.leader_changed);
 }
 
-/// Section 6.2: a leader that hears no quorum for an election time-out steps down.
+/// Section 6.2: a leader that hears from no quorum for an election timeout steps down.
 #[test]
 fn a_leader_without_a_quorum_steps_down() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);
@@ -495,7 +500,8 @@ fn a_leader_without_a_quorum_steps_down() {
     assert_eq!((raft.role(), raft.leader()), (Role::Follower, None));
 }
 
-/// Section 3.10: the target is told when it has everything, and proposals wait.
+/// Section 3.10: the target gets `TimeoutNow` once it has the whole log, and proposals are rejected
+/// meanwhile.
 #[test]
 fn leadership_is_handed_to_one_that_has_everything() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);
@@ -514,7 +520,7 @@ fn leadership_is_handed_to_one_that_has_everything() {
 }
 
 #[test]
-fn a_follower_stands_at_once_when_its_leader_asks() {
+fn a_follower_campaigns_at_once_when_its_leader_asks() {
     let mut raft = three(1, &[1]);
     step(&mut raft, at(0), from(2, 1, append((1, 1), 0, vec![])));
     assert_eq!(step(&mut raft, at(0), from(3, 1, Body::TimeoutNow)), Effects::default());
@@ -524,7 +530,8 @@ fn a_follower_stands_at_once_when_its_leader_asks() {
     assert_eq!(fx.promises, [to(2, 2, vote.clone()), to(3, 2, vote)]);
 }
 
-/// Section 4.3: a change of voters goes through a joint configuration, which both majorities must commit.
+/// Section 4.3: a change of voters goes through a joint configuration, which both majorities must
+/// commit.
 #[test]
 fn a_change_of_voters_is_joint_and_is_left_when_committed() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);
@@ -551,7 +558,8 @@ fn a_change_of_voters_is_joint_and_is_left_when_committed() {
     assert_eq!(raft.commit(), LogIndex(3));
 }
 
-/// Reads wait for a voter that is removed, and who remains is alone: nobody answers their rounds any more, and nobody needs to.
+/// Reads wait for a voter that is then removed. The remaining voter is a quorum alone, so their
+/// rounds complete without a response.
 #[test]
 fn reads_under_way_end_when_their_voters_are_removed() {
     let mut raft = leader(membership(&[1, 2], &[]), &[]);
@@ -593,9 +601,10 @@ fn a_removed_leader_hands_over() {
     assert_eq!(fx, Effects::default());
 }
 
-/// Section 4.2.2, figure 4.6: only the removed leader has the last entry of its removal. Without it nobody is elected.
+/// Section 4.2.2, figure 4.6: only the removed leader has the last entry of its removal, so no
+/// other replica can be elected.
 #[test]
-fn a_removed_voter_stands_until_its_removal_is_committed() {
+fn a_removed_voter_campaigns_until_its_removal_is_committed() {
     let mut raft = leader(membership(&[1, 2], &[]), &[]);
     step(&mut raft, at(0), from(2, 2, accepted(1)));
     raft.change_membership(at(0), vec![replica(2)], vec![], 0, &mut Effects::default()).unwrap();
@@ -629,7 +638,7 @@ fn a_removed_voter_stands_until_its_removal_is_committed() {
     assert_eq!(fx, Effects::default(), "it takes no part any more");
 }
 
-/// A membership that is truncated away was never in force.
+/// Truncating a membership entry restores the previous membership.
 #[test]
 fn a_truncated_membership_is_undone() {
     let mut raft = three(1, &[1]);
@@ -685,8 +694,9 @@ fn a_learner_cannot_take_over() {
     assert!(!raft.could_hand_over(ReplicaId(3)));
 }
 
-/// Under a steady load a learner never has what was committed last; it is near enough when it has what was committed a
-/// span ago (dissertation 4.2.1), and not before the leader has led for that long.
+/// Under steady load a learner never has the latest committed entry. It counts as caught up once it
+/// has the entries committed one span ago (dissertation 4.2.1), and only after the leader has led
+/// for that long.
 #[test]
 fn a_learner_that_is_a_round_trip_behind_has_caught_up() {
     let span = Duration::from_millis(100);
@@ -701,7 +711,7 @@ fn a_learner_that_is_a_round_trip_behind_has_caught_up() {
         raft.propose(bytes::Bytes::from_static(b"x"), &mut fx).unwrap();
         flush(raft);
         store(raft, now);
-        // What is committed is index `round + 1`. From round 3 on the learner is one entry behind.
+        // The commit index is `round + 1`. From round 3 on the learner is one entry behind.
         step(raft, now, from(2, 2, accepted(round + 1)));
         assert_eq!(raft.commit(), LogIndex(round + 1));
         if round >= 3 {

@@ -1,4 +1,4 @@
-//! The part of the directory's leader: from what is asked to the next table.
+//! The registry controller: turns requested changes into the next table.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -10,86 +10,93 @@ use super::table::{Registered, Standing, Table};
 use crate::ids::{GroupId, MemberId, Revision, Term};
 use crate::time::Instant;
 
-/// Gives the orders while its node leads the directory's group; idle otherwise.
+/// The registry controller. It issues orders while its node leads the registry group, and is idle
+/// otherwise.
 ///
-/// It reads the table when it begins to lead and after each write whose outcome is not certain, and writes one
-/// table at a time, on the revision it has read. A director that has been deposed meanwhile fails at that.
+/// It reads the table when it becomes leader and after each write with an unknown outcome. It
+/// writes one table at a time, conditional on the revision that it has read, so the write of a
+/// deposed controller fails.
 #[doc(alias = "Controller")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Director {
     settings: Settings,
-    /// The term in which its node leads. In another one somebody else may have written in between.
+    /// The term in which this node leads. After a term change another controller may have written
+    /// the table.
     term: Option<Term>,
     stage: Stage,
-    /// The number of replicas that goes with the stage's table, if it was ever set.
+    /// The replication factor stored with the stage's table, if it was ever set.
     replication: Option<Replication>,
-    /// The wish for another number that is judged next.
+    /// The requested replication factor to evaluate next.
     requested: Option<Replication>,
-    /// What was asked for and is not in the table yet, each once.
+    /// Requested changes that are not in the table yet, without duplicates.
     changes: VecDeque<Change>,
-    /// Refusals for those who asked.
+    /// Rejections to send to the requesters.
     refused: Vec<(MemberId, ChangeRefused)>,
-    /// Since when a member is away, none if it is here. Of who is not in it nothing is known yet: that is no reason
-    /// to take it for lost, nor for returned.
+    /// For each member, the time since which it has been unreachable, or `None` if it is reachable.
+    /// A member without an entry has an unknown status and is marked neither lost nor returned.
     presence: BTreeMap<MemberId, Option<Instant>>,
-    /// Orders under way, and since when this director has known of them: those of the table of `tracked`.
+    /// The unsettled orders of table version `tracked`, each with the time at which this controller
+    /// first saw it.
     under_way: BTreeMap<GroupId, (u64, Instant)>,
     tracked: u64,
-    /// Groups whose orders have been under way for so long that they take nobody's turn.
+    /// Groups whose orders have been unsettled for `replace_after`, and no longer count towards
+    /// `moving_max`.
     stalled: BTreeSet<GroupId>,
 }
 
-/// Bounds of a director's patience and haste.
+/// The registry controller's timeouts and limits.
 #[doc(alias = "ControllerSettings")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
-    /// A member that is away for longer is given up, and an order that is under way for longer is not waited for.
+    /// Time after which an unreachable member is declared lost, and an unsettled order is no longer
+    /// waited for.
     pub replace_after: Duration,
-    /// A member that is away for longer, and not just for the time in which a broken link is made anew, may lose its
-    /// name to another one.
+    /// Time after which an unreachable member may lose its name to another member. It is longer
+    /// than a broken link needs to reconnect.
     pub name_after: Duration,
-    /// Most orders under way at once.
+    /// Maximum number of orders in progress at once.
     pub moving_max: u64,
-    /// Most registered members.
+    /// Maximum number of registered members.
     pub members_max: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
-    /// Somebody else leads.
+    /// This node is not the leader.
     Idle,
-    /// The table must be read; whether the question is under way.
+    /// The table must be read. `asked` is whether the read has been issued.
     Reading { asked: bool },
-    /// What the directory says, at this revision.
+    /// The registry's table at this revision.
     Ready {
         table: Table,
         revision: Revision,
-        /// The table is where the placement wants it: only a change asks for another one.
+        /// Whether the table matches the placement, so that only a change requires a new one.
         is_idle: bool,
     },
-    /// This table replaces that of the revision; whether the write is under way.
+    /// `next` is to replace the table of revision `on`. `asked` is whether the write has been
+    /// issued.
     Writing { next: Table, on: Revision, asked: bool },
 }
 
-/// What a director asks of its node.
+/// A request from the registry controller to its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// Read the table, linearizably; answered by [`Director::on_read`].
+    /// Read the table linearizably, and pass the result to [`Director::on_read`].
     Read,
-    /// Replace the table; answered by [`Director::on_written`].
+    /// Replace the table, and pass the result to [`Director::on_written`].
     Write {
-        /// The new one, encoded.
+        /// The new table, encoded.
         value: Vec<u8>,
-        /// Only if the present one is of this revision; 0: there is none.
+        /// The revision that the current table must have; 0 if there is none.
         on: Revision,
     },
 }
 
-/// Most changes that wait.
+/// Maximum number of queued changes.
 const CHANGES_MAX: usize = 4096;
 
 impl Director {
-    /// One that does not lead.
+    /// Creates an idle controller.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         Self {
@@ -107,7 +114,7 @@ impl Director {
         }
     }
 
-    /// Its node leads the directory's group in this term, or no longer does.
+    /// Sets the term in which this node leads the registry group; `None` if it does not lead.
     pub fn on_lead(&mut self, term: Option<Term>) {
         if self.term == term {
             return;
@@ -117,7 +124,7 @@ impl Director {
             Some(_) => Stage::Reading { asked: false },
             None => Stage::Idle,
         };
-        // Who asked asks again, the next leader.
+        // The requesters retry with the next leader.
         self.changes.clear();
         self.requested = None;
         self.refused.clear();
@@ -127,27 +134,27 @@ impl Director {
         self.stalled.clear();
     }
 
-    /// True while its node leads.
+    /// Whether this node leads the registry group.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.stage != Stage::Idle
     }
 
-    /// What the directory says, while no replica moves and nothing is being written. Its node leads then.
+    /// The current table, if this node leads, no replica is moving and no write is in progress.
     #[must_use]
     pub fn settled_table(&self) -> Option<&Table> {
         let Stage::Ready { table, .. } = &self.stage else { return None };
         Some(table).filter(|table| table.groups.iter().all(|assignment| assignment.settled))
     }
 
-    /// Something is asked for. It is forgotten when the leader changes, or when too much waits.
+    /// Queues a change. It is dropped if the leader changes or the queue is full.
     pub fn ask(&mut self, change: Change) {
         if self.leads() && self.changes.len() < CHANGES_MAX && !self.changes.contains(&change) {
             self.changes.push_back(change);
         }
     }
 
-    /// Another number of replicas is asked for. Only the wish with the highest serial is kept.
+    /// Requests a new replication factor. Only the request with the highest serial is kept.
     pub(crate) fn request_replication(&mut self, requested: Replication) {
         if self.leads() && self.requested.is_none_or(|kept| kept.serial < requested.serial) {
             self.requested = Some(requested);
@@ -159,7 +166,7 @@ impl Director {
         self.replication
     }
 
-    /// A member can be reached from here, or not.
+    /// Notes whether a member is reachable from this node.
     pub fn on_presence(&mut self, now: Instant, member: MemberId, is_here: bool) {
         if !self.leads() {
             return;
@@ -175,9 +182,9 @@ impl Director {
         *since = if is_here { None } else { since.or(Some(now)) };
     }
 
-    /// Its node has learned of a table of this version. If that is newer than what was read, it was written by the
-    /// director before this one, whose write came in after the reading: it is read anew. Without that a director
-    /// that has nothing to write would never notice.
+    /// Notes that this node has seen a table of this version. If it is newer than the table that
+    /// was read, the previous controller's write landed after the read, and the table is read
+    /// again. Otherwise a controller with nothing to write would never notice.
     pub fn on_version(&mut self, version: u64) {
         if let Stage::Ready { table, .. } = &self.stage
             && table.version < version
@@ -186,12 +193,12 @@ impl Director {
         }
     }
 
-    /// The directory's answer to [`Ask::Read`]; none when it failed.
+    /// Handles the result of [`Ask::Read`]; `None` if the read failed.
     pub fn on_read(&mut self, answer: Option<(Table, Revision)>) {
         self.on_read_with(answer.map(|(table, revision)| (table, None, revision)));
     }
 
-    /// The same, with the number of replicas that is stored beside the table.
+    /// Like `on_read`, with the replication factor that is stored beside the table.
     pub(crate) fn on_read_with(&mut self, answer: Option<(Table, Option<Replication>, Revision)>) {
         if let Stage::Reading { asked } = &mut self.stage {
             match answer {
@@ -204,8 +211,8 @@ impl Director {
         }
     }
 
-    /// The answer to [`Ask::Write`]: the revision of the new table, or none when it is not known whether it counts.
-    /// Returns the table that counts from now on.
+    /// Handles the result of [`Ask::Write`]: the new table's revision, or `None` if the outcome is
+    /// unknown. Returns the table that is now in effect.
     pub fn on_written(&mut self, revision: Option<Revision>) -> Option<Table> {
         let Stage::Writing { next, asked: true, .. } = &self.stage else { return None };
         let next = next.clone();
@@ -221,21 +228,22 @@ impl Director {
         }
     }
 
-    /// Works out the next table from what was asked, who is away and where the shards belong. Called as often as one
-    /// likes; between two calls at most one question comes of it, from [`Director::take_ask`].
+    /// Computes the next table from the queued changes, the members' reachability and the
+    /// placement. It may be called at any time. Each call produces at most one request, which
+    /// [`Director::take_ask`] returns.
     pub fn drive<P: Placement>(&mut self, now: Instant, placement: impl Fn(&Table) -> P) {
         self.apply_requested_replication();
         self.note_absent_members(now);
         self.note_stalled_members(now);
         let Stage::Ready { table, revision, is_idle } = &mut self.stage else { return };
-        // The next table follows from this one and the changes alone.
+        // The next table depends only on this one and the changes.
         if *is_idle && self.changes.is_empty() {
             return;
         }
         let mut next = table.clone();
         let (presence, name_after) = (&self.presence, self.settings.name_after);
-        // A link that broke may belong to a member that is well. Where its namesake listens it is not any more; else
-        // it has the time to come back.
+        // A broken link may belong to a healthy member. The member is certainly gone if the new one
+        // listens on its address. Otherwise it gets `name_after` to return.
         let is_gone = |known: &Registered, registration: &Registration| {
             let Some(Some(since)) = presence.get(&known.id) else { return false };
             let is_lost = known.standing == Standing::Lost;
@@ -253,7 +261,7 @@ impl Director {
                     let is_away = |member| matches!(presence.get(&member), Some(Some(_)));
                     let away = presence.keys().copied().filter(|&member| is_away(member));
                     let leaves = next.without(away).with(&change, members_max, is_gone);
-                    // Force makes no majority where there is none: what is there is this member's alone.
+                    // Forcing cannot create a majority: this member holds the only available copy.
                     let is_bound = next.is_bound(*member, |member| !is_away(member));
                     match leaves {
                         Ok(Some(_)) if is_bound => Err(ChangeRefused::LastMember),
@@ -280,7 +288,7 @@ impl Director {
         if let Some(advanced) = next.advanced(&placed, self.settings.moving_max, &self.stalled) {
             next = advanced;
         }
-        // A cluster's first table is yet to be written down.
+        // The cluster's first table has not been written yet.
         if next != *table || *revision == Revision(0) {
             self.stage = Stage::Writing { next, on: *revision, asked: false };
         } else {
@@ -288,8 +296,9 @@ impl Director {
         }
     }
 
-    /// Writes the wished number if its serial is the next. The table's version rises with it, so
-    /// that a director which has read too early notices (see [`Director::on_version`]).
+    /// Writes the requested replication factor if its serial is the next one. The table's version
+    /// also increases, so that a controller that read too early notices (see
+    /// [`Director::on_version`]).
     fn apply_requested_replication(&mut self) {
         if let Stage::Ready { table, revision, .. } = &self.stage
             && let Some(requested) = self.requested.take()
@@ -301,7 +310,8 @@ impl Director {
         }
     }
 
-    /// Members that were away for too long are lost, and those that are back return.
+    /// Queues changes that mark members lost after `replace_after`, and active again when they
+    /// return.
     fn note_absent_members(&mut self, now: Instant) {
         let Stage::Ready { table, .. } = &self.stage else { return };
         self.presence.retain(|&member, _| table.member(member).is_some());
@@ -318,8 +328,8 @@ impl Director {
         }
     }
 
-    /// Orders that are not settled for long may never be: their groups may have lost a majority meanwhile. Others do not
-    /// wait for them for ever.
+    /// Marks orders that stay unsettled for `replace_after` as stalled. Their groups may have lost
+    /// a majority, and must not block other orders forever.
     fn note_stalled_members(&mut self, now: Instant) {
         let Stage::Ready { table, is_idle, .. } = &mut self.stage else { return };
         if self.tracked != table.version {
@@ -342,7 +352,7 @@ impl Director {
         }
     }
 
-    /// What is to be asked of the directory's group now.
+    /// Takes the next request to the registry group.
     pub fn take_ask(&mut self) -> Option<Ask> {
         match &mut self.stage {
             Stage::Reading { asked } if !*asked => {
@@ -359,13 +369,14 @@ impl Director {
         }
     }
 
-    /// Who asked for what cannot be.
+    /// Takes the rejected changes, as requester and reason.
     pub fn take_refused(&mut self) -> Vec<(MemberId, ChangeRefused)> {
         core::mem::take(&mut self.refused)
     }
 }
 
-/// The table in which a member goes, unless those who would hold its replicas could decide nothing.
+/// Rejects a departure if the member's groups lack an available majority, before or after it
+/// leaves.
 fn refuse_loss<P: Placement>(
     leaves: Option<Table>,
     member: MemberId,
@@ -414,9 +425,10 @@ mod tests {
         |_: GroupId| Vec::new()
     }
 
-    /// The write of the director before it came in after the reading: a table that others have tells so.
+    /// The previous controller's write landed after the read. A newer table version on other
+    /// members reveals it.
     #[test]
-    fn a_director_that_has_read_too_early_reads_again() {
+    fn a_controller_that_has_read_too_early_reads_again() {
         let mut controller = Director::new(settings());
         controller.on_lead(Some(crate::ids::Term(1)));
         assert_eq!(controller.take_ask(), Some(Ask::Read));

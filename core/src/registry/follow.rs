@@ -1,4 +1,5 @@
-//! What a group's leader does about an order, and what a member does about its replicas. Pure questions about a table.
+//! Pure functions of a table: the next step of a group's leader for an order, and the replicas that
+//! a member creates or drops.
 
 use alloc::vec::Vec;
 
@@ -6,26 +7,27 @@ use super::table::{Assignment, Table};
 use crate::ids::{GroupId, MemberId, ReplicaId};
 use crate::raft::message::{Membership, Replica};
 
-/// The next change of a group's membership on the way to what an order asks for.
+/// The next membership change towards an order's target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing to do: the order was followed before, or is not newer than what was followed.
+    /// Nothing to do: the group has already followed this order or a newer one.
     Done,
     /// New replicas must catch up first.
     Wait,
     /// The new replicas become learners; the voters stay.
     Learn(Membership),
-    /// All of them have caught up: the voters change, through a joint configuration.
+    /// All new replicas have caught up: the voters change through a joint configuration.
     Switch(Membership),
 }
 
 impl Assignment {
-    /// What the group's leader does next, given the membership in force and who is there and has caught up with the log
-    /// (the leader itself is).
+    /// The leader's next step, given the current membership. `is_ready` reports whether a replica
+    /// is reachable and has caught up with the log, which the leader itself always has.
     ///
-    /// An order is followed only if it is newer than the one that the membership in force came from: a leader with an
-    /// old table cannot bring replicas back that others have gone on without and that may be gone. That order is part
-    /// of the membership, so whoever leads knows of every order that was ever followed.
+    /// An order is followed only if it is newer than the one that produced the current membership.
+    /// So a leader with an old table cannot bring back replicas that were removed and may no longer
+    /// exist. The order number is part of the membership, so every leader knows the latest order
+    /// that was followed.
     #[must_use]
     pub fn next_step(&self, present: &Membership, is_ready: impl Fn(ReplicaId) -> bool) -> Step {
         if self.order <= present.order {
@@ -35,7 +37,7 @@ impl Assignment {
             return Step::Wait;
         }
         let is_voter = |replica: &Replica| present.voters.contains(replica);
-        // Voters that are new to the group; learners may be behind for ever and hold nothing up.
+        // Only new voters must catch up. Learners may lag forever without blocking the change.
         let new: Vec<Replica> = self.voters.iter().copied().filter(|r| !is_voter(r)).collect();
         let mut learners: Vec<Replica> =
             self.learners.iter().copied().filter(|r| !is_voter(r)).chain(new.clone()).collect();
@@ -51,8 +53,8 @@ impl Assignment {
         if !new.iter().all(|replica| is_ready(replica.id)) {
             return Step::Wait;
         }
-        // Voters that are away would hold up a group that goes on without those who leave it: nothing could be decided
-        // any more, nor the change be taken back.
+        // A majority of the new voters must be ready. Otherwise the group could neither commit
+        // anything nor undo the change.
         let ready = self.voters.iter().filter(|replica| is_ready(replica.id)).count();
         if ready * 2 <= self.voters.len() {
             return Step::Wait;
@@ -70,35 +72,36 @@ impl Assignment {
         })
     }
 
-    /// True when a membership that is in force and committed is what this order asks for.
+    /// Whether the current, committed membership settles this order.
     #[must_use]
     pub fn is_settled_by(&self, committed: &Membership) -> bool {
         !self.settled && committed.order == self.order && !committed.is_joint()
     }
 }
 
-/// What a member does about one group when it has learned of a table.
+/// A member's action for one group after it has received a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Duty {
-    /// It keeps what it has, or has nothing.
+    /// Keep the replica, if there is one.
     Keep,
-    /// Its replica takes part in nothing any more, now or later: it is dropped.
+    /// Drop the replica, which will never take part in the group again.
     Drop,
-    /// It makes an empty replica of this id, after it has dropped an older one if it has one.
+    /// Create an empty replica with this id, after dropping any older one.
     Make(ReplicaId),
 }
 
 impl Table {
-    /// True for a replica that takes part in nothing any more, now or later: its id was given before this table was
-    /// written, which does not name it. A member that was started on an old copy of its directory may still speak for
-    /// it, and has forgotten what it promised since (planted bug R22).
+    /// Whether a replica is permanently removed: its id was assigned before this table was written,
+    /// and the table does not list it. A member started on an old copy of its data directory may
+    /// still act as that replica, without the writes that it has acknowledged since (planted bug
+    /// R22).
     #[must_use]
     pub fn is_void(&self, group: GroupId, replica: Replica) -> bool {
         let names = |assignment: &Assignment| assignment.replicas().any(|named| named == replica);
         replica.id < self.next_replica && !self.group(group).is_some_and(names)
     }
 
-    /// What a member that has the replica `held` of a group is to do.
+    /// The action of member `me` for a group, given the replica `held` that it has.
     #[must_use]
     pub fn duty(&self, group: GroupId, me: MemberId, held: Option<ReplicaId>) -> Duty {
         let Some(assignment) = self.group(group) else { return Duty::Keep };

@@ -1,4 +1,4 @@
-//! How a cluster begins: the record that all its members share.
+//! The genesis: the initial configuration that all members of a cluster share.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -12,35 +12,36 @@ use crate::raft::message::{Membership, Replica};
 use crate::registry::registry_voters;
 use crate::ring::ShardPlacement;
 
-/// What the founders of a cluster agreed on. Never changes afterwards.
+/// The configuration that a cluster's initial members agreed on at bootstrap. It never changes.
 #[doc(alias = "bootstrap")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Genesis {
-    /// The cluster, drawn by all founders together.
+    /// The cluster id, derived from the random numbers of all initial members.
     pub cluster: ClusterId,
     /// Its name.
     pub name: String,
-    /// The founders, sorted by id.
+    /// The initial members, sorted by id.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub members: Vec<Founder>,
     /// Number of shards.
     pub shards: u32,
-    /// Replicas of each shard, at most.
+    /// The initial replication factor: the maximum number of replicas per shard.
     pub replication: u32,
 }
 
-/// One founder of a cluster.
+/// An initial member of a cluster.
 #[doc(alias = "InitialMember")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Founder {
-    /// Its id: its place in the list of founders sorted by name, counted from 1; where the founders found each other, that
-    /// of a member that joins.
+    /// Its id. With a fixed list this is its position in name order, from 1. With peer discovery it
+    /// is the id of a joining member.
     pub id: MemberId,
     /// Its name.
     pub name: String,
-    /// Where it listens.
+    /// Its listening address.
     pub address: String,
-    /// The number it drew when its directory was made: another directory is another birth.
+    /// The random number that it generated when its data directory was created. A new directory has
+    /// a new birth.
     pub birth: u64,
 }
 
@@ -50,44 +51,45 @@ impl Genesis {
         (1..=self.shards).map(GroupId)
     }
 
-    /// Every group: the directory, then the shards.
+    /// All groups: the registry, then the shards.
     pub fn all_groups(&self) -> impl Iterator<Item = GroupId> + use<> {
         core::iter::once(GroupId::DIRECTORY).chain(self.groups())
     }
 
-    /// Where every group begins. Who asks about many groups asks this once: it places all shards.
+    /// The initial placement of all groups. This places every shard, so call it once when looking
+    /// up many groups.
     #[must_use]
     pub fn layout(&self) -> Layout<'_> {
         let set = self.members.iter().map(|founder| (founder.id, 1));
         Layout { genesis: self, shards: ShardPlacement::new(set, self.shards, self.replication) }
     }
 
-    /// The first membership of a group: see [`Layout::membership`].
+    /// The initial membership of a group; see [`Layout::membership`].
     #[must_use]
     pub fn membership(&self, group: GroupId) -> Membership {
         self.layout().membership(group)
     }
 
-    /// The member that should lead a group while it lives.
+    /// A group's preferred leader.
     #[must_use]
     pub fn preferred_leader(&self, group: GroupId) -> Option<MemberId> {
         self.layout().preferred_leader(group)
     }
 
-    /// Who decided that the cluster exists, where the founders found each other: see `expect` of
+    /// The member that decided the bootstrap, if it used peer discovery. See `expect` of
     /// [`Config`](crate::Config).
     #[must_use]
     pub fn proposer(&self) -> MemberId {
         self.members.first().map_or_else(MemberId::default, |founder| founder.id)
     }
 
-    /// One of the founders.
+    /// Looks up an initial member by id.
     #[must_use]
     pub fn founder(&self, id: MemberId) -> Option<&Founder> {
         self.members.iter().find(|founder| founder.id == id)
     }
 
-    /// The first replica id that the genesis gives to nobody.
+    /// The first replica id after those that the genesis assigns.
     #[must_use]
     pub fn next_replica(&self) -> ReplicaId {
         let shards = (u64::from(self.shards) + 1) * u64::from(self.replication);
@@ -95,7 +97,7 @@ impl Genesis {
     }
 }
 
-/// Where the genesis puts the first replicas of every group.
+/// The initial placement of every group's replicas.
 #[derive(Clone, Debug)]
 pub struct Layout<'a> {
     genesis: &'a Genesis,
@@ -103,8 +105,9 @@ pub struct Layout<'a> {
 }
 
 impl Layout<'_> {
-    /// The first membership of a group: a shard's replicas are where the placement of the founders puts them. The
-    /// directory is with the first members, the second of two as a learner.
+    /// The initial membership of a group. A shard's replicas follow the placement over the initial
+    /// members. The registry is on the members with the lowest ids, and in a cluster of two the
+    /// second is a learner.
     #[must_use]
     pub fn membership(&self, group: GroupId) -> Membership {
         let mut voters = self.replicas(group);
@@ -116,7 +119,7 @@ impl Layout<'_> {
         Membership { voters, outgoing: Vec::new(), learners, order: 0 }
     }
 
-    /// The voters of a group's first membership, the preferred leader first.
+    /// The voters of a group's initial membership, with the preferred leader first.
     #[must_use]
     pub fn voters(&self, group: GroupId) -> Vec<Replica> {
         let mut voters = self.membership(group).voters;
@@ -127,18 +130,18 @@ impl Layout<'_> {
         voters
     }
 
-    /// The member that should lead a group while it lives.
+    /// A group's preferred leader.
     #[must_use]
     pub fn preferred_leader(&self, group: GroupId) -> Option<MemberId> {
         self.replicas(group).first().map(|replica| replica.member)
     }
 
-    /// A group's first replicas, the preferred leader's first.
+    /// A group's initial replicas, with the preferred leader's first.
     fn replicas(&self, group: GroupId) -> Vec<Replica> {
         let founders = &self.genesis.members;
         let ids = founders.iter().map(|founder| founder.id);
         let members: Vec<MemberId> = match group {
-            // With two members the second learns.
+            // With two members the second is a learner.
             GroupId::DIRECTORY if founders.len() == 2 => ids.collect(),
             GroupId::DIRECTORY => ids.take(registry_voters(founders.len())).collect(),
             _ => self.shards.replicas(group).to_vec(),
@@ -148,7 +151,8 @@ impl Layout<'_> {
     }
 }
 
-/// Hash of what the founders must agree on: every name, the numbers of shards and replicas.
+/// A hash of the settings that the initial members must agree on: all names, the number of shards
+/// and the replication factor.
 pub(crate) fn agreement(
     cluster: &str,
     members: &BTreeMap<MemberId, (String, Option<u64>)>,
@@ -166,7 +170,8 @@ pub(crate) fn agreement(
     twox_hash::XxHash64::oneshot(0, &text)
 }
 
-/// The same for those who find each other: how many they are, the numbers of shards and replicas. Never 0.
+/// The agreement hash for peer discovery, which covers the expected number of members instead of
+/// their names. Never 0.
 pub(crate) fn discovery_agreement(
     cluster: &str,
     expect: usize,
@@ -181,7 +186,7 @@ pub(crate) fn discovery_agreement(
     twox_hash::XxHash64::oneshot(1, &text).max(1)
 }
 
-/// The cluster's id: a hash over the founders' births, which each drew by itself.
+/// The cluster id: a hash of the initial members' births, which each generated independently.
 pub(crate) fn cluster_id(name: &str, births: impl Iterator<Item = (MemberId, u64)>) -> ClusterId {
     let mut text = Vec::from(name.as_bytes());
     for (member, birth) in births {

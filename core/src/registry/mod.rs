@@ -1,30 +1,37 @@
-//! The directory: who is registered, and who holds a replica of which group. A group of its own, kept by up to five
-//! members, whose leader gives the orders.
+//! The registry: the registered members and the assignment of each group's replicas. It is a Raft
+//! group of its own, on up to five members. Its leader issues *orders*, each the target membership
+//! of one group.
 //!
-//! The directory's state is one value ([`Table`]) in group 0, replaced by compare-and-set on its revision, so that a
-//! leader that has been deposed without knowing it cannot change anything. Its leader runs the [`Director`]: it takes up
-//! what members ask for, works out the next table, writes it, and tells everyone. The rest follows from the table that
-//! a node has seen last, and tables only get newer:
+//! The registry's state is one value ([`Table`]) in group 0. It is replaced by compare-and-set on
+//! its revision, so a leader that has been deposed without knowing it cannot change anything. The
+//! leader runs the registry controller ([`Director`]), which collects the members' requests,
+//! computes the next table, writes it and sends it to all members. Everything else follows from the
+//! latest table that a node has seen, and a node never goes back to an older table:
 //!
-//! * a group's leader changes the membership step by step ([`Assignment::next_step`]) and says when it is done;
-//! * a member makes the replicas that the table gives it and drops those that it names no more ([`Table::duty`]).
+//! * a group's leader changes the membership step by step ([`Assignment::next_step`]) and reports
+//!   completion;
+//! * a member creates the replicas that the table assigns to it and drops those that the table no
+//!   longer lists ([`Table::duty`]).
 //!
-//! What keeps that right:
+//! Invariants:
 //!
-//! 1. **A replica that the table does not name is in no membership that is or can come into force.** A new order keeps
-//!    the replicas of the orders before it as `retiring` until the group's leader has said that the membership of
-//!    the new order is *committed*; a membership of an earlier order can then not come into force again, because
-//!    every later leader has that entry, and follows only newer orders (2).
-//! 2. **A group follows an order only if it is newer than the one it followed last**, which is part of its replicated
-//!    membership. A leader with an old table does nothing.
-//! 3. **Replica ids are given once.** The next id is part of the table. A member whose directory was lost has another id
-//!    itself, so it never speaks under an old replica's name.
-//! 4. **A voter goes only when its substitute has caught up**, and a member that is away without a substitute stays;
-//!    unless others go, too, and those who are left could not decide without it.
-//! 5. **A replica that the table names no more is not listened to** ([`Table::is_void`]): by 1 nobody needs it, and a
-//!    member that was forgotten may come back on an old copy of its directory, without what it promised later.
+//! 1. **A replica that the table does not list is in no membership that is or can come into
+//!    effect.** A new order keeps the replicas of earlier orders as `retiring` until the group's
+//!    leader reports that the new membership is *committed*. An earlier membership cannot return
+//!    after that, because every later leader has that entry and follows only newer orders (2).
+//! 2. **A group follows an order only if it is newer than the one it followed last**, which is part
+//!    of its replicated membership. A leader with an old table does nothing.
+//! 3. **Replica ids are never reused.** The next id is part of the table. A member that has lost
+//!    its data directory gets a new member id, so it never acts as an old replica.
+//! 4. **A voter is removed only when its replacement has caught up.** An unreachable member without
+//!    a replacement stays, unless other members leave too and the remaining ones would then lack a
+//!    majority.
+//! 5. **Messages from a replica that the table no longer lists are ignored** ([`Table::is_void`]).
+//!    By 1 no group needs it, and a removed member may return on an old copy of its data directory,
+//!    without writes that it acknowledged later.
 //!
-//! Everything that is asked for may be lost, late or repeated: who asks repeats it until the table shows it.
+//! Any request may be lost, delayed or duplicated. The requester retries until the table reflects
+//! it.
 //!
 //! | file | what it is |
 //! |---|---|

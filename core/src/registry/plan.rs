@@ -1,4 +1,5 @@
-//! The next table: what follows from who is registered. Pure functions of the table before.
+//! Computes the next table from the registered members. All functions are pure functions of the
+//! previous table.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -11,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{GroupId, MemberId, len_u64};
 use crate::raft::message::Replica;
 
-/// How many of so many members vote in the directory's own group: an odd number, since one of two would be no
-/// majority without the other, and at most five.
+/// The number of voters in the registry group for a cluster of `members`. It is at most five, and
+/// odd because one of two voters is no majority.
 pub(crate) fn registry_voters(members: usize) -> usize {
     match members {
         0..=2 => members.min(1),
@@ -21,39 +22,40 @@ pub(crate) fn registry_voters(members: usize) -> usize {
     }
 }
 
-/// What a member says of itself when it asks to be registered.
+/// A member's registration request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Registration {
     /// Its id.
     pub id: MemberId,
     /// Its name.
     pub name: String,
-    /// Where it listens.
+    /// The address on which it listens.
     pub address: String,
-    /// The number that its directory drew at its making.
+    /// The random id of its data directory.
     pub birth: u64,
     /// Its weight.
     pub weight: u16,
 }
 
-/// A change that the directory is asked for. Each may come twice, late, or not at all: who asks repeats it until the
-/// table shows it.
+/// A requested change to the registry. A request may be duplicated, delayed or lost; the requester
+/// retries until the table reflects it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
-    /// A member asks to be one of the cluster's, or says that its address or weight is another now.
+    /// A member registers, or updates its address or weight.
     Register(Registration),
-    /// A member asks to go.
+    /// A member asks to leave.
     Leave {
         /// The member.
         member: MemberId,
-        /// Also if those who are there could not decide without it and those who are away, who are given up then.
+        /// Leave even if the remaining reachable members would lack a majority. The unreachable
+        /// members are then declared lost.
         force: bool,
     },
-    /// A member has been away for too long.
+    /// A member has been unreachable for too long.
     Lose(MemberId),
-    /// A member that had been away is back, on the directory that is known.
+    /// An unreachable member has returned with its registered data directory.
     Return(MemberId),
-    /// A group's leader says that the membership of this order is committed.
+    /// A group's leader reports that the membership of this order is committed.
     Settle {
         /// The group.
         group: GroupId,
@@ -63,7 +65,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Who is to hear of a refusal.
+    /// The member to notify of a rejection.
     #[must_use]
     pub fn asker(&self) -> Option<MemberId> {
         match self {
@@ -74,19 +76,20 @@ impl Change {
     }
 }
 
-/// Why a change is refused; nothing changed.
+/// The reason why a change was rejected. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ChangeRefused {
-    /// Another member has the name, and is there.
+    /// Another member has the name and is reachable.
     NameTaken,
-    /// The id is another directory's.
+    /// The id belongs to another data directory.
     IdTaken,
     /// There is no room for more members.
     Full,
-    /// It is the only member that could hold the data, or that is there of those who hold some of it.
+    /// The member is the only one that could hold the data, or the only reachable holder of some of
+    /// it.
     LastMember,
-    /// Those who would hold its replicas with it gone could decide nothing: too many of them are away. Or nobody can
-    /// decide about it now, for the same reason.
+    /// Too many members are unreachable: without this member its groups would lack a majority, or
+    /// they already lack the majority needed to remove it.
     NoMajority,
 }
 
@@ -94,9 +97,9 @@ impl fmt::Display for ChangeRefused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NameTaken => "another member of this name is there: give this one another name, or stop the other",
-            Self::IdTaken => "another directory's member has this id: start on an empty data directory",
+            Self::IdTaken => "another member has this id: start on an empty data directory",
             Self::Full => {
-                "the cluster has as many members as it may have: remove one, or raise \
+                "the cluster has reached its member limit: remove one, or raise \
                  limits.members (255 by default) on every member"
             }
             Self::LastMember => {
@@ -104,21 +107,21 @@ impl fmt::Display for ChangeRefused {
                  and start those that are away"
             }
             Self::NoMajority => {
-                "members are away, and without this one too there would be no majority for what they hold: \
-                 start them first, or leave by force: then they are given up, if those who are there are a \
-                 majority now"
+                "members are away, and without this one too there would be no majority for what \
+                 they hold: start them first, or leave by force: that gives them up, if the \
+                 reachable members are a majority now"
             }
         })
     }
 }
 
-/// Where the shards belong: by group, the members asked for, the preferred leader first. A pure function of the
-/// active members.
+/// The target members of each shard, with the preferred leader first. A pure function of the active
+/// members.
 pub trait Placement {
     /// The members that should hold the group.
     fn members_of(&self, group: GroupId) -> Vec<MemberId>;
 
-    /// Most voters of a shard, lost members included.
+    /// Maximum number of voters of a shard, including lost members.
     fn replicas_max(&self) -> usize {
         usize::MAX
     }
@@ -131,8 +134,9 @@ impl<F: Fn(GroupId) -> Vec<MemberId>> Placement for F {
 }
 
 impl Table {
-    /// The table with a change in it; none when it has it already. `is_gone` says whether a member can be taken for gone
-    /// by one that comes under its name.
+    /// Returns the table with the change applied, or `None` if it already reflects the change.
+    /// `is_gone` reports whether a registered member may be replaced by a new one with the same
+    /// name.
     ///
     /// # Errors
     /// See [`ChangeRefused`].
@@ -154,7 +158,7 @@ impl Table {
             }
             Change::Lose(member) => next.declare_lost(*member),
             Change::Return(member) => {
-                // Another member has its name by now, and gets what it holds, with its help.
+                // Another member has taken its name. It leaves, and helps to move its replicas.
                 let is_former = self.member(*member).is_some_and(Registered::is_former);
                 next.set_standing(*member, |standing| match standing {
                     Standing::Lost if is_former => Standing::Leaving,
@@ -194,7 +198,8 @@ impl Table {
             }
             known.address.clone_from(&registration.address);
             known.weight = registration.weight;
-            // It is here and wants to be: also when it had been given up, or was about to go and started anew.
+            // Registering reactivates a member, even one that was declared lost, or that restarted
+            // while leaving.
             known.standing = Standing::Active;
             return Ok(());
         }
@@ -203,8 +208,8 @@ impl Table {
             if !is_gone(&self.members[place], registration) {
                 return Err(ChangeRefused::NameTaken);
             }
-            // The directory that had the name is gone: its member is on a new one. What it held moves, and until it
-            // has, the old id stays on under a name that says so.
+            // The member has restarted on a new data directory, and the old one is gone. The old id
+            // stays under a name marked as lost until its replicas have moved.
             self.members[place].name = self.former_name(&registration.name);
             self.members[place].standing = Standing::Lost;
         }
@@ -218,7 +223,7 @@ impl Table {
         Ok(())
     }
 
-    /// What a member is called whose name another one takes: as nobody else in the table.
+    /// A unique new name for a member whose name another member takes.
     fn former_name(&self, name: &str) -> String {
         let numbered = (2..).map(|number: u64| alloc::format!("{name}{FORMER} {number})"));
         let mut names = core::iter::once(alloc::format!("{name}{FORMER})")).chain(numbered);
@@ -226,7 +231,7 @@ impl Table {
         names.find(is_free).expect("there are more numbers than members")
     }
 
-    /// The table in which these are given up.
+    /// Returns the table with these members declared lost.
     pub(super) fn without(&self, away: impl Iterator<Item = MemberId>) -> Self {
         let mut next = self.clone();
         away.for_each(|member| next.declare_lost(member));
@@ -240,9 +245,9 @@ impl Table {
         });
     }
 
-    /// True when a member that goes would leave a group that it votes in to members of whom no majority is there:
-    /// nothing could be written to that group, and nobody but those who are away could end that. This is the table in
-    /// which it goes.
+    /// Whether a member's departure would leave one of its groups without a reachable majority.
+    /// That group would accept no writes until the unreachable members return. `self` is the table
+    /// in which the member is leaving.
     pub(super) fn lacks_majority(
         &self,
         leaving: MemberId,
@@ -258,11 +263,11 @@ impl Table {
         })
     }
 
-    /// True when a member votes in a group that can decide nothing now, since a majority of its voters is away: its
-    /// replica there cannot move, and the member cannot be drained.
+    /// Whether a member votes in a group that currently lacks a reachable majority. Its replica
+    /// there cannot move, so the member cannot be drained.
     pub(super) fn is_bound(&self, member: MemberId, is_here: impl Fn(MemberId) -> bool) -> bool {
         let votes = |group: &&Assignment| group.voters.iter().any(|v| v.member == member);
-        // Of a group whose order is under way other voters may be in force.
+        // While an order is in progress, the group's actual voters may differ.
         self.groups.iter().filter(|group| group.settled).filter(votes).any(|group| {
             let here = group.voters.iter().filter(|voter| is_here(voter.member)).count();
             here * 2 <= group.voters.len()
@@ -276,10 +281,11 @@ impl Table {
         }
     }
 
-    /// The table one step nearer to what the placement asks for, with at most `moving_max` orders under way; none
-    /// when it is there, or when the orders under way must be settled first. Groups that cannot go on take nobody's
-    /// turn: those that `stalled` names, those whose order waits for somebody who is away, and those that could
-    /// decide nothing, which get no order.
+    /// Returns the table one step closer to the placement, with at most `moving_max` orders in
+    /// progress. Returns `None` if the table matches the placement or the orders in progress must
+    /// settle first. Groups that cannot make progress do not count towards the limit: those in
+    /// `stalled`, those whose order waits for an inactive member, and those without a majority,
+    /// which get no order.
     #[must_use]
     pub fn advanced(
         &self,
@@ -308,7 +314,7 @@ impl Table {
             }
             let may_begin = match assignment.settled {
                 true => moving < moving_max && self.can_decide(assignment),
-                // An order that cannot be settled as long as somebody is away gives way to a new one.
+                // Replace an order that cannot settle while a member is unreachable.
                 false => waits_for_lost(assignment),
             };
             if may_begin {
@@ -341,13 +347,14 @@ impl Table {
         self.member(id).is_some_and(|member| member.standing == Standing::Lost)
     }
 
-    /// Whether the voters of a group whose order is settled, which are those in force, can decide without who is away.
+    /// Whether a settled group's voters, which are its actual ones, have a majority without the
+    /// lost members.
     fn can_decide(&self, assignment: &Assignment) -> bool {
         let away = assignment.voters.iter().filter(|voter| self.is_lost(voter.member)).count();
         away * 2 < assignment.voters.len()
     }
 
-    /// Who should hold a group.
+    /// The members that should hold a group.
     fn wanted(&self, place: usize, placement: &impl Placement) -> Wanted {
         let assignment = &self.groups[place];
         if assignment.group == GroupId::DIRECTORY {
@@ -356,43 +363,47 @@ impl Table {
         let mut voters = placement.members_of(assignment.group);
         voters.retain(|&member| self.is_active(member));
         self.keep_lost(assignment, &mut voters);
-        // Lost members stand last, and go first when the number of replicas was lowered.
+        // Lost members are last in the list, so they are dropped first when the replication factor
+        // is lowered.
         voters.truncate(placement.replicas_max());
         Wanted { voters, learners: Vec::new() }
     }
 
-    /// A replica that is away is worth more than none: it stays a voter until another takes its place. But those who
-    /// are there must stay able to decide without those who are away, if they are now: a membership that could not
-    /// would never come into force, and never be left again. And as long as an order is under way, who is away may yet
-    /// have to become a voter, and cannot: the order would never be settled.
+    /// Keeps lost voters until they are replaced, because an unreachable replica is better than
+    /// none. There are two exceptions. If the reachable members have a majority now, they must keep
+    /// it: a membership without one would never take effect and could never be left. And no lost
+    /// member is kept while an order is in progress, because it may still have to become a voter,
+    /// and the order would never settle.
     fn keep_lost(&self, assignment: &Assignment, voters: &mut Vec<MemberId>) {
-        // Nobody to hold it: it stays as it is.
+        // If no member can hold the group, leave it unchanged.
         if voters.is_empty() || !assignment.settled {
             return;
         }
         let stays = |replica: &&Replica| {
-            // Those who leave go without a substitute, if there is none: they have said so.
+            // Leaving members asked to go, so they are removed even without a replacement.
             self.is_active(replica.member) || self.is_lost(replica.member)
         };
         let room = assignment.voters.iter().filter(stays).count().saturating_sub(voters.len());
         let any_leaves = !assignment.voters.iter().all(|replica| stays(&replica));
         let voting = assignment.voters.iter().map(|voter| voter.member);
         let lost: Vec<MemberId> = voting.filter(|&member| self.is_lost(member)).collect();
-        // Who leaves takes its vote along.
+        // A leaving member's vote goes with it.
         let must_decide = self.can_decide(assignment) || any_leaves;
         let most = if must_decide { voters.len() - 1 } else { lost.len() };
         voters.extend(lost.into_iter().take(room.min(most)));
     }
 
-    /// An odd number of voters, those that are there first; the second member of a cluster of two learns.
+    /// The registry group's target: an odd number of voters, active members first. In a cluster of
+    /// two, the second member is a learner.
     fn wanted_for_registry(&self, assignment: &Assignment) -> Wanted {
         let place = |member: &MemberId| assignment.voters.iter().position(|v| v.member == *member);
         let mut there: Vec<MemberId> = self.active().map(|(member, _)| member).collect();
-        // Who votes stays, in the order in which they stand; the sort is stable, so that the rest come by id.
+        // Current voters stay, in their current order. The sort is stable, so the others follow by
+        // id.
         there.sort_by_key(|member| place(member).unwrap_or(usize::MAX));
         let lost = assignment.voters.iter().map(|r| r.member);
         let lost = lost.filter(|&member| assignment.settled && self.is_lost(member));
-        // Fewer than those who are there, who must be able to decide without them.
+        // Fewer than the active members, which must have a majority on their own.
         let most = there.len().saturating_sub(1).max(usize::from(there.len() == 1));
         there.extend(lost.take(most).collect::<Vec<_>>());
         let count = registry_voters(there.len());
@@ -401,7 +412,7 @@ impl Table {
         Wanted { voters: there, learners }
     }
 
-    /// Who leads is a wish, not an order.
+    /// Updates the preferred leader, which needs no new order.
     fn prefer(&mut self, place: usize, wanted: &Wanted) {
         let voters = &mut self.groups[place].voters;
         voters.sort_by_key(|replica| wanted.voters.iter().position(|&m| m == replica.member));
@@ -410,7 +421,7 @@ impl Table {
     fn order(&mut self, place: usize, order: u64, wanted: &Wanted) {
         let known: Vec<Replica> = self.groups[place].replicas().collect();
         let mut replica_on = |member: MemberId| {
-            // A member keeps the replica it has: a new id is for who has none that could still take part.
+            // A member keeps its replica. Only a member without a usable replica gets a new id.
             if let Some(replica) = known.iter().find(|replica| replica.member == member) {
                 return *replica;
             }
@@ -434,7 +445,7 @@ impl Table {
     }
 }
 
-/// Who should hold a group's replicas.
+/// The members that should hold a group's replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Wanted {
     voters: Vec<MemberId>,
@@ -447,7 +458,7 @@ impl Wanted {
             len_u64(wanted.len()) == len_u64(held.len())
                 && held.iter().all(|replica| wanted.contains(&replica.member))
         };
-        // Nobody to hold it: it stays as it is.
+        // If no member can hold the group, leave it unchanged.
         self.voters.is_empty()
             || (same(&self.voters, &assignment.voters)
                 && same(&self.learners, &assignment.learners))

@@ -1,4 +1,4 @@
-//! The number of replicas, once it was set in a running cluster, and where shards go under it.
+//! The replication factor as set in a running cluster, and its effect on shard placement.
 
 use alloc::vec::Vec;
 
@@ -9,13 +9,13 @@ use super::table::{Assignment, Table};
 use crate::config::REPLICAS;
 use crate::ids::{GroupId, MemberId, len_usize};
 
-/// A number of replicas that takes the place of the genesis' number, or is asked to.
+/// A current or requested replication factor that overrides the one in the genesis.
 ///
-/// It is stored in one value with the table, so each table is planned under the number in force.
+/// It is stored in the same value as the table, so each table is planned with the factor in effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Replication {
-    /// Counts the cluster's settings, from 1. The director takes only the next serial, so a late
-    /// or repeated wish changes nothing.
+    /// Numbers the cluster's settings, from 1. The registry controller accepts only the next
+    /// serial, so a late or duplicate request changes nothing.
     pub serial: u64,
     /// Replicas of each shard.
     pub replicas: u32,
@@ -28,13 +28,13 @@ impl Replication {
         Self { serial: last.map_or(1, |last| last.serial.saturating_add(1)), replicas }
     }
 
-    /// Whether a director could have written it.
+    /// Whether a registry controller could have written this setting.
     pub(crate) fn is_sound(self) -> bool {
         self.serial > 0 && REPLICAS.contains(&self.replicas)
     }
 }
 
-/// A placement, with the number of replicas that it was made for.
+/// A placement with the replication factor that it was computed for.
 pub(crate) struct Limited<P> {
     pub(crate) placement: P,
     pub(crate) replicas: u32,
@@ -50,10 +50,11 @@ impl<P: Placement> Placement for Limited<P> {
     }
 }
 
-/// A placement under which a shard sheds replicas only while all members that keep it are here.
+/// A placement under which a shard sheds replicas only while all members that keep it are
+/// reachable.
 ///
-/// Without this, five voters of which two have just died could become those two and a third. The
-/// shard's leader counts a dead voter as present for an election time-out.
+/// Without this, five voters of which two have just died could shrink to those two and a third. The
+/// shard's leader counts a dead voter as present for one election timeout.
 pub(super) struct Cautious<'a, P, H> {
     pub(super) placement: P,
     pub(super) table: &'a Table,

@@ -1,4 +1,4 @@
-//! What the directory says: one value, replaced as a whole by compare-and-set on its revision.
+//! The registry's table: one value, replaced as a whole by compare-and-set on its revision.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -14,20 +14,21 @@ use crate::registry::genesis::Genesis;
 
 /// Version of the stored form.
 const FORMAT: u8 = 1;
-/// That of a cluster whose number of replicas was set: a [`Replication`] follows the table.
+/// Version of the stored form once the replication factor has been set: a [`Replication`] follows
+/// the table.
 const FORMAT_SET: u8 = 2;
 
-/// The registered members and who is to hold a replica of which group.
+/// The registered members and the assignment of each group's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Table {
-    /// Rises by one with each change; a node never takes a lower one than it has.
+    /// Increases by one with each change. A node never adopts a lower version than it has.
     pub version: u64,
-    /// The id that the next new replica gets. Ids below it are never given again.
+    /// The id of the next new replica. Lower ids are never reused.
     pub next_replica: ReplicaId,
-    /// Everyone who is registered, sorted by id.
+    /// The registered members, sorted by id.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub members: Vec<Registered>,
-    /// Every group, sorted by id, the directory's own first.
+    /// Every group, sorted by id, with the registry group first.
     #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
     pub groups: Vec<Assignment>,
 }
@@ -37,56 +38,57 @@ pub struct Table {
 pub struct Registered {
     /// Its id.
     pub id: MemberId,
-    /// Its name; no two members have the same. One whose name another member took is called `b (lost)`.
+    /// Its unique name. If another member takes the name `b`, this one is renamed to `b (lost)`.
     #[serde(deserialize_with = "readable_name")]
     pub name: String,
-    /// Where it listens.
+    /// The address on which it listens.
     pub address: String,
-    /// The number that its directory drew at its making.
+    /// The random id of its data directory.
     pub birth: u64,
-    /// Its share of the shards, beside the others'.
+    /// Its share of the shards, relative to the other members.
     pub weight: u16,
-    /// Whether it is to hold replicas.
+    /// Whether it should hold replicas.
     pub standing: Standing,
 }
 
-/// Whether a member is to hold replicas.
+/// A member's status, which determines whether it should hold replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Standing {
-    /// It is.
+    /// The member should hold replicas.
     Active,
-    /// It asked to go: what it holds moves elsewhere, with its help.
+    /// The member asked to leave. It helps to move its replicas elsewhere.
     Leaving,
-    /// It has been away for too long: what it holds moves elsewhere, as far as there is room elsewhere.
+    /// The member has been unreachable for too long. Its replicas move to other members where there
+    /// is room.
     Lost,
 }
 
-/// Who is to hold a group's replicas: an order to the group's leader.
+/// The target replicas of a group: an order to the group's leader.
 ///
-/// A replica that is neither in `voters` nor in `learners` nor in `retiring` is in no membership of the group that is
-/// or can come into force: its member may drop it.
+/// A replica that is not in `voters`, `learners` or `retiring` is in no membership that is or can
+/// come into effect, so its member may drop it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Assignment {
     /// The group.
     pub group: GroupId,
-    /// The version of the table that gave this order; 0 for the genesis. A group follows an order once, and none that
-    /// is not later than the one it followed last (see [`Membership::order`]).
+    /// The version of the table that issued this order; 0 for the genesis. A group follows an order
+    /// only if it is newer than the last one followed (see [`Membership::order`]).
     pub order: u64,
-    /// The voters asked for, the preferred leader first.
+    /// The target voters, with the preferred leader first.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub voters: Vec<Replica>,
-    /// The learners asked for.
+    /// The target learners.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub learners: Vec<Replica>,
     /// Replicas of earlier orders that may still take part until this order is settled.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub retiring: Vec<Replica>,
-    /// Whether the group's leader has said that the membership asked for is committed.
+    /// Whether the group's leader has reported the target membership as committed.
     pub settled: bool,
 }
 
-/// Reads a name. In tables of the first release a member whose name another one took is called NUL and the number of its
-/// id: what it was called before is not known any more, and its id has to do.
+/// Decodes a name. In tables of the first release, a member whose name was taken is listed as NUL
+/// followed by its id. Its former name is unknown, so the id is shown instead.
 fn readable_name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     let name = String::deserialize(from)?;
     Ok(match name.strip_prefix('\u{0}') {
@@ -96,7 +98,7 @@ fn readable_name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error>
 }
 
 impl Assignment {
-    /// The replicas asked for.
+    /// The target replicas.
     pub fn target(&self) -> impl Iterator<Item = Replica> + '_ {
         self.voters.iter().chain(&self.learners).copied()
     }
@@ -106,7 +108,7 @@ impl Assignment {
         self.target().chain(self.retiring.iter().copied())
     }
 
-    /// The replica asked for on a member.
+    /// The target replica on a member.
     #[must_use]
     pub fn on_member(&self, member: MemberId) -> Option<Replica> {
         self.target().find(|replica| replica.member == member)
@@ -119,17 +121,19 @@ impl Assignment {
     }
 }
 
-/// What follows the name of a member that another one has taken over, with a number where there are several.
+/// The suffix for a member whose name was taken. A number follows if there are several such
+/// members.
 pub(super) const FORMER: &str = " (lost";
-/// The same where only the id is known, which follows.
+/// The prefix for such a member if only its id is known. The id follows.
 const NAMELESS: &str = "(lost, m";
 
-/// Whether the member that is listed as `listed` calls itself `name`: that is its name, or was until another took it.
+/// Whether `name` is the name of the member listed as `listed`, or was until another member took
+/// it.
 pub(crate) fn is_called(listed: &str, name: &str) -> bool {
     listed == name || former_name(listed) == Some(name) || listed.starts_with(NAMELESS)
 }
 
-/// `b` of `b (lost)` and `b (lost 2)`.
+/// Extracts `b` from `b (lost)` or `b (lost 2)`.
 fn former_name(listed: &str) -> Option<&str> {
     let (name, rest) = listed.strip_suffix(')')?.rsplit_once(FORMER)?;
     let is_number = |rest: &str| rest.strip_prefix(' ')?.parse::<u32>().ok();
@@ -142,7 +146,7 @@ impl Registered {
         former_name(&self.name).is_some() || self.name.starts_with(NAMELESS)
     }
 
-    /// The founders of a cluster, as its first table has them.
+    /// The initial members of a cluster, as listed in its first table.
     pub fn founders(genesis: &Genesis) -> impl Iterator<Item = Self> + '_ {
         genesis.members.iter().map(|founder| Self {
             id: founder.id,
@@ -156,7 +160,7 @@ impl Registered {
 }
 
 impl Table {
-    /// The first table of a cluster: what its founders agreed on.
+    /// The first table of a cluster, as agreed by its initial members.
     #[must_use]
     pub fn of_genesis(genesis: &Genesis) -> Self {
         let layout = genesis.layout();
@@ -187,7 +191,7 @@ impl Table {
         place.ok().map(|place| &self.members[place])
     }
 
-    /// Members that are to hold replicas, with their weights, sorted by id.
+    /// The active members with their weights, sorted by id.
     pub fn active(&self) -> impl Iterator<Item = (MemberId, u16)> + '_ {
         let active = self.members.iter().filter(|member| member.standing == Standing::Active);
         active.map(|member| (member.id, member.weight))
@@ -205,7 +209,7 @@ impl Table {
         self.encode_with(None)
     }
 
-    /// The stored form, with the number of replicas if that was ever set.
+    /// The stored form, with the replication factor if it was ever set.
     #[must_use]
     pub fn encode_with(&self, replication: Option<Replication>) -> Vec<u8> {
         let bytes = match replication {
@@ -218,15 +222,15 @@ impl Table {
     /// Reads the stored form.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of why the bytes are not a valid table.
     pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
         Self::decode_with(bytes).map(|(table, _)| table)
     }
 
-    /// Reads the stored form, with the number of replicas if that was ever set.
+    /// Reads the stored form, with the replication factor if it was ever set.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of why the bytes are not a valid table.
     pub fn decode_with(bytes: &[u8]) -> Result<(Self, Option<Replication>), &'static str> {
         let read = match bytes {
             [FORMAT, body @ ..] => {
@@ -235,18 +239,18 @@ impl Table {
             [FORMAT_SET, body @ ..] => {
                 postcard::take_from_bytes(body).map(|((table, set), rest)| (table, Some(set), rest))
             }
-            _ => return Err("the directory is of a version that this library does not know"),
+            _ => return Err("the registry has a version that this library does not know"),
         };
         match read {
             Ok((table, set, [])) if table.is_sound() && set.is_none_or(Replication::is_sound) => {
                 Ok((table, set))
             }
-            Ok(_) | Err(_) => Err("the directory is damaged"),
+            Ok(_) | Err(_) => Err("the registry is damaged"),
         }
     }
 
-    /// True when everything is sorted and named once, every group has a voter, every replica is on a registered member,
-    /// and none has an id that may be given again.
+    /// Whether all lists are sorted and free of duplicates, every group has a voter, and every
+    /// replica is on a registered member and has an id below `next_replica`.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let names: BTreeSet<&str> = self.members.iter().map(|m| m.name.as_str()).collect();
@@ -267,8 +271,8 @@ impl Table {
             && self.groups.iter().all(sound)
     }
 
-    /// True when it can be the directory of the cluster that begins like this: it names each of its groups, and no
-    /// others; its founders are those; and it gives away no replica id that they have had.
+    /// Whether this table can belong to the cluster with this genesis: it lists exactly the same
+    /// groups, its initial members match, and it will not reuse their replica ids.
     #[must_use]
     pub fn is_of(&self, genesis: &Genesis) -> bool {
         let is_one_of_them = |member: &Registered| match genesis.founder(member.id) {

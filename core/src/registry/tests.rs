@@ -1,4 +1,4 @@
-//! The directory against its promises.
+//! Tests of the registry's invariants.
 
 mod controller;
 mod follow;

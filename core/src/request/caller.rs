@@ -1,4 +1,5 @@
-//! Requests of this node: whom to ask, again and elsewhere, until there is an answer or the deadline has come.
+//! Outgoing requests: chooses a member, and retries with others until a response arrives or the
+//! deadline passes.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,14 +19,14 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::request::{Ask, Part, SKIPPED_MAX, StreamOf, headers_bytes, streams_bytes};
 
-/// All requests of this node.
+/// All outgoing requests of this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Callers {
-    /// Boxed: to insert and to remove moves the neighbours.
+    /// Boxed, because inserting and removing moves neighbouring entries.
     requests: BTreeMap<RequestId, Box<OutgoingRequest>>,
     deadlines: BTreeSet<(Instant, RequestId)>,
     due: BTreeSet<(Instant, RequestId)>,
-    /// Requests that are to be answered and are not.
+    /// The number of requests that await a response.
     waiting: usize,
     bytes: usize,
     rng: Rng,
@@ -37,52 +38,52 @@ struct OutgoingRequest {
     request: Request,
     bytes: usize,
     at: At,
-    /// How often it was sent.
+    /// The number of times it has been sent.
     attempts: u32,
-    /// How often everybody in line was tried.
+    /// The number of completed rounds through all candidates.
     rounds: u32,
-    /// Those who could not be reached in this round...
+    /// The members found unreachable in this round.
     skipped: Vec<MemberId>,
-    /// ... and those who said that they are not the one, since the last that could not.
+    /// The members that responded `NotOwner` since the last one was skipped.
     refused: Vec<MemberId>,
-    /// Who is the one, by the word of somebody who is not.
+    /// The owner suggested by a `NotOwner` response.
     hint: Option<MemberId>,
-    /// It was sent, and that attempt was lost: it may have been handled.
+    /// Whether an attempt was sent and lost, so that the request may have been handled.
     maybe: bool,
-    /// Why it is not under way.
+    /// The reason why it is not in flight.
     waited: Waited,
-    /// Until then it waits for members that were never reached.
+    /// The time until which it waits for members that have never been connected.
     patience: Instant,
 }
 
-/// Whom to ask.
+/// The outcome of choosing a member for the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Choice {
     Ask(MemberId, Via),
-    /// The one may be connected soon.
+    /// The next candidate may be connected soon.
     Wait,
-    /// Everybody in line was tried.
+    /// All candidates have been tried in this round.
     Exhausted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum At {
-    /// To be tried then.
+    /// The next attempt is due at this time.
     Due(Instant),
     /// Waits for the connection's window.
     Queued(Via, MemberId),
     Sent(Via, MemberId),
-    /// Its streams are open.
+    /// It has been responded to, and its streams are open.
     Answered(Via),
 }
 
-/// How long a request waits for a member that was never reached.
+/// How long a request waits for a member that has never been connected.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// So many in line are tried in a round.
+/// Maximum number of candidates tried in one round.
 const LINE_MAX: usize = SKIPPED_MAX;
-/// How long to wait when everybody in line was tried; doubled with each round...
+/// Initial backoff after all candidates have been tried. It doubles with each round.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// ... up to this.
+/// Maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Callers {
@@ -110,14 +111,14 @@ impl Callers {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    /// Whether something that is for a key's owner is tried by then.
+    /// Whether a request for a key's owner is due by `until`.
     pub(super) fn wants_ring(&self, until: Instant) -> bool {
         let mut due = self.due.iter().take_while(|(at, _)| *at <= until);
         due.any(|(_, request)| matches!(self.requests[request].request.target, Target::Key(_)))
     }
 
-    /// What waits for a try is tried now, in the order of submission. That includes what is
-    /// overdue: pauses are random, so it would pass earlier requests.
+    /// Makes all waiting requests due now, in submission order. This includes overdue ones, which
+    /// could otherwise overtake earlier requests because the backoff is random.
     pub(super) fn wake(&mut self, now: Instant) {
         for (_, request) in core::mem::take(&mut self.due) {
             let asked = self.requests.get_mut(&request).expect("what is due exists");
@@ -126,7 +127,7 @@ impl Callers {
         }
     }
 
-    /// What waits for a later try and is for one of these partitions is tried now.
+    /// Makes the waiting requests for the matching partitions due now.
     pub(super) fn wake_partitions(&mut self, now: Instant, is_one: impl Fn(&[u8]) -> bool) {
         let later = self.due.range((now, RequestId(u64::MAX))..);
         let is_woken = |request: &RequestId| match &self.requests[request].request.target {
@@ -141,7 +142,8 @@ impl Callers {
         }
     }
 
-    /// Where a request went; none if it is not on its way or has no streams any more.
+    /// The path on which a request was sent; `None` if it is neither in flight nor has open
+    /// streams.
     pub(super) fn via(&self, request: RequestId) -> Option<Via> {
         match self.requests.get(&request)?.at {
             At::Due(_) | At::Queued(..) => None,
@@ -188,7 +190,7 @@ impl Callers {
         assert_eq!(due, self.due.len(), "2: what waits for a try is due");
     }
 
-    /// It is tried again later.
+    /// Schedules the next attempt for time `at`.
     fn put_off(&mut self, request: RequestId, at: Instant) {
         let asked = self.requests.get_mut(&request).expect("a request that is put off exists");
         asked.at = At::Due(at);
@@ -197,7 +199,7 @@ impl Callers {
 }
 
 impl OutgoingRequest {
-    /// True when it may have been handled, or may still be.
+    /// Whether the request may have been handled, or may still be.
     fn is_perhaps_handled(&self) -> bool {
         self.maybe || matches!(self.at, At::Sent(..))
     }
@@ -206,7 +208,7 @@ impl OutgoingRequest {
         self.request.kind == Kind::Retried && self.request.streams.is_empty()
     }
 
-    /// The next to be asked, of those in line; those that cannot be reached are passed over.
+    /// Chooses the next candidate, skipping unreachable ones.
     fn choose(&mut self, now: Instant, reach: &impl Reach) -> Choice {
         let is_new = |hint: &MemberId| !self.skipped.contains(hint) && !self.refused.contains(hint);
         if let Some(hint) = self.hint.take().filter(is_new).filter(|_| self.tried() < LINE_MAX) {
@@ -217,7 +219,7 @@ impl OutgoingRequest {
                 self.hint = Some(hint);
                 return Choice::Wait;
             }
-            // Who said so takes it for the one, and does not know yet that it cannot be reached.
+            // The sender of the hint does not know yet that this member is unreachable.
             self.skip(hint);
             self.waited = Waited::Connection;
         }
@@ -247,18 +249,20 @@ impl OutgoingRequest {
         }
     }
 
-    /// How many of this round were asked or passed over.
+    /// The number of candidates tried or skipped in this round.
     fn tried(&self) -> usize {
         self.skipped.len() + self.refused.len()
     }
 
-    /// A member that was never reached may be about to be: a node that has just begun is connected to few.
+    /// Whether to wait for a member that has never been connected. A node that has just started has
+    /// few connections, so one may be established soon.
     fn awaits(&mut self, now: Instant, member: MemberId, reach: &impl Reach) -> bool {
         self.waited = Waited::Connection;
         now < self.patience && !reach.was_reached(member)
     }
 
-    /// A member cannot be reached: whoever thought it the one may be the one now.
+    /// Skips an unreachable member. Members that considered it the owner may now be the owner
+    /// themselves, so they are tried again.
     fn skip(&mut self, member: MemberId) {
         if !self.skipped.contains(&member) {
             self.skipped.push(member);
@@ -266,7 +270,7 @@ impl OutgoingRequest {
         self.refused.clear();
     }
 
-    /// Everybody in line was tried.
+    /// All candidates have been tried in this round.
     fn begin_round(&mut self) {
         self.rounds = self.rounds.saturating_add(1);
         self.skipped.clear();
@@ -276,10 +280,10 @@ impl OutgoingRequest {
 }
 
 impl Requests {
-    /// Takes a request of the application; it ends with one [`Effect::Answered`].
+    /// Accepts a request from the application. It ends with exactly one [`Effect::Answered`].
     ///
     /// # Errors
-    /// It is not accepted: nothing has changed.
+    /// The request is invalid or exceeds a limit. Nothing has changed.
     pub(crate) fn request(
         &mut self,
         now: Instant,
@@ -306,7 +310,8 @@ impl Requests {
         callers.deadlines.insert((what.deadline, request));
         callers.due.insert((now, request));
         for (index, &(_, way)) in (0..).zip(&what.streams) {
-            // The handler's word that it takes them opens those that go to it.
+            // Streams to the handler start without credit. The handler grants it when it accepts
+            // the request.
             self.streams.open(Side::Caller(request), index, way, Way::Up, 0);
         }
         let asked = OutgoingRequest {
@@ -327,7 +332,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Gives a request up, answered or not: its streams break.
+    /// Cancels a request, before or after its response, and breaks its streams.
     pub(crate) fn cancel(&mut self, request: RequestId) {
         let Some(asked) = self.callers.requests.get(&request) else { return };
         let maybe = asked.is_perhaps_handled();
@@ -365,7 +370,7 @@ impl Requests {
         Ok(target + what.route.len() + held + what.body.len())
     }
 
-    /// Tries what is due.
+    /// Attempts the requests that are due.
     pub(super) fn try_due(&mut self, now: Instant, reach: &impl Reach) {
         while let Some(&(at, request)) = self.callers.due.first() {
             if at > now {
@@ -376,7 +381,7 @@ impl Requests {
         }
     }
 
-    /// Sends a request to the next in line.
+    /// Sends a request to the next candidate.
     fn attempt(&mut self, now: Instant, request: RequestId, reach: &impl Reach) {
         let asked = self.callers.requests.get_mut(&request).expect("what is due exists");
         let choice = asked.choose(now, reach);
@@ -405,17 +410,19 @@ impl Requests {
         }
     }
 
-    /// A request's turn on its connection has come; none when it waits for it no more.
+    /// Builds the message for a request whose turn on its connection has come. Returns `None` if
+    /// the request no longer waits for that connection.
     pub(super) fn leave(&mut self, now: Instant, conn: ConnId, request: RequestId) -> Option<Part> {
         let asked = self.callers.requests.get(&request)?;
-        // It may have been given up, or tried elsewhere, while it waited.
+        // It may have been cancelled or retried elsewhere while it waited.
         let At::Queued(Via::Conn(queued), _) = asked.at else { return None };
         let part = if queued == conn { self.depart(now, request)? } else { return None };
         self.stop_unread(Via::Conn(conn), request);
         Some(part)
     }
 
-    /// Behind a request, tells the handler of the streams that were given up before it left.
+    /// Follows a request with `Stop` for each stream that the caller cancelled before the request
+    /// was sent.
     fn stop_unread(&mut self, via: Via, request: RequestId) {
         let Some(asked) = self.callers.requests.get(&request) else { return };
         let side = Side::Caller(request);
@@ -430,7 +437,7 @@ impl Requests {
         }
     }
 
-    /// The request as it is sent now. From here on it may be handled.
+    /// Marks the request as sent and returns its message. From here on it may be handled.
     fn depart(&mut self, now: Instant, request: RequestId) -> Option<Part> {
         let asked = self.callers.requests.get_mut(&request)?;
         let At::Queued(via, member) = asked.at else { return None };
@@ -455,7 +462,7 @@ impl Requests {
         Some(Part::Ask(Box::new(ask)))
     }
 
-    /// What became of an attempt, from whom was asked.
+    /// Handles the response to an attempt.
     pub(super) fn on_answer(
         &mut self,
         now: Instant,
@@ -511,7 +518,8 @@ impl Requests {
         }
     }
 
-    /// A connection is lost: what was sent on it may have been handled or not, what waited for it was not.
+    /// Handles a lost connection. Requests sent on it may have been handled; requests queued for it
+    /// were not.
     pub(super) fn on_callee_lost(&mut self, now: Instant, via: Via) {
         let on_it: Vec<RequestId> = self
             .callers
@@ -564,7 +572,7 @@ impl Requests {
         self.fail(request, failure, Broken::Request);
     }
 
-    /// A request ends without a response: its streams break.
+    /// Ends a request without a response, and breaks its streams.
     fn fail(&mut self, request: RequestId, failure: Failure, why: Broken) {
         self.streams.break_all(Side::Caller(request), why, &mut self.effects);
         self.end(request, Err(failure));
@@ -588,7 +596,7 @@ impl Requests {
         }
     }
 
-    /// A request has ended, and is forgotten. One that was answered before ends without a word.
+    /// Removes a request and emits its result, unless it has already been responded to.
     fn end(&mut self, request: RequestId, result: Result<Response, Failure>) {
         let Some(asked) = self.callers.requests.remove(&request) else { return };
         match asked.at {

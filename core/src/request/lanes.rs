@@ -1,8 +1,10 @@
-//! What goes over each connection: its order, and its window.
+//! Per-connection ordering and flow control.
 //!
-//! Every part has a place: the weight of all that was sent before it on its connection. The receiver takes a part whose
-//! place is not before what it has taken, so nothing is taken twice or out of order, whatever the connection does; and
-//! it says up to where it has taken, which opens the window. Both sides count alike, so no part needs a number beside.
+//! Every part has an offset: the total weight of the parts sent before it on its connection. The
+//! receiver accepts a part only if its offset is not below the end of the last accepted part. So no
+//! part is accepted twice or out of order, however the connection behaves. The receiver
+//! acknowledges the offset that it has reached, which opens the window. Both sides compute the same
+//! weights, so parts need no separate sequence number.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -14,58 +16,58 @@ use crate::time::Instant;
 use crate::wire::Message;
 use crate::wire::request::Part;
 
-/// All connections that requests have gone over.
+/// All connections that have carried requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Lanes {
     lanes: BTreeMap<ConnId, Lane>,
-    /// Those that have something to send and may.
+    /// Connections with queued parts and an open window.
     ready: BTreeSet<ConnId>,
-    /// Those whose window is full.
+    /// Connections whose window is full.
     full: BTreeMap<ConnId, Full>,
-    /// Those whose other end does not keep the protocol, and how.
+    /// Connections whose peer violates the protocol, with a description of the violation.
     stuck: BTreeMap<ConnId, &'static str>,
-    /// Those whose other end is to be told what was taken.
+    /// Connections whose peer is due an acknowledgement.
     untold: BTreeSet<ConnId>,
 }
 
 /// One connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 struct Lane {
-    /// Weight of everything sent...
+    /// Total weight sent.
     sent: u64,
-    /// ... and of what of it the other end has taken.
+    /// Total weight that the peer has acknowledged.
     acked: u64,
     waiting: VecDeque<Waiting>,
-    /// How many of those that wait answer what the other end said.
+    /// The number of queued parts that are responses to the peer.
     replies: u64,
-    /// Weight of everything taken...
+    /// Total weight received.
     taken: u64,
-    /// ... and how much of it the other end knows of.
+    /// Total weight acknowledged to the peer.
     reported: u64,
 }
 
-/// A window that is full.
+/// The timers of a full window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 struct Full {
-    /// When the other end is asked what it has taken.
+    /// When to request an acknowledgement from the peer.
     ask_at: Option<Instant>,
-    /// When it is not believed any more that it takes anything.
+    /// When the peer counts as stuck.
     until: Option<Instant>,
 }
 
-/// What waits for a window.
+/// An item that waits for the window.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Waiting {
     /// A request, which may end before it is sent.
     Ask(RequestId),
-    /// An answer to something that the other end said, and the bytes that it holds.
+    /// A response to the peer, and the number of bytes that it holds.
     Reply(Part, usize),
     /// Anything else.
     Part(Part),
 }
 
 impl Waiting {
-    /// The bytes of a handler's answer.
+    /// The size in bytes of a handler's response.
     fn bytes(&self) -> usize {
         match self {
             Self::Reply(_, bytes) => *bytes,
@@ -74,12 +76,13 @@ impl Waiting {
     }
 }
 
-/// The other end is told when it knows of so much less than was taken.
+/// Unacknowledged weight at which an acknowledgement is sent.
 const REPORT_AFTER_BYTES: u64 = WINDOW / 8;
-/// The other end of a full window is asked after this long, and again: a connection may have lost its word.
+/// Interval between requests for an acknowledgement while the window is full. The connection may
+/// have lost one.
 const ASK_AFTER: Duration = Duration::from_millis(500);
-/// A connection whose other end takes nothing for this long, and has been asked all the while, is given up: requests would
-/// pile up for it.
+/// A connection is dropped if its peer acknowledges nothing for this long despite repeated
+/// requests. Otherwise requests would pile up for it.
 const STUCK_AFTER: Duration = Duration::from_secs(20);
 
 impl Lane {
@@ -103,7 +106,8 @@ impl Lanes {
         }
     }
 
-    /// Answers something that the other end said; `bytes` are held until that is sent. `most`: so many answers may wait.
+    /// Queues a response to the peer, which holds `bytes` until it is sent. If more than `most`
+    /// responses are queued, the peer counts as stuck.
     pub(super) fn reply(&mut self, conn: ConnId, part: Part, bytes: usize, most: u64) {
         let lane = self.lanes.entry(conn).or_default();
         lane.replies += 1;
@@ -113,7 +117,7 @@ impl Lanes {
         self.queue(conn, Waiting::Reply(part, bytes));
     }
 
-    /// The next thing that may be sent.
+    /// Takes the next item that may be sent.
     pub(super) fn next(&mut self) -> Option<(ConnId, Waiting)> {
         while let Some(&conn) = self.ready.first() {
             let lane = self.lanes.get_mut(&conn).expect("a ready lane exists");
@@ -131,7 +135,7 @@ impl Lanes {
         None
     }
 
-    /// The place of a part of this weight, which is sent now.
+    /// Returns the offset for a part of this weight that is being sent, and advances past it.
     pub(super) fn advance(&mut self, conn: ConnId, weight: u64) -> u64 {
         let lane = self.lanes.get_mut(&conn).expect("what is sent was queued");
         let at = lane.sent;
@@ -139,7 +143,7 @@ impl Lanes {
         at
     }
 
-    /// True when a part at this place is new, and follows what was taken.
+    /// Accepts a part at offset `at`. Returns false if it is a duplicate or was overtaken.
     pub(super) fn take(&mut self, conn: ConnId, at: u64, weight: u64) -> bool {
         let lane = self.lanes.entry(conn).or_default();
         if at < lane.taken {
@@ -169,14 +173,15 @@ impl Lanes {
         }
     }
 
-    /// What of it has not come by now was lost; should it come after all, it is too late.
+    /// Handles the peer's report that it has sent up to `upto`. Parts that have not arrived count
+    /// as lost, and are rejected if they arrive later.
     pub(super) fn on_sent(&mut self, conn: ConnId, upto: u64) {
         let lane = self.lanes.entry(conn).or_default();
         lane.taken = lane.taken.max(upto);
         self.untold.insert(conn);
     }
 
-    /// Tells what was taken, and asks where a window is full.
+    /// Sends the acknowledgements that are due, and requests one where a window is full.
     pub(super) fn report(&mut self, now: Instant, sends: &mut Vec<(ConnId, Message)>) {
         while let Some(conn) = self.untold.pop_first() {
             let lane = self.lanes.get_mut(&conn).expect("what was taken has a lane");
@@ -197,7 +202,8 @@ impl Lanes {
         }
     }
 
-    /// A connection whose other end does not keep the protocol, and how. It is to be dropped.
+    /// A connection whose peer violates the protocol, with a description. The connection must be
+    /// dropped.
     pub(super) fn stuck(&self) -> Option<(ConnId, &'static str)> {
         self.stuck.first_key_value().map(|(&conn, &how)| (conn, how))
     }
@@ -206,7 +212,7 @@ impl Lanes {
         self.full.values().filter_map(|full| full.ask_at).min()
     }
 
-    /// Forgets a connection; gives back the bytes of the answers that waited for it.
+    /// Forgets a connection. Returns the bytes held by its queued responses.
     pub(super) fn drop_conn(&mut self, conn: ConnId) -> usize {
         self.ready.remove(&conn);
         self.full.remove(&conn);
@@ -216,7 +222,7 @@ impl Lanes {
         lane.waiting.iter().map(Waiting::bytes).sum()
     }
 
-    /// Bytes of the answers that wait.
+    /// Total bytes of the queued responses.
     pub(super) fn answers_bytes(&self) -> usize {
         self.lanes.values().flat_map(|lane| &lane.waiting).map(Waiting::bytes).sum()
     }

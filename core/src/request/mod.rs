@@ -1,31 +1,37 @@
-//! Requests: a caller's bytes to the owner of a key, to a member or to a partition's leader, the handler's answer back, and
-//! streams of bytes both ways beside them.
+//! Requests: a caller sends bytes to the owner of a key, to a member or to a partition's leader,
+//! and receives the handler's response. Byte streams in both directions can accompany a request.
 //!
-//! The talk goes over the connections between nodes; a request to this node takes the same steps without one. What each
-//! step promises, and what a fault does to it:
+//! Requests travel over the connections between nodes. A request to this node itself takes the same
+//! steps without a connection. The guarantees, and the effect of faults on them:
 //!
-//! 1. *A request ends exactly once*, at its deadline at the latest: the caller's table holds it from `request` until the
-//!    one [`Effect::Answered`]. Nothing durable is needed: a caller that crashes has nobody to answer.
-//! 2. *Sent once on one connection.* A part carries the place that it has in all that was sent on its connection
-//!    (`lanes.rs`), and the receiver takes no place twice and none backwards. A connection that repeats or reorders
-//!    messages therefore handles nothing twice, and one that loses them loses only what was lost.
-//! 3. *Handled, or certainly not.* Who was asked says [`Fault::NotOwner`], [`Fault::NoRoute`], [`Fault::Busy`] or
-//!    [`Fault::TooLarge`] before the handler is told, so that those mean "certainly not". A connection that is lost after a
-//!    request was put on it means "perhaps": the request then ends with [`Failure::OutcomeUnknown`] unless a later attempt
-//!    is answered. A request that never left this node did certainly not run.
-//! 4. *Only a [`Kind::Retried`] request without streams is sent again after a "perhaps"*: to the next in line, with the
-//!    same number and a higher attempt, which its handler sees. It may be handled twice, by two members or, after a
-//!    connection was cut, by one. After a "certainly not" every kind goes elsewhere.
-//! 5. *An answer counts only from the attempt that is under way*: an earlier one's connection is gone, or it has answered
-//!    "certainly not"; nothing can come from it any more that this caller would take.
-//! 6. *Who handles checks that it is the owner*, by its own ring: the first in line that the caller has not passed over.
-//!    The caller passes over those whose connection it lost, and those to which it gets none for 500 ms. While two rings
-//!    differ both may handle requests for a key: the ring is not a lock (partitions are).
-//! 7. *A stream loses no byte and repeats none*: data carries its offset, and a gap ends the stream with an error. A stream
-//!    whose request is refused has not begun: its first bytes wait for the credit that says the request is handled.
-//! 8. *Memory is bounded*: requests and bytes of the application, handlers and bytes in them, 4 MiB and a message on a
-//!    connection that its other end has not taken ([`WINDOW`]), and [`STREAM_WINDOW`] for each stream that is not read. So
-//!    requests never fill a connection's queue, on which the cluster's own messages travel too.
+//! 1. *A request ends exactly once*, at its deadline at the latest. The caller's table holds it
+//!    from `request` until its single [`Effect::Answered`]. No durable state is needed, because a
+//!    crashed caller awaits no response.
+//! 2. *At most one delivery per connection.* Each part carries its offset in the connection's
+//!    traffic (`lanes.rs`), and the receiver accepts only increasing offsets. So nothing is handled
+//!    twice if a connection duplicates or reorders messages, and a lost message affects no other.
+//! 3. *A rejection is definite.* The receiver sends [`Fault::NotOwner`], [`Fault::NoRoute`],
+//!    [`Fault::Busy`] or [`Fault::TooLarge`] before it invokes the handler, so these mean that the
+//!    request was not handled. If the connection is lost after a request was sent, the outcome is
+//!    unknown: the request ends with [`Failure::OutcomeUnknown`] unless a later attempt gets a
+//!    response. A request that never left this node was not handled.
+//! 4. *Only a [`Kind::Retried`] request without streams is retried after an unknown outcome.* It
+//!    goes to the next candidate with the same number and a higher attempt count, which its handler
+//!    sees. It may be handled twice: by two members, or by the same one after a broken connection.
+//!    After a definite rejection, a request of any kind is tried elsewhere.
+//! 5. *Only the response to the current attempt counts.* An earlier attempt has lost its connection
+//!    or was rejected, so the caller accepts nothing further from it.
+//! 6. *The receiver checks that it is the owner*, using its own ring: it must be the first
+//!    candidate that the caller has not skipped. The caller skips members whose connection it has
+//!    lost, and members to which it cannot connect within 500 ms. While two members' rings differ,
+//!    both may handle requests for a key. Unlike a partition, the ring is not a lock.
+//! 7. *A stream neither loses nor repeats bytes.* Data carries its offset, and a gap ends the
+//!    stream with an error. The streams of a rejected request never start, because their first
+//!    bytes wait for the credit that is granted when the request is accepted.
+//! 8. *Memory is bounded.* Limits apply to the number and bytes of outgoing requests, and of
+//!    requests being handled. A connection carries at most 4 MiB plus one message without
+//!    acknowledgement ([`WINDOW`]), and each stream at most [`STREAM_WINDOW`] unread bytes. So
+//!    requests never fill a connection's queue, which also carries the cluster's own messages.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -37,11 +43,12 @@
 //!
 //! # Limits
 //!
-//! - What a handler answered is not remembered: a retry whose first answer was lost is handled again.
-//! - A member that is alive is passed over by a caller that has lost its connection to it.
-//! - Streams have no deadline. One that is open and idle stays as long as its connection and both of its ends.
-//! - On a connection that loses messages (no transport does that core is promised) a lost credit stops its stream until
-//!   either end gives it up.
+//! - Responses are not cached: a retry whose first response was lost is handled again.
+//! - A caller that has lost its connection to a member skips it, even if the member is alive.
+//! - Streams have no deadline. An idle stream stays open as long as its connection and both of its
+//!   ends exist.
+//! - If a connection loses messages, which core's transport contract rules out, a lost credit
+//!   stalls its stream until either end cancels it.
 
 mod caller;
 mod lanes;
@@ -76,39 +83,40 @@ use streams::Streams;
 #[doc(hidden)]
 pub use crate::wire::request as message;
 
-/// What may be on a connection without being taken by its other end, in weight; one part more may pass it.
+/// Maximum unacknowledged weight on a connection. One part may exceed it.
 pub const WINDOW: u64 = 4 << 20;
-/// So many parts at most.
+/// Maximum number of parts in a window.
 const WINDOW_PARTS: u64 = WINDOW / WEIGHT_MIN;
-/// So many answers to what the other end said, and one for each handler, wait for a connection's window. Who keeps the
-/// protocol never has more: what lets it send on comes to it after the answers before, and those it takes.
+/// Maximum number of responses queued for a connection's window, in addition to one per handler. A
+/// correct peer never causes more: the acknowledgements that let it send again arrive after the
+/// earlier responses, which it therefore has consumed.
 const REPLIES_MAX: u64 = 4 * WINDOW_PARTS;
-/// What a stream's writer may be ahead of its reader, in bytes.
+/// Maximum number of bytes by which a stream's writer may be ahead of its reader.
 pub const STREAM_WINDOW: u64 = 512 << 10;
-/// Most bytes of one write to a stream.
+/// Maximum size in bytes of one write to a stream.
 pub const STREAM_CHUNK_MAX: usize = 256 << 10;
-/// Longest route, and name of a header or a stream.
+/// Maximum length in bytes of a route, a header name or a stream name.
 pub const NAME_BYTES_MAX: usize = 255;
-/// Longest text of a handler's error; more is cut off.
+/// Maximum length in bytes of a handler's error text. Longer text is truncated.
 pub const TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// Whom this node can reach, and who is responsible for what, as the machine sees it.
+/// The state machine's view of connections, key owners and partition leaders.
 pub(crate) trait Reach {
-    /// The way to a node; none when there is no connection.
+    /// The path to a node; `None` if there is no connection.
     fn via(&self, member: MemberId) -> Option<Via>;
-    /// True for a node to which there was a connection before.
+    /// Whether there has been a connection to this node before.
     fn was_reached(&self, member: MemberId) -> bool;
-    /// The first `count` members in line for a key.
+    /// The first `count` members of a key's preference order.
     fn owners(&self, key: &[u8], count: usize) -> Vec<MemberId>;
-    /// Who may lead a partition's shard: the leader as far as known, then the other replicas.
+    /// The candidates for leader of a partition's shard: the known leader, then the other replicas.
     fn leaders(&self, partition: &[u8]) -> Vec<MemberId>;
-    /// Who leads a partition's shard, by this node's replica of it.
+    /// The leader of a partition's shard, according to this node's replica.
     fn leader_here(&self, partition: &[u8]) -> Option<MemberId>;
-    /// Which start of a node speaks on a connection.
+    /// The boot of the peer on a connection.
     fn boot(&self, conn: ConnId) -> Boot;
 }
 
-/// A way to a node.
+/// A path to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Via {
     /// To this node itself.
@@ -120,56 +128,59 @@ pub(crate) enum Via {
 /// A request of the application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Request {
-    /// Who is to handle it.
+    /// The target that should handle the request.
     pub target: Target,
-    /// Whether it is answered, and sent again.
+    /// Whether the request gets a response and is retried.
     pub kind: Kind,
-    /// What is asked for: 1 to [`NAME_BYTES_MAX`] bytes of UTF-8.
+    /// The route, which names the requested operation: 1 to [`NAME_BYTES_MAX`] bytes of UTF-8.
     pub route: String,
-    /// Names and values: at most [`HEADERS_MAX`], and `headers_bytes` of [`Limits`] in all.
+    /// The headers, as names and values: at most [`HEADERS_MAX`], and at most `headers_bytes` of
+    /// [`Limits`] in total.
     pub headers: Vec<(String, Bytes)>,
     /// The body: at most `body_bytes` of [`Limits`].
     pub body: Bytes,
-    /// Streams to open, by name: at most [`STREAMS_MAX`]. With any, the request is never sent again once it may be handled.
+    /// Streams to open, by name: at most [`STREAMS_MAX`]. A request with streams is never retried
+    /// once it may have been handled.
     pub streams: Vec<(String, Way)>,
-    /// When the caller wants an answer at the latest. Streams that are open then go on.
+    /// The deadline for the response. Streams that are open by then continue.
     pub deadline: Instant,
 }
 
 /// A request as its handler sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Handle {
-    /// Names it in this run of this node.
+    /// Identifies the request within this run of this node.
     pub handle: HandleId,
-    /// Names the request, the same in each of its attempts.
+    /// Identifies the request across all its attempts.
     pub id: RequestName,
-    /// How often it was sent, this time included: also to a member that was not the one, or had no room. So more than 1
-    /// does not say that it may have been handled before; 1 says that it was not.
+    /// The number of this attempt, from 1. Attempts rejected as misdirected or for lack of room
+    /// count too. So 1 means that the request was not handled before, but a higher number does not
+    /// imply that it may have been.
     pub attempt: u32,
-    /// Who was asked for.
+    /// The target that the caller specified.
     pub target: Target,
-    /// True if nobody waits for an answer.
+    /// Whether the caller expects no response.
     pub one_way: bool,
-    /// What is asked for.
+    /// The route, which names the requested operation.
     pub route: String,
-    /// Names and values.
+    /// The headers, as names and values.
     pub headers: Vec<(String, Bytes)>,
     /// The body.
     pub body: Bytes,
     /// Its streams, in the order of their index.
     pub streams: Vec<(String, Way)>,
-    /// When the caller gives up.
+    /// The caller's deadline.
     pub deadline: Instant,
 }
 
-/// A request, in the whole cluster and for ever.
+/// The permanent, cluster-wide identity of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestName {
-    /// Who asks.
+    /// The calling node.
     pub caller: MemberId,
-    /// The start of it that asks; 0 for a client, whose id is its start's own.
+    /// The caller's boot; 0 for a client, which has a new id at each start.
     pub boot: Boot,
-    /// The caller's number of it.
+    /// The caller's number for the request.
     pub number: u64,
 }
 
@@ -195,7 +206,7 @@ pub enum Side {
 /// One end of a stream on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
-    /// Whose.
+    /// The request and the side that this end belongs to.
     pub side: Side,
     /// The request's streams from 0, then those of its response.
     pub index: u16,
@@ -204,18 +215,18 @@ pub struct StreamId {
 /// A direction of a stream, as its end on this node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Half {
-    /// It comes here.
+    /// The incoming direction.
     Read,
-    /// It goes from here.
+    /// The outgoing direction.
     Write,
 }
 
-/// Why a direction of a stream ended before its time.
+/// The reason why a direction of a stream ended prematurely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Broken {
-    /// The other end gave it up.
+    /// The other end cancelled it.
     GivenUp,
-    /// The request it belongs to failed, was cancelled, or was not answered in time.
+    /// Its request failed, was cancelled, or got no response in time.
     Request,
     /// The connection to the other end is lost.
     Lost,
@@ -226,7 +237,7 @@ pub enum Broken {
 impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::GivenUp => "the other end gave the stream up",
+            Self::GivenUp => "the other end cancelled the stream",
             Self::Request => "the stream's request failed or was cancelled",
             Self::Lost => "the connection to the stream's other end is lost",
             Self::Closed => "the node has ended",
@@ -236,54 +247,56 @@ impl fmt::Display for Broken {
 
 impl core::error::Error for Broken {}
 
-/// What the machine tells its world.
+/// An output of the request state machine to its world.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// Handle this. Answered with `Node::respond`, unless nobody waits for it.
+    /// A request to handle. Respond with `Node::respond`, unless the caller expects no response.
     Handle(alloc::boxed::Box<Handle>),
-    /// Nobody waits for this answer any more. After [`Gone::Late`] it is forgotten; after [`Gone::Caller`] it holds its place
-    /// until it is answered or late.
+    /// The caller no longer awaits this response. After [`Gone::Late`] the request is forgotten.
+    /// After [`Gone::Caller`] it counts against the limits until it is responded to or its deadline
+    /// passes.
     Gone {
         /// The request.
         handle: HandleId,
-        /// Why.
+        /// The cause.
         why: Gone,
     },
     /// A request has ended. Its streams may be open.
     Answered {
         /// The request.
         request: RequestId,
-        /// How.
+        /// The outcome.
         result: Result<Response, Failure>,
     },
-    /// Bytes of a stream, in order. The reader says with `Node::stream_taken` when it has done with them.
+    /// Bytes of a stream, in order. The reader calls `Node::stream_taken` once it has consumed
+    /// them.
     Data {
         /// The stream.
         stream: StreamId,
         /// The bytes.
         data: Bytes,
-        /// None follow: this direction has ended well.
+        /// Whether these are the last bytes, so that this direction has ended cleanly.
         last: bool,
     },
-    /// A stream's writer may have written so many bytes in all.
+    /// A stream's writer may write up to a total of `upto` bytes.
     Credit {
         /// The stream.
         stream: StreamId,
-        /// Bytes since its beginning. Never falls.
+        /// Bytes since the start of the stream. Never decreases.
         upto: u64,
     },
-    /// A direction of a stream has ended before its time.
+    /// A direction of a stream has ended prematurely.
     Broken {
         /// The stream.
         stream: StreamId,
         /// The direction.
         half: Half,
-        /// Why.
+        /// The cause.
         why: Broken,
     },
 }
 
-/// Why nobody waits for a handler's answer.
+/// The reason why a handler's response is no longer awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Gone {
     /// The caller has cancelled it, or the connection to the caller is lost.
@@ -292,61 +305,62 @@ pub enum Gone {
     Late,
 }
 
-/// A request that was accepted and not answered with a response.
+/// The reason why an accepted request ended without a response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Failure {
-    /// The handler says so.
+    /// The handler returned an error.
     Handler {
-        /// Its code.
+        /// The error code.
         code: u32,
-        /// Its text, cut off at [`TEXT_BYTES_MAX`].
+        /// The error text, truncated at [`TEXT_BYTES_MAX`].
         text: String,
     },
-    /// Whoever was asked handles no such route. It was certainly not handled.
+    /// The receiver has no handler for this route. The request was not handled.
     NoRoute,
-    /// It is larger than whoever was asked allows. It was certainly not handled.
+    /// The request exceeds a limit of the receiver, and was not handled.
     TooLarge {
-        /// What of it.
+        /// The part that is too large.
         what: Large,
-        /// The limit there.
+        /// The receiver's limit.
         limit: u64,
     },
-    /// The deadline came first. It was certainly not handled, and never will be.
+    /// The deadline passed. The request was not handled and never will be.
     Deadline {
-        /// What it waited for last.
+        /// The last thing that the request waited for.
         waited: Waited,
     },
-    /// It was sent, and the answer was lost or did not come in time: it may have been handled, or may still be.
+    /// The request was sent, and the response was lost or late. The request may have been handled,
+    /// or may still be.
     OutcomeUnknown,
-    /// The caller gave it up.
+    /// The caller cancelled the request.
     Cancelled {
-        /// True if it may have been handled.
+        /// Whether the request may have been handled.
         maybe: bool,
     },
     /// The node halted or was closed.
     Closed {
-        /// True if it may have been handled.
+        /// Whether the request may have been handled.
         maybe: bool,
     },
 }
 
-/// What a request that was never handled waited for.
+/// The reason why an unhandled request was waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Waited {
     /// No member is responsible for its target, as far as this node knows.
     Owner,
-    /// There was no connection to any that is.
+    /// No responsible member was connected.
     Connection,
-    /// Whoever was asked is not responsible by its own ring, or does not lead.
+    /// The receiver is not the owner according to its own ring, or is not the leader.
     Agreement,
-    /// Whoever was asked had too many requests.
+    /// The receiver had too many requests.
     Room,
-    /// The connection carries more than the other end takes.
+    /// The connection's window is full.
     Window,
 }
 
 impl Failure {
-    /// True when it may have been handled, or may still be.
+    /// Whether the request may have been handled, or may still be.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
@@ -367,7 +381,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Handler { code, text } => write!(f, "the handler answered error {code}: {text}"),
-            Self::NoRoute => f.write_str("nobody handles this route on the member that was asked"),
+            Self::NoRoute => f.write_str("no handler has this route on the receiving member"),
             Self::TooLarge { what, limit } => {
                 let what = what.what_at(*limit);
                 write!(f, "the {what} is longer than the other side's limit of {limit}")?;
@@ -381,9 +395,9 @@ impl fmt::Display for Failure {
                 match waited {
                     Waited::Owner => "no member is known to be responsible",
                     Waited::Connection => "no member that is responsible could be reached",
-                    Waited::Agreement => "the members do not agree yet who is responsible",
+                    Waited::Agreement => "the members do not agree yet on the responsible member",
                     Waited::Room => "the responsible member is too busy",
-                    Waited::Window => "the responsible member does not take what was sent before",
+                    Waited::Window => "the responsible member has not read earlier requests",
                 }
             ),
             Self::OutcomeUnknown => f.write_str("no answer: it may or may not have been handled"),
@@ -401,11 +415,11 @@ impl fmt::Display for Failure {
 
 impl core::error::Error for Failure {}
 
-/// All requests of a node, asked and handled.
+/// All outgoing and incoming requests of a node.
 ///
 /// Invariants, checked by [`Requests::check`]:
-/// 1. Counts of bytes are the sums over what is held.
-/// 2. Each request of this node that is not answered has one deadline and is due, queued or sent.
+/// 1. The byte counters equal the sums over the held requests.
+/// 2. Each outgoing request without a response has one deadline and is due, queued or sent.
 /// 3. Each stream belongs to a request that is held.
 /// 4. A connection has parts waiting only while its window is full.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -417,15 +431,16 @@ pub(crate) struct Requests {
     server: Server,
     streams: Streams,
     lanes: Lanes,
-    /// What waits for others may find them now.
+    /// Whether connections, the ring or a leader have changed, so that waiting requests should be
+    /// retried.
     has_changed: bool,
-    /// This node's talk with itself.
+    /// Messages from this node to itself.
     local: VecDeque<Part>,
     effects: Vec<Effect>,
     sends: Vec<(ConnId, Message)>,
 }
 
-/// The limits that the machine looks at.
+/// The limits that apply to requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct RequestLimits {
     key: usize,
@@ -464,12 +479,12 @@ impl Requests {
         }
     }
 
-    /// From now on requests are handed to the world; until then they are answered with [`Fault::NoRoute`].
+    /// Starts passing requests to the world. Until then they are rejected with [`Fault::NoRoute`].
     pub(crate) fn serve(&mut self) {
         self.server.is_serving = true;
     }
 
-    /// Takes a part that came. Says what is wrong with it, if anything is; it is dropped then.
+    /// Handles a received part. If it violates the protocol, drops it and returns a description.
     pub(crate) fn on_part(
         &mut self,
         now: Instant,
@@ -514,17 +529,18 @@ impl Requests {
         }
     }
 
-    /// The other end of a connection has taken everything up to this place.
+    /// Handles the peer's acknowledgement of all parts up to offset `upto`.
     pub(crate) fn on_taken(&mut self, conn: ConnId, upto: u64) {
         self.lanes.on_taken(conn, upto);
     }
 
-    /// The other end of a connection has sent everything up to this place, and waits for word that it was taken.
+    /// Handles the peer's report that it has sent all parts up to offset `upto` and awaits an
+    /// acknowledgement.
     pub(crate) fn on_sent(&mut self, conn: ConnId, upto: u64) {
         self.lanes.on_sent(conn, upto);
     }
 
-    /// A connection is gone, with everything on it.
+    /// Handles the loss of a connection and of everything in flight on it.
     pub(crate) fn on_conn_lost(&mut self, now: Instant, conn: ConnId) {
         let via = Via::Conn(conn);
         let freed = self.lanes.drop_conn(conn);
@@ -533,17 +549,19 @@ impl Requests {
         self.on_caller_lost(via);
     }
 
-    /// There is a new connection, or another ring or leader: whatever waits for one tries again at once.
+    /// Notes a new connection, ring or leader. Waiting requests are retried immediately.
     pub(crate) fn on_change(&mut self) {
         self.has_changed = true;
     }
 
-    /// These partitions have a leader that is known since now: what waits for one tries again at once.
+    /// Immediately retries the requests that wait for partitions whose leader has just become
+    /// known.
     pub(crate) fn on_leader(&mut self, now: Instant, leads: impl Fn(&[u8]) -> bool) {
         self.callers.wake_partitions(now, leads);
     }
 
-    /// Does what is due. What there is to send and to tell then: [`Requests::sends`], [`Requests::effects`].
+    /// Runs everything that is due. Collect the output with [`Requests::sends`] and
+    /// [`Requests::effects`].
     pub(crate) fn drive(&mut self, now: Instant, reach: &impl Reach) {
         self.expire(now);
         if core::mem::take(&mut self.has_changed) {
@@ -558,7 +576,7 @@ impl Requests {
         self.flush_lanes(now);
     }
 
-    /// Ends what is overdue.
+    /// Ends the requests whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Instant) {
         while let Some(request) = self.callers.overdue(now) {
             self.on_deadline(request);
@@ -568,7 +586,7 @@ impl Requests {
         }
     }
 
-    /// True when `drive` will ask who owns a key.
+    /// Whether `drive` will look up the owner of a key.
     pub(crate) fn wants_ring(&self, now: Instant) -> bool {
         let asks =
             |part: &Part| matches!(part, Part::Ask(ask) if matches!(ask.target, Target::Key(_)));
@@ -576,33 +594,34 @@ impl Requests {
         self.local.iter().any(asks) || self.callers.wants_ring(until)
     }
 
-    /// What is to be sent, in order.
+    /// Drains the messages to send, in order.
     pub(crate) fn sends(&mut self) -> Drain<'_, (ConnId, Message)> {
         self.sends.drain(..)
     }
 
-    /// What is to be told, in order.
+    /// Drains the effects, in order.
     pub(crate) fn effects(&mut self) -> Drain<'_, Effect> {
         self.effects.drain(..)
     }
 
-    /// A connection whose other end does not keep the protocol, and how. It is to be dropped.
+    /// A connection whose peer violates the protocol, with a description. The connection must be
+    /// dropped.
     pub(crate) fn stuck(&self) -> Option<(ConnId, &'static str)> {
         self.lanes.stuck()
     }
 
-    /// When `drive` has something to do again. It has just been called.
+    /// The next time at which `drive` has work. Valid right after a call to `drive`.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let asked = self.callers.deadline();
         [asked, self.server.deadline(), self.lanes.deadline()].into_iter().flatten().min()
     }
 
-    /// When `expire` has something to do again.
+    /// The next time at which `expire` has work.
     pub(crate) fn expires(&self) -> Option<Instant> {
         [self.callers.expires(), self.server.deadline()].into_iter().flatten().min()
     }
 
-    /// The node has halted: everything ends.
+    /// Ends all requests and streams because the node has halted.
     pub(crate) fn close(&mut self) {
         let sides: Vec<Side> = self.streams.sides();
         for side in sides {
@@ -615,12 +634,12 @@ impl Requests {
         self.sends.clear();
     }
 
-    /// Requests of this node that are not answered.
+    /// The number of outgoing requests that await a response.
     pub(crate) fn asked(&self) -> usize {
         self.callers.waiting()
     }
 
-    /// Requests that this node handles.
+    /// The number of requests that this node is handling.
     pub(crate) fn handled(&self) -> usize {
         self.server.len()
     }
@@ -638,7 +657,7 @@ impl Requests {
         }
     }
 
-    /// Sends a part on its way, or lets it wait for its connection's window.
+    /// Sends a part, or queues it for its connection's window.
     fn send(&mut self, via: Via, part: Part) {
         match via {
             Via::Local => self.local.push_back(part),
@@ -646,7 +665,7 @@ impl Requests {
         }
     }
 
-    /// Answers something that the other end said; `bytes` count as held by a handler until that is sent.
+    /// Sends a response to the peer. `bytes` count against the handlers' limit until it is sent.
     fn reply(&mut self, via: Via, part: Part, bytes: usize) {
         match via {
             Via::Local => self.local.push_back(part),
@@ -658,7 +677,7 @@ impl Requests {
         }
     }
 
-    /// Sends what the windows allow.
+    /// Sends the queued parts that the windows allow.
     fn flush_lanes(&mut self, now: Instant) {
         while let Some((conn, waiting)) = self.lanes.next() {
             match waiting {
@@ -682,7 +701,8 @@ impl Requests {
         self.sends.push((conn, Message::Request { at, part }));
     }
 
-    /// How both ends of a connection call a stream, and the way there; none when it has no other end any more.
+    /// The path to a stream's other end, and the stream's id on the wire; `None` if the other end
+    /// is gone.
     fn address(&self, stream: StreamId) -> Option<(Via, StreamOf)> {
         let index = stream.index;
         match stream.side {
@@ -697,7 +717,7 @@ impl Requests {
         }
     }
 
-    /// The end on this node of a stream that the other end speaks of.
+    /// Resolves a stream id from the peer to this node's end of the stream.
     fn stream_of(&self, via: Via, of: StreamOf) -> Option<StreamId> {
         let side = if of.by_caller {
             Side::Handler(self.server.find(via, of.number)?)
@@ -709,7 +729,7 @@ impl Requests {
         Some(StreamId { side, index: of.index })
     }
 
-    /// Forgets an answered request that has no open streams.
+    /// Forgets a request that has been responded to and has no open streams.
     fn forget_if_done(&mut self, side: Side) {
         if self.streams.is_open(side) {
             return;
@@ -721,7 +741,7 @@ impl Requests {
     }
 }
 
-/// Checks what a request and a response have in common.
+/// Checks the headers, body and streams of a request or response against the limits.
 fn check_parts(
     limits: &RequestLimits,
     headers: &[(String, Bytes)],
@@ -742,7 +762,7 @@ fn check_parts(
     Ok(())
 }
 
-/// Something is longer than allowed.
+/// A size limit that was exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct TooLarge {
     what: Large,

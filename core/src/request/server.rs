@@ -1,4 +1,4 @@
-//! Requests that this node handles: who may, how many at once, until when.
+//! Incoming requests: the ownership check, concurrency limits and deadlines.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -20,30 +20,30 @@ use crate::wire::request::{Ask, Part, headers_bytes, streams_bytes};
 pub(super) struct Server {
     pub(super) is_serving: bool,
     handled: BTreeMap<HandleId, Handling>,
-    /// By the way to the caller and its number of the request.
+    /// Indexed by the path to the caller and the caller's number for the request.
     by_number: BTreeMap<(Via, u64), HandleId>,
     deadlines: BTreeSet<(Instant, HandleId)>,
     next: u64,
-    /// Handlers that have not answered.
+    /// The number of handlers that have not responded.
     running: usize,
-    /// In requests that are being handled, and in answers that wait for their connection.
+    /// Bytes in requests being handled and in responses queued for their connection.
     bytes: usize,
 }
 
 /// One request that is being handled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Handling {
-    /// The way to the caller; none when it is gone.
+    /// The path to the caller; `None` if the caller is gone.
     caller: Option<Via>,
     number: u64,
     one_way: bool,
     streams: usize,
     bytes: usize,
-    /// None: it is answered, and has open streams.
+    /// `None` once the request has been responded to and only its streams remain open.
     deadline: Option<Instant>,
 }
 
-/// A one-way request may be handled for so long.
+/// Maximum time for handling a one-way request.
 const ONE_WAY_MAX: Duration = Duration::from_secs(3600);
 
 impl Server {
@@ -67,18 +67,18 @@ impl Server {
         self.by_number.get(&(via, number)).copied()
     }
 
-    /// The way to a request's caller, and its number of it.
+    /// The path to a request's caller, and the caller's number for the request.
     pub(super) fn caller(&self, handle: HandleId) -> Option<(Via, u64)> {
         let handling = self.handled.get(&handle)?;
         Some((handling.caller?, handling.number))
     }
 
-    /// Answers that hold so many bytes wait for their connection.
+    /// Accounts for the bytes of a response that is queued for its connection.
     pub(super) fn hold(&mut self, bytes: usize) {
         self.bytes += bytes;
     }
 
-    /// Answers that held so many bytes are sent, or given up.
+    /// Releases the bytes of responses that were sent or dropped.
     pub(super) fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
     }
@@ -89,7 +89,7 @@ impl Server {
         }
     }
 
-    /// Forgets a request that was answered or given up.
+    /// Forgets a request that was responded to or cancelled.
     fn forget(&mut self, handle: HandleId) {
         let Some(handling) = self.handled.remove(&handle) else { return };
         if let Some(via) = handling.caller {
@@ -102,7 +102,7 @@ impl Server {
         }
     }
 
-    /// `answers`: bytes of the answers that wait for their connection.
+    /// Asserts the invariants. `answers` is the size in bytes of the queued responses.
     pub(super) fn check(&self, answers: usize) {
         let held: usize = self.handled.values().map(|handling| handling.bytes).sum();
         assert_eq!(held + answers, self.bytes, "1: bytes of handlers add up");
@@ -130,7 +130,7 @@ impl Requests {
         }
         match self.admit(&ask, reach) {
             Ok(bytes) => self.begin(now, from, via, ask, bytes, reach),
-            // Nobody waits for word of it.
+            // The caller expects no response.
             Err(_) if ask.kind == Kind::OneWay => {}
             Err(fault) => {
                 let answer = Part::Answer { number: ask.number, result: Err(fault) };
@@ -140,7 +140,8 @@ impl Requests {
         Ok(())
     }
 
-    /// Whether this node handles a request, and how many bytes that one holds.
+    /// Checks whether this node accepts a request. Returns the number of bytes that the request
+    /// holds.
     fn admit(&self, ask: &Ask, reach: &impl Reach) -> Result<usize, Fault> {
         let bytes = check_ask(&self.limits, ask)?;
         match &ask.target {
@@ -223,8 +224,9 @@ impl Requests {
         self.announce_credit(Side::Handler(handle));
     }
 
-    /// Answers a request that this node handles. One that nobody waits for any more is answered in vain. A response that
-    /// is larger than this node allows becomes an error. True when a response, with the streams that it adds, is on its way.
+    /// Responds to a request that this node is handling. The response is discarded if the caller no
+    /// longer waits, and becomes an error if it exceeds this node's limits. Returns true if the
+    /// response, with the streams that it adds, is being sent.
     pub(crate) fn respond(&mut self, handle: HandleId, result: Result<Response, Fault>) -> bool {
         let Some(handling) = self.server.handled.get(&handle) else { return false };
         if handling.deadline.is_none() {
@@ -271,7 +273,7 @@ impl Requests {
         true
     }
 
-    /// What this node may send.
+    /// Enforces this node's limits on a handler's result.
     fn fit(&self, result: Result<Response, Fault>) -> Result<Response, Fault> {
         match result {
             Ok(response) => {
@@ -302,7 +304,7 @@ impl Requests {
         }
     }
 
-    /// The callers on a connection are gone.
+    /// Handles the loss of a connection for all requests received on it.
     pub(super) fn on_caller_lost(&mut self, via: Via) {
         let all = self.server.by_number.range((via, 0)..=(via, u64::MAX));
         let handles: Vec<HandleId> = all.map(|(_, &handle)| handle).collect();
@@ -313,7 +315,7 @@ impl Requests {
 
     fn lose_caller(&mut self, handle: HandleId, why: Broken) {
         let Some(handling) = self.server.handled.get_mut(&handle) else { return };
-        // Who sent it one way waits for nothing, and may be gone.
+        // The caller of a one-way request waits for nothing, so handling continues without it.
         if handling.one_way {
             if let Some(via) = handling.caller.take() {
                 self.server.by_number.remove(&(via, handling.number));
@@ -332,7 +334,7 @@ impl Requests {
         }
     }
 
-    /// The caller has given up by now; so does this node.
+    /// Abandons a request whose caller's deadline has passed.
     pub(super) fn on_late(&mut self, handle: HandleId) {
         self.effects.push(Effect::Gone { handle, why: Gone::Late });
         self.end_handling(handle, Broken::Request);
@@ -344,7 +346,7 @@ impl Requests {
     }
 }
 
-/// Whether a request keeps this node's limits; how many bytes it holds.
+/// Checks a request against this node's limits. Returns the number of bytes that it holds.
 fn check_ask(limits: &RequestLimits, ask: &Ask) -> Result<usize, TooLarge> {
     let name = |what, len: usize, limit: usize| {
         if len > limit { Err(TooLarge { what, len, limit }) } else { Ok(len) }
@@ -369,7 +371,7 @@ fn too_large(what: Large, limit: usize) -> Fault {
     Fault::Handler { code: TOO_LARGE, text }
 }
 
-/// The code of a handler's error whose response could not be sent.
+/// The error code for a handler's response that is too large to send.
 pub(super) const TOO_LARGE: u32 = u32::MAX;
 
 fn cut_off(mut text: String, limit: usize) -> String {

@@ -1,7 +1,8 @@
-//! The open streams of both sides: what may be written, what has come, how they end.
+//! The open streams of callers and handlers: flow control, delivery and termination.
 //!
-//! A stream has one or two directions, and each is of its own. Its writer may be [`STREAM_WINDOW`] ahead of its reader, who
-//! says how far he has come. A direction ends well with its last byte; or it breaks, and both of its ends are told.
+//! A stream has one or two independent directions. The writer may be [`STREAM_WINDOW`] bytes ahead
+//! of the reader, which reports its progress. A direction either ends cleanly with its last byte,
+//! or breaks, and then both ends are notified.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -32,9 +33,9 @@ struct Stream {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Writing {
     sent: u64,
-    /// The reader allows so many bytes in all. 0: nobody reads yet.
+    /// The total number of bytes that the reader allows; 0 until there is a reader.
     credit: u64,
-    /// It ends as soon as somebody reads.
+    /// A pending end, sent as soon as there is a reader.
     end: Option<End>,
 }
 
@@ -48,15 +49,16 @@ enum End {
 struct Reading {
     came: u64,
     taken: u64,
-    /// The writer was told that it may write so many bytes in all.
+    /// The total number of bytes granted to the writer.
     credit: u64,
 }
 
-/// The writer is told when it may write so much more than it knows of.
+/// Minimum increase in bytes for which new credit is sent to the writer.
 const REPORT_AFTER_BYTES: u64 = STREAM_WINDOW / 4;
 
 impl Streams {
-    /// Opens this node's end. `writes` is the way in which this side writes, and `credit` what it may write now.
+    /// Opens this node's end of a stream. `writes` is the direction in which this side writes, and
+    /// `credit` is its initial credit in bytes.
     pub(super) fn open(&mut self, side: Side, index: u16, way: Way, writes: Way, credit: u64) {
         let is_written = way == Way::Both || way == writes;
         let is_read = way == Way::Both || way != writes;
@@ -92,7 +94,7 @@ impl Streams {
         self.open.range(range).map(|(&stream, open)| (stream, open))
     }
 
-    /// All streams of a side break.
+    /// Breaks all streams of a side.
     pub(super) fn break_all(&mut self, side: Side, why: Broken, effects: &mut Vec<Effect>) {
         let all: Vec<StreamId> = self.of(side, 0).map(|(stream, _)| stream).collect();
         for stream in all {
@@ -129,10 +131,11 @@ impl Streams {
 }
 
 impl Requests {
-    /// The application writes to a stream, or ends it. Nothing happens if the stream has ended.
+    /// Writes the application's data to a stream, and ends the stream if `last` is set. Does
+    /// nothing if the stream has ended.
     ///
     /// # Errors
-    /// More than [`STREAM_CHUNK_MAX`], or than the reader's credit allows: nothing has changed.
+    /// The data exceeds [`STREAM_CHUNK_MAX`] or the reader's credit. Nothing has changed.
     pub(crate) fn stream_write(
         &mut self,
         stream: StreamId,
@@ -165,7 +168,7 @@ impl Requests {
         Ok(())
     }
 
-    /// The application has done with so many more bytes of a stream.
+    /// Notes that the application has consumed `bytes` more bytes of a stream.
     pub(crate) fn stream_taken(&mut self, stream: StreamId, bytes: u64) {
         let Some(reading) = self.streams.reading(stream) else { return };
         reading.taken = reading.came.min(reading.taken.saturating_add(bytes));
@@ -179,7 +182,7 @@ impl Requests {
         }
     }
 
-    /// The application gives a direction of a stream up.
+    /// Cancels a direction of a stream for the application.
     pub(crate) fn stream_give_up(&mut self, stream: StreamId, half: Half) {
         if half == Half::Write
             && let Some(writing) = self.streams.writing(stream)
@@ -192,7 +195,7 @@ impl Requests {
         if !self.streams.close(stream, half) {
             return;
         }
-        // A request that is not sent yet tells of it when it leaves.
+        // If the request has not been sent yet, the cancellation follows it when it is.
         if let Some((via, of)) = address {
             let part = match half {
                 Half::Read => Part::Stop { of },
@@ -213,7 +216,7 @@ impl Requests {
     ) -> Result<(), &'static str> {
         let Some(stream) = self.stream_of(via, of) else { return Ok(()) };
         let Some(reading) = self.streams.reading(stream) else {
-            // Nobody reads it any more, or its writer has not heard that yet.
+            // The stream has no reader any more, and the writer may not know that yet.
             self.stop(stream);
             return Ok(());
         };
@@ -234,7 +237,8 @@ impl Requests {
         Ok(())
     }
 
-    /// The other end gave a direction up. `half` is how this end sees it.
+    /// Handles the peer's cancellation of a direction. `half` is that direction as seen from this
+    /// end.
     pub(super) fn on_cancelled(&mut self, via: Via, of: StreamOf, half: Half) {
         let Some(stream) = self.stream_of(via, of) else { return };
         if self.streams.close(stream, half) {
@@ -243,7 +247,7 @@ impl Requests {
         }
     }
 
-    /// The reader of a stream allows its writer, here, so many bytes in all.
+    /// Handles the reader's grant of a total of `upto` bytes to the local writer.
     pub(crate) fn on_credit(&mut self, conn: ConnId, of: StreamOf, upto: u64) {
         self.on_credit_via(Via::Conn(conn), of, upto);
     }
@@ -251,7 +255,7 @@ impl Requests {
     fn on_credit_via(&mut self, via: Via, of: StreamOf, upto: u64) {
         let Some(stream) = self.stream_of(via, of) else { return };
         let Some(writing) = self.streams.writing(stream) else { return };
-        // Whatever a reader says, this node holds no more for it.
+        // Cap the credit, so that a reader cannot make this node buffer more than one window.
         let upto = upto.min(writing.sent + STREAM_WINDOW);
         if upto <= writing.credit {
             return;
@@ -267,7 +271,7 @@ impl Requests {
         }
     }
 
-    /// Tells the world what it may write to the streams of a side from an index on.
+    /// Emits the credit of a side's streams from index `first` on.
     pub(super) fn emit_credit(&mut self, side: Side, first: u16) {
         for (stream, open) in self.streams.of(side, first) {
             if let Some(upto) = open.write.map(|writing| writing.credit).filter(|&upto| upto > 0) {
@@ -276,7 +280,7 @@ impl Requests {
         }
     }
 
-    /// Tells the caller that its streams are read: the request is handled.
+    /// Grants the caller its initial credit, which signals that the request is being handled.
     pub(super) fn announce_credit(&mut self, side: Side) {
         let read = self.streams.of(side, 0).filter_map(|(stream, open)| {
             let reading = open.read?;

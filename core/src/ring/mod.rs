@@ -1,41 +1,51 @@
-//! The hash ring: which slot a name has, which members the slots and the shards fall to, and what a change of the
-//! members means for one of them.
+//! The hash ring: maps names to slots, and slots and shards to members, and reports how a
+//! membership change affects one member.
 //!
-//! XXH64 with seed 0 of a name gives 64 bits; the upper 16 are its *slot*, one of 65,536. Shards divide the slots into
-//! equal ranges. A [`Placement`] is a pure function of the set of (member id, weight): for each slot an order of
-//! members. A [`ShardPlacement`] does the same for the replicas of the shards. A [`RingView`] is the present placement
-//! as one member sees it, with what it tracks.
+//! A name's *slot*, one of 65,536, is the upper 16 bits of its XXH64 hash with seed 0. Shards
+//! divide the slots into equal ranges. A [`Placement`] is a pure function of the set of (member id,
+//! weight), and gives each slot a preference order of members. A [`ShardPlacement`] does the same
+//! for the replicas of the shards. A [`RingView`] is one member's current placement, together with
+//! the names that it tracks.
 //!
 //! # How slots are placed
 //!
-//! By weighted rendezvous hashing, bounded, as a stable matching. Each pair of slot and member has one distance, which
-//! no other member changes (`ranking.rs`). Without bounds each slot falls to its nearest member. With bounds the nearest
-//! pairs are matched first, as long as the member has room: as slots and members go by the same distance, this is
-//! the one stable matching (Gale and Shapley 1962). The bound, 1.10 of the share, is that of consistent hashing with
-//! bounded loads (Mirrokni, Thorup and Zadimoghaddam 2016); a join pushes out only the furthest slots of members that
-//! are full.
+//! Slots are placed by weighted rendezvous hashing with bounded loads, computed as a stable
+//! matching. Each pair of slot and member has a distance that does not depend on other members
+//! (`ranking.rs`). Without bounds each slot goes to its nearest member. With bounds the nearest
+//! pairs are matched first, as long as the member has room. Slots and members rank each other by
+//! the same distance, so this is the unique stable matching (Gale and Shapley 1962). The bound,
+//! 1.10 times the fair share, follows consistent hashing with bounded loads (Mirrokni, Thorup and
+//! Zadimoghaddam 2016). A join displaces only the furthest slots of members that are full.
 //!
-//! It is computed from the members' side: each proposes to slots in the order of its own ranking, which is about 15
-//! proposals a slot in all, for any number of members. Hashing every pair takes as many as there are members.
+//! The matching is computed from the members' side: each member proposes to slots in the order of
+//! its own ranking. This takes about 15 proposals per slot for any number of members, whereas
+//! hashing every pair takes one hash per slot and member.
 //!
-//! Candidates were measured with 20 sets of equal weight: the busiest member of any set over its share; slots that a
-//! leave moved, over what the one that left had, on average; the time to make a placement (`bench ring` has the
-//! present figures of the choice).
+//! The table compares algorithms over 20 member sets of equal weight, with 10, 100 and 1,000
+//! members. "Busiest" is the highest load in any set divided by the fair share. "Leave" is the
+//! average number of slots moved by a departure, divided by the number that the departing member
+//! owned. "ms" is the time to compute a placement. `bench ring` gives current figures for the
+//! chosen algorithm.
 //!
-//! | | busiest, of 10 | of 100 | of 1,000 | leave, of 10 | of 100 | of 1,000 | ms, of 1,000 |
+//! | | busiest, 10 | 100 | 1,000 | leave, 10 | 100 | 1,000 | ms, 1,000 |
 //! |---|---|---|---|---|---|---|---|
 //! | **this** | 1.02 | 1.10 | 1.10 | 1.00 | 1.00 | 1.37 | 10 |
 //! | the same without bounds | 1.02 | 1.09 | 1.39 | 1.00 | 1.00 | 1.00 | the same |
-//! | ring with 100 points a member | 1.21 | 1.43 | 1.82 | 1.00 | 1.00 | 1.00 | 46 |
+//! | ring with 100 points per member | 1.21 | 1.43 | 1.82 | 1.00 | 1.00 | 1.00 | 46 |
 //! | the same with a bound of 1.10 | 1.10 | 1.10 | 1.10 | 1.03 | 1.24 | 1.44 | 49 |
-//! | multi-probe with 21 probes (Appleton and O'Reilly 2015) | 1.21 | 1.22 | 1.60 | 1.00 | 1.00 | 1.00 | 70 |
-//! | Maglev (Eisenbud and others 2016) | 1.00 | 1.00 | 1.01 | 1.02 | 1.56 | 6.71 | 7 |
+//! | multi-probe with 21 probes | 1.21 | 1.22 | 1.60 | 1.00 | 1.00 | 1.00 | 70 |
+//! | Maglev | 1.00 | 1.00 | 1.01 | 1.02 | 1.56 | 6.71 | 7 |
 //!
-//! A slot's next is who gets it when its owner leaves, for more than 99 of 100 slots.
+//! Multi-probe hashing is from Appleton and O'Reilly 2015, and Maglev from Eisenbud and
+//! others 2016.
+//!
+//! For more than 99% of slots, the second member in the slot's order takes over when the owner
+//! leaves.
 //!
 //! # Limits
 //!
-//! A member whose share is less than ten slots is bounded by its share rounded up, which may be more than 1.10 of it.
+//! A member whose share is less than ten slots is bounded by its share rounded up, which may exceed
+//! 1.10 times the share.
 
 use twox_hash::XxHash64;
 
@@ -69,8 +79,8 @@ pub fn shard_of(partition: &[u8], shards: u32) -> GroupId {
     GroupId(u32::try_from(place).expect("a slot is less than SLOTS")).next()
 }
 
-/// The shard of a semaphore, a topic or the name of a proc: `{partition}rest` lives in the shard of
-/// that partition, any other name by itself.
+/// The shard of a semaphore, topic or proc name. `{partition}rest` maps to the shard of that
+/// partition; any other name is hashed as a whole.
 pub(crate) fn home_shard(name: &[u8], shards: u32) -> GroupId {
     match (name.first(), name.iter().position(|&byte| byte == b'}')) {
         (Some(b'{'), Some(end @ 2..)) => shard_of(&name[1..end], shards),
@@ -78,7 +88,8 @@ pub(crate) fn home_shard(name: &[u8], shards: u32) -> GroupId {
     }
 }
 
-/// A number that is the same in two members if they place slots and shards alike. Compared in the handshake.
+/// A fingerprint of the placement algorithms, equal on two members that place slots and shards
+/// identically. Compared in the handshake.
 #[must_use]
 pub fn parameters() -> u64 {
     XxHash64::oneshot(0, PARAMETERS)

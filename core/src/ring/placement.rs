@@ -1,4 +1,4 @@
-//! Which members the slots fall to.
+//! The assignment of slots to members.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -11,23 +11,23 @@ use super::ranking::{Distance, Ranking};
 use super::{SLOTS, slot_of};
 use crate::ids::MemberId;
 
-/// For each slot an order of the members: its owner, and who comes after it.
+/// A preference order of the members for each slot: the owner, then its successors.
 ///
 /// A pure function of the set of members and weights. Two placements are equal when their sets are.
 ///
 /// 1. Each slot has one owner, if there is a member.
 /// 2. No member owns more than [`bound`](Self::bound) slots.
-/// 3. Stable: no slot and member would both rather have each other. A member *closes* at the distance of the last
-///    slot that fills it and refuses all that are further.
-/// 4. Behind its owner a slot's order has first the members that do not refuse it, then the others, each part by
-///    distance.
+/// 3. The matching is stable: no slot and member would both prefer each other. A member *closes* at
+///    the distance of the last slot that fills it, and refuses all slots that are further.
+/// 4. After the owner, a slot's order lists the members that do not refuse it and then the others,
+///    each group by distance.
 #[derive(Clone)]
 pub struct Placement {
-    /// Those that own slots, by id.
+    /// The members that own slots, sorted by id.
     members: Vec<Member>,
-    /// The owner of each slot, as a place in `members`; empty when there is none.
+    /// The owner of each slot, as an index into `members`; empty if there are no members.
     owners: Vec<u16>,
-    /// The next of each slot; empty unless there are two members.
+    /// The second member in each slot's order; empty if there are fewer than two members.
     seconds: Vec<u16>,
 }
 
@@ -46,14 +46,15 @@ pub(super) struct Member {
 impl Placement {
     /// Places the slots on a set of members.
     ///
-    /// A member of weight 0 and a client own nothing. Of a member that is named twice the higher weight counts, and
-    /// of more than [`MEMBERS_PLACED_MAX`] members those with the lowest ids.
+    /// Clients and members of weight 0 own nothing. If a member is listed twice, the higher weight
+    /// counts. If there are more than [`MEMBERS_PLACED_MAX`] members, those with the lowest ids are
+    /// used.
     #[must_use]
     pub fn new(set: impl IntoIterator<Item = (MemberId, u16)>) -> Self {
         Self::of(members(set, SLOTS))
     }
 
-    /// True if this is the placement on that set. Cheap beside making one.
+    /// Whether this is the placement for `set`. Much cheaper than computing a placement.
     #[must_use]
     pub fn is_of(&self, set: impl IntoIterator<Item = (MemberId, u16)>) -> bool {
         able(set).into_iter().eq(self.members())
@@ -66,7 +67,7 @@ impl Placement {
         Matching::new(members).finish()
     }
 
-    /// Those that can own slots, with their weights, by id.
+    /// The members that can own slots, with their weights, sorted by id.
     pub fn members(&self) -> impl ExactSizeIterator<Item = (MemberId, u16)> + '_ {
         self.members.iter().map(|member| (member.id, member.weight))
     }
@@ -115,13 +116,13 @@ impl Placement {
         self.place(member).map_or(0, |place| self.members[place].load)
     }
 
-    /// The most slots that a member may own.
+    /// The maximum number of slots that a member may own.
     #[must_use]
     pub fn bound(&self, member: MemberId) -> u32 {
         self.place(member).map_or(0, |place| self.members[place].bound)
     }
 
-    /// The slots of a member, start inclusive, end exclusive, merged, ascending.
+    /// The slots of a member, as merged half-open ranges in ascending order.
     #[must_use]
     pub fn slots(&self, member: MemberId) -> Vec<Range<u32>> {
         let mut slots = Vec::new();
@@ -140,7 +141,7 @@ impl Placement {
         let owns = |owners: &[u16], place: Option<u16>, slot: u16| {
             place.is_some_and(|place| owners[usize::from(slot)] == place)
         };
-        // Without a branch: slots fall to members at random.
+        // Branch-free, because slot ownership is random.
         let (mut slots, mut count) = (vec![0; SLOT_COUNT], 0);
         for slot in 0..=u16::MAX {
             slots[count] = slot;
@@ -162,7 +163,7 @@ impl Placement {
         self.members.binary_search_by_key(&member, |member| member.id).ok()
     }
 
-    /// The lower, the earlier in the slot's order.
+    /// The sort key for a slot's order; lower comes first.
     fn preference(&self, slot: u16, place: u16, member: &Member) -> (bool, bool, Distance) {
         let distance = member.ranking.distance_of(slot, place);
         (self.owners[usize::from(slot)] != place, distance > member.closed_at, distance)
@@ -190,20 +191,22 @@ impl fmt::Debug for Placement {
     }
 }
 
-/// Deferred acceptance (Gale and Shapley 1962): members propose to slots, the nearest first; a slot keeps the nearest
-/// proposal and sends its last holder on. As slot and member go by one distance, there is only one stable
-/// matching, and the order of proposals does not matter.
+/// Deferred acceptance (Gale and Shapley 1962): members propose to slots, nearest first. A slot
+/// keeps the nearest proposal and rejects its previous holder. Slots and members rank each other by
+/// the same distance, so there is only one stable matching, and the order of proposals does not
+/// matter.
 struct Matching {
     members: Vec<Member>,
-    /// To which rank each member has proposed.
+    /// The rank up to which each member has proposed.
     proposed: Vec<u32>,
     /// The two nearest proposals that each slot has had.
     nearest: Vec<[Distance; 2]>,
-    /// Slots that had fewer than two.
+    /// The number of slots with fewer than two proposals.
     open_slots: u32,
-    /// Nobody proposes further than this for now: what members with room would propose in vain is most of all.
+    /// The current maximum distance of a proposal. Without it, most proposals of members with room
+    /// would be wasted.
     limit: u64,
-    /// Who has to propose, or go on because it has lost a slot.
+    /// The members that must start proposing, or resume after losing a slot.
     proposers: Vec<usize>,
 }
 
@@ -219,10 +222,11 @@ impl Matching {
         }
     }
 
-    /// Matches, and names each slot's next.
+    /// Runs the matching, and determines the second member of each slot's order.
     ///
-    /// What is settled within the limit stays: a proposal beyond it is further than all before it. A slot's two nearest
-    /// proposals are its owner and, among the members that do not refuse it, the next.
+    /// Matches within the limit are final, because any later proposal is further than all earlier
+    /// ones. A slot's two nearest proposals are from its owner and from the next member that does
+    /// not refuse it.
     fn finish(mut self) -> Placement {
         while self.open_slots > 0 {
             let willing = |place: &usize| self.has_room(*place) && self.proposed[*place] < SLOTS;
@@ -231,7 +235,8 @@ impl Matching {
             if weight == 0 {
                 break;
             }
-            // A member of weight 1 is at distance 2^60 of a slot on average; two proposals a slot on average.
+            // A member of weight 1 is on average at distance 2^60 from a slot, so each step adds
+            // about two proposals per slot.
             self.limit = self.limit.saturating_add((2 << 60) / weight);
             self.proposers.extend(0..self.members.len());
             while let Some(place) = self.proposers.pop() {
@@ -250,7 +255,7 @@ impl Matching {
         Placement { owners, seconds, members: self.members }
     }
 
-    /// Lets a member propose until it has its bound or comes to the limit.
+    /// Lets a member propose until it reaches its bound or the distance limit.
     fn propose(&mut self, place: usize) {
         while self.has_room(place)
             && let Ok(rank) = u16::try_from(self.proposed[place])
@@ -295,7 +300,8 @@ impl Matching {
         member.load < member.bound
     }
 
-    /// The next of each slot. Where only the owner does not refuse the slot, the nearest of the others.
+    /// The second member of each slot's order. If all members but the owner refuse the slot, the
+    /// nearest of them.
     fn seconds(&self) -> impl Iterator<Item = u16> + '_ {
         (0..=u16::MAX).zip(&self.nearest).map(|(slot, &[owner, second])| {
             if second != Distance::NONE {
@@ -321,7 +327,7 @@ pub(super) fn members(set: impl IntoIterator<Item = (MemberId, u16)>, slots: u32
     set.into_iter().map(member).collect()
 }
 
-/// Those of a set that can own slots, by id.
+/// The members of a set that can own slots, sorted by id.
 fn able(set: impl IntoIterator<Item = (MemberId, u16)>) -> Vec<(MemberId, u16)> {
     let mut set: Vec<(MemberId, u16)> =
         set.into_iter().filter(|(id, weight)| *weight > 0 && !id.is_client()).collect();
@@ -331,11 +337,12 @@ fn able(set: impl IntoIterator<Item = (MemberId, u16)>) -> Vec<(MemberId, u16)> 
     set
 }
 
-/// The most of `slots` that a member may have: 1.10 of its share, less up to one slot, as its `rounding` says; or its
-/// share rounded up where that is more, so that there is always room for all.
+/// The maximum number of `slots` that a member may own: 1.10 times its share, minus up to one slot
+/// depending on `rounding`. It is at least the share rounded up, so that there is always room for
+/// all slots.
 ///
-/// Rounded all alike, the bounds of all members would step by one with the same join, and every full member would
-/// give up a slot at once.
+/// If all members rounded alike, one join would lower all their bounds by one, and every full
+/// member would lose a slot at once.
 fn bound(slots: u32, weight: u16, total: u64, rounding: u16) -> u32 {
     let share = u64::from(slots) * u64::from(weight);
     let most = ((share * 11) << 16) / (total * 10) + u64::from(rounding);
@@ -343,7 +350,7 @@ fn bound(slots: u32, weight: u16, total: u64, rounding: u16) -> u32 {
     u32::try_from(bound).expect("at most 1.10 of 65,536")
 }
 
-/// Adds a slot behind those that are there.
+/// Appends a slot to a list of ascending ranges.
 pub(super) fn add_slot(slots: &mut Vec<Range<u32>>, slot: u16) {
     let slot = u32::from(slot);
     match slots.last_mut() {
@@ -356,7 +363,7 @@ pub(super) fn small(place: usize) -> u16 {
     u16::try_from(place).expect("a placement has at most MEMBERS_PLACED_MAX members")
 }
 
-/// So many members own slots at most.
+/// Maximum number of members that own slots.
 pub const MEMBERS_PLACED_MAX: usize = 65_535;
 
 const SLOT_COUNT: usize = 1 << 16;

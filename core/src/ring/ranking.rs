@@ -1,14 +1,17 @@
-//! How much a member and a slot want each other: one number for both, so that a placement is stable.
+//! The distance between a member and a slot. Both rank each other by this one number, which makes a
+//! placement stable.
 //!
-//! Each member ranks all slots by a permutation that its id alone determines. The rank becomes a *distance*: the
-//! expected value of that order statistic of 65,536 exponential draws, divided by the member's weight. The least of
-//! several exponential draws falls to each in proportion to its rate, so a slot is nearest to a member with a chance
-//! proportional to its weight, and stays nearest to it whoever else comes or goes (rendezvous hashing: Thaler and
-//! Ravishankar 1998; with weights: Schindelhauer and Schomaker 2005).
+//! Each member ranks all slots by a permutation that depends only on its id. The rank becomes a
+//! *distance*: the expected value of that order statistic of 65,536 exponential samples, divided by
+//! the member's weight. Among several exponential variables, each is the minimum with a probability
+//! proportional to its rate. So a slot is nearest to a member with a probability proportional to
+//! the member's weight, and the distance does not change when other members join or leave
+//! (rendezvous hashing: Thaler and Ravishankar 1998; with weights: Schindelhauer and Schomaker
+//! 2005).
 //!
-//! A permutation can be walked in both directions. From rank to slot, a member names the slots nearest to it one after
-//! another, which is what makes a placement cheap; from slot to rank, the members can be ordered around one slot.
-//! All arithmetic is on integers and so the same everywhere.
+//! The permutation is invertible. Mapping rank to slot enumerates a member's nearest slots, which
+//! makes a placement cheap. Mapping slot to rank orders the members for one slot. All arithmetic is
+//! on integers, so results are the same on every platform.
 
 use twox_hash::XxHash64;
 
@@ -19,7 +22,7 @@ use crate::ids::MemberId;
 #[derive(Clone, Debug)]
 pub(super) struct Ranking {
     rounds: [Round; ROUNDS],
-    /// Parts the distances of members that rank a slot alike.
+    /// Separates the distances of members that give a slot the same rank.
     phase: u16,
     /// Moves the rounding of the member's bound, so that the bounds of all do not step at once.
     pub(super) rounding: u16,
@@ -35,8 +38,8 @@ struct Round {
     addend: u16,
 }
 
-/// How far a slot is from a member: 48 bits, and below them the member's place in the order of ids, so that no two
-/// members are equally far.
+/// The distance of a slot from a member, in the upper 48 bits. The lower bits hold the member's
+/// index in id order, which breaks ties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Distance(pub(super) u64);
 
@@ -44,7 +47,7 @@ impl Distance {
     /// Further than every slot.
     pub(super) const NONE: Self = Self(u64::MAX);
 
-    /// Which member's distance it is: its place in the order of ids.
+    /// The index, in id order, of the member that this distance belongs to.
     pub(super) fn member(self) -> u16 {
         let [.., high, low] = self.0.to_be_bytes();
         u16::from_be_bytes([high, low])
@@ -91,7 +94,8 @@ impl Ranking {
         })
     }
 
-    /// How far the slot of this rank is from this member, whose place in the order of ids is `member`.
+    /// The distance of the slot with this rank from this member, whose index in id order is
+    /// `member`.
     #[inline]
     pub(super) fn distance(&self, rank: u16, slot: u16, member: u16) -> Distance {
         let at = usize::from(rank);
@@ -101,19 +105,20 @@ impl Ranking {
         Distance(((distance * self.slowness) & !0xffff) | u64::from(member))
     }
 
-    /// How far a slot is from this member.
+    /// The distance of a slot from this member.
     pub(super) fn distance_of(&self, slot: u16, member: u16) -> Distance {
         self.distance(self.rank(slot), slot, member)
     }
 }
 
-/// The inverse of an odd number modulo 2^16, by Newton's iteration: each step doubles the bits that are right.
+/// The inverse of an odd number modulo 2^16, by Newton's iteration: each step doubles the number of
+/// correct bits.
 fn inverse(odd: u16) -> u16 {
     (0..4).fold(odd, |x, _| x.wrapping_mul(2_u16.wrapping_sub(odd.wrapping_mul(x))))
 }
 
-/// The sum over k below `rank` of 2^28 / (65,536 - k), each term rounded down: the expected value of the order
-/// statistics of 65,536 exponential draws, with 28 bits after the point.
+/// The sum over k below `rank` of 2^28 / (65,536 - k), each term rounded down: the expected values
+/// of the order statistics of 65,536 exponential samples, with 28 fractional bits.
 static DISTANCES: [u32; 65_537] = {
     let mut table = [0; 65_537];
     let mut rank = 0;

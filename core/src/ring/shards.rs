@@ -1,4 +1,4 @@
-//! Which members hold the shards.
+//! The assignment of shards to members.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -12,24 +12,26 @@ use crate::ids::{GroupId, MemberId, len_u64};
 
 /// For each shard the members that hold its replicas; the first is its preferred leader.
 ///
-/// A pure function of the set of members and weights, the number of shards and that of replicas. A shard is as far
-/// from a member as the first of its slots.
+/// A pure function of the set of members and weights, the number of shards and the replication
+/// factor. A shard's distance from a member is that of its first slot.
 ///
-/// 1. Each shard has as many replicas as were asked for, on different members, or one on each member if there are
-///    fewer.
-/// 2. Every member holds 0.90 of its share of the replicas, rounded down, to 1.10, rounded down, or the share rounded
-///    up if that is more. No share is more than a replica of each shard: what a heavy member cannot hold is shared
-///    by the others.
-/// 3. Of the shards each member leads its share, rounded down or up, as far as the replicas that it holds allow.
-/// 4. Those that stand second behind one leader are as evenly spread as the replicas allow: they lead when it fails.
+/// 1. Each shard has the requested number of replicas on distinct members, or one on each member if
+///    there are too few members.
+/// 2. Every member holds between 0.90 and 1.10 times its share of the replicas, both rounded down.
+///    The upper bound is at least the share rounded up. A share is capped at one replica of each
+///    shard, and a heavy member's excess is divided among the others.
+/// 3. Each member leads its share of the shards, rounded down or up, as far as the replicas that it
+///    holds allow.
+/// 4. The second choices for one leader's shards, which take over when it fails, are spread as
+///    evenly as the replicas allow.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ShardPlacement {
     replicas: Vec<Vec<MemberId>>,
 }
 
 impl ShardPlacement {
-    /// Places so many shards with so many replicas each on a set of members, of which those of weight 0 and clients
-    /// hold nothing.
+    /// Places `shards` shards with `replicas` replicas each on a set of members. Clients and
+    /// members of weight 0 hold nothing.
     #[must_use]
     pub fn new(set: impl IntoIterator<Item = (MemberId, u16)>, shards: u32, replicas: u32) -> Self {
         let members = members(set, SLOTS);
@@ -43,7 +45,8 @@ impl ShardPlacement {
         Self { replicas: line_up(&order, held, &leaders) }
     }
 
-    /// The members that hold a shard's replicas, its preferred leader first. Empty for a group that is no shard.
+    /// The members that hold a shard's replicas, with its preferred leader first. Empty for a group
+    /// that is not a shard.
     #[must_use]
     pub fn replicas(&self, shard: GroupId) -> &[MemberId] {
         let index = usize::try_from(shard.prev().0).ok().filter(|_| shard != GroupId::DIRECTORY);
@@ -66,7 +69,7 @@ impl ShardPlacement {
     }
 }
 
-/// How far the shards are from the members.
+/// The distances between shards and members.
 struct Order<'a> {
     members: &'a [Member],
     /// The first slot of each shard.
@@ -86,7 +89,7 @@ impl<'a> Order<'a> {
         self.members[usize::from(place)].ranking.distance_of(self.slots[shard], place)
     }
 
-    /// Members, the nearest first.
+    /// Sorts members by distance from a shard, nearest first.
     fn sorted(&self, shard: usize, places: impl Iterator<Item = u16>) -> Vec<u16> {
         let mut distances: Vec<_> = places.map(|place| self.distance(shard, place)).collect();
         distances.sort_unstable();
@@ -102,7 +105,7 @@ impl<'a> Order<'a> {
         distances.into_iter().map(Distance::member).collect()
     }
 
-    /// The nearest pairs first.
+    /// All candidate pairs of shard and member, nearest first.
     fn pairs(&self, candidates: &[Vec<u16>]) -> Vec<(usize, u16)> {
         let of = |(shard, places): (usize, &Vec<u16>)| {
             let pair = |&place: &u16| (self.distance(shard, place), shard);
@@ -118,8 +121,9 @@ impl<'a> Order<'a> {
     }
 }
 
-/// Who holds each shard's replicas: the nearest pairs of shard and member first, as long as the shard wants one more
-/// and the member has room. First every member gets the least that it must hold, then as much as it may.
+/// Assigns each shard's replicas. Pairs of shard and member are matched nearest first, as long as
+/// the shard needs a replica and the member has room. The first pass fills members to their
+/// minimum, the second to their maximum.
 fn hold(order: &Order<'_>, replicas: usize) -> Vec<Vec<u16>> {
     let shards = order.slots.len();
     let candidates: Vec<_> = (0..shards).map(|shard| order.nearest(shard, CANDIDATES)).collect();
@@ -134,8 +138,8 @@ fn hold(order: &Order<'_>, replicas: usize) -> Vec<Vec<u16>> {
     seats.taken
 }
 
-/// Who leads each shard: one of its holders, the nearest pairs first. First every member gets its share rounded down,
-/// then some get one more.
+/// Chooses each shard's leader among its holders, nearest pairs first. The first pass gives every
+/// member its share rounded down, and the second gives some members one more.
 fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     let pairs = order.pairs(held);
     let holders = |shard: usize| order.sorted(shard, held[shard].iter().copied());
@@ -143,7 +147,8 @@ fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     seats.fill(&pairs, holders);
     seats.widen();
     seats.fill(&pairs, holders);
-    // No exchange helps the rest: the holders that lead the least beyond their share.
+    // No exchange can place the remaining shards. Give each to the holder that exceeds its share
+    // the least.
     let mut beyond = vec![0_u32; order.members.len()];
     for (shard, holders) in held.iter().enumerate() {
         let least = |&place: &u16| (beyond[usize::from(place)], order.distance(shard, place));
@@ -157,7 +162,8 @@ fn lead(order: &Order<'_>, held: &[Vec<u16>]) -> Vec<u16> {
     seats.taken.into_iter().filter_map(|leader| leader.first().copied()).collect()
 }
 
-/// Each shard's leader first. Second is who stands there least often behind that leader so far, then the nearest.
+/// Orders each shard's holders with the leader first. The second is the member that has been second
+/// to that leader least often so far, with ties broken by distance.
 fn line_up(order: &Order<'_>, held: Vec<Vec<u16>>, leaders: &[u16]) -> Vec<Vec<MemberId>> {
     let mut behind: BTreeMap<(u16, u16), u32> = BTreeMap::new();
     let mut placed = Vec::with_capacity(held.len());
@@ -174,18 +180,18 @@ fn line_up(order: &Order<'_>, held: Vec<Vec<u16>>, leaders: &[u16]) -> Vec<Vec<M
     placed
 }
 
-/// Which members have a seat in each shard.
+/// An assignment of members to shards, subject to each member's capacity.
 struct Seats {
-    /// How many each shard wants.
+    /// The number of members that each shard needs.
     wanted: usize,
     taken: Vec<Vec<u16>>,
     room: Vec<Room>,
 }
 
-/// How many more seats a member may take.
+/// The number of further shards that a member may take.
 struct Room {
     now: u32,
-    /// And so many when the room is widened.
+    /// Additional capacity that `widen` releases.
     later: u32,
 }
 
@@ -194,7 +200,7 @@ impl Seats {
         Self { wanted, taken: vec![Vec::new(); shards], room }
     }
 
-    /// Gives seats to the pairs in their order, then by exchanges, until no shard can have another one.
+    /// Assigns the pairs in order, then uses exchanges until no shard can get another member.
     fn fill(&mut self, pairs: &[(usize, u16)], allowed: impl Fn(usize) -> Vec<u16>) {
         for &(shard, place) in pairs {
             let taken = &self.taken[shard];
@@ -222,11 +228,13 @@ impl Seats {
         self.taken[shard].push(place);
     }
 
-    /// Finds a seat for a shard by the shortest chain of exchanges: a full member takes it and leaves another shard,
-    /// which finds another member (an augmenting path: Hopcroft and Karp 1973). False if there is none; then
-    /// nothing has changed. `allowed` names the members that a shard may have, those tried first in front.
+    /// Finds a member for a shard by the shortest chain of exchanges: a full member takes it and
+    /// drops another shard, which in turn finds another member (an augmenting path: Hopcroft and
+    /// Karp 1973). Returns false, with nothing changed, if there is no such chain. `allowed` lists
+    /// the members that a shard may have, in the order in which they are tried.
     fn make_room(&mut self, shard: usize, allowed: impl Fn(usize) -> Vec<u16>) -> bool {
-        // By which shard's wish, and which member it wants, a shard was reached.
+        // For each shard reached: the shard that it was reached from, and the member that the
+        // latter wants.
         let mut reached: BTreeMap<usize, (usize, u16)> = BTreeMap::new();
         let mut asked = vec![false; self.room.len()];
         let mut queue = VecDeque::from([shard]);
@@ -262,12 +270,13 @@ impl Seats {
     }
 }
 
-/// How many replicas each member holds at least, and how many more it may.
+/// The minimum number of replicas for each member, and how many more it may hold.
 fn bounds(members: &[Member], shards: usize, replicas: usize) -> Vec<Room> {
     let (shards, replicas) = (len_u64(shards), len_u64(replicas));
     let mut by_weight: Vec<_> = members.iter().map(|member| u64::from(member.weight)).collect();
     by_weight.sort_unstable_by(|a, b| b.cmp(a));
-    // What is left for those that do not hold one replica of every shard, and what they weigh.
+    // The remaining replicas and the total weight of the members that do not hold a replica of
+    // every shard.
     let (mut left, mut weight) = (shards * replicas, by_weight.iter().sum::<u64>());
     for heavy in by_weight {
         if left * heavy < shards * weight {
@@ -303,5 +312,5 @@ fn room(least: u64, most: u64) -> Room {
     Room { now: narrow(least), later: narrow(most - least) }
 }
 
-/// So many members next to a shard are asked before exchanges are tried.
+/// The number of a shard's nearest members that are tried before exchanges.
 const CANDIDATES: usize = 32;

@@ -23,7 +23,7 @@ fn equal(count: u64) -> Set {
     (1..=count).map(|id| (MemberId(id), 1)).collect()
 }
 
-/// So many members with drawn ids, all of weight 1.
+/// `count` members with random ids, all of weight 1.
 fn drawn(count: u64, rng: &mut Rng) -> Set {
     (0..count).map(|_| (MemberId(rng.next() >> 1), 1)).collect()
 }
@@ -38,7 +38,7 @@ fn sets(count: usize) -> impl Strategy<Value = Set> {
     })
 }
 
-/// The same in another order, with one member named twice.
+/// The same set in another order, with one member listed twice.
 fn shuffled(set: &Set, seed: u64) -> Set {
     let mut rng = Rng::new(seed);
     let mut set: Set = set.iter().chain(set.first()).copied().collect();

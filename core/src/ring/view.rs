@@ -1,4 +1,4 @@
-//! The ring as one member sees it: what it owns now, and who wants to know when that changes.
+//! One member's view of the ring: the slots that it owns, and the names whose ownership it tracks.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -12,10 +12,11 @@ use super::placement::{Placement, add_slot};
 use super::slot_of;
 use crate::ids::MemberId;
 
-/// The present placement, and the names that are tracked.
+/// The current placement and the tracked names.
 ///
-/// Ownership is by slot, so two names of one slot share their fate. Of two members that go from one set of members
-/// to another, what one says it loses to the other is what the other says it steals from it.
+/// Ownership is by slot, so names in the same slot move together. When two members see the same
+/// membership change, the slots that one reports as moved to the other are exactly those that the
+/// other reports as stolen from it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RingView {
     me: MemberId,
@@ -26,10 +27,11 @@ pub struct RingView {
     placer: Placer,
 }
 
-/// Gives [`Placement::new`] of a set. A world with many nodes may remember the placements.
+/// A function that returns [`Placement::new`] of a set. A world with many nodes may cache the
+/// placements.
 pub type Place = fn(Vec<(MemberId, u16)>) -> Arc<Placement>;
 
-/// All give the same placements, so all are equal.
+/// All placers return the same placements, so they compare equal.
 #[derive(Clone, Copy, Debug)]
 struct Placer(Place);
 
@@ -45,7 +47,7 @@ impl Hash for Placer {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// A tracked name. Never used twice by one view.
+/// Identifies a tracked name. A view never reuses an id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TrackId(pub u64);
 
@@ -59,60 +61,60 @@ struct Track {
 enum Awaits {
     /// Until the slot leaves this member.
     Leaving,
-    /// The same, and each time another member becomes the next; this one is it now.
+    /// Like `Leaving`, and also reports each change of the successor. Holds the current successor.
     LeavingOrNext(Option<MemberId>),
     /// Until the slot comes to this member.
     Coming,
 }
 
-/// What a change of the members meant for this one.
+/// An effect of a membership change on this member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum RingEvent {
     /// Slots left this member.
     Move {
-        /// For whom; none when there is no member any more.
+        /// The new owner; `None` if there are no members left.
         to: Option<MemberId>,
-        /// Start inclusive, end exclusive, merged, ascending.
+        /// The slots, as merged half-open ranges in ascending order.
         slots: Vec<Range<u32>>,
     },
     /// Slots came to this member.
     Steal {
-        /// From whom; none when there was no member before.
+        /// The previous owner; `None` if there were no members before.
         from: Option<MemberId>,
-        /// Start inclusive, end exclusive, merged, ascending.
+        /// The slots, as merged half-open ranges in ascending order.
         slots: Vec<Range<u32>>,
     },
-    /// A tracked name has left this member. The track is over.
+    /// A tracked name has left this member, which ends the track.
     Left {
-        /// Which.
+        /// The track.
         track: TrackId,
         /// The new owner; none when there is none, or on close.
         to: Option<MemberId>,
     },
-    /// Another member is the next in line for a name that is tracked with its replica.
+    /// The successor has changed for a name that is tracked with its replica.
     NextChanged {
-        /// Which.
+        /// The track.
         track: TrackId,
-        /// The next in line now.
+        /// The new successor.
         new: MemberId,
-        /// Who it was until now, if anybody.
+        /// The previous successor, if any.
         old: Option<MemberId>,
     },
-    /// This member has become owner of a name that it waited for. The track is over.
+    /// This member has become the owner of a name that it waited for, which ends the track.
     Came {
-        /// Which.
+        /// The track.
         track: TrackId,
     },
 }
 
-/// Why a name is not tracked. Nothing has changed.
+/// The reason why a name cannot be tracked. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TrackError {
-    /// This member does not own it; who does.
+    /// This member does not own the name. Holds the owner, if any.
     NotMine(Option<MemberId>),
     /// This member owns it already.
     Mine,
-    /// As many names are tracked as may be.
+    /// The limit on tracked names has been reached.
     Full,
 }
 
@@ -134,7 +136,7 @@ impl fmt::Display for TrackError {
 impl core::error::Error for TrackError {}
 
 impl RingView {
-    /// The view of a member before it knows of any. At most `tracks_max` names are tracked at once.
+    /// Creates a view with no members. At most `tracks_max` names are tracked at once.
     #[must_use]
     pub fn new(me: MemberId, tracks_max: usize) -> Self {
         Self {
@@ -151,7 +153,7 @@ impl RingView {
         self.placer = Placer(place);
     }
 
-    /// The present placement, to look names up without the view.
+    /// The current placement, for looking up names without the view.
     #[must_use]
     pub fn placement(&self) -> &Arc<Placement> {
         &self.placement
@@ -169,33 +171,35 @@ impl RingView {
         self.placement.owner_of(name)
     }
 
-    /// The first `count` members in line for a name, its owner first, or all if there are fewer.
+    /// The first `count` members of a name's preference order, owner first, or all if there are
+    /// fewer.
     #[must_use]
     pub fn owners(&self, name: &[u8], count: usize) -> Vec<MemberId> {
         self.placement.owners(slot_of(name), count)
     }
 
-    /// The first in line for a name that is neither its owner nor in `skip`.
+    /// The first member of a name's preference order that is neither its owner nor in `skip`.
     #[must_use]
     pub fn next(&self, name: &[u8], skip: &[MemberId]) -> Option<MemberId> {
         self.placement.next(slot_of(name), skip)
     }
 
-    /// Takes other members, with their weights. Says what that means: moves by who takes the slots, steals by who
-    /// gives them, then tracks in the order in which they were made.
+    /// Sets the members and their weights. Returns the resulting events: moves sorted by new owner,
+    /// steals sorted by previous owner, then track events in the order in which the tracks were
+    /// created.
     pub fn set_members(
         &mut self,
         set: impl IntoIterator<Item = (MemberId, u16)>,
     ) -> Vec<RingEvent> {
         let set: Vec<(MemberId, u16)> = set.into_iter().collect();
-        // A table changes often while replicas move, and those who own slots seldom.
+        // The table changes often while replicas move, but the set of slot owners rarely does.
         if self.placement.is_of(set.iter().copied()) {
             return Vec::new();
         }
         self.set_placement(self.placer.0(set))
     }
 
-    /// The same with a placement that was made elsewhere.
+    /// Like `set_members`, with a placement computed elsewhere.
     pub fn set_placement(&mut self, placement: Arc<Placement>) -> Vec<RingEvent> {
         let old = mem::replace(&mut self.placement, placement);
         if old == self.placement {
@@ -225,7 +229,7 @@ impl RingView {
         events
     }
 
-    /// Tells once, with [`RingEvent::Left`], when a name leaves this member.
+    /// Emits [`RingEvent::Left`] once, when a name leaves this member.
     ///
     /// # Errors
     ///
@@ -234,8 +238,8 @@ impl RingView {
         self.add_mine(name, Awaits::Leaving)
     }
 
-    /// As [`track`](Self::track), and also tells, with [`RingEvent::NextChanged`], who is the next in line: the present
-    /// one at once, if there is one, and each other that becomes it.
+    /// Like [`track`](Self::track), and also emits [`RingEvent::NextChanged`] for the name's
+    /// successor: immediately for the current one, if any, and then on each change.
     ///
     /// # Errors
     ///
@@ -249,7 +253,7 @@ impl RingView {
         Ok((track, next_changed(track, next, None)))
     }
 
-    /// Tells once, with [`RingEvent::Came`], when this member becomes owner of a name.
+    /// Emits [`RingEvent::Came`] once, when this member becomes the owner of a name.
     ///
     /// # Errors
     ///
@@ -261,7 +265,8 @@ impl RingView {
         self.add(slot_of(name), Awaits::Coming)
     }
 
-    /// Ends a track without a word. False if there is none: it has told already, or was ended before.
+    /// Ends a track without an event. Returns false if the track has already fired or been
+    /// cancelled.
     pub fn cancel(&mut self, track: TrackId) -> bool {
         self.tracks.remove(&track).is_some()
     }
@@ -272,7 +277,8 @@ impl RingView {
         self.tracks.len()
     }
 
-    /// The member closes: every track is over, and those of names that it owned say so.
+    /// Ends every track because the member is closing. Returns `Left` events for the names that it
+    /// owned.
     pub fn close(&mut self) -> Vec<RingEvent> {
         let tracks = mem::take(&mut self.tracks).into_iter();
         let owned = tracks.filter(|(_, track)| track.awaits != Awaits::Coming);
@@ -296,7 +302,7 @@ impl RingView {
         Ok(track)
     }
 
-    /// Which slots left this member, and which came.
+    /// Events for the slots that this member has lost and gained.
     fn changes(&self, old: &Placement) -> Vec<RingEvent> {
         let mut moved: BTreeMap<Option<MemberId>, Vec<Range<u32>>> = BTreeMap::new();
         let mut stolen = moved.clone();
@@ -314,7 +320,7 @@ impl RingView {
     }
 }
 
-/// Nothing when it is the same member as before, or none.
+/// Returns `None` if the successor is unchanged or there is none.
 fn next_changed(
     track: TrackId,
     next: Option<MemberId>,

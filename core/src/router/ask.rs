@@ -1,4 +1,4 @@
-//! Questions: reads, the pages of a scan, a member's word of itself.
+//! Routing of queries: reads, scan pages and member status.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,14 +15,14 @@ use crate::shard::topic::query::TopicAnswer;
 use crate::time::Instant;
 use crate::wire::message::{AskError, Leave, MemberStatus, Message};
 
-/// A question under way.
+/// A pending query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Ask {
     pub(super) request: RequestId,
     pub(super) what: What,
     pub(super) turn: usize,
     pub(super) target: Option<MemberId>,
-    /// Where the last target has said to ask next: the leader, or itself.
+    /// The next target that the last one suggested: the leader, or itself.
     pub(super) hint: Option<MemberId>,
     pub(super) begun: Instant,
     pub(super) due: Instant,
@@ -37,7 +37,7 @@ pub(super) enum What {
         query: Query,
         linearizable: bool,
     },
-    /// A later page of a scan: only where the scan began, and only once.
+    /// A later page of a scan. It goes only to the member where the scan began, and runs only once.
     Page {
         group: GroupId,
         member: MemberId,
@@ -46,12 +46,12 @@ pub(super) enum What {
     },
     Status {
         member: MemberId,
-        /// Whether it is told to leave, too.
+        /// Whether the member is also requested to leave.
         leave: Leave,
     },
 }
 
-/// A scan that may go on.
+/// An open scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Cursor {
     pub(super) group: GroupId,
@@ -85,7 +85,8 @@ impl Router {
         self.ask(now, request, deadline, What::Status { member, leave });
     }
 
-    /// The next page of a scan, or its end. False when the cursor is not known (any more).
+    /// Requests the next page of a scan, or closes the scan. Returns false if the cursor is unknown
+    /// or has expired.
     pub(crate) fn page(
         &mut self,
         now: Instant,
@@ -110,7 +111,7 @@ impl Router {
         true
     }
 
-    /// A name for a new scan's snapshot.
+    /// Generates the id of a new scan's snapshot.
     pub(crate) fn new_cursor(&mut self) -> CursorId {
         CursorId(self.rng.next())
     }
@@ -148,13 +149,13 @@ impl Router {
             What::Query { group, query, linearizable } => {
                 let hint = ask.hint.take();
                 if hint.is_some_and(|leader| !reach.is_connected(leader)) {
-                    // The replica that gave the hint keeps the question.
+                    // The replica that gave the hint still holds the query.
                     ask.due = now + wait;
                     self.ask_due.insert((ask.due, id));
                     return;
                 }
-                // First the own replica, else the leader; then one after the other. A turn at a
-                // semaphore and new logs are known to the leader first.
+                // Try the local replica first, or else the leader, and then each replica in turn.
+                // Semaphore grants and topic queries prefer the leader, which sees changes first.
                 let leader = leader_of(routes, *group);
                 let own = reach.local_replica(*group);
                 let is_turn = matches!(
@@ -171,7 +172,7 @@ impl Router {
                     if query.may_wait() {
                         wait += WATCH_WAIT;
                     } else if is_backup {
-                        wait *= 4; // On a slow link a second long answer would only add to the jam.
+                        wait *= 4; // On a slow link a second large response adds congestion.
                     }
                     let (query, linearizable, group) = (query.clone(), *linearizable, *group);
                     let ask = Message::Ask { call: id, group, query, linearizable };
@@ -182,8 +183,8 @@ impl Router {
             }
             What::Page { group, member, cursor, query } => {
                 let (group, member, cursor) = (*group, *member, *cursor);
-                // Asked a second time it would skip a page, so it is asked again only while
-                // the replica says that the first query is pending.
+                // Running the query twice would skip a page, so it is repeated only while the
+                // replica reports the first one as pending.
                 if (ask.turn > 0 && ask.hint.take().is_none()) || !reach.is_connected(member) {
                     let request = ask.request;
                     self.cursors.remove(&cursor);
@@ -210,13 +211,13 @@ impl Router {
         self.ask_due.insert((ask.due, id));
     }
 
-    /// The group that a query under way is for.
+    /// The group that a pending query is for.
     pub(crate) fn group_of_ask(&self, id: u64) -> Option<GroupId> {
         let What::Query { group, .. } = self.asks.get(&id)?.what else { return None };
         Some(group)
     }
 
-    /// An answer to a question.
+    /// Handles the response to a query.
     pub(crate) fn on_answer(
         &mut self,
         now: Instant,
@@ -230,7 +231,8 @@ impl Router {
         let is_backup = matches!(ask.what, What::Query { query: Query::Backup { .. }, .. });
         let lacks_snapshot = is_backup && matches!(result, Ok(Answer::NoCursor));
         let mut result = if lacks_snapshot { Err(AskError::NotReplica) } else { result };
-        // Each replica has its own history: one that has restarted lacks what another still has.
+        // Each replica has its own history, and a restarted replica may lack changes that another
+        // still has.
         if let (Ok(Answer::Compacted { .. }), What::Query { group, .. }) = (&result, &ask.what) {
             let (replicas, _) = describe(*group);
             ask.compacted += 1;
@@ -245,7 +247,7 @@ impl Router {
             return;
         }
         let Ok(answer) = result else {
-            // Another replica, a little later; an answer of one that is not asked any more changes nothing.
+            // Retry at another replica after a pause. Ignore errors from an earlier target.
             if ask.target == Some(from) && matches!(ask.what, What::Query { .. }) {
                 self.ask_due.remove(&(ask.due, id));
                 (ask.hint, ask.due) = (None, now + PAUSE);
@@ -253,7 +255,8 @@ impl Router {
                     (ask.hint, ask.due) = (Some(leader), now);
                 }
                 self.ask_due.insert((ask.due, id));
-                // A reader that never writes would else get each page from both of them.
+                // Remember the leader. Otherwise a reader that never writes would get each page
+                // from both replicas.
                 if let What::Query { group, query: Query::Topic { .. }, .. } = ask.what
                     && let Some(leader) = ask.hint
                 {
@@ -297,8 +300,8 @@ impl Router {
         self.end_call(ask.request, result, out);
     }
 
-    /// An answer of a replica that did not ask its leader. It was told how old it was there when it left; the whole time
-    /// since the question is counted as its way.
+    /// Handles the response to a local read. `age` is the staleness bound when the response was
+    /// sent, and the whole time since the query began is added to it.
     pub(crate) fn on_local_answer(
         &mut self,
         now: Instant,
@@ -319,7 +322,7 @@ impl Router {
                 let cursor = self.note_cursor(now, from, &ask.what, &page);
                 Ok(Reply::Page { page, cursor, age })
             }
-            // Nothing else is asked like this.
+            // No other query is sent as a local read.
             Answer::Info(_)
             | Answer::Changes { .. }
             | Answer::Compacted { .. }
@@ -332,7 +335,7 @@ impl Router {
         self.end_call(ask.request, result, out);
     }
 
-    /// Remembers where a scan can go on, or forgets it.
+    /// Records where a scan continues, or forgets a finished scan.
     fn note_cursor(
         &mut self,
         now: Instant,
@@ -360,7 +363,7 @@ impl Router {
         }
     }
 
-    /// What a member says of itself.
+    /// Handles a member's status response.
     pub(crate) fn on_status(&mut self, id: u64, status: Box<MemberStatus>, out: &mut Vec<Output>) {
         if let Some(ask) = self.asks.remove(&id) {
             self.ask_due.remove(&(ask.due, id));

@@ -1,11 +1,11 @@
 //! Paces large writes.
 //!
-//! Each route has about [`ROUTE_BYTES`] in flight. More would only wait in the shard's log, ahead
-//! of lease renewals, or be refused by the leader and sent again.
+//! Each route has about [`ROUTE_BYTES`] in flight. More would only wait in the shard's Raft log,
+//! ahead of lease renewals, or be refused by the leader and sent again.
 //!
-//! A connection drops large writes beyond 80 MiB, which are then repeated. Up to the default,
-//! `calls_bytes` itself bounds what is sent at once. Above it, further writes wait in the queue of
-//! their route until earlier ones are answered.
+//! A connection drops large writes beyond 80 MiB, and they must then be repeated. Up to its default
+//! value, `calls_bytes` itself bounds the bytes in flight. With a higher value, further writes wait
+//! in their route's queue until earlier ones complete.
 
 use super::Router;
 use super::route::Lane;
@@ -37,7 +37,7 @@ impl Router {
     }
 }
 
-/// Above the longest value by default, so that two of those overlap.
+/// Larger than the default maximum value size, so that two such values can be in flight together.
 const ROUTE_BYTES: usize = 9 << 20;
 const UNPACED_BYTES: usize = 64 << 20;
 const SHARED_BYTES: usize = 16 << 20;
@@ -87,7 +87,8 @@ mod tests {
         send_burst(&Limits::default(), (12, 1), ROUTE_BYTES + (4 << 20));
     }
 
-    /// Puts of 4 MiB, spread over some shards, of which at most `most` bytes are sent at once.
+    /// Sends puts of 4 MiB over several shards, and asserts that at most `most` bytes are in
+    /// flight.
     fn send_burst(limits: &Limits, (puts, shards): (u32, u32), most: usize) {
         let mut router = Router::new(Timers::default(), limits, Rng::new(1));
         let (mut now, mut replies) = (Instant(1), Vec::new());

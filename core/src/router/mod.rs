@@ -1,15 +1,17 @@
-//! The application's calls on their way: to the leader of a shard for writes, to a replica for reads, again and
-//! elsewhere until there is an answer or the deadline has come.
+//! Routes calls: writes to a shard's leader, and reads to a replica. A call is retried, on other
+//! members if necessary, until it gets a response or reaches its deadline.
 //!
-//! Writes are exactly-once by sessions (Lee et al., *Implementing Linearizability at Large Scale and Low Latency*,
-//! SOSP 2015, "RIFL"): this node has a session for each [`Lane`] it writes to; every command has a number in it,
-//! and is sent again under that number until it is answered. What keeps that right:
+//! Sessions make writes exactly-once (Lee et al., *Implementing Linearizability at Large Scale and
+//! Low Latency*, SOSP 2015, "RIFL"). This node has one session for each [`Lane`] that it writes to.
+//! Every command has a sequence number in its session, and is resent with that number until it gets
+//! a response. Three rules make this correct:
 //!
-//! 1. A number is never given to another command, with one exception: a caller that gave up leaves its number to a
-//!    [`Command::Skip`]. Whichever of the two stands first in the log is applied; the other never is.
-//! 2. A session is never opened by a retry. When the group has forgotten the session, what was ever sent in it has an
-//!    unknown outcome, and only what was never sent goes on in a new one.
-//! 3. `first` never passes an unanswered number, so that the group keeps every reply that may still be asked for.
+//! 1. A number is never reused, except that a [`Command::Skip`] takes the number of a call that
+//!    timed out. Only the one of the two that comes first in the Raft log is applied.
+//! 2. A retry never opens a session. When the group has expired a session, every unanswered command
+//!    sent in it has an unknown outcome. Only unsent commands move to a new session.
+//! 3. `first` never passes an unanswered number, so that the group keeps every reply that may still
+//!    be requested.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -39,9 +41,9 @@ use crate::wire::message::Message;
 use ask::{Ask, Cursor};
 use route::{Lane, Route, Session, encode};
 
-/// Whom this node can reach, as the router sees it.
+/// The router's view of the reachable members and replicas.
 pub(crate) trait Reach {
-    /// True when a message to this member would leave now (or it is this node).
+    /// Whether a message to this member can be sent now. Also true for this member itself.
     fn is_connected(&self, member: MemberId) -> bool;
     /// Members with a replica of the group, the preferred leader first.
     fn replicas(&self, group: GroupId) -> Vec<MemberId>;
@@ -49,7 +51,7 @@ pub(crate) trait Reach {
     fn local_replica(&self, group: GroupId) -> Option<MemberId>;
 }
 
-/// All calls under way.
+/// All pending calls of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Router {
     timers: Timers,
@@ -61,16 +63,16 @@ pub(crate) struct Router {
     calls_bytes: usize,
     deadlines: BTreeSet<(Instant, RequestId)>,
     routes: BTreeMap<Lane, Route>,
-    /// Routes that have something to send or to wait for, each with when it is driven next.
-    /// Whatever changes a route makes that [`AT_ONCE`].
+    /// The routes with work to send or await, each with the time at which it is driven next. Any
+    /// change to a route sets that time to [`AT_ONCE`].
     active: BTreeMap<Lane, Instant>,
     asks: BTreeMap<u64, Ask>,
     ask_due: BTreeSet<(Instant, u64)>,
     next_ask: u64,
     cursors: BTreeMap<CursorId, Cursor>,
-    /// Who last had a group's snapshot for a backup.
+    /// The member that last served each group's backup snapshot.
     copied_from: BTreeMap<GroupId, MemberId>,
-    /// Answers to calls that the node made of itself.
+    /// The replies to the node's internal calls.
     own: Vec<(RequestId, Result<Reply, Failure>)>,
 }
 
@@ -81,7 +83,7 @@ struct Call {
     at: At,
 }
 
-/// Where a call is.
+/// The location of a pending call in the router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum At {
     Queue(Lane),
@@ -89,13 +91,13 @@ enum At {
     Ask(u64),
 }
 
-/// How long nothing is sent to a group whose leader is busy or not known.
+/// The backoff for a group whose leader is busy or unknown.
 const PAUSE: Duration = Duration::from_millis(50);
 const AT_ONCE: Instant = Instant(0);
 
 impl Router {
     pub(crate) fn new(timers: Timers, limits: &Limits, mut rng: Rng) -> Self {
-        // Drawn, so that a late answer to a question of this node's last life answers none of this one's.
+        // Random, so that a late response to this node's previous run matches no query of this run.
         let next_ask = rng.next() >> 2;
         Self {
             timers,
@@ -117,12 +119,12 @@ impl Router {
         }
     }
 
-    /// Answers to calls that the node made of itself.
+    /// The replies to the node's internal calls.
     pub(crate) fn take_own(&mut self) -> Vec<(RequestId, Result<Reply, Failure>)> {
         core::mem::take(&mut self.own)
     }
 
-    /// Which limit a call of this size would pass, if any.
+    /// The limit that a call of this size would exceed, if any.
     pub(crate) fn full(&self, bytes: usize) -> Option<(&'static str, usize)> {
         if self.calls.len() >= self.calls_max {
             return Some(("the table of calls", self.calls_max));
@@ -172,7 +174,7 @@ impl Router {
         }
     }
 
-    /// Ends the calls whose deadline has come.
+    /// Times out the calls whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Instant, out: &mut Vec<Output>) {
         while let Some(&(deadline, request)) = self.deadlines.first() {
             if deadline > now {
@@ -187,7 +189,7 @@ impl Router {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    /// Ends what is overdue and sends what is due.
+    /// Times out overdue calls, and sends the messages that are due.
     pub(crate) fn drive(
         &mut self,
         now: Instant,
@@ -217,7 +219,7 @@ impl Router {
         }
     }
 
-    /// When `drive` has something to do again. `flush` has just called it.
+    /// When `drive` must next be called. Assumes that `flush` has just called it.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let call = self.expires();
         let ask = self.ask_due.first().map(|&(at, _)| at);
@@ -249,14 +251,14 @@ impl Router {
                 if let Some(ask) = self.asks.remove(&id) {
                     self.ask_due.remove(&(ask.due, id));
                 }
-                // A read changes nothing: nothing can have happened.
+                // A read has no effect, so its outcome is never unknown.
                 Failure::Deadline
             }
         };
         self.end_call(request, Err(failure), out);
     }
 
-    /// A member can no longer be reached: whatever it was asked is asked elsewhere.
+    /// Redirects the calls that were sent to a disconnected member.
     pub(crate) fn on_disconnected(&mut self, now: Instant, member: MemberId) {
         self.active.values_mut().for_each(|due| *due = AT_ONCE);
         for route in self.routes.values_mut() {
@@ -282,7 +284,7 @@ impl Router {
         }
     }
 
-    /// The node has halted: every call ends.
+    /// Fails all pending calls after a halt.
     pub(crate) fn close(&mut self, out: &mut Vec<Output>) {
         let calls: Vec<(RequestId, At)> =
             self.calls.iter().map(|(&id, call)| (id, call.at)).collect();
@@ -302,12 +304,12 @@ impl Router {
         self.ask_due.clear();
     }
 
-    /// Calls under way.
+    /// The number of pending calls.
     pub(crate) fn len(&self) -> usize {
         self.calls.len()
     }
 
-    /// Who leads a group, as far as this node has learned from answers.
+    /// The leader of a group, as learned from responses.
     pub(crate) fn leader(&self, group: GroupId) -> Option<MemberId> {
         leader_of(&self.routes, group)
     }
@@ -329,13 +331,14 @@ impl Router {
     }
 }
 
-/// The leader of a group, by the lane that was answered last.
+/// The leader of a group, according to the lane with the latest response.
 fn leader_of(routes: &BTreeMap<Lane, Route>, group: GroupId) -> Option<MemberId> {
     let led = routes.range(Lane::both(group)).filter_map(|(_, r)| Some((r.used, r.leader?)));
     led.max().map(|(_, leader)| leader)
 }
 
-/// Whom to ask: the one preferred if it can be reached; else, by turns, the replicas that can.
+/// Chooses the preferred member if it is reachable, and otherwise the reachable replicas in
+/// round-robin order.
 fn choose_replica(
     group: GroupId,
     turn: usize,

@@ -1,4 +1,4 @@
-//! The way to one group's leader: a session, and what is numbered in it.
+//! Routing of writes to one group's leader: a session and its numbered commands.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -20,9 +20,9 @@ use crate::wire::message::Message;
 
 /// One of the two sessions that a node may have with a group.
 ///
-/// A plain write may wait for a transaction's lock, and its session waits with it. Steps of
-/// transactions and leases never wait, and have a session of their own. Otherwise the step that
-/// frees a lock could stand behind a write that waits for it.
+/// A plain write may wait for a transaction's lock, which blocks its session. Steps of transactions
+/// and leases never wait, and have a separate session. Otherwise the step that releases a lock
+/// could be queued behind a write that waits for that lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Lane {
     group: GroupId,
@@ -43,23 +43,23 @@ impl Lane {
     }
 }
 
-/// The way to one group's leader.
+/// The state of one lane's writes to a group's leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Route {
     pub(super) leader: Option<MemberId>,
-    /// Whom to ask next while the leader is not known.
+    /// The round-robin position among the replicas, used while the leader is unknown.
     pub(super) turn: usize,
-    /// To whom the unanswered were sent last.
+    /// The member to which the unanswered commands were last sent.
     pub(super) target: Option<MemberId>,
     pub(super) session: Session,
     pub(super) next_seq: Seq,
-    /// Numbered and unanswered.
+    /// Commands that have a sequence number and no response yet.
     pub(super) window: BTreeMap<Seq, Write>,
-    /// Not numbered yet.
+    /// Commands that have no sequence number yet.
     pub(super) queue: VecDeque<(RequestId, Bytes)>,
-    /// Nothing is sent before this.
+    /// Nothing is sent before this time.
     pub(super) pause_until: Instant,
-    /// What was sent and not answered is sent again then.
+    /// When the unanswered commands are resent.
     pub(super) retry_at: Instant,
     /// When commands were last sent while none was unanswered.
     awaited_since: Instant,
@@ -76,16 +76,16 @@ pub(super) enum Session {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Write {
-    /// None when its caller has given up.
+    /// `None` if the call has timed out.
     pub(super) request: Option<RequestId>,
     pub(super) command: Bytes,
     /// Whether the group may have seen the command.
     pub(super) ever_sent: bool,
-    /// Whether it is on its way to the present target.
+    /// Whether the command has been sent to the current target.
     pub(super) sent: bool,
 }
 
-/// About how many bytes of commands one message holds; a longer command has one to itself.
+/// Approximate bytes of commands per message. A longer command gets its own message.
 const PROPOSE_BYTES: usize = 1 << 20;
 /// Commands of at least this size postpone the retry, by `LARGE_TIME` for each multiple of it.
 const LARGE_BYTES: usize = 256 << 10;
@@ -105,7 +105,7 @@ impl Router {
         if route.is_idle() || now < route.pause_until {
             return;
         }
-        // No answer for a while: the leader may be another by now.
+        // The responses are overdue, so the leader may have changed.
         if now >= route.retry_at && route.awaits() {
             route.lose_target();
         }
@@ -116,8 +116,8 @@ impl Router {
         let target = route.target.expect("just chosen");
         match route.session {
             Session::Open(session) => {
-                // An idle session may have been forgotten: what has nothing under way begins a new one, well
-                // before the group's own patience ends.
+                // The group may have expired an idle session. A route with nothing in flight opens
+                // a new one well before that can happen.
                 if route.window.is_empty() && now.since(route.used) > self.timers.session_ttl / 2 {
                     route.session = Session::None;
                     route.open(now, group, target, &self.timers, &mut self.rng, send);
@@ -137,7 +137,7 @@ impl Router {
                     call.at = At::Window(lane, seq);
                 }
                 if route.window.is_empty() {
-                    // There is no room, and no answer will drive this route again.
+                    // There is no room, and no pending response will drive this route again.
                     route.pause_until = now + PAUSE;
                 }
                 let idle = !route.awaits();
@@ -148,7 +148,7 @@ impl Router {
                 if idle {
                     (route.retry_at, route.awaited_since) = (now + self.timers.retry, now);
                 }
-                // To repeat large commands that are still being sent would only slow them down.
+                // Resending large commands that are still in transit would only slow them down.
                 let lengths = parts.iter().flatten().map(|(_, command)| command.len());
                 let large = lengths.filter(|&len| len >= LARGE_BYTES).sum::<usize>() / LARGE_BYTES;
                 let transfer = LARGE_TIME.saturating_mul(u32::try_from(large).unwrap_or(u32::MAX));
@@ -165,7 +165,7 @@ impl Router {
         }
     }
 
-    /// A session was opened.
+    /// Handles a newly opened session.
     pub(crate) fn on_opened(
         &mut self,
         now: Instant,
@@ -185,7 +185,7 @@ impl Router {
         self.active.insert(lane, AT_ONCE);
     }
 
-    /// What became of commands.
+    /// Handles the outcomes of commands.
     pub(crate) fn on_proposed(
         &mut self,
         now: Instant,
@@ -253,7 +253,8 @@ impl Router {
         }
     }
 
-    /// The asked member does not lead the group. Its `hint` is a member that can be reached, or none.
+    /// Handles a response that `from` does not lead the group. `hint` is the leader, if it is known
+    /// and reachable.
     pub(crate) fn on_not_leader(
         &mut self,
         now: Instant,
@@ -267,14 +268,14 @@ impl Router {
             }
             route.lose_target();
             route.leader = hint.filter(|&hint| hint != from);
-            // With a leader's name at once; without, when one may have been elected.
+            // Retry immediately if the leader is known. Otherwise allow time for an election.
             if route.leader.is_none() {
                 route.pause_until = now + PAUSE;
             }
         }
     }
 
-    /// A replica on this member knows who leads.
+    /// Records the leader that a local replica has reported.
     pub(crate) fn on_leader(&mut self, group: GroupId, leader: MemberId) {
         for route in self.routes_to_change(group) {
             if route.leader == Some(leader) {
@@ -288,10 +289,10 @@ impl Router {
         }
     }
 
-    /// The leader has no room now.
+    /// Backs off because the leader has no room for proposals.
     pub(crate) fn on_busy(&mut self, now: Instant, from: MemberId, group: GroupId) {
-        // Steps come again first. A write that waits for a lock would else take the leader's last
-        // room each time, from the step that frees the lock.
+        // Retry the lane of steps first. Otherwise a write that waits for a lock could repeatedly
+        // take the leader's remaining room from the step that releases the lock.
         let mut pause = PAUSE;
         for route in self.routes_to_change(group).rev() {
             if route.target == Some(from) && route.awaits() {
@@ -329,19 +330,19 @@ impl Route {
         self.window.is_empty() && self.queue.is_empty()
     }
 
-    /// When a route that was just driven has something to do again, unless it changes before.
+    /// When a route that was just driven must be driven again, unless it changes first.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let due = if now < self.pause_until { self.pause_until } else { self.retry_at };
         (!self.is_idle()).then_some(due)
     }
 
-    /// True when an answer is awaited.
+    /// Whether a response is outstanding.
     fn awaits(&self) -> bool {
         matches!(self.session, Session::Opening { sent: true, .. })
             || self.window.values().any(|write| write.sent)
     }
 
-    /// Everything unanswered is to be sent again, as soon as the route is not paused.
+    /// Marks all unanswered commands for resending once the route is not paused.
     fn resend(&mut self) {
         self.retry_at = Instant(0);
         for write in self.window.values_mut() {
@@ -352,7 +353,7 @@ impl Route {
         }
     }
 
-    /// Everything unanswered goes to another replica.
+    /// Redirects all unanswered commands to another replica.
     pub(super) fn lose_target(&mut self) {
         self.resend();
         self.target = None;
@@ -360,7 +361,7 @@ impl Route {
         self.turn += 1;
     }
 
-    /// True when there is somebody to send to.
+    /// Chooses a target. Returns false if no replica is reachable.
     fn choose_target(&mut self, group: GroupId, reach: &impl Reach) -> bool {
         if self.target.is_some_and(|target| reach.is_connected(target)) {
             return true;
@@ -390,7 +391,7 @@ impl Route {
         send.push((target, Message::Open { group, nonce }));
     }
 
-    /// What is to be sent now, in messages of about `PROPOSE_BYTES`.
+    /// Takes the unsent commands, split into messages of about `PROPOSE_BYTES`.
     fn take_unsent(&mut self) -> Vec<Vec<(Seq, Bytes)>> {
         let mut parts: Vec<Vec<(Seq, Bytes)>> = Vec::new();
         let mut bytes = PROPOSE_BYTES;
@@ -413,7 +414,7 @@ impl Route {
 }
 
 pub(super) fn encode(command: &Command<Bytes>) -> Vec<u8> {
-    // To count is cheaper than to let the vector grow.
+    // Computing the size first is cheaper than growing the vector.
     let size = postcard::serialize_with_flavor(command, Size::default());
     let encoded = size.and_then(|size| postcard::to_extend(command, Vec::with_capacity(size)));
     encoded.expect("memory is the only limit")
@@ -429,7 +430,7 @@ fn reply_of(outcome: Outcome) -> Result<Reply, Failure> {
         Outcome::Transaction(outcome) => Ok(Reply::Step(outcome)),
         Outcome::Topic(outcome) => Ok(Reply::Topic(outcome)),
         Outcome::Placed { wall_ms, ids } => Ok(Reply::Placed { wall_ms, ids }),
-        // No skip is sent while the caller waits, so the shard itself has passed the command over.
+        // No skip is sent while the caller waits, so the shard itself has skipped the command.
         Outcome::Skipped => Err(Failure::Locked),
     }
 }

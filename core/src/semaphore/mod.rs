@@ -1,17 +1,18 @@
-//! What this node holds and waits for: permits, locks, leaderships, and the leases of its keys.
+//! The leases that this node holds or waits for: permits, locks, leadership, and the leases of its
+//! ephemeral keys.
 //!
-//! A command that finds nothing free takes a place in the replicated queue and is answered at once.
-//! This machine then asks to be told when its turn has come, keeps places and leases alive with one
-//! command for each group, and counts by itself how long it may rely on each. What a crash or a
-//! lost message does to that:
+//! An acquire that finds nothing free takes a place in the replicated queue, and the shard responds
+//! immediately. This state machine then waits for the grant with a query. It renews queue places
+//! and leases with one command per group, and computes locally how long each lease is guaranteed.
+//! Crashes and lost messages are handled as follows:
 //!
-//! 1. A lease is counted from the moment at which the command was sent that confirmed it last,
-//!    never from its answer ([`countable`]). So this node stops before the shard gives the place to
-//!    somebody else.
-//! 2. An acquire that fails or is cancelled may have left a row in the shard. The node undoes what
-//!    that call did, and nothing else (`undo.rs`).
-//! 3. A place that was not kept in time is asked for again, at the queue's end. If the semaphore
-//!    was removed meanwhile, the caller hears that there is none: it is not made anew.
+//! 1. A lease is counted from the time at which its last confirmed command was sent, never from the
+//!    response ([`countable`]). This node therefore stops using the lease before the shard grants
+//!    it to another holder.
+//! 2. An acquire that fails or is cancelled may have left a row in the shard. The node undoes the
+//!    effect of that call only (`undo.rs`).
+//! 3. If a queue place expires, the acquire is repeated at the end of the queue. If the semaphore
+//!    was destroyed meanwhile, it is not recreated, and the caller learns that it does not exist.
 
 mod transactions;
 mod undo;
@@ -34,49 +35,49 @@ use crate::shard::semaphore::command::{
 use crate::shard::ttl::Life;
 use crate::time::Instant;
 
-/// All of them.
+/// All leases and pending acquires of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Leases {
     all: BTreeMap<u64, Lease>,
     next: u64,
-    /// By token, once there is one.
+    /// Lease ids by token, for those that have a token.
     tokens: BTreeMap<(GroupId, Token), u64>,
-    /// The holders' names of those with [`Undo::Release`].
+    /// The holder names of the leases with [`Undo::Release`].
     generated: BTreeSet<Bytes>,
-    /// When each of them wants to be looked at.
+    /// The next timer of each lease.
     due: BTreeSet<(Instant, u64)>,
     keeping: BTreeMap<GroupId, Keeping>,
-    /// The leases to which living keys of this node are bound.
+    /// The lease to which this node's ephemeral keys are bound, for each group.
     lives: BTreeMap<GroupId, Lives>,
-    /// Unanswered commands that remove rows for which no caller waits.
+    /// Pending commands that remove rows for which no caller waits.
     undoing: BTreeMap<u64, (GroupId, SemaphoreCommand<Bytes>)>,
     /// The call that waits for `undoing` to be empty, and its deadline.
     releasing: Option<(RequestId, Instant)>,
-    /// Releases whose callers wait less long than their commands are tried.
+    /// Releases whose caller's deadline is earlier than that of their command.
     hurried: BTreeSet<(Instant, RequestId)>,
-    /// The leases that transactions under way give back.
+    /// The leases that pending transactions release.
     transacted: BTreeSet<(RequestId, u64)>,
     steps: Vec<Step>,
 }
 
-/// What the node is to do for them.
+/// An action for the node to execute.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
-    /// A call of its own.
+    /// Makes an internal call.
     Write { group: GroupId, command: Command<Bytes>, deadline: Instant, what: CallPurpose },
-    /// Asks whether a place has become a holding.
+    /// Queries whether a queue place has been granted.
     Await { group: GroupId, token: Token, deadline: Instant, what: CallPurpose },
-    /// A caller's write, which needed a lease first.
+    /// Sends a caller's put of an ephemeral key, now that its lease is held.
     Put { request: RequestId, group: GroupId, command: Command<Bytes>, deadline: Instant },
-    /// A caller's call has ended.
+    /// Completes a caller's call.
     Reply { request: RequestId, result: Result<Reply, Failure> },
-    /// A lease that this node keeps lasts on.
+    /// Reports that a lease was renewed automatically.
     Renewed { holder: Bytes, token: Token, until: Instant },
-    /// The application is to know that this is lost.
+    /// Reports that a lease was lost.
     Lost { name: Bytes, holder: Bytes, token: Token },
 }
 
-/// What a call of the node's own is for.
+/// The purpose of an internal call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum CallPurpose {
     Acquire(u64),
@@ -88,7 +89,7 @@ pub(crate) enum CallPurpose {
     Undo(u64),
 }
 
-/// What an application asks for.
+/// The parameters of an acquire.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct AcquireRequest {
     pub(crate) name: Bytes,
@@ -96,7 +97,7 @@ pub(crate) struct AcquireRequest {
     pub(crate) want: Want,
     pub(crate) lease: u64,
     pub(crate) value: Bytes,
-    /// How long it waits for its turn.
+    /// The maximum time to wait in the queue.
     pub(crate) wait: Duration,
     /// Whether this node renews the lease.
     pub(crate) keep: bool,
@@ -107,18 +108,18 @@ pub(crate) struct AcquireRequest {
 struct Lease {
     group: GroupId,
     acquire_request: AcquireRequest,
-    /// Who waits for it.
+    /// The call that waits for the lease.
     request: Option<RequestId>,
     /// The call by which it can be cancelled, also after the reply.
     origin: Option<RequestId>,
     /// Whether an earlier command of this call may have created a row.
     may_have_row: bool,
-    /// Until when.
+    /// When waiting in the queue times out.
     until: Instant,
-    /// Until when the shard may take to answer.
+    /// The deadline for the shard's response.
     deadline: Instant,
-    /// When the command was sent that confirmed it last, or that is under way, and the stamp at
-    /// which it applied.
+    /// When the last confirmed or pending command was sent. `at` is the shard time at which it was
+    /// applied.
     sent: Instant,
     at: u64,
     stage: Stage,
@@ -132,19 +133,19 @@ enum Stage {
     Held(Token, Instant),
 }
 
-/// The command that keeps all of a group alive.
+/// The periodic command that renews all leases and queue places in one group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Keeping {
     next: Instant,
-    /// When it was sent, and what it keeps.
+    /// When the pending command was sent, and the tokens that it renews.
     under_way: Option<(Instant, Vec<Token>)>,
 }
 
-/// Living keys of a group.
+/// The lease of this node's ephemeral keys in one group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Lives {
     lease: u64,
-    /// Writes that wait for it.
+    /// The puts that wait for the lease.
     early: Vec<Early>,
 }
 
@@ -155,7 +156,7 @@ struct Early {
     key: EphemeralKey,
 }
 
-/// A key that lives as long as its writer.
+/// An ephemeral key, which expires when the node that wrote it stops.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct EphemeralKey {
     pub(crate) partition: Bytes,
@@ -171,7 +172,7 @@ impl EphemeralKey {
 }
 
 impl Leases {
-    /// Somebody asks for a permit, a lock or a leadership, and is answered by a `Reply`.
+    /// Starts acquiring a permit, a lock or leadership. A `Reply` step completes the call.
     pub(crate) fn acquire(
         &mut self,
         now: Instant,
@@ -189,7 +190,7 @@ impl Leases {
             acquire_request.undo = Undo::LeaveQueue;
         }
         let last = match acquire_request.undo {
-            // The last try needs time before the deadline: see `give_up`.
+            // Leave time for the final attempt before the deadline; see `time_out`.
             Undo::LeaveQueue => deadline - (deadline.since(now) / 10).min(MARGIN_MAX),
             Undo::Withdraw(_) | Undo::Release => deadline,
         };
@@ -211,7 +212,7 @@ impl Leases {
         id
     }
 
-    /// How many this node has or waits for.
+    /// The number of leases, pending acquires and pending undos.
     pub(crate) fn len(&self) -> usize {
         self.all.len() + self.undoing.len()
     }
@@ -229,7 +230,7 @@ impl Leases {
         self.steps.push(Step::Write { group, command, deadline, what });
     }
 
-    /// A lease shall last from now on.
+    /// Renews a lease, counting from now.
     pub(crate) fn renew(
         &mut self,
         now: Instant,
@@ -243,8 +244,7 @@ impl Leases {
         self.steps.push(Step::Write { group, command, deadline, what });
     }
 
-    /// Something is given back. From now on this node does not keep it, whatever becomes of the
-    /// command.
+    /// Releases a lease. This node stops renewing it, regardless of the command's outcome.
     pub(crate) fn release(
         &mut self,
         now: Instant,
@@ -259,7 +259,7 @@ impl Leases {
                 && lease.acquire_request.holder == holder
         };
         let id = match token {
-            // Who names another's token gives back nothing.
+            // A release with another holder's token releases nothing.
             Some(token) => {
                 let id = self.tokens.get(&(group, token)).copied();
                 id.filter(|id| is_it(&self.all[id]))
@@ -268,7 +268,7 @@ impl Leases {
         };
         let command = Command::Semaphore(SemaphoreCommand::Release { name, holder, token });
         let mut what = CallPurpose::Release(request);
-        // Given up with a short deadline, it would leave the others waiting for a whole lease.
+        // A release that timed out early would leave the waiters blocked until the lease expires.
         if deadline < now + RELEASE_MIN {
             self.hurried.insert((deadline, request));
             what = CallPurpose::HurriedRelease(deadline, request);
@@ -287,7 +287,7 @@ impl Leases {
         }
     }
 
-    /// A key is to live as long as this node.
+    /// Puts an ephemeral key, first acquiring the group's lease for such keys if necessary.
     pub(crate) fn put_living(
         &mut self,
         now: Instant,
@@ -322,7 +322,7 @@ impl Leases {
         self.lives.insert(group, Lives { lease, early });
     }
 
-    /// A call of the node's own has ended.
+    /// Handles the reply to an internal call.
     pub(crate) fn on_answer(
         &mut self,
         now: Instant,
@@ -349,7 +349,8 @@ impl Leases {
     fn on_acquired(&mut self, now: Instant, id: u64, result: Result<Reply, Failure>) {
         let is_wanted = self.is_wanted(id);
         let Some(lease) = self.all.get_mut(&id) else {
-            // Released before it was answered: that command stands behind this one.
+            // The lease was released before this reply. The release follows this command in the
+            // session.
             return;
         };
         lease.may_have_row |= matches!(
@@ -375,14 +376,14 @@ impl Leases {
                 self.keep_from(group, self.all[&id].sent + PLACE / 3);
                 self.await_turn(now, id);
             }
-            // A transaction is giving the holder's last lease back.
+            // A transaction is releasing the holder's previous lease.
             Ok(Reply::Semaphore(SemaphoreOutcome::Taken)) if now + KEEP_MIN < lease.until => {
                 self.look_at(id, Some(now + KEEP_MIN));
             }
             Err(Failure::Deadline | Failure::OutcomeUnknown) if lease.may_have_row => {
                 self.abort(now, id, Err(Failure::Deadline));
             }
-            // A transaction that has locked the row of an earlier try may still abort.
+            // A transaction that has locked the row of an earlier attempt may still abort.
             Ok(_) if lease.may_have_row && lease.acquire_request.undo != Undo::LeaveQueue => {
                 self.abort(now, id, result);
             }
@@ -393,7 +394,7 @@ impl Leases {
     fn await_turn(&mut self, now: Instant, id: u64) {
         let lease = &self.all[&id];
         let Stage::Waiting(token) = lease.stage else { return };
-        // Asked anew until the lease itself is given up.
+        // The query is repeated until the acquire times out.
         let deadline = lease.until.max(now + Duration::from_millis(1));
         let (group, what) = (lease.group, CallPurpose::Turn(id));
         self.steps.push(Step::Await { group, token, deadline, what });
@@ -413,17 +414,17 @@ impl Leases {
         }
     }
 
-    /// The shard says that this node has it until `ends`.
+    /// Handles a grant that lasts until shard time `ends`.
     fn hold(&mut self, now: Instant, id: u64, token: Token, ends: u64) {
         let lease = self.all.get_mut(&id).expect("its caller has it");
         let until = lease.sent + countable(ends.saturating_sub(lease.at));
-        // The answer came so late that it may be over: what it tells cannot be relied on.
+        // The response arrived so late that the lease may have expired.
         if until <= now {
             return self.ask_again(now, id);
         }
         lease.stage = Stage::Held(token, until);
         let (group, request) = (lease.group, lease.request.take());
-        // A holder that asked twice has it twice, and it is kept and counted once.
+        // A holder that acquires twice gets the same lease, which is renewed and counted once.
         if let Some(other) = self.tokens.insert((group, token), id).filter(|&other| other != id)
             && matches!(self.all[&other].stage, Stage::Held(..))
         {
@@ -447,11 +448,12 @@ impl Leases {
         }
     }
 
-    /// Two calls of this node hold one row. The later takes over what the earlier relies on.
+    /// Merges two calls of this node that hold the same row. The later call takes over the
+    /// guarantees of the earlier one.
     fn merge(&mut self, earlier: u64, later: u64) {
         let old = self.remove(earlier).expect("a token has its lease");
         let new = self.all.get_mut(&later).expect("its caller has it");
-        // Cancelling the repeated call must not end what the first one has.
+        // Cancelling the repeated call must not release the first call's lease.
         new.origin = None;
         if old.acquire_request.undo == Undo::Release {
             new.acquire_request.undo = Undo::Release;
@@ -467,7 +469,7 @@ impl Leases {
         self.transacted.extend(moved);
     }
 
-    /// Its place or its lease is over before it was any use.
+    /// Repeats an acquire whose queue place or lease expired before it could be used.
     fn ask_again(&mut self, now: Instant, id: u64) {
         let lease = self.all.get_mut(&id).expect("its caller has it");
         lease.acquire_request.want = lease.acquire_request.want.without_creating();
@@ -481,7 +483,7 @@ impl Leases {
         self.ask(now, id, until.max(deadline));
     }
 
-    /// Whether writes of living keys wait for this lease. As long as any does it is asked for.
+    /// Whether puts of ephemeral keys wait for this lease. The acquire is retried while any do.
     fn is_wanted(&self, id: u64) -> bool {
         self.lives.values().any(|lives| lives.lease == id && !lives.early.is_empty())
     }
@@ -512,14 +514,14 @@ impl Leases {
         Some(lease)
     }
 
-    /// A token leads elsewhere when its holder has asked again.
+    /// Removes a token from the index, unless a repeated acquire has taken it over.
     fn forget_token(&mut self, id: u64, token: (GroupId, Token)) {
         if self.tokens.get(&token) == Some(&id) {
             self.tokens.remove(&token);
         }
     }
 
-    /// The lease is lost: whoever holds it must stop.
+    /// Reports a lease as lost and removes it. Its holder must stop.
     fn lose(&mut self, id: u64) {
         let Some(lease) = self.all.get(&id) else { return };
         let Stage::Held(token, _) = lease.stage else { return };
@@ -559,13 +561,13 @@ impl Leases {
         self.steps.push(Step::Reply { request, result });
     }
 
-    /// The group's places and leases are to be kept at this time, or earlier.
+    /// Schedules the renewal of a group's queue places and leases for no later than `at`.
     fn keep_from(&mut self, group: GroupId, at: Instant) {
         let keeping = self.keeping.entry(group).or_insert(Keeping { next: at, under_way: None });
         keeping.next = keeping.next.min(at);
     }
 
-    /// What of a group is to be kept, and how often.
+    /// The queue places and leases to renew in a group, each with its renewal interval.
     fn kept(&self, group: GroupId) -> impl Iterator<Item = (Token, &Lease, Duration)> {
         let all = (group, Token(0))..=(group, Token(u64::MAX));
         self.tokens.range(all).filter_map(|(&(_, token), id)| {
@@ -591,7 +593,7 @@ impl Leases {
         let keeping = self.keeping.get_mut(&group).expect("its time has come");
         keeping.under_way = Some((now, tokens.clone()));
         let command = Command::Semaphore(SemaphoreCommand::Keep { tokens });
-        // One that comes late is worth little: the next one says the same from a later moment.
+        // A late renewal has little value, because the next one counts from a later time.
         let deadline = now + every.max(KEEP_MIN);
         self.steps.push(Step::Write { group, command, deadline, what: CallPurpose::Keep(group) });
     }
@@ -609,7 +611,7 @@ impl Leases {
             let lease = self.all.get_mut(&id).expect("a token has its lease");
             match lease.stage {
                 Stage::Waiting(_) if is_lost => self.ask_again(now, id),
-                // The end of its transaction says whether it was lost or given back.
+                // The outcome of the transaction determines whether the lease was lost or released.
                 Stage::Held(..) if is_lost && self.transacted.iter().any(|&(_, of)| of == id) => {
                     (lease.sent, lease.at) = (sent, at);
                 }
@@ -636,8 +638,8 @@ impl Leases {
         }
     }
 
-    /// When a held lease must be told as lost. One that this node keeps is given up a little before
-    /// its end: what runs under it has stopped by then.
+    /// When a held lease must be reported as lost. An automatically renewed lease is reported
+    /// shortly before it expires, so that dependent work can stop in time.
     fn over_at(&self, id: u64) -> Option<Instant> {
         let lease = &self.all[&id];
         let Stage::Held(_, until) = lease.stage else { return None };
@@ -655,7 +657,7 @@ impl Leases {
         }
     }
 
-    /// Does what is due.
+    /// Handles expired timers.
     pub(crate) fn drive(&mut self, now: Instant) {
         for (_, request) in self.hurried.extract_if(..=(now, RequestId(u64::MAX)), |_| true) {
             self.steps.push(Step::Reply { request, result: Err(Failure::OutcomeUnknown) });
@@ -664,7 +666,7 @@ impl Leases {
             self.end_release_all();
         }
         for lives in self.lives.values_mut() {
-            // They were not sent: nothing has happened.
+            // These puts were never sent, so they had no effect.
             for early in lives.early.extract_if(.., |early| early.deadline <= now) {
                 let result = Err(Failure::Deadline);
                 self.steps.push(Step::Reply { request: early.request, result });
@@ -686,7 +688,7 @@ impl Leases {
         }
     }
 
-    /// When `drive` has something to do again.
+    /// When `drive` must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let keeping = self.keeping.values().filter(|keeping| keeping.under_way.is_none());
         let due = self.due.first().map(|&(at, _)| at);
@@ -702,12 +704,12 @@ impl Leases {
             .min()
     }
 
-    /// What the node is to do.
+    /// Takes the actions for the node to execute.
     pub(crate) fn take_steps(&mut self) -> Vec<Step> {
         mem::take(&mut self.steps)
     }
 
-    /// The node has halted: every call ends.
+    /// Fails all pending calls after a halt.
     pub(crate) fn close(&mut self) {
         for id in self.all.keys().copied().collect::<Vec<_>>() {
             self.end(id, Err(Failure::Closed { maybe: true }));
@@ -721,7 +723,7 @@ impl Leases {
         }
     }
 
-    /// Of many leases some: a turn touches few.
+    /// Asserts the invariants of a sample of the leases, because a turn touches only a few.
     pub(crate) fn check(&self) {
         for (&(group, token), id) in self.tokens.iter().take(CHECKED) {
             let lease = &self.all[id];
@@ -735,13 +737,14 @@ impl Leases {
     }
 }
 
-/// A release is tried for this long at least.
+/// The minimum time for which a release is retried.
 const RELEASE_MIN: Duration = Duration::from_secs(5);
-/// So many leases are checked.
+/// The number of leases that `check` inspects.
 const CHECKED: usize = 64;
-/// How long the keys of a dead node live on, in nanoseconds.
+/// How long the ephemeral keys of a dead node survive, in nanoseconds.
 const LIFE: u64 = PLACE.as_secs() * 1_000_000_000;
-/// A command that keeps leases is not repeated sooner.
+/// The minimum interval between retries of a renewal.
 const KEEP_MIN: Duration = Duration::from_millis(50);
-/// A lease that this node keeps is given up so long before its end, or a tenth of it.
+/// An automatically renewed lease is reported as lost a tenth of its duration before it expires,
+/// but at most this much earlier.
 const MARGIN_MAX: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! Leases that a transaction gives back. They are kept until it ends, as it may meet a conflict.
+//! Leases that a transaction releases. They are renewed until the transaction ends, because it may
+//! abort.
 
 use alloc::vec::Vec;
 
@@ -9,7 +10,7 @@ use crate::call::{Failure, Reply};
 use crate::ids::{GroupId, RequestId, Token};
 
 impl Leases {
-    /// A transaction has a release among its operations.
+    /// Notes that a transaction contains the release of a lease.
     pub(crate) fn on_transaction_begun(
         &mut self,
         request: RequestId,
@@ -24,7 +25,8 @@ impl Leases {
         }
     }
 
-    /// After a commit its leases are gone. After an unknown outcome their holders must stop.
+    /// Removes a transaction's leases if it committed, or reports them as lost if its outcome is
+    /// unknown.
     pub(crate) fn on_transaction_ended(
         &mut self,
         request: RequestId,

@@ -1,9 +1,9 @@
-//! Undoing an acquire that failed or was cancelled, and releasing everything at a close.
+//! Undoes failed or cancelled acquires, and releases all leases when the node closes.
 //!
-//! A holder may repeat its acquire, also from another process, so its row in the shard may belong
-//! to several calls. A release by name or by token is therefore no undo:
+//! A holder may repeat its acquire, even from another process, so its row in the shard may belong
+//! to several calls. A release by name or by token is therefore not a safe undo:
 //!
-//! 1. The holder acquires and is told of its lease.
+//! 1. The holder acquires and receives its lease.
 //! 2. It repeats the call, which times out. The node releases the row.
 //! 3. Another holder gets the permit while the first still relies on it.
 //!
@@ -30,8 +30,8 @@ pub(crate) enum Undo {
     Withdraw(u64),
     /// The holder's name belongs to this call alone, so a release by name is safe.
     Release,
-    /// A queue place can be removed, by an acquire that does not wait. A grant cannot: the caller
-    /// is told that the outcome is unknown.
+    /// An acquire that does not wait can remove a queue place. A grant cannot be removed, so the
+    /// caller gets an unknown outcome.
     LeaveQueue,
 }
 
@@ -47,7 +47,7 @@ impl Undo {
 }
 
 impl AcquireRequest {
-    /// The command that acquires it.
+    /// The command that performs this acquire.
     pub(super) fn command(&self) -> SemaphoreCommand<Bytes> {
         let Self { name, holder, want, lease, value, wait, keep: _, undo } = self.clone();
         let acquire = Acquire { name, holder, want, lease, waits: !wait.is_zero(), value };
@@ -59,7 +59,7 @@ impl AcquireRequest {
 }
 
 impl Leases {
-    /// The caller of an acquire no longer wants it. The call may have been answered already.
+    /// Cancels an acquire, even if it has already returned.
     pub(crate) fn cancel(&mut self, now: Instant, acquire: RequestId) {
         let found = self.all.iter().find(|(_, lease)| lease.origin == Some(acquire));
         if let Some((&id, _)) = found {
@@ -67,7 +67,7 @@ impl Leases {
         }
     }
 
-    /// The time to wait is over.
+    /// Handles the timeout of an acquire's wait.
     pub(super) fn time_out(&mut self, now: Instant, id: u64) {
         let lease = self.all.get_mut(&id).expect("its caller has it");
         if lease.acquire_request.undo != Undo::LeaveQueue || lease.acquire_request.wait.is_zero() {
@@ -108,7 +108,8 @@ impl Leases {
         self.steps.push(Step::Write { group, command, deadline: now + time, what });
     }
 
-    /// An undo is repeated for as long as the node lives: a lease may last a day.
+    /// Handles the reply to an undo. An undo is retried for as long as the node runs, because a
+    /// lease may last a day.
     pub(super) fn on_undone(&mut self, now: Instant, id: u64, result: &Result<Reply, Failure>) {
         let Some((_, command)) = self.undoing.get(&id) else { return };
         if matches!(result, Err(Failure::Deadline | Failure::OutcomeUnknown))
@@ -122,8 +123,8 @@ impl Leases {
         }
     }
 
-    /// Releases all that this node renews or waits for. Replies when the shards have answered,
-    /// earlier undos included, or at the deadline.
+    /// Releases all leases that this node renews or waits for. Replies when the shards have
+    /// responded, including to earlier undos, or at the deadline.
     pub(crate) fn release_all(&mut self, now: Instant, request: RequestId, deadline: Instant) {
         self.end_release_all();
         self.releasing = Some((request, deadline));
@@ -163,7 +164,7 @@ fn undo_command(lease: &Lease) -> Option<SemaphoreCommand<Bytes>> {
         Undo::Release => Some(SemaphoreCommand::Release { name, holder, token: None }),
         Undo::LeaveQueue if wait.is_zero() || matches!(lease.stage, Stage::Held(..)) => None,
         Undo::LeaveQueue => {
-            // If the place has expired this may get a new grant, which is over at once.
+            // If the place has expired, this may get a new grant, which expires almost immediately.
             let (want, lease, value) = (want.without_creating(), nanos(LEASE_MIN), Bytes::new());
             let acquire = Acquire { name, holder, want, lease, waits: false, value };
             Some(SemaphoreCommand::Acquire(acquire))

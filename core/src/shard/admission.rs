@@ -1,4 +1,4 @@
-//! Backpressure for reads: which read may reach the store now, and which is deferred.
+//! Backpressure for reads: decides whether a read runs now or is deferred.
 //!
 //! 1. Each peer has two budgets of [`Limits::response_bytes`] for responses that have not been
 //!    sent: one for large responses, one for small ones. A read is admitted while its budget is
@@ -29,7 +29,7 @@ pub(super) struct Read {
     pub(super) query: Query,
 }
 
-/// The node that gets a response. `None` is this node, which has no connection to fill.
+/// The node that receives a response. `None` is the local node, which needs no connection.
 pub(super) type Peer = Option<MemberId>;
 
 /// The budgets and deferred reads of all peers.
@@ -45,7 +45,8 @@ pub(super) struct Admission {
     turn: Peer,
     /// Bytes of responses in this run.
     produced: usize,
-    /// Whether this run has resumed a read. Each does, however many small reads it has answered.
+    /// Whether this run has resumed a read. Every run may resume one, however many small reads it
+    /// has answered.
     has_resumed: bool,
 }
 
@@ -124,7 +125,8 @@ impl Admission {
         }
     }
 
-    /// Asks for confirmations. Small responses need one only for each half of their budget.
+    /// Requests confirmation that responses were sent. Small responses need only one confirmation
+    /// per half budget.
     pub(super) fn await_sent(&mut self, answers: &mut Vec<StoreDone>) {
         for peer in mem::take(&mut self.charged) {
             let Some(unsent) = self.unsent.get_mut(&peer) else { continue };
@@ -133,13 +135,14 @@ impl Admission {
                 answers.push(StoreDone::AwaitSent { peer });
             }
         }
-        // Peers come and go. This forgets less than half of a budget for each.
+        // Bound the table as peers come and go. This discards less than half a budget per peer.
         if self.unsent.len() > PEERS_MAX {
             self.unsent.retain(|_, unsent| unsent.awaited.is_some());
         }
     }
 
-    /// The responses before the last [`StoreDone::AwaitSent`] of this peer are sent or lost.
+    /// Records that the responses before this peer's last [`StoreDone::AwaitSent`] were sent or
+    /// lost.
     pub(super) fn on_sent(&mut self, peer: MemberId) {
         let Some(Unsent { all, awaited }) = self.unsent.get_mut(&peer) else { return };
         let sent = awaited.take().unwrap_or_default();
@@ -157,7 +160,7 @@ impl Admission {
     /// Takes the next deferred read that may run now.
     pub(super) fn resume(&mut self) -> Option<Deferred> {
         let peer = self.next_peer().filter(|_| self.produced < RUN_BYTES || !self.has_resumed)?;
-        // Also a read that goes on waiting costs time.
+        // A read costs time even if it goes back to waiting.
         self.produced += RESUME_COST;
         (self.turn, self.has_resumed) = (peer, true);
         let queue = self.deferred.get_mut(&peer)?;
@@ -216,11 +219,11 @@ impl Admission {
 
 /// The largest response that counts as small.
 const SMALL_BYTES_MAX: usize = 16 << 10;
-/// What a queued message takes beside its payload.
+/// The memory that a queued message uses in addition to its payload.
 const OVERHEAD_BYTES: usize = size_of::<crate::wire::Message>();
 /// Bytes of responses after which a run defers large reads.
 const RUN_BYTES: usize = 4 << 20;
-/// What resuming a read counts towards [`RUN_BYTES`].
+/// The cost of resuming a read, counted towards [`RUN_BYTES`].
 const RESUME_COST: usize = 4 << 10;
 /// Above this number of peers, the loads that await no confirmation are forgotten.
 const PEERS_MAX: usize = 16_384;

@@ -1,10 +1,10 @@
-//! What an entry does: a pure function of the group's state, a view of its data and the entry.
-//! Here are the order of entries, sessions and the digest; what a command does is in the file of
-//! its machine (`partition.rs`).
+//! Applies a Raft entry, as a pure function of the group's state, a view of its data and the entry.
+//! This module handles entry order, sessions and the digest. Each feature implements its commands
+//! in its own file, such as `partition.rs`.
 //!
-//! It must give the same result on every replica, in whatever portions the entries come, and in
-//! every version of libring that knows the payload's version: a change of anything below needs a
-//! new payload version.
+//! The result must be the same on every replica, however the entries are batched, and in every
+//! release that supports the payload's version. Any change of behaviour here therefore needs a new
+//! payload version.
 
 use alloc::format;
 use alloc::string::String;
@@ -24,11 +24,10 @@ use crate::ids::{SessionId, len_u64};
 use crate::raft::message::{Entry, EntryBody, Membership};
 use crate::store::{StoreError, View};
 
-/// The newest version of payloads that this library applies. It applies all before, too.
+/// The newest payload version that this library applies. It also applies all earlier versions.
 pub const PAYLOAD_VERSION: u8 = 6;
 
-/// Why nothing more can be applied: the store failed, or an entry is beyond this library. The
-/// member halts.
+/// A fatal apply error: the store failed, or this library cannot decode an entry. The member halts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stop(pub(super) String);
 
@@ -38,12 +37,12 @@ impl From<StoreError> for Stop {
     }
 }
 
-/// Applies entries to a group: its new state is in `state`, its writes are added to `pending`,
-/// through which `view` is read. Adds the outcomes of each entry if they are wanted. Stops behind
-/// an entry that pins a backup, and answers the rest.
+/// Applies entries to a group. Updates `state`, and adds writes to `pending`, which overlays `view`
+/// for reads. Appends the outcomes of each entry to `outcomes`, if given. Stops after an entry that
+/// pins a backup, and returns the remaining entries.
 ///
-/// Panics when the entries do not follow what was applied: that is a bug, and applying them would
-/// be a worse one.
+/// Panics if the entries do not directly follow the last applied one. That is a bug, and applying
+/// them would corrupt the state.
 pub(super) fn apply<'e>(
     state: &mut State,
     view: &impl View,
@@ -68,15 +67,15 @@ pub(super) struct Applier<'a, V> {
     pub(super) state: &'a mut State,
     pub(super) view: &'a V,
     pub(super) pending: &'a mut Pending,
-    /// The leader's wall clock in the present entry.
+    /// The leader's wall clock in the current entry.
     pub(super) wall_ms: u64,
-    /// Whether the present entry began with expired keys that gets hide.
+    /// Whether the current entry began with expired keys that are hidden from gets.
     pub(super) has_hidden_keys: bool,
-    /// Of the present entry.
+    /// The outcomes of the current entry.
     outcomes: Vec<ItemOutcome>,
-    /// Sessions that the present entry ended.
+    /// Sessions that the current entry ended.
     gone: Vec<SessionId>,
-    /// What of the present entry, beside its writes, goes into the digest.
+    /// The current entry's input to the digest, apart from its writes.
     pub(super) trail: Vec<u8>,
 }
 
@@ -155,7 +154,7 @@ impl<'a, V: View> Applier<'a, V> {
             note(&mut self.trail, &outcome);
             self.outcomes.push(outcome);
         }
-        // Of leases that were given back: nobody waits for the next entry to see their keys end.
+        // Expire the keys of leases that this entry released, without waiting for the next entry.
         self.expire_keys();
         self.state.transactions.on_sessions_gone(&self.gone);
         Ok(())
@@ -190,7 +189,7 @@ impl<'a, V: View> Applier<'a, V> {
         }
     }
 
-    /// None: it has to wait for a lock.
+    /// Returns `None` if the command must wait for a lock.
     fn apply_command(
         &mut self,
         session: SessionId,
@@ -231,7 +230,7 @@ impl<'a, V: View> Applier<'a, V> {
         outcome.map(Some)
     }
 
-    /// The digest of the history that ends with the present entry, whose writes begin at `begin`.
+    /// Computes the digest of the history up to the current entry, whose writes start at `begin`.
     fn digest(&self, begin: usize) -> u64 {
         let meta = &self.state.meta;
         let mut hasher = XxHash64::with_seed(meta.digest);
@@ -255,7 +254,7 @@ impl<'a, V: View> Applier<'a, V> {
     }
 }
 
-/// Adds the encoded form to a trail.
+/// Appends an encoded value to the digest input.
 pub(super) fn note(trail: &mut Vec<u8>, what: &impl serde::Serialize) {
     *trail = postcard::to_extend(what, core::mem::take(trail)).expect("memory does not fail");
 }

@@ -1,6 +1,6 @@
-//! What callers ask of a shard, as it stands in the log and on the wire. Every format here is frozen: golden-byte
-//! tests beside the types. `B` is [`bytes::Bytes`] where bytes are owned and `&[u8]` where they are borrowed; both
-//! encode alike.
+//! The commands and queries of a shard, as encoded in the Raft log and on the wire. Every format
+//! here is frozen and covered by golden-byte tests. `B` is [`bytes::Bytes`] for owned bytes and
+//! `&[u8]` for borrowed ones; both have the same encoding.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -22,21 +22,23 @@ use super::ttl::Life;
 use crate::bounded::{self, CHANGES_MAX, PAGE_KEYS_MAX};
 use crate::ids::{CursorId, GroupId, LogIndex, MemberId, Revision, Seq, SessionId, Term};
 
-/// A shard's log entry: everything its leader has gathered since the last.
+/// The data of a shard's Raft entry: all items that the leader staged since its previous entry.
 ///
 /// Since version 4 the leader's wall clock may follow it, in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Payload<B> {
-    /// Version of this format. An applier that does not know it halts the member. It never falls along a log.
+    /// The format version. A member that does not support it halts. It never decreases along a Raft
+    /// log.
     pub version: u8,
-    /// Shard time in nanoseconds: time that passed under leaders since the group began. Never falls.
+    /// Shard time in nanoseconds: the time that has passed under leaders since the group was
+    /// created. It never decreases.
     pub stamp: u64,
-    /// In the order in which they apply.
+    /// The items, in apply order.
     pub items: Vec<Item<B>>,
 }
 
 impl<B: AsRef<[u8]> + Serialize> Payload<B> {
-    /// The entry's data, with the leader's wall clock if its version has a place for that.
+    /// Encodes the entry's data, with the leader's wall clock from version 4 on.
     #[must_use]
     pub fn encode(&self, wall_ms: u64) -> Bytes {
         let length = |item: &Item<B>| match item {
@@ -53,7 +55,7 @@ impl<B: AsRef<[u8]> + Serialize> Payload<B> {
 }
 
 impl<'a> Payload<&'a [u8]> {
-    /// Reads an entry's data, with its wall clock or 0. None when it is damaged.
+    /// Decodes an entry's data and its wall clock (0 if absent). Returns `None` if it is damaged.
     #[must_use]
     pub fn decode(data: &'a [u8]) -> Option<(Self, u64)> {
         let (payload, rest) = postcard::take_from_bytes::<Self>(data).ok()?;
@@ -64,14 +66,14 @@ impl<'a> Payload<&'a [u8]> {
     }
 }
 
-/// One item of a payload. Variants are only added, at the end.
+/// One item of a payload. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Item<B> {
     /// Opens a session for a member; answered with [`ItemOutcome::Opened`].
     Open {
-        /// Whose session.
+        /// The member that owns the session.
         member: MemberId,
-        /// The opener's number of this attempt.
+        /// Identifies this attempt among those of the member.
         nonce: u64,
     },
     /// A command of a session; applied once, in order of `seq`.
@@ -80,7 +82,8 @@ pub enum Item<B> {
         session: SessionId,
         /// Number of the command in its session.
         seq: Seq,
-        /// All commands before this one are answered: their replies may be forgotten.
+        /// The client has the replies to all commands before `first`, so the shard may discard
+        /// them.
         first: Seq,
         /// An encoded [`Command`].
         command: B,
@@ -98,10 +101,11 @@ impl<B> Item<B> {
     }
 }
 
-/// A change to one partition. Variants are only added, at the end.
+/// A command that changes a shard. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Command<B> {
-    /// Takes the place of a command that its caller gave up, so that it can never apply later.
+    /// Takes the sequence number of an abandoned command, so that the command can never apply
+    /// later.
     Skip,
     /// Sets a key.
     Put {
@@ -125,22 +129,23 @@ pub enum Command<B> {
         partition: B,
         /// The key.
         key: B,
-        /// What it must be.
+        /// The expected state of the key.
         expect: Expect<B>,
-        /// The new value; none removes the key.
+        /// The new value; `None` removes the key.
         value: Option<B>,
     },
-    /// Several changes of one partition, all at one revision. Later ones win over earlier ones.
+    /// Applies several changes to one partition at one revision. Later changes override earlier
+    /// ones.
     Batch {
         /// The partition.
         partition: B,
-        /// In order.
+        /// The changes, in order.
         #[serde(deserialize_with = "bounded::list::<CHANGES_MAX, _, _>")]
         changes: Vec<Change<B>>,
     },
-    /// Something about a semaphore, a lock or an election. Since version 2.
+    /// A command on a semaphore, a lock or an election. Since version 2.
     Semaphore(SemaphoreCommand<B>),
-    /// Sets a key that ends. Since version 2.
+    /// Sets a key with a TTL, or an ephemeral key. Since version 2.
     #[doc(alias("PutWithTtl", "PutEphemeral"))]
     PutLiving {
         /// The partition.
@@ -149,21 +154,21 @@ pub enum Command<B> {
         key: B,
         /// Its new value.
         value: B,
-        /// For how long.
+        /// The key's lifetime.
         life: Life,
     },
     /// A step of a transaction. Since version 3.
     Transaction(TransactionCommand<B>),
-    /// Adds logs to a topic, or removes some. Since version 4.
+    /// Appends records to a topic, or removes records. Since version 4.
     Topic {
         /// The topic.
         topic: B,
-        /// What happens to it.
+        /// The operation on the topic.
         command: TopicCommand<B>,
     },
     /// A step of a backup. Since version 5.
     Backup {
-        /// Names one try of one backup.
+        /// Identifies one attempt of one backup.
         id: u64,
         /// The step.
         step: BackupStep,
@@ -171,7 +176,8 @@ pub enum Command<B> {
 }
 
 impl<B> Command<B> {
-    /// The version of entries that brought it. In an older entry it is malformed, as older replicas say.
+    /// Returns the entry version that introduced this command. In an older entry the command is
+    /// malformed, which is also the result on replicas of an older release.
     #[must_use]
     pub fn since(&self) -> u8 {
         match self {
@@ -196,18 +202,19 @@ impl<B> Command<B> {
     }
 }
 
-/// The version of entries that an encoded command needs. A damaged one is malformed in all.
+/// Returns the entry version that an encoded command needs. A damaged command is malformed in every
+/// version, so it needs version 1.
 #[must_use]
 pub fn version_of(command: &[u8]) -> u8 {
     postcard::from_bytes::<Command<&[u8]>>(command).map_or(1, |command| command.since())
 }
 
-/// What a compare-and-set expects.
+/// The condition of a compare-and-set.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Expect<B> {
-    /// The key has exactly this value; none: the key does not exist.
+    /// The key has exactly this value. `None` means that the key does not exist.
     Value(Option<B>),
-    /// The key's value was last changed at this revision; 0: the key does not exist.
+    /// The key was last changed at this revision. 0 means that the key does not exist.
     Revision(Revision),
 }
 
@@ -216,73 +223,75 @@ pub enum Expect<B> {
 pub struct Change<B> {
     /// The key.
     pub key: B,
-    /// Its new value; none removes the key.
+    /// The new value; `None` removes the key.
     pub value: Option<B>,
 }
 
-/// What a command did. Kept with its session, so that a repeated command gets the same answer.
+/// The result of a command. The session keeps it, so that a retried command gets the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Outcome {
-    /// A skip applied, or a write met the lock of a stuck transaction. The command never applies.
+    /// A `Skip` was applied, or a write conflicted with the lock of a stuck transaction. The
+    /// command never applies.
     Skipped,
-    /// Put or batch: done at this revision.
+    /// A put or a batch was applied.
     Written {
         /// The revision of the change.
         revision: Revision,
     },
-    /// Delete: done.
+    /// A delete was applied.
     Deleted {
         /// Whether the key existed.
         existed: bool,
-        /// The revision of the change; of the last change before when nothing was there.
+        /// The revision of the change, or of the shard's last change if the key did not exist.
         revision: Revision,
     },
-    /// Compare-and-set: decided.
+    /// A compare-and-set was evaluated.
     Compared {
         /// Whether the key was as expected and is now set.
         swapped: bool,
         /// The key's revision now; 0 when it does not exist.
         revision: Revision,
     },
-    /// The command could not be decoded, or breaks a limit that all replicas share; nothing changed.
+    /// The command could not be decoded, or exceeds a limit that all replicas share. Nothing
+    /// changed.
     Malformed,
-    /// What became of a command about a semaphore, or of a key that was to live as long as a lease.
+    /// The result of a semaphore command, or the failure of a `PutLiving`.
     Semaphore(SemaphoreOutcome),
-    /// What became of a step of a transaction.
+    /// The result of a transaction step.
     Transaction(TransactionOutcome),
-    /// What became of a plain write to a topic.
+    /// The result of a topic write outside a transaction.
     Topic(TopicOutcome),
-    /// A part that adds logs is prepared, or has committed: whichever its step asked for.
+    /// A participant that appends records was prepared or committed, as its step requested.
     Placed {
         /// The wall clock of its entry.
         wall_ms: u64,
-        /// The id of the first log of each `Append`.
+        /// The id of the first record of each `Append`.
         #[serde(deserialize_with = "bounded::list::<APPENDS_MAX, _, _>")]
         ids: Vec<LogId>,
     },
 }
 
-/// What became of one item of an applied entry.
+/// The result of one item of an applied entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ItemOutcome {
     /// A session was opened.
     Opened(SessionId),
-    /// The command was applied, now or when it came first.
+    /// The command was applied, by this item or by an earlier copy of it.
     Done(Outcome),
-    /// Commands before this one are missing: send again from `next` on. Not applied.
-    /// A write that has met a transaction's lock gets its own number here.
+    /// The command was not applied because earlier ones are missing; the client must resend from
+    /// `next`. For a write blocked by a transaction's lock, `next` is the write's own number.
     Gap {
-        /// The seq that the session expects.
+        /// The sequence number that the session expects.
         next: Seq,
     },
-    /// The group does not know the session (any more). Not applied by this item; if the command was sent before,
-    /// it may have been applied then.
+    /// The session is unknown or has expired. This item was not applied, but an earlier copy of the
+    /// command may have been.
     Expired,
-    /// The command was applied when it came first, and its reply has been forgotten since.
+    /// An earlier copy of the command was applied, and its reply has since been discarded.
     Forgotten,
 }
 
-/// A question to one partition; changes nothing.
+/// A read-only query to a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Query {
     /// The value of a key. Answered with [`Answer::Value`].
@@ -294,53 +303,56 @@ pub enum Query {
     },
     /// The first page of a range. Answered with [`Answer::Page`].
     Scan(Box<Scan>),
-    /// The next page of a scan, from the same snapshot. Answered with [`Answer::Page`] or [`Answer::NoCursor`].
+    /// The next page of a scan, from the same snapshot. Answered with [`Answer::Page`] or
+    /// [`Answer::NoCursor`].
     ScanNext {
-        /// As the page before said.
+        /// The scan's cursor.
         cursor: CursorId,
-        /// Number of the page, counted from 1 (the scan's answer was page 0): a repeated question finds another
-        /// number there and skips nothing; it is answered with `NoCursor`, and the cursor stays.
+        /// The page number, counted from 1; the response to `Scan` is page 0. A duplicate query
+        /// therefore cannot skip a page: it gets `NoCursor`, and the cursor is kept.
         page: u32,
-        /// The revision that the page before showed: a question that was repeated on its way may have opened the
-        /// scan twice, and one scan shows one snapshot.
+        /// The revision of the previous page. A duplicated `Scan` may have opened the cursor twice,
+        /// and all pages of a scan must come from one snapshot.
         revision: Revision,
-        /// Most keys wanted on this page.
+        /// The maximum number of keys on this page.
         limit: u32,
     },
-    /// The scan is not continued. Answered with an empty last page.
+    /// Closes a scan. Answered with an empty last page.
     ScanClose {
-        /// As the page before said.
+        /// The scan's cursor.
         cursor: CursorId,
     },
-    /// Numbers about the partition, counted on one snapshot. Answered with [`Answer::Info`].
+    /// Statistics of the partition, counted on one snapshot. Answered with [`Answer::Info`].
     Info {
         /// The partition.
         partition: Bytes,
     },
-    /// What changed in a range after a revision. Answered with [`Answer::Changes`] or [`Answer::Compacted`].
+    /// The changes in a range after a revision. Answered with [`Answer::Changes`] or
+    /// [`Answer::Compacted`].
     Watch(Box<Watch>),
-    /// Something about a semaphore, a lock or an election. Answered with [`Answer::Semaphore`].
+    /// A query about a semaphore, a lock or an election. Answered with [`Answer::Semaphore`].
     Semaphore(SemaphoreQuery),
     /// The transactions that are open in the shard. Answered with [`Answer::Transactions`].
     Transactions,
-    /// Something about a topic or a proc. Answered with [`Answer::Topic`].
+    /// A query about a topic or a proc. Answered with [`Answer::Topic`].
     Topic {
         /// The topic.
         topic: Bytes,
-        /// The question.
+        /// The query.
         query: Box<TopicQuery>,
     },
-    /// More of a backup's snapshot. Answered with [`Answer::Pairs`] or [`Answer::NoCursor`].
+    /// The next pairs of a backup's snapshot. Answered with [`Answer::Pairs`] or
+    /// [`Answer::NoCursor`].
     Backup {
         /// The backup.
         id: u64,
-        /// The last suffix that the asker has.
+        /// The last suffix that the caller has received.
         after: Bytes,
     },
 }
 
 impl Query {
-    /// Whether its answer may wait for what is yet to happen.
+    /// Whether this is a long poll, whose response may wait for a future change.
     #[must_use]
     pub fn may_wait(&self) -> bool {
         match self {
@@ -361,24 +373,25 @@ impl Query {
     }
 }
 
-/// How long a replica lets a question wait for a change.
+/// The maximum time for which a replica holds a long poll.
 pub const WATCH_WAIT: Duration = Duration::from_secs(5);
 
-/// Which changes of a partition are asked for.
+/// A query for the changes in a key range of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Watch {
     /// The partition.
     pub partition: Bytes,
     /// First key of the range (inclusive); empty: from the beginning.
     pub from: Bytes,
-    /// End of the range (exclusive); none: to the end.
+    /// End of the range (exclusive); `None`: unbounded.
     pub to: Option<Bytes>,
-    /// Those after this revision; none: none of those so far, the answer only says which revision it is.
+    /// Requests the changes after this revision. With `None`, the response has no changes and only
+    /// reports the current revision.
     pub after: Option<Revision>,
-    /// Most changes wanted (the replica may answer fewer, and more where they are all of one revision).
-    /// 0 counts as 1, and marks the first query of a watch.
+    /// The maximum number of changes. The replica may return fewer, or more if they all belong to
+    /// one revision. 0 counts as 1, and marks the first query of a watch.
     pub limit: u32,
-    /// With nothing to tell the answer waits for a change, for some seconds.
+    /// Whether to wait up to a few seconds for a change if there is none yet.
     pub wait: bool,
 }
 
@@ -389,52 +402,53 @@ pub struct Scan {
     pub partition: Bytes,
     /// First key of the range (inclusive); empty: from the beginning.
     pub from: Bytes,
-    /// End of the range (exclusive); none: to the end.
+    /// End of the range (exclusive); `None`: unbounded.
     pub to: Option<Bytes>,
-    /// From the end of the range to its beginning.
+    /// Whether to scan in descending key order.
     pub reverse: bool,
-    /// Most keys wanted on the first page (the replica may answer fewer).
+    /// The maximum number of keys on the first page. The replica may return fewer.
     pub limit: u32,
-    /// Names the snapshot if the range does not fit on one page: the replica keeps it under this cursor.
+    /// The id under which the replica keeps the snapshot if the range does not fit on one page.
     pub cursor: CursorId,
 }
 
-/// What a query found.
+/// The response to a query.
 #[doc(alias = "Response")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Answer {
-    /// The value and when it last changed; none: no such key.
+    /// The value and the revision of its last change; `None` if the key does not exist.
     Value(Option<(Bytes, Revision)>),
-    /// Part of a range.
+    /// One page of a scan.
     Page(Page),
-    /// The replica no longer has the scan's snapshot: continue with a new scan, from the key after the last.
+    /// The replica no longer has the scan's snapshot: continue with a new scan, from the key after
+    /// the last.
     NoCursor,
-    /// Numbers.
+    /// Statistics of a partition.
     Info(PartitionInfo),
-    /// What changed, in the order in which it was committed. A revision is told as a whole.
+    /// Changes in commit order. A revision is never split across responses.
     Changes {
         /// The changes.
         #[serde(deserialize_with = "bounded::list::<CHANGES_MAX, _, _>")]
         changes: Vec<Changed>,
-        /// Everything up to this revision is told: ask for what comes after it.
+        /// All changes up to this revision have been reported. The next query continues after it.
         upto: Revision,
     },
-    /// Some of what was asked for is forgotten: read the data anew.
+    /// Some requested changes are no longer retained. The caller must read the data again.
     Compacted {
-        /// The first revision that this replica remembers.
+        /// The first revision that this replica retains.
         first: Revision,
     },
-    /// What was found about a semaphore.
+    /// The response to a semaphore query.
     Semaphore(Box<SemaphoreAnswer>),
     /// The transactions that are open in the shard.
     Transactions(Box<OpenTransactions>),
-    /// What was found about a topic or a proc.
+    /// The response to a topic or proc query.
     Topic(Box<TopicAnswer>),
     /// Part of a backup's snapshot.
     Pairs {
         /// Suffixes with their values.
         pairs: Bytes,
-        /// Whether others follow.
+        /// Whether more pairs follow.
         more: bool,
     },
 }
@@ -442,44 +456,45 @@ pub enum Answer {
 /// A change of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Changed {
-    /// When.
+    /// The revision of the change.
     pub revision: Revision,
     /// The key.
     pub key: Bytes,
-    /// Its new value; none: it was removed.
+    /// The new value; `None` if the key was removed.
     pub value: Option<Bytes>,
 }
 
-/// Part of a range.
+/// One page of a scan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Page {
-    /// Keys with value and revision, in the order asked for.
+    /// Keys with their values and revisions, in the requested order.
     #[serde(deserialize_with = "bounded::list::<PAGE_KEYS_MAX, _, _>")]
     pub items: Vec<(Bytes, Bytes, Revision)>,
-    /// True when there is more: the snapshot is kept for a `ScanNext` with the scan's cursor.
+    /// Whether more keys follow. If so, the snapshot is kept for a `ScanNext` with the scan's
+    /// cursor.
     pub more: bool,
     /// The revision of the last change that the snapshot contains.
     pub revision: Revision,
 }
 
-/// Numbers about one partition.
+/// Statistics of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct PartitionInfo {
-    /// Keys in it.
+    /// The number of keys.
     pub keys: u64,
-    /// Bytes of keys and values in it.
+    /// The total size of keys and values in bytes.
     pub bytes: u64,
     /// The revision of the shard's last change.
     pub revision: Revision,
-    /// The last entry that the asked replica had applied...
+    /// The index of the last entry that the queried replica had applied.
     pub applied: LogIndex,
-    /// ... and its term.
+    /// The term of that entry.
     pub applied_term: Term,
     /// The shard that holds the partition.
     pub group: GroupId,
 }
 
-/// A partition's name is UTF-8; this shows one for messages.
+/// Converts a partition's UTF-8 name to a string for messages.
 #[must_use]
 pub fn show_name(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()

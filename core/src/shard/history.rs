@@ -1,8 +1,9 @@
-//! The last changes of a group, for those who watch it.
+//! The recent changes of a group, retained for watches.
 //!
-//! Kept in memory by every replica, beside what the entries do to the data and no part of it: replicas that have applied
-//! the same entries may remember more or less of them. A watch needs it to begin in the past, or to
-//! continue at another replica; after that it has a backlog of its own (`watches.rs`).
+//! Every replica keeps the history in memory. It is not replicated state: replicas that have
+//! applied the same entries may retain different amounts. A watch needs the history to start at a
+//! past revision or to continue at another replica. After that it has its own backlog
+//! (`watches.rs`).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -16,18 +17,20 @@ use crate::config::Limits;
 use crate::ids::{Revision, len_u64, len_usize};
 use crate::time::nanos;
 
-/// What a group remembers.
+/// The retained changes of a group.
 #[derive(Clone, Debug)]
 pub(super) struct History {
     changes: VecDeque<Past>,
     bytes: usize,
-    /// Every change from this revision on is here.
+    /// Every change from this revision on is retained.
     first: Revision,
     /// The revision at which the history began.
     begun: Revision,
-    /// By hash of a partition's name, its newest change that is forgotten. Empty until one is.
+    /// The revision of the newest evicted change, by hash of the partition name. Empty until the
+    /// first eviction.
     forgotten: Vec<Revision>,
-    /// Room for the next short texts. They are forgotten in order, so they can share allocations.
+    /// The buffer for the next short texts. They are evicted in order, so they can share
+    /// allocations.
     chunk: BytesMut,
 }
 
@@ -42,15 +45,15 @@ pub(super) struct Past {
     pub(super) revision: Revision,
     /// Shard time.
     stamp: u64,
-    /// The partition's name, the key and the value, one after the other.
+    /// The partition name, the key and the value, concatenated.
     text: Bytes,
     name_end: u32,
-    /// None: the value's place is empty, as the key was removed.
+    /// The offset at which the value starts. The value is empty for a removal.
     key_end: u32,
     is_removal: bool,
 }
 
-/// How much is remembered.
+/// The limits of the history and of watch backlogs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Memory {
     bytes: usize,
@@ -96,7 +99,7 @@ impl Past {
         }
     }
 
-    /// A watcher that keeps a short change must not keep its whole chunk.
+    /// Copies a short text, so that a watcher does not keep its whole chunk alive.
     fn own_text(&self) -> Bytes {
         if self.text.len() > SHORT_MAX { self.text.clone() } else { self.text.to_vec().into() }
     }
@@ -107,13 +110,13 @@ impl Past {
 }
 
 impl History {
-    /// Nothing is known of what happened up to this revision.
+    /// Creates an empty history that starts after `revision`.
     pub(super) fn new(revision: Revision) -> Self {
         let (changes, forgotten, chunk) = Default::default();
         Self { changes, bytes: 0, first: revision.next(), begun: revision, forgotten, chunk }
     }
 
-    /// A change, the latest so far.
+    /// Appends a change.
     pub(super) fn push(
         &mut self,
         (revision, stamp): (Revision, u64),
@@ -147,8 +150,8 @@ impl History {
         self.chunk.split().freeze()
     }
 
-    /// Forgets what is too much or too old, except the revision `kept`. A revision is forgotten as
-    /// a whole.
+    /// Evicts changes that exceed the size or age limit, always in whole revisions. The revision
+    /// `kept` is exempt from the size limit.
     pub(super) fn forget(&mut self, memory: &Memory, stamp: u64, kept: Option<Revision>) {
         while let Some(oldest) = self.changes.front() {
             let is_old = stamp.saturating_sub(oldest.stamp) > nanos(memory.time);
@@ -169,12 +172,12 @@ impl History {
         self.bytes > memory.bytes
     }
 
-    /// The first revision from which it has the changes of all partitions.
+    /// The first revision from which the changes of all partitions are retained.
     pub(super) fn first(&self) -> Revision {
         self.first
     }
 
-    /// Whether it has every change of a partition after a revision.
+    /// Whether every change of a partition after a revision is retained.
     pub(super) fn covers(&self, partition: &[u8], after: Revision) -> bool {
         let forgotten = self.forgotten.get(slot(partition)).copied().unwrap_or_default();
         after >= self.begun.max(forgotten)
@@ -213,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn one_revision_is_forgotten_as_one_unless_it_is_kept() {
+    fn a_revision_is_evicted_whole_unless_it_is_kept() {
         let mut history = History::new(Revision(6));
         for key in 0..9 {
             history.push((Revision(7), 0), b"p", &[key], Some(b"v"));
@@ -230,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_old_is_forgotten() {
+    fn old_changes_are_evicted() {
         let mut history = history();
         history.forget(&memory(), 12_500_000_000, None);
         assert_eq!(revisions(&history), [3, 4, 5, 6]);

@@ -1,25 +1,25 @@
-//! Every key that shards keep in the store. Frozen: golden bytes in the tests. Numbers are
-//! big-endian, so that keys sort by them.
+//! The layout of all keys that shards keep in the store. It is frozen and covered by golden-byte
+//! tests. Numbers are big-endian, so that keys sort numerically.
 //!
 //! | key | value |
 //! |---|---|
-//! | `01 group:4` | [`Pointer`]: the epoch that counts |
+//! | `01 group:4` | [`Pointer`]: the current epoch |
 //! | `02 group:4 epoch:4 00` | the group's [`Meta`](super::state::Meta) |
 //! | `02 group:4 epoch:4 01 session:8` | a [`Session`](super::session::Session) |
 //! | `02 group:4 epoch:4 02 len:1 name:len key` | revision:8, then the value |
 //! | `02 group:4 epoch:4 03 kind:1 key` | a [`Record`](super::transaction::Record) |
-//! | `02 group:4 epoch:4 04` | the last token given |
+//! | `02 group:4 epoch:4 04` | the last token issued |
 //! | `02 group:4 epoch:4 04 name` | permits:4 of a semaphore |
 //! | `02 group:4 epoch:4 05 token:8` | a [`Row`](super::semaphore::Row): a holder or a waiter |
 //! | `02 group:4 epoch:4 06 kind:1 key` | a [`TopicRecord`](super::topic::TopicRecord) |
-//! | `02 group:4 epoch:4 07 len:1 topic:len seq:8` | a block of logs, of which this is the last |
-//! | `02 group:4 epoch:4 08 00 id` | a [`Backup`](super::backup::Backup) under way |
-//! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | nothing: the key ends at this shard time |
-//! | `02 group:4 epoch:4 0a token:8 len:1 name:len key` | nothing: the key ends with this lease |
+//! | `02 group:4 epoch:4 07 len:1 topic:len seq:8` | a block of records; `seq` is its last |
+//! | `02 group:4 epoch:4 08 00 id` | a [`Backup`](super::backup::Backup) in progress |
+//! | `02 group:4 epoch:4 09 end:8 len:1 name:len key` | empty: the key expires at this shard time |
+//! | `02 group:4 epoch:4 0a token:8 len:1 name:len key` | empty: the key expires with this lease |
 //!
-//! So one epoch of one group is one range, and one partition in it is one range. What follows the
-//! first nine bytes is a key's *suffix*: it is the same on all replicas and is what snapshots
-//! carry.
+//! Each epoch of a group is thus one key range, as is each partition within it. The bytes after the
+//! first nine are the key's *suffix*. Suffixes are the same on all replicas, and snapshots carry
+//! them in place of full keys.
 
 use alloc::vec::Vec;
 
@@ -49,7 +49,7 @@ pub(super) const BOUND: u8 = 10;
 const POINTER: u8 = 1;
 const STATE: u8 = 2;
 
-/// Says which epoch of a group counts. Turning it is what makes an installed snapshot current.
+/// Names the current epoch of a group. Updating it makes an installed snapshot current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pointer {
     /// The epoch of the current state; 0: the group has none.
@@ -100,7 +100,7 @@ pub(super) fn pointer_group(key: &[u8]) -> Option<GroupId> {
     (*kind == POINTER).then_some(GroupId(group))
 }
 
-/// What all keys of one epoch of a group begin with.
+/// The prefix of all keys of one epoch of a group.
 pub(super) fn epoch(group: GroupId, epoch: Epoch) -> [u8; PREFIX] {
     let mut key = [STATE; PREFIX];
     key[1..5].copy_from_slice(&group.0.to_be_bytes());
@@ -136,14 +136,14 @@ pub(super) fn session_id(suffix: &[u8]) -> Option<SessionId> {
     (*kind == SESSION).then_some(SessionId(id))
 }
 
-/// What stands before the name in the suffix of a partition's key. None when the name is empty or too long: no such
-/// partition can exist.
+/// The bytes before the partition name in a data suffix. Returns `None` if the name is empty or too
+/// long.
 pub(super) fn data_begin(name: &[u8]) -> Option<[u8; 2]> {
     let len = u8::try_from(name.len()).ok().filter(|len| *len > 0)?;
     Some([DATA, len])
 }
 
-/// The key of a partition's key. None when no such partition can exist.
+/// The store key for a key of a partition. Returns `None` if the name is invalid.
 pub(super) fn data(prefix: &[u8; PREFIX], name: &[u8], key: &[u8]) -> Option<Vec<u8>> {
     let begin = data_begin(name)?;
     let mut full = Vec::with_capacity(PREFIX + 2 + name.len() + key.len());
@@ -162,7 +162,7 @@ pub(super) fn split_data(suffix: &[u8]) -> Option<(&[u8], &[u8])> {
     split_name(both)
 }
 
-/// The suffix of a semaphore; with an empty name that of the last token given.
+/// The suffix of a semaphore. An empty name gives the suffix of the last token issued.
 pub(super) fn semaphore(name: &[u8]) -> Vec<u8> {
     [&[SEMAPHORE], name].concat()
 }
@@ -181,25 +181,25 @@ pub(super) fn holder_token(suffix: &[u8]) -> Option<Token> {
     (*kind == HOLDER).then_some(Token(token))
 }
 
-/// Name and key of a partition in one, as a suffix has them. The name was checked.
+/// Joins a partition name and a key as in a suffix. The name must be valid.
 pub(super) fn name(partition: &[u8], key: &[u8]) -> Vec<u8> {
     let len = u8::try_from(partition.len()).expect("the name was checked");
     [&[len], partition, key].concat()
 }
 
-/// Splits what [`name`] made.
+/// Splits the output of [`name`].
 pub(super) fn split_name(both: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, rest) = both.split_first()?;
     rest.split_at_checked(usize::from(*len)).filter(|(name, _)| !name.is_empty())
 }
 
-/// The key of a block of logs. The topic's name was checked.
+/// The key of a block of records. The topic name must be valid.
 pub(super) fn block(prefix: &[u8; PREFIX], topic: &[u8], seq: u64) -> Vec<u8> {
     let len = u8::try_from(topic.len()).expect("the name was checked");
     [prefix, &[BLOCK, len][..], topic, &seq.to_be_bytes()].concat()
 }
 
-/// What stands before name and key where it says when the key ends.
+/// The bytes before the name and key in the suffix of an expiry row.
 pub(super) fn end_begin(end: End) -> [u8; 9] {
     let (kind, number) = match end {
         End::At(at) => (END, at),
@@ -210,7 +210,7 @@ pub(super) fn end_begin(end: End) -> [u8; 9] {
     suffix
 }
 
-/// Splits the suffix that says when a key ends.
+/// Splits the suffix of an expiry row.
 pub(super) fn split_end(suffix: &[u8]) -> Option<(End, &[u8])> {
     let (begin, both) = suffix.split_first_chunk::<9>()?;
     let number = u64::from_be_bytes(begin[1..].try_into().ok()?);
@@ -222,12 +222,12 @@ pub(super) fn split_end(suffix: &[u8]) -> Option<(End, &[u8])> {
     }
 }
 
-/// What a stored value begins with.
+/// The prefix of a stored value.
 pub(super) fn value_begin(revision: Revision) -> [u8; REVISION] {
     revision.0.to_be_bytes()
 }
 
-/// Splits a stored value. None when it is damaged.
+/// Splits a stored value. Returns `None` if it is damaged.
 pub(super) fn split_value(stored: &[u8]) -> Option<(Revision, &[u8])> {
     let (revision, value) = stored.split_first_chunk::<REVISION>()?;
     Some((Revision(u64::from_be_bytes(*revision)), value))
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_is_not_read() {
+    fn damaged_keys_and_values_are_rejected() {
         assert_eq!(Pointer::decode(&[0; 7]), None);
         assert_eq!(Pointer::decode(&[0; 9]), None);
         assert_eq!(Pointer::decode(&[0, 0, 0, 2, 0, 0, 0, 2]), None, "next is above");

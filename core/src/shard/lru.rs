@@ -1,14 +1,14 @@
-//! A bounded number of things kept for others: the one that nobody has asked for longest gives way.
+//! A bounded LRU cache.
 
 use alloc::collections::BTreeMap;
 
-/// At most `max` values, by key.
+/// Holds at most `max` values, and evicts the least recently used.
 #[derive(Clone, Debug)]
 pub(super) struct Lru<K, V> {
     max: usize,
-    /// Counts uses.
+    /// A counter that increases with each use.
     clock: u64,
-    /// With the number of its last use.
+    /// Each value with the `clock` of its last use.
     items: BTreeMap<K, (u64, V)>,
 }
 
@@ -17,7 +17,7 @@ impl<K: Ord + Copy, V> Lru<K, V> {
         Self { max, clock: 0, items: BTreeMap::new() }
     }
 
-    /// Keeps a value, in place of another under the same key.
+    /// Inserts a value, replacing any other under the same key.
     pub(super) fn insert(&mut self, key: K, value: V) {
         self.items.remove(&key);
         while !self.items.is_empty() && self.items.len() >= self.max {
@@ -37,7 +37,7 @@ impl<K: Ord + Copy, V> Lru<K, V> {
         Some(value)
     }
 
-    /// Takes a value out if it is as wanted.
+    /// Removes and returns a value if it satisfies `is_wanted`.
     pub(super) fn take_if(&mut self, key: K, is_wanted: impl Fn(&V) -> bool) -> Option<V> {
         let (_, value) = self.items.get(&key)?;
         if !is_wanted(value) {
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_one_unused_for_longest_gives_way() {
+    fn the_least_recently_used_value_is_evicted() {
         let mut kept = Lru::new(2);
         kept.insert(1, "a");
         kept.insert(2, "b");

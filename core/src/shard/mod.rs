@@ -1,9 +1,10 @@
-//! What a group replicates: partitions and client sessions, applied on the store thread.
+//! The replicated state machine of a shard: partitions, key expiry, semaphores, transactions,
+//! topics, backups and client sessions. It runs on the store thread.
 //!
-//! Core hands committed entries to the world as [`StoreTask`](crate::store::StoreTask)s; the world
-//! runs them through a [`Worker`] over the [`Store`](crate::store::Store) that it brings, and hands
-//! the answers back. Everything here is a function of the entries alone, so that all replicas
-//! agree; a digest over the history shows whether they do.
+//! Core passes committed entries to the world as [`StoreTask`](crate::store::StoreTask)s. The world
+//! runs them through a [`Worker`] over its [`Store`](crate::store::Store), and passes the results
+//! back. The state is a function of the entries alone, so all replicas agree; a digest of the
+//! history verifies this.
 //!
 //! | module | what it is |
 //! |---|---|
@@ -29,27 +30,30 @@
 //!
 //! # Exactly once
 //!
-//! A session's commands apply in the order of their numbers, each once (RIFL). One that comes again
-//! gets the outcome it had at first; one that comes too early is told where to go on; one of an
-//! unknown session changes nothing. A session lives for 60 s of shard time after its last command,
-//! and 4096 of them live at once in a group; a session keeps its last 4096 replies at most, a group
-//! 262,144. Shard time stands in the entries, so all replicas forget at the same entry.
+//! The commands of a session apply exactly once, in sequence order (RIFL). A duplicate gets the
+//! original outcome. A command that arrives early gets the number from which to resend. A command
+//! of an unknown session changes nothing.
+//!
+//! A session expires 60 s of shard time after its last command. A group keeps at most 4096 sessions
+//! and 262,144 replies, and a session at most its last 4096 replies. Shard time is recorded in the
+//! entries, so all replicas expire a session at the same entry.
 //!
 //! # Installing a snapshot
 //!
-//! A group's keys stand under an *epoch*. A received snapshot is written under a new one, which
-//! nothing reads, made durable, and becomes current when one pointer is turned; what is applied up
-//! to, sessions and data turn with it. A crash leaves the old state or the new one, whole. The keys
-//! of epochs that do not count are dropped bit by bit, some at the end of each [`Worker::run`].
+//! A group's keys are prefixed with an *epoch*. A received snapshot is written under a new epoch,
+//! which nothing reads, and made durable. One pointer update then switches the applied index, the
+//! sessions and the data together, so a crash leaves either the old state or the new one. The keys
+//! of obsolete epochs are deleted incrementally, at the end of each [`Worker::run`].
 //!
 //! # Limits
 //!
-//! - An entry is applied in one piece. A transaction's check of a range skips all tombstones in it.
-//! - Every variant added to a command or an item needs a new payload version
-//!   ([`Command::since`](command::Command::since)): an older library calls a command that it cannot
-//!   read malformed, and that must be what all replicas say.
-//! - A session's record is rewritten whole with each batch that touches it: a client should declare
-//!   its answered commands (`first`) as it goes.
+//! - An entry is applied in a single step. A transaction's range check must pass over every
+//!   tombstone in the range.
+//! - Every new variant of a command or an item needs a new payload version
+//!   ([`Command::since`](command::Command::since)). An older library treats a command that it
+//!   cannot decode as malformed, and all replicas must reach the same result.
+//! - A session's record is rewritten in full by each batch that touches it, so a client should
+//!   acknowledge its replies (`first`) promptly.
 
 pub mod backup;
 pub mod command;

@@ -1,4 +1,4 @@
-//! Partitions: named maps of keys to values. What their commands do to a group.
+//! Applies the commands of partitions, which are named maps from keys to values.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -11,12 +11,13 @@ use super::{key, semaphore, topic, transaction, ttl};
 use crate::ids::Revision;
 use crate::store::{StoreError, View};
 
-/// A longer key makes a command malformed, on every replica. [`crate::config::Limits`] may only be
-/// lower.
+/// The maximum key length. A longer key makes a command malformed on every replica.
+/// [`crate::config::Limits`] can only lower it.
 pub const KEY_BYTES_MAX: usize = 64 << 10;
-/// A longer value makes a command malformed, on every replica.
+/// The maximum value length. A longer value makes a command malformed on every replica.
 pub const VALUE_BYTES_MAX: usize = 16 << 20;
-/// A longer name of a partition (or an empty one) makes a command malformed, on every replica.
+/// The maximum length of a partition name. A longer or empty name makes a command malformed on
+/// every replica.
 pub const NAME_BYTES_MAX: usize = key::NAME_MAX;
 
 impl<V: View> Applier<'_, V> {
@@ -47,7 +48,7 @@ impl<V: View> Applier<'_, V> {
         if !is_expected(present.as_ref(), expect) {
             return Ok(Outcome::Compared { swapped: false, revision });
         }
-        // Removing what is not there changes nothing and takes no revision.
+        // Removing an absent key changes nothing and consumes no revision.
         if value.is_some() || present.is_some() {
             let revision = self.next_revision();
             self.write(partition, key, value, revision);
@@ -123,12 +124,12 @@ pub(super) fn is_expected(present: Option<&(Revision, Bytes)>, expect: &Expect<&
     }
 }
 
-/// A value in the store that cannot be one.
+/// The error for a corrupt value in the store.
 pub(super) fn damaged(key: &[u8]) -> StoreError {
     StoreError(format!("the value of key {key:02x?} is damaged"))
 }
 
-/// Whether all replicas take a command.
+/// Whether a command is within the limits that all replicas share.
 pub(super) fn is_within_limits(command: &Command<&[u8]>) -> bool {
     let fits = |partition: &[u8], key: &[u8], value: Option<&[u8]>| {
         (1..=NAME_BYTES_MAX).contains(&partition.len())

@@ -1,4 +1,4 @@
-//! Writes that wait to be written together, and the view through them.
+//! The pending write batch, and reads that overlay it on the store.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,16 +9,16 @@ use bytes::{Bytes, BytesMut};
 
 use crate::store::{StoreError, View, WriteBatch};
 
-/// The batch in the making.
+/// The write batch being built.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pending {
     writes: Vec<(Bytes, Option<Bytes>)>,
     bytes: usize,
-    /// Where the bytes of small writes are put, one behind the other: two allocations a write would cost more than
-    /// all else about it. Each key and value keeps the whole chunk.
+    /// A shared buffer for small writes, because two allocations per write would dominate its cost.
+    /// Each key and value keeps the whole chunk alive.
     chunk: BytesMut,
-    /// By key the place of its last write, for the first `indexed` writes. Built only when somebody
-    /// reads: most batches are puts, which do not.
+    /// The position of each key's last write, among the first `indexed` writes. It is built lazily
+    /// on a read, because most batches hold only puts.
     index: BTreeMap<Bytes, usize>,
     indexed: usize,
 }
@@ -46,7 +46,7 @@ impl Pending {
         self.writes.push((key, value.map(|_| written)));
     }
 
-    /// The value of a key as it will be once these writes are done.
+    /// Returns the value of a key, including pending writes.
     pub(super) fn get(
         &mut self,
         view: &impl View,
@@ -59,7 +59,8 @@ impl Pending {
         }
     }
 
-    /// The length of that value; 0 if there is none. A store need not read a large value for it.
+    /// Returns the length of a key's value, or 0 if it is absent. The store need not read the
+    /// value.
     pub(super) fn value_len(&mut self, view: &impl View, key: &[u8]) -> Result<usize, StoreError> {
         self.index_all();
         if let Some(place) = self.index.get(key) {
@@ -73,7 +74,8 @@ impl Pending {
         Ok(found)
     }
 
-    /// Shows the keys in `from..to` as they will be, in no order, until `visit` answers false.
+    /// Visits the keys in `from..to`, including pending writes, in no particular order, until
+    /// `visit` returns false.
     pub(super) fn visit(
         &mut self,
         view: &impl View,
@@ -118,7 +120,7 @@ impl Pending {
         self.bytes
     }
 
-    /// Takes the batch out; after it the state is `whole` or not.
+    /// Takes the batch. `whole` says whether it leaves the store in a consistent state.
     pub(super) fn take(&mut self, whole: bool) -> WriteBatch {
         self.bytes = 0;
         self.index.clear();

@@ -1,4 +1,4 @@
-//! Questions to a partition, and the snapshots of scans that go on.
+//! Executes queries, and keeps the snapshots of open scans.
 //!
 //! One step of a read examines a bounded number of keys and tombstones. A read that needs more
 //! becomes a [`Job`] on a snapshot of its range, and jobs take turns, one step at a time.
@@ -25,23 +25,23 @@ use crate::config::Limits;
 use crate::ids::{CursorId, GroupId, ReadId, Revision, len_u64, len_usize};
 use crate::store::{Store, StoreError, View};
 
-/// Answers questions; keeps the snapshots of scans that go on.
+/// Answers queries and keeps the snapshots of open scans.
 pub(super) struct Reader<S: Store> {
     cursors: Lru<CursorId, Cursor<S::Snapshot>>,
     pub(super) pinned: Pinned<S::Snapshot>,
     page_keys: u32,
     page_bytes: usize,
-    /// Most keys, and most tombstones, that one step examines.
+    /// The maximum number of keys, and of tombstones, that one step examines.
     pub(super) step_keys: usize,
     jobs: VecDeque<(ReadId, Peer, Job<S::Snapshot>)>,
 }
 
-/// What became of a read.
+/// The result of starting a read.
 pub(super) enum Progress {
     Done(Answer),
     /// [`Reader::step`] will answer it.
     Unfinished,
-    /// Too many long reads are under way.
+    /// Too many long reads are in progress.
     Refused,
 }
 
@@ -70,16 +70,16 @@ struct Cursor<V> {
     snapshot: V,
     rest: Range,
     revision: Revision,
-    /// Number of the page that may be asked for.
+    /// The number of the next page.
     page: u32,
 }
 
-/// What of a scan is still to be shown.
+/// The remaining range of a scan.
 struct Range {
     from: Vec<u8>,
     to: Vec<u8>,
     reverse: bool,
-    /// How many bytes stand before the partition's own keys.
+    /// The length of the prefix before the user's key.
     strip: usize,
 }
 
@@ -95,8 +95,8 @@ impl<S: Store> Reader<S> {
         }
     }
 
-    /// Answers a question. Only a `Get` sees what is still `pending`; for the others nothing of the
-    /// group may be.
+    /// Answers a query. Only a `Get` sees `pending` writes; for other queries the group must have
+    /// none.
     pub(super) fn answer(
         &mut self,
         state: &State,
@@ -132,7 +132,8 @@ impl<S: Store> Reader<S> {
                 Break(Answer::Semaphore(Box::new(about_semaphore(state, store, pending, query)?)))
             }
         };
-        // A later page cannot be asked for again; the limit of cursors bounds those.
+        // A later page cannot be retried, so it is never refused. The cursor limit bounds such
+        // jobs.
         let may_refuse = !matches!(read.query, Query::ScanNext { .. });
         Ok(match step {
             Break(answer) => Progress::Done(answer),
@@ -144,14 +145,15 @@ impl<S: Store> Reader<S> {
         })
     }
 
-    /// The next job whose response would fit. `has_room` is told whether that may be large.
+    /// Returns the next job whose response fits its peer's budget. The flag passed to `has_room`
+    /// says whether the response may be large.
     pub(super) fn next_job(&self, has_room: impl Fn(Peer, bool) -> bool) -> Option<usize> {
         self.jobs
             .iter()
             .position(|(_, peer, job)| has_room(*peer, !matches!(job, Job::Count { .. })))
     }
 
-    /// One step of [`Reader::next_job`]. Returns its answer if that was the last.
+    /// Runs one step of [`Reader::next_job`]. Returns the response if the job has finished.
     pub(super) fn step(
         &mut self,
         has_room: impl Fn(Peer, bool) -> bool,
@@ -165,7 +167,7 @@ impl<S: Store> Reader<S> {
         Ok(None)
     }
 
-    /// Ends a job. Returns whether the read had one.
+    /// Cancels a job. Returns whether the read had one.
     pub(super) fn cancel(&mut self, read: ReadId) -> bool {
         let place = self.jobs.iter().position(|&(of, ..)| of == read);
         place.and_then(|place| self.jobs.remove(place)).is_some()
@@ -229,7 +231,7 @@ impl<S: Store> Reader<S> {
         (number, shown): (u32, Revision),
         limit: u32,
     ) -> Step<S::Snapshot> {
-        // A question that was repeated on its way must not skip a page: its number gives it away.
+        // The page number detects a duplicate query, which would otherwise skip a page.
         let is_wanted = |cursor: &Cursor<S::Snapshot>| {
             cursor.group == state.meta.group && cursor.page == number && cursor.revision == shown
         };
@@ -239,7 +241,7 @@ impl<S: Store> Reader<S> {
         self.advance(Job::Page { id, cursor, limit })
     }
 
-    /// Answers a page, unless it is empty and the scan goes on.
+    /// Returns a page, or continues the job if the page is empty and the range is not exhausted.
     fn end_step(
         &mut self,
         id: CursorId,
@@ -278,7 +280,7 @@ impl<S: Store> Reader<S> {
         })
     }
 
-    /// Counts one step of a range. Returns what is left of it, if anything.
+    /// Counts one step of a range. Returns the remaining range, if any.
     fn count(
         &self,
         view: &impl View,
@@ -300,8 +302,8 @@ impl<S: Store> Reader<S> {
         Ok(last.or(paused).map(|last| range.beyond(last)))
     }
 
-    /// One step of a page: its keys, and what is left of the range, if anything. It has no key only
-    /// at the end of the range, or after a step of tombstones.
+    /// Reads one step of a page, and returns its keys and the remaining range, if any. It returns
+    /// no keys only at the end of the range, or if the step found only tombstones.
     fn page(
         &self,
         view: &impl View,
@@ -337,7 +339,7 @@ impl<S: Store> Reader<S> {
         }
         let rest = stopped_at.map(|mut key| {
             if range.reverse {
-                key.push(0); // the end is exclusive: this is the least key behind the one meant
+                key.push(0); // The end is exclusive, so use the key's successor.
                 range.to = key;
             } else {
                 range.from = key;
@@ -349,7 +351,7 @@ impl<S: Store> Reader<S> {
 }
 
 impl Range {
-    /// What is left after the key `last`.
+    /// The remaining range after the key `last`.
     fn beyond(self, last: Vec<u8>) -> Self {
         if self.reverse {
             Self { to: last, ..self }
@@ -416,10 +418,11 @@ fn about_semaphore(
 }
 
 type Item = (Bytes, Bytes, Revision);
-/// The answer of a read, or what is left of it.
+/// The response to a read, or the job that continues it.
 type Step<V> = Result<ControlFlow<Answer, Job<V>>, StoreError>;
 
-/// Bytes of values that one step of a count passes: a store may have to read them.
+/// The maximum bytes of values that one step of a count covers, since a store may have to read
+/// them.
 const STEP_BYTES: usize = 4 << 20;
-/// Most long reads under way. Each has a snapshot.
+/// The maximum number of long reads in progress. Each holds a snapshot.
 const JOBS_MAX: usize = 256;

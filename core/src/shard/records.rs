@@ -1,5 +1,5 @@
-//! Records that live in memory and go to the store with whole batches. One that comes and goes
-//! between two of them is never written.
+//! In-memory tables that are written to the store with whole batches. A record that is added and
+//! removed between two such batches is never written.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -9,13 +9,13 @@ use core::ops::Deref;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// All records of one kind. Each stands under `MACHINE`, `KIND`, and its key as postcard writes it.
+/// All records of one kind. Each is stored under `MACHINE`, `KIND` and its postcard-encoded key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Records<const MACHINE: u8, const KIND: u8, K, V> {
     all: BTreeMap<K, V>,
-    /// The store has another value for these, or one that is removed here.
+    /// Keys that are in the store and have since been changed or removed.
     changed: BTreeSet<K>,
-    /// The store has nothing for these.
+    /// Keys that are not yet in the store.
     added: BTreeSet<K>,
 }
 
@@ -48,7 +48,7 @@ impl<const MACHINE: u8, const KIND: u8, K: Ord + Clone + Serialize, V: Serialize
         }
     }
 
-    /// Hands over suffix and value of each record that the store lacks.
+    /// Calls `put` with the suffix and value of each record that changed since the last call.
     pub(super) fn write(&mut self, put: &mut impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         for key in mem::take(&mut self.changed).into_iter().chain(mem::take(&mut self.added)) {
             let suffix = [&[MACHINE, KIND], &encode(&key)[..]].concat();
@@ -75,7 +75,8 @@ pub(super) fn encode(what: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(what).expect("memory does not fail")
 }
 
-/// Takes only the bytes that `encode` writes: a key in another form could never be removed.
+/// Accepts only the canonical form that `encode` writes. A key in another form could never be
+/// removed.
 pub(super) fn decode<T: DeserializeOwned + Serialize>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok().filter(|what| encode(what) == bytes)
 }

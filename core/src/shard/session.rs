@@ -1,5 +1,5 @@
-//! Exactly once (RIFL): what a group remembers of each client session, so that a repeated command
-//! changes nothing and gets the answer it got at first.
+//! Client sessions, for exactly-once commands (RIFL): a retried command changes nothing and gets
+//! its original result.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -10,17 +10,18 @@ use super::command::Outcome;
 use super::state::COUNTER_MAX;
 use crate::ids::{Seq, SessionId, len_u64};
 
-/// What all replicas of a group must bound alike, or they would apply one entry differently.
-/// Written into the group's state when it is made, and carried along by snapshots.
+/// Limits that must be equal on all replicas of a group, or they would apply an entry differently.
+/// They are written into the group's state at its creation, and snapshots carry them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Rules {
-    /// Most sessions; the one idle for longest gives way.
+    /// The maximum number of sessions. The longest-idle session is evicted first.
     pub(super) sessions: u32,
-    /// A session idle for longer than this, in nanoseconds of shard time, is forgotten.
+    /// A session expires when it is idle for longer than this, in nanoseconds of shard time.
     pub(super) session_ttl: u64,
-    /// Most replies kept for one session...
+    /// The maximum number of replies kept for one session.
     pub(super) session_replies: u32,
-    /// ... and for all of them; the session idle for longest loses its own.
+    /// The maximum number of replies kept for all sessions. The longest-idle session loses its
+    /// replies first.
     pub(super) replies: u32,
 }
 
@@ -28,7 +29,7 @@ pub(super) struct Rules {
 pub(super) const RULES: Rules =
     Rules { sessions: 4096, session_ttl: 60_000_000_000, session_replies: 4096, replies: 262_144 };
 
-/// What a peer may ask for at most in a snapshot.
+/// The largest rules accepted in a snapshot from a peer.
 const RULES_MAX: Rules =
     Rules { sessions: 1 << 16, session_ttl: u64::MAX, session_replies: 1 << 16, replies: 1 << 20 };
 
@@ -40,7 +41,7 @@ impl Rules {
     }
 }
 
-/// One session, as it stands in the store too.
+/// One session. This is also the stored form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Session {
     /// The command expected next.
@@ -49,16 +50,16 @@ pub(super) struct Session {
     active: u64,
     /// Replies to the commands just before `next`, in order.
     replies: VecDeque<Outcome>,
-    /// Whether the store does not have it as it is here.
+    /// Whether the session changed since it was last written to the store.
     #[serde(skip)]
     touched: bool,
 }
 
 impl Session {
-    /// Reads a session from its stored form. None when it is damaged.
+    /// Decodes the stored form. Returns `None` if it is damaged.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (session, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        // Invariant: replies go to commands 1 to next - 1 only.
+        // Invariant: replies exist only for commands 1 to `next - 1`.
         let is_sound = rest.is_empty()
             && len_u64(session.replies.len()) < session.next.0
             && session.next.0 < COUNTER_MAX;
@@ -75,7 +76,7 @@ impl Session {
         self.replies.get(place)
     }
 
-    /// Drops replies to commands before `first`; answers how many.
+    /// Drops the replies to commands before `first`, and returns their number.
     fn forget_below(&mut self, first: Seq) -> usize {
         let oldest = self.next.0 - len_u64(self.replies.len());
         let below = usize::try_from(first.0.saturating_sub(oldest)).unwrap_or(usize::MAX);
@@ -88,14 +89,14 @@ impl Session {
     }
 }
 
-/// What is to be done with a command.
+/// How a command relates to its session's sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// It is the session's next: apply it, then `record` its outcome.
+    /// The command is the session's next: apply it, then `record` its outcome.
     Now,
-    /// It was applied; its reply, unless that is forgotten.
+    /// The command was already applied. Holds its reply, if that is still kept.
     Before(Option<Outcome>),
-    /// Others come first.
+    /// Earlier commands are missing.
     Gap { next: Seq },
     /// No such session.
     Unknown,
@@ -105,17 +106,17 @@ pub(super) enum Turn {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     map: BTreeMap<SessionId, Session>,
-    /// Replies in all of them.
+    /// The total number of replies kept.
     replies: usize,
-    /// No session was last active before this. May lag behind the truth (0 is always right): it
-    /// only spares looking.
+    /// A lower bound on the last activity of every session. It only avoids scans, so it may be
+    /// stale; 0 is always correct.
     idle_since: u64,
-    /// Sessions that the store does not have as they are here.
+    /// Sessions that changed since they were last written to the store.
     touched: Vec<SessionId>,
 }
 
 impl Sessions {
-    /// Takes up a session from the store.
+    /// Loads a session from the store.
     pub(super) fn restore(&mut self, id: SessionId, session: Session) {
         self.replies += session.replies.len();
         self.map.insert(id, session);
@@ -125,7 +126,7 @@ impl Sessions {
         self.map.contains_key(&id)
     }
 
-    /// Forgets sessions that have been idle for too long at `now`, and says which.
+    /// Removes the sessions that have expired at `now`, and appends their ids to `gone`.
     pub(super) fn expire(&mut self, now: u64, rules: &Rules, gone: &mut Vec<SessionId>) {
         let is_over = |active: u64| active.saturating_add(rules.session_ttl) < now;
         if self.map.is_empty() || !is_over(self.idle_since) {
@@ -146,7 +147,7 @@ impl Sessions {
         }
     }
 
-    /// Opens a session; says which gave way to it.
+    /// Opens a session, and appends the ids of evicted sessions to `gone`.
     pub(super) fn open(
         &mut self,
         id: SessionId,
@@ -169,7 +170,7 @@ impl Sessions {
         self.touched.push(id);
     }
 
-    /// What is to be done with command `seq` of a session, which thereby shows that it is in use.
+    /// Classifies command `seq` of a session, and marks the session as active.
     pub(super) fn turn(&mut self, id: SessionId, seq: Seq, now: u64) -> Turn {
         let Some(session) = self.map.get_mut(&id) else {
             return Turn::Unknown;
@@ -188,14 +189,14 @@ impl Sessions {
         }
     }
 
-    /// Notes the outcome of a session's next command. Replies before `first` are no longer needed.
+    /// Records the outcome of a session's next command, and drops the replies before `first`.
     pub(super) fn record(&mut self, id: SessionId, first: Seq, outcome: Outcome, rules: &Rules) {
         let session = self.map.get_mut(&id).expect("it is this session's turn");
         let seq = session.next;
         session.replies.push_back(outcome);
         session.next = seq.next();
         self.replies += 1;
-        // A command cannot declare itself answered: its own reply stays whatever the sender says.
+        // A command cannot acknowledge its own reply, whatever `first` says.
         self.replies -= session.forget_below(first.min(seq));
         let kept = len_u64(session.replies.len());
         if kept > u64::from(rules.session_replies) {
@@ -206,7 +207,7 @@ impl Sessions {
         }
     }
 
-    /// Puts every touched session among the writes.
+    /// Calls `put` for every changed session.
     pub(super) fn write(&mut self, mut put: impl FnMut(SessionId, Option<Vec<u8>>)) {
         for id in self.touched.drain(..) {
             let session = self.map.get_mut(&id);
@@ -220,7 +221,7 @@ impl Sessions {
         }
     }
 
-    /// The session idle for longest (of those, the oldest) loses its replies.
+    /// Drops the replies of the longest-idle session. Ties go to the oldest session.
     fn shed(&mut self) {
         let id =
             self.idlest(|session| !session.replies.is_empty()).expect("somebody holds the replies");

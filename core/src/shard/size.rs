@@ -7,7 +7,7 @@ use super::semaphore::command::{Holder, SemaphoreAnswer, SemaphoreInfo};
 use super::topic::query::{Offer, TopicAnswer};
 
 impl Answer {
-    /// About the memory that it holds, counted without reading keys or values.
+    /// Estimates the memory that the response holds, without reading keys or values.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {

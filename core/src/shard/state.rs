@@ -1,5 +1,5 @@
-//! One group's state as the store thread holds it in memory: everything that every entry touches.
-//! It goes to the store in the batch of the data that it belongs to, once a batch.
+//! The in-memory state of one group on the store thread. It is written to the store once per batch,
+//! atomically with the corresponding data.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -22,38 +22,38 @@ use crate::ids::{Epoch, GroupId, LogIndex, Revision, SessionId, Term, Token};
 use crate::raft::message::Membership;
 use crate::store::{StoreError, StoreState, View};
 
-/// No counter gets this far.
+/// A bound that no counter reaches in practice.
 pub(super) const COUNTER_MAX: u64 = 1 << 62;
-/// The version of a new group, whatever this library knows: its entries raise it.
+/// The version of a new group, regardless of the library's. The group's entries raise it.
 const VERSION: u8 = 1;
 
-/// What a group has next to its sessions and data. Stored as one value.
+/// A group's metadata, stored as one value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Meta {
-    /// The greatest version of its entries. What the group holds in the store is of that version.
+    /// The greatest version among the applied entries. The group's stored data has that version.
     pub(super) version: u8,
-    /// The group, so that another group's state cannot be taken for this one's.
+    /// The group id, which guards against loading another group's state.
     pub(super) group: GroupId,
-    /// The last entry applied...
+    /// The index of the last applied entry.
     pub(super) index: LogIndex,
-    /// ... and its term.
+    /// The term of the last applied entry.
     pub(super) term: Term,
-    /// The membership there.
+    /// The Raft membership as of that entry.
     pub(super) membership: Membership,
     /// Shard time.
     pub(super) stamp: u64,
-    /// The last change.
+    /// The revision of the last change.
     pub(super) revision: Revision,
     /// The id of the next session.
     pub(super) next_session: SessionId,
     /// Hash over the group's history.
     pub(super) digest: u64,
-    /// What all replicas bound alike.
+    /// The session limits that all replicas share.
     pub(super) rules: Rules,
 }
 
 impl Meta {
-    /// Reads the stored form; an error says what is wrong with it.
+    /// Decodes the stored form. An error describes the problem.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
         if !bytes.first().is_some_and(|version| (VERSION..=PAYLOAD_VERSION).contains(version)) {
             return Err("its state is of a version that this library does not know");
@@ -64,8 +64,8 @@ impl Meta {
         }
     }
 
-    /// No run comes near the end of these counters. A peer could say otherwise, and the next step
-    /// would panic.
+    /// Whether all counters are far from overflow. Only a faulty peer can send larger values, and
+    /// the next increment could then panic.
     fn can_go_on(&self) -> bool {
         let counters = [self.index.0, self.term.0, self.revision.0, self.next_session.0];
         counters.iter().all(|counter| *counter < COUNTER_MAX)
@@ -76,28 +76,28 @@ impl Meta {
     }
 }
 
-/// One group.
+/// The in-memory state of one group.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     pub(super) meta: Meta,
     pub(super) sessions: Sessions,
     pub(super) semaphores: Semaphores,
-    /// Keys that end.
+    /// The expiry index of keys with a TTL and ephemeral keys.
     pub(super) endings: Endings,
     pub(super) transactions: Transactions,
     pub(super) topics: Topics,
     pub(super) backups: Backups,
-    /// The last changes.
+    /// Recent changes, for watches.
     pub(super) history: History,
-    /// What its keys begin with.
+    /// The prefix of the group's keys.
     pub(super) prefix: [u8; key::PREFIX],
     pub(super) epoch: Epoch,
-    /// Whether the store does not have it as it is here.
+    /// Whether the state changed since it was last written to the store.
     touched: bool,
 }
 
 impl State {
-    /// A group without history.
+    /// Creates the state of an empty group.
     pub(super) fn new(group: GroupId, epoch: Epoch, membership: Membership) -> Self {
         let meta = Meta {
             version: VERSION,
@@ -114,13 +114,13 @@ impl State {
         Self::of(meta, epoch)
     }
 
-    /// Reads an epoch of a group.
+    /// Loads an epoch of a group from the store.
     pub(super) fn load(view: &impl View, group: GroupId, epoch: Epoch) -> Result<Self, StoreError> {
         Self::load_with(view, (group, epoch), None)
     }
 
-    /// The same, with the `endings` that were gathered while the epoch was written: there may be
-    /// millions.
+    /// As `load`, but can reuse the `endings` collected while the epoch was written, since there
+    /// may be millions.
     pub(super) fn load_with(
         view: &impl View,
         (group, epoch): (GroupId, Epoch),
@@ -154,11 +154,12 @@ impl State {
         state.load_all(view, key::BACKUP, "a backup", |state, suffix, value| {
             Backup::decode(suffix, value).map(|(id, backup)| state.backups.all.restore(id, backup))
         })?;
-        state.next_expired(); // Postpones the locked ones, so that `is_expiring` is exact.
+        state.next_expired(); // Postpones locked keys, so that `is_expiring` is exact.
         Ok(state)
     }
 
-    /// Shows `take` suffix and value of all keys of one kind. It answers none if `what` is damaged.
+    /// Calls `take` with the suffix and value of each key of one kind. `take` returns `None` for a
+    /// damaged pair, which the error names as `what`.
     fn load_all(
         &mut self,
         view: &impl View,
@@ -227,7 +228,7 @@ impl State {
         }
     }
 
-    /// The shard time at which something ends next.
+    /// The shard time of the next expiry or timeout.
     pub(super) fn due(&self) -> Option<u64> {
         [self.semaphores.due(), self.endings.due(), self.transactions.due(), self.topics.due()]
             .into_iter()
@@ -236,12 +237,12 @@ impl State {
             .min()
     }
 
-    /// Notes that the store no longer has it as it is; true the first time since it was written.
+    /// Marks the state as changed. Returns true on the first call since it was written.
     pub(super) fn touch(&mut self) -> bool {
         !core::mem::replace(&mut self.touched, true)
     }
 
-    /// Adds what changed since the last time to the writes.
+    /// Adds the changes since the last call to `pending`.
     pub(super) fn write(&mut self, pending: &mut Pending) {
         self.touched = false;
         let prefix = self.prefix;

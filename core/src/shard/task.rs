@@ -13,19 +13,19 @@ use crate::ids::{CursorId, GroupId, LogIndex, MemberId, ReadId, SnapshotId};
 use crate::raft::message::{Entry, Membership};
 use crate::store::StoreState;
 
-/// What core asks of the store thread. Tasks are carried out strictly in the order in which they were handed out:
-/// a read that follows an apply sees it.
+/// A request from core to the store thread. Tasks run strictly in the order in which they were
+/// emitted, so a read that follows an apply sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreTask {
-    /// Makes an empty state for a group of which the store has none yet. Not answered.
+    /// Creates an empty state for a group that the store does not have yet. Not answered.
     Create {
         /// The group.
         group: GroupId,
         /// Its first membership.
         membership: Membership,
     },
-    /// Forgets a group's state, for ever; snapshots of it that are being sent or received too. Answered with
-    /// [`StoreDone::Dropped`], also when there is none.
+    /// Permanently deletes a group's state, including snapshots that are being sent or received.
+    /// Answered with [`StoreDone::Dropped`], even if the group has no state.
     Drop {
         /// The group.
         group: GroupId,
@@ -39,15 +39,16 @@ pub enum StoreTask {
         /// Whether the outcomes are wanted (this member leads the group).
         answers: bool,
     },
-    /// Asks a question. Answered with [`StoreDone::Read`], perhaps after tasks that came later.
+    /// Runs a query. Answered with [`StoreDone::Read`], possibly after later tasks.
     Read {
-        /// Names the question.
+        /// Identifies the read.
         read: ReadId,
         /// The group.
         group: GroupId,
-        /// The node whose response budget it uses. `None`: this node, which has none.
+        /// The node whose response budget the read uses. `None` is the local node, which has no
+        /// budget.
         peer: Option<MemberId>,
-        /// The question.
+        /// The query.
         query: Query,
     },
     /// Answered with [`StoreDone::Cancelled`] if the read is still deferred. Nothing happens
@@ -60,77 +61,81 @@ pub enum StoreTask {
     },
     /// Answers a [`StoreDone::AwaitSent`].
     Sent {
-        /// As there.
+        /// The peer that `AwaitSent` named.
         peer: MemberId,
     },
-    /// Answers a [`StoreDone::Unfinished`]: takes the next step of long work.
+    /// Answers a [`StoreDone::Unfinished`]: runs the next step of a long operation.
     Step,
-    /// Forgets a scan's snapshot. Not answered.
+    /// Releases a scan's snapshot. Not answered.
     CloseCursor {
         /// The cursor.
         cursor: CursorId,
     },
-    /// A question that waits for a change is answered now, with what there is: nothing. Answered with
-    /// [`StoreDone::Read`], unless it was before.
+    /// Ends a long poll with a response that reports no change. Answered with [`StoreDone::Read`],
+    /// unless the read was already answered.
     CloseWatch {
-        /// The question.
+        /// The read.
         read: ReadId,
-        /// The group it was asked of.
+        /// The queried group.
         group: GroupId,
     },
-    /// A read stops waiting for a lock. Nothing happens if it was answered before.
+    /// Stops a read from waiting for a lock. Does nothing if the read was already answered.
     CloseLocked {
-        /// The question.
+        /// The read.
         read: ReadId,
-        /// The group it was asked of.
+        /// The queried group.
         group: GroupId,
-        /// Whether it is answered with [`StoreDone::Read`] all the same, with what may be stale.
-        /// Expired keys are never shown: the read goes on waiting for their removal.
+        /// Whether to answer with [`StoreDone::Read`] anyway, with possibly stale data. Expired
+        /// keys are never returned: the read still waits for their removal.
         answers: bool,
     },
-    /// Makes everything applied so far durable. Answered with [`StoreDone::Persisted`], perhaps long after tasks
-    /// that came later.
+    /// Makes everything applied so far durable. Answered with [`StoreDone::Persisted`], possibly
+    /// long after later tasks.
     Persist,
-    /// Reads a chunk of a group's state; chunk 0 opens the snapshot `id` (and forgets any other of this id), the
-    /// next one after the last answered moves on, the last answered may be asked for again. Answered with
-    /// [`StoreDone::Loaded`]; a chunk that the snapshot cannot give (it is closed, gave way to others, or is at
-    /// another place) is answered with chunk 0 of a new one.
+    /// Reads a chunk of a group's state. Answered with [`StoreDone::Loaded`].
+    ///
+    /// Chunk 0 opens the snapshot `id`, replacing any other with that id. A later request may name
+    /// the last chunk returned or the one after it. If the snapshot is closed, evicted or at
+    /// another position, the result is chunk 0 of a new snapshot.
     Load {
         /// The group.
         group: GroupId,
-        /// Names the snapshot.
+        /// Identifies the snapshot.
         id: SnapshotId,
         /// Number of the chunk, from 0.
         chunk: u64,
     },
-    /// Forgets a snapshot opened by `Load`. Not answered.
+    /// Releases a snapshot opened by `Load`. Not answered.
     CloseSnapshot {
         /// The snapshot.
         id: SnapshotId,
     },
-    /// Writes a chunk of a received snapshot under a new epoch; chunk 0 begins anew and drops what an earlier,
-    /// unfinished installation wrote. The last chunk makes it current together with its applied index; once all of that
-    /// is durable, which may be long after tasks that came later, it is answered with [`StoreDone::Installed`] (as is a
-    /// chunk of it that comes again after that). Until then nothing is applied to the group, and what is read of it is
-    /// what it was. Other chunks are answered with [`StoreDone::Staged`].
+    /// Writes a chunk of a received snapshot under a new epoch. Chunk 0 restarts the installation
+    /// and discards any unfinished one. Every chunk but the last is answered with
+    /// [`StoreDone::Staged`].
+    ///
+    /// The last chunk makes the snapshot and its applied index current. It is answered with
+    /// [`StoreDone::Installed`] once they are durable, possibly long after later tasks. Until then,
+    /// nothing may be applied to the group, and reads see its old state. A duplicate chunk that
+    /// arrives afterwards is also answered with `Installed`.
     Install {
         /// The group.
         group: GroupId,
-        /// Names the snapshot.
+        /// Identifies the snapshot.
         id: SnapshotId,
         /// Number of the chunk, from 0.
         chunk: u64,
-        /// As `Loaded` gave it on the sender.
+        /// The bytes from the sender's `Loaded`.
         data: Bytes,
         /// True on the last chunk.
         last: bool,
     },
 }
 
-/// What the store thread answers.
+/// A result from the store thread.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreDone {
-    /// A group's state is forgotten; nothing that was asked for before concerns the group any more.
+    /// A group's state was deleted. No later result belongs to an earlier task of this group.
     Dropped {
         /// The group.
         group: GroupId,
@@ -141,20 +146,21 @@ pub enum StoreDone {
         group: GroupId,
         /// The last index applied.
         index: LogIndex,
-        /// For each entry of the task in order, the outcomes of its items; empty when not asked for.
+        /// The outcomes of the items of each entry, in order; empty if they were not requested.
         outcomes: Vec<Vec<ItemOutcome>>,
-        /// Hash over the group's whole history; equal on all replicas that have applied the same index.
+        /// Hash over the group's whole history; equal on all replicas that have applied the same
+        /// index.
         digest: u64,
         /// The shard time of the last entry.
         stamp: u64,
-        /// What the group's leader acts on.
+        /// Information that the group's leader acts on.
         news: News,
     },
-    /// A question was answered.
+    /// A query was answered.
     Read {
-        /// The question.
+        /// The read.
         read: ReadId,
-        /// The answer.
+        /// The response.
         answer: Answer,
     },
     /// A read waits for its budget, or takes several steps. It will be answered or cancelled.
@@ -167,23 +173,23 @@ pub enum StoreDone {
         /// The read.
         read: ReadId,
     },
-    /// Asks for a [`StoreTask::Sent`] when the responses so far have left for a peer, or are lost.
-    /// At most one is open for each peer.
+    /// Requests a [`StoreTask::Sent`] once all responses to a peer so far have been sent or lost.
+    /// At most one is outstanding per peer.
     AwaitSent {
         /// The peer.
         peer: MemberId,
     },
-    /// Asks for a [`StoreTask::Step`]. At most one is open.
+    /// Requests a [`StoreTask::Step`]. At most one is outstanding.
     Unfinished,
-    /// A question waits for a transaction's lock, or for the removal of expired keys. It is
-    /// answered after that, unless it is closed or its group is dropped before.
+    /// A read waits for a transaction's lock, or for the removal of expired keys. It is answered
+    /// afterwards, unless it is closed or its group is dropped first.
     Locked {
-        /// The question.
+        /// The read.
         read: ReadId,
     },
     /// The store is durable up to these applied indexes.
     Persisted {
-        /// Every group with its applied index and the term and membership there.
+        /// The applied state of every group.
         groups: Vec<StoreState>,
     },
     /// A chunk of a snapshot was read.
@@ -196,55 +202,56 @@ pub enum StoreDone {
         data: Bytes,
         /// True on the last chunk.
         last: bool,
-        /// Where the snapshot stands.
+        /// The applied state that the snapshot captures.
         state: Box<StoreState>,
     },
-    /// A chunk of a snapshot was written aside; or `chunk` was not the one expected, and `next` is.
+    /// A snapshot chunk was staged, or was ignored because it was not the expected one.
     Staged {
         /// The group.
         group: GroupId,
         /// The snapshot.
         id: SnapshotId,
-        /// The chunk wanted next.
+        /// The number of the next expected chunk.
         next: u64,
     },
     /// A snapshot was installed, durably.
     Installed {
-        /// Where the group stands now.
+        /// The group's new applied state.
         state: Box<StoreState>,
         /// The snapshot.
         id: SnapshotId,
     },
-    /// A snapshot's bytes made no sense, or it is not newer than what is here; nothing changed, and the next chunk
-    /// wanted is 0.
+    /// A snapshot is invalid, or not newer than the local state. Nothing changed, and the next
+    /// expected chunk is 0.
     InstallRefused {
         /// The group.
         group: GroupId,
         /// The snapshot.
         id: SnapshotId,
-        /// What was wrong.
+        /// The reason for the refusal.
         problem: String,
     },
-    /// The store failed, or an entry cannot be applied by this version; nothing more is done after this.
+    /// The store failed, or this release cannot apply an entry. The worker does nothing more.
     Failed {
-        /// What happened.
+        /// A description of the failure.
         problem: String,
     },
 }
 
-/// What the leader of a group learns from what was applied. Every replica is told, so that a new leader knows it.
+/// The effects of an apply that the group's leader acts on. Every replica receives them, so that a
+/// new leader already has them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub struct News {
     /// The greatest version of the group's entries.
     pub version: u8,
-    /// The shard time at which something ends next: an entry must come then.
+    /// The shard time of the next expiry or timeout. The leader must propose an entry then.
     pub due: Option<u64>,
-    /// Expired keys remain: the next entry should come at once.
+    /// Whether expired keys remain, in which case the next entry should follow at once.
     pub is_expiring: bool,
-    /// What transactions need.
+    /// The resolver tasks and statistics of transactions.
     pub transactions: TransactionNews,
     /// A topic whose ids are ahead of the leader's wall clock, and by how many milliseconds.
     pub topic_ahead: Option<Box<(Bytes, u64)>>,
-    /// Its procs, for metrics.
+    /// Statistics of the group's procs, for metrics.
     pub procs: ProcCounts,
 }

@@ -1,9 +1,9 @@
-//! A group's state on its way to another replica, in chunks.
+//! Snapshot transfer: sends a group's state to another replica in chunks.
 //!
-//! A chunk is a [`Head`] and then pairs of suffix and value, in order of the suffixes, until its
-//! end. Meta has the least suffix: it comes first in chunk 0 and says which state this is. Every
-//! head repeats the state's index and digest and carries the hash of all chunks before, so that
-//! chunks of two snapshots can never be mixed.
+//! A chunk is a [`Head`] followed by pairs of suffix and value, in suffix order. `Meta` has the
+//! least suffix, so it comes first in chunk 0 and identifies the state. Every head repeats the
+//! state's index and digest, and carries the hash of all earlier chunks, so chunks of two snapshots
+//! cannot be mixed.
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
@@ -32,22 +32,21 @@ use crate::store::{Store, StoreError, StoreState, View};
 
 /// Version of the chunks' format.
 const VERSION: u8 = 1;
-/// Most snapshots kept open for receivers.
+/// The maximum number of snapshots kept open for receivers.
 const SNAPSHOTS_MAX: usize = 16;
 
-/// What each chunk begins with.
+/// The header of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Head {
     version: u8,
     group: GroupId,
     index: LogIndex,
     digest: u64,
-    /// Hash of all chunks before this one, each hashed with the hash before as its seed; 0 on the
-    /// first.
+    /// The hash of all earlier chunks, each seeded with the previous hash; 0 in the first chunk.
     chain: u64,
 }
 
-/// Hands out chunks.
+/// Produces the chunks of outgoing snapshots.
 pub(super) struct Sender<S: Store> {
     snapshots: Lru<SnapshotId, Sending<S::Snapshot>>,
     chunk_bytes: usize,
@@ -62,7 +61,7 @@ struct Loading<V> {
     is_closed: bool,
 }
 
-/// Pairs of a group's state, gathered in steps.
+/// A buffer that collects the pairs of a group's state in steps.
 pub(super) struct Filling {
     pub(super) data: Vec<u8>,
     /// Where the pairs begin in `data`.
@@ -71,12 +70,12 @@ pub(super) struct Filling {
     from: Vec<u8>,
 }
 
-/// How far a [`Filling`] has come.
+/// The result of one step of a [`Filling`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Filled {
     /// It needs another step.
     Paused,
-    /// The next pair has no room.
+    /// The next pair does not fit.
     Full,
     /// No pair follows.
     End,
@@ -85,12 +84,12 @@ pub(super) enum Filled {
 struct Sending<V> {
     snapshot: V,
     state: StoreState,
-    /// The last chunk answered: its number, where it begins...
+    /// The number of the last chunk produced. `from` is its first key.
     chunk: u64,
     from: Vec<u8>,
-    /// ... and the hash of all before it.
+    /// The hash of all chunks before `chunk`.
     chain: u64,
-    /// The same of the chunk after it; none: it was the last.
+    /// The `from` and `chain` of the following chunk; `None` after the last chunk.
     next: Option<(Vec<u8>, u64)>,
 }
 
@@ -99,7 +98,7 @@ impl<S: Store> Sender<S> {
         Self { snapshots: Lru::new(SNAPSHOTS_MAX), chunk_bytes, loading: None }
     }
 
-    /// Whether that chunk is read from the snapshot that is open; else it begins anew.
+    /// Whether the chunk can be read from an open snapshot. Otherwise the transfer restarts.
     pub(super) fn has(&mut self, id: SnapshotId, group: GroupId, chunk: u64) -> bool {
         let kept = self.snapshots.get_mut(id);
         kept.is_some_and(|sending| {
@@ -107,8 +106,8 @@ impl<S: Store> Sender<S> {
         })
     }
 
-    /// Begins to read a chunk of the snapshot `id`; [`Sender::step`] reads it. No other is being
-    /// read. Nothing of the group may wait to be written when the snapshot begins.
+    /// Starts reading a chunk of the snapshot `id`; [`Sender::step`] continues it. No other chunk
+    /// may be in progress. If this opens a new snapshot, the group must have no pending writes.
     pub(super) fn load(&mut self, state: &State, store: &S, id: SnapshotId, chunk: u64) {
         let group = state.meta.group;
         let has_chunk = self.has(id, group, chunk);
@@ -160,7 +159,7 @@ impl<S: Store> Sender<S> {
 }
 
 impl<V: View> Sending<V> {
-    /// Whether the chunk is the last answered or the one after it.
+    /// Whether the chunk is the last one produced or the one after it.
     fn can_go_to(&self, chunk: u64) -> bool {
         chunk == self.chunk || (chunk == self.chunk + 1 && self.next.is_some())
     }
@@ -173,7 +172,7 @@ impl<V: View> Sending<V> {
         }
     }
 
-    /// The beginning of the chunk at which it stands.
+    /// Encodes the header of the current chunk.
     fn head(&self) -> Vec<u8> {
         let head = Head {
             version: VERSION,
@@ -187,12 +186,13 @@ impl<V: View> Sending<V> {
 }
 
 impl Filling {
-    /// Appends to `data` a group's pairs from the key `from` on.
+    /// Creates a buffer that appends a group's pairs to `data`, starting at the key `from`.
     pub(super) fn new(data: Vec<u8>, from: Vec<u8>) -> Self {
         Self { begin: data.len(), data, from }
     }
 
-    /// Adds pairs up to `chunk_bytes`, at least one, until it has skipped `tombstones_max`.
+    /// Adds pairs up to `chunk_bytes`, but at least one. Pauses after skipping `tombstones_max`
+    /// tombstones.
     pub(super) fn step(
         &mut self,
         view: &impl View,
@@ -204,8 +204,7 @@ impl Filling {
         let end = key::after(&from[..key::PREFIX]);
         let paused = view.scan_step(from, &end, false, tombstones_max, &mut |full, value| {
             let suffix = &full[key::PREFIX..];
-            // Ten bytes are more than the two lengths take. A pair beyond all bounds goes
-            // alone.
+            // The two lengths take less than 10 bytes. An oversized pair gets its own chunk.
             let size = suffix.len() + value.len() + 10;
             if data.len() > *begin && data.len() + size > chunk_bytes {
                 stopped_at = Some(full.to_vec());
@@ -226,35 +225,35 @@ impl Filling {
     }
 }
 
-/// An installation under way: what was written aside under its own epoch.
+/// A snapshot installation in progress, which is written under its own epoch.
 #[derive(Clone, Debug)]
 pub(super) struct Receiving {
     pub(super) id: SnapshotId,
     pub(super) epoch: Epoch,
-    /// The chunk wanted next.
+    /// The number of the next expected chunk.
     pub(super) next: u64,
-    /// Hash of all chunks before.
+    /// The hash of all chunks so far.
     chain: u64,
     checker: Checker,
     pub(super) endings: Endings,
 }
 
-/// Checks the pairs of a group's state, which come from a peer or a file.
+/// Validates the pairs of a group's state that come from a peer or a file.
 #[derive(Clone, Debug)]
 pub(super) struct Checker {
-    /// The state that arrives.
+    /// The metadata of the incoming state.
     pub(super) meta: Meta,
-    /// The last suffix so far; they must rise.
+    /// The last suffix so far. Suffixes must ascend.
     pub(super) last: Vec<u8>,
-    /// Sessions so far.
+    /// The number of sessions so far.
     sessions: u32,
-    /// The last token given: it comes before those that are held.
+    /// The last token issued. It precedes the holders' rows in key order.
     last_token: Token,
 }
 
 impl Receiving {
-    /// Begins an installation with chunk 0, whose pairs are added to `pending` under `epoch`.
-    /// Refuses bytes that make no sense: they are a peer's.
+    /// Starts an installation with chunk 0, and adds its pairs to `pending` under `epoch`. The
+    /// bytes come from a peer, so invalid ones are rejected.
     pub(super) fn begin(
         group: GroupId,
         id: SnapshotId,
@@ -269,7 +268,8 @@ impl Receiving {
         Ok(receiving)
     }
 
-    /// Takes the next chunk, whose pairs are added to `pending`. After an error it cannot go on.
+    /// Accepts the next chunk, and adds its pairs to `pending`. The installation cannot continue
+    /// after an error.
     pub(super) fn accept(&mut self, data: &[u8], pending: &mut Pending) -> Result<(), String> {
         let (head, pairs) = decode_head(data)?;
         let expected = Head {
@@ -296,7 +296,7 @@ impl Receiving {
         Ok(())
     }
 
-    /// A snapshot must never take back what was applied, however late it comes.
+    /// Rejects a delayed snapshot that would roll back applied entries.
     pub(super) fn check_newer(&self, applied: Option<LogIndex>) -> Result<(), String> {
         match applied {
             Some(applied) if self.checker.meta.index <= applied => Err(format!(
@@ -307,7 +307,7 @@ impl Receiving {
         }
     }
 
-    /// True if chunk 0 came again and nothing after it.
+    /// Whether this is a duplicate of chunk 0, and no later chunk has been accepted.
     pub(super) fn is_repeated(&self, id: SnapshotId, data: &[u8]) -> bool {
         self.id == id && self.next == 1 && self.chain == first_hash(data)
     }
@@ -319,7 +319,7 @@ impl Receiving {
 }
 
 impl Checker {
-    /// Looks at the first pairs, which are then to be accepted.
+    /// Reads the metadata from the first pairs. The same pairs must then be passed to `accept`.
     pub(super) fn begin(group: GroupId, pairs: &[u8]) -> Result<Self, String> {
         let ((suffix, value), _) = decode_pair(pairs)?;
         if suffix != [key::META] {
@@ -332,7 +332,8 @@ impl Checker {
         Ok(Self { meta, last: Vec::new(), sessions: 0, last_token: Token(0) })
     }
 
-    /// Shows `take` the next pairs. After an error it cannot go on.
+    /// Validates the next pairs and calls `take` for each. The checker cannot continue after an
+    /// error.
     pub(super) fn accept(
         &mut self,
         mut pairs: &[u8],
@@ -430,7 +431,7 @@ fn decode_head(data: &[u8]) -> Result<(Head, &[u8]), String> {
 
 type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// Bytes that are encoded in one go, as a slice is one by one: the form is the same.
+/// Serializes a slice in one copy instead of byte by byte. The encoding is the same.
 struct Raw<'a>(&'a [u8]);
 
 impl Serialize for Raw<'_> {

@@ -1,13 +1,14 @@
-//! Keys that end: at a shard time, or with a lease.
+//! Key expiry: keys with a TTL expire at a shard time, and ephemeral keys when their lease ends.
 //!
-//! Beside the value of such a key stands a row that says when it ends. Any later write of the key
-//! takes the row away. A key that is over is removed as any other is, at a revision of its own, so
-//! that watchers see it end. It is never gone early, and may be there a little longer: until the
-//! next entry, or until no transaction has it locked.
+//! Such a key has an expiry row in addition to its value. Any later write of the key removes the
+//! row. An expired key is deleted like any other, at its own revision, so that watchers see the
+//! deletion. A key is never deleted early. Its deletion may be delayed until the next entry, or
+//! until no transaction has it locked.
 //!
-//! An entry removes a bounded number of keys. While more have expired, the leader writes one entry
-//! after another, and no read shows them. From format 6 on, a get hides such a key and a command
-//! that reads it removes it first. Other reads wait for the removal (`locked.rs`).
+//! An entry removes a bounded number of keys. While expired keys remain, the leader keeps proposing
+//! entries, and no read returns those keys. From format 6 on, a get hides such a key and a command
+//! that reads it removes it first. Other reads wait for the removal
+//! (`shard/transaction/blocked_reads.rs`).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -24,39 +25,39 @@ use super::state::State;
 use crate::ids::Token;
 use crate::store::View;
 
-/// How long a key lives.
+/// The lifetime of a key.
 #[doc(alias("TTL", "ephemeral"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Life {
-    /// So many nanoseconds of shard time.
+    /// A TTL in nanoseconds of shard time.
     For(u64),
-    /// As long as somebody holds this.
+    /// As long as the lease with this token is held.
     While(Token),
 }
 
-/// When a key ends.
+/// When a key expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
     /// At this shard time.
     At(u64),
-    /// With this lease.
+    /// When this lease ends.
     With(Token),
 }
 
-/// All keys of a group that end.
+/// The expiry index of a group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Endings {
-    /// By partition and key, as they stand in the suffix of the key.
+    /// Indexed by partition and key, encoded as in the key's suffix.
     keys: BTreeMap<Bytes, End>,
     order: BTreeSet<(End, Bytes)>,
-    /// Leases that are over, and have keys.
+    /// Ended leases that still have keys.
     over: BTreeSet<Token>,
-    /// Keys that are over and locked. They are not in `order` meanwhile.
+    /// Expired keys that are locked. They are left out of `order` until `resume`.
     postponed: Vec<(End, Bytes)>,
 }
 
 impl Endings {
-    /// Takes up a row from the store.
+    /// Adds an expiry row to the index.
     pub(super) fn restore(&mut self, end: End, key: Bytes) {
         self.order.insert((end, key.clone()));
         if let Some(before) = self.keys.insert(key.clone(), end).filter(|&before| before != end) {
@@ -64,7 +65,7 @@ impl Endings {
         }
     }
 
-    /// Of the leases with keys those that are over: to be asked when all is taken up.
+    /// Finds the ended leases that still have keys. Call it after all rows are loaded.
     pub(super) fn restore_over(&mut self, is_held: impl Fn(Token) -> bool) {
         for (end, _) in self.order.range((End::With(Token(0)), Bytes::new())..) {
             if let End::With(token) = end
@@ -75,14 +76,14 @@ impl Endings {
         }
     }
 
-    /// A lease is over: so are its keys.
+    /// Marks the keys of an ended lease as expired.
     pub(super) fn unbind(&mut self, token: Token) {
         if self.first_of(token).is_some() {
             self.over.insert(token);
         }
     }
 
-    /// Locks were freed: the postponed keys are looked at again.
+    /// Requeues the postponed keys after locks were released.
     pub(super) fn resume(&mut self) {
         for (end, key) in self.postponed.drain(..) {
             if let End::With(token) = end {
@@ -92,7 +93,7 @@ impl Endings {
         }
     }
 
-    /// When the next key ends; 0: it is over.
+    /// Returns the shard time of the next expiry, or 0 if an ended lease still has keys.
     pub(super) fn due(&self) -> Option<u64> {
         if !self.over.is_empty() {
             return Some(0);
@@ -107,8 +108,8 @@ impl Endings {
         self.keys.is_empty()
     }
 
-    /// Frees some of its memory. Returns whether any is left: to drop millions of keys takes
-    /// seconds.
+    /// Frees part of the index, and returns whether any is left. Dropping millions of keys at once
+    /// would take seconds.
     pub(super) fn discard_some(&mut self) -> bool {
         for _ in 0..DISCARDED_MAX {
             if self.keys.pop_first().is_none() && self.order.pop_first().is_none() {
@@ -118,7 +119,7 @@ impl Endings {
         true
     }
 
-    /// When the keys of a range end.
+    /// Iterates over the expiries of the keys in a range.
     pub(super) fn within(&self, names: (Bound<&[u8]>, Bound<&[u8]>)) -> impl Iterator<Item = End> {
         self.keys.range::<[u8], _>(names).map(|(_, &end)| end)
     }
@@ -129,7 +130,7 @@ impl Endings {
         (*end == End::With(token)).then_some(key)
     }
 
-    /// A key that is over at `now` and not locked.
+    /// Returns a key that has expired at `now` and is not locked.
     fn next_free(&mut self, now: u64, is_locked: impl Fn(&[u8]) -> bool) -> Option<Bytes> {
         loop {
             let key = self.next_over(now)?;
@@ -140,7 +141,7 @@ impl Endings {
         }
     }
 
-    /// A key that is over at `now`.
+    /// Returns a key that has expired at `now`.
     fn next_over(&mut self, now: u64) -> Option<Bytes> {
         while let Some(&token) = self.over.first() {
             if let Some(key) = self.first_of(token) {
@@ -185,8 +186,8 @@ impl State {
 }
 
 impl<V: View> Applier<'_, V> {
-    /// Removes keys that are over: some in each entry, so that none grows without bounds. Returns
-    /// whether others remain.
+    /// Removes a bounded number of expired keys, to limit the work per entry. Returns whether more
+    /// remain.
     pub(super) fn expire_keys(&mut self) -> bool {
         if !self.state.is_expiring() {
             return false;
@@ -198,7 +199,7 @@ impl<V: View> Applier<'_, V> {
         self.state.next_expired().is_some()
     }
 
-    /// Removes a key ahead of its turn, if a get may have hidden it.
+    /// Removes an expired key out of order if a get may have hidden it.
     pub(super) fn expire_key(&mut self, name: &[u8]) {
         if self.has_hidden_keys && self.state.is_expired(name) {
             self.remove_expired(name);
@@ -208,7 +209,7 @@ impl<V: View> Applier<'_, V> {
     fn remove_expired(&mut self, name: &[u8]) {
         let (partition, key) = key::split_name(name).expect("only such keys end");
         let revision = self.next_revision();
-        // This takes its row away, too.
+        // This also removes the expiry row.
         self.write(partition, key, None, revision);
     }
 
@@ -236,7 +237,7 @@ impl<V: View> Applier<'_, V> {
         outcome
     }
 
-    /// A key is written: when it was to end is forgotten.
+    /// Clears the expiry of a key that is being written.
     pub(super) fn forget_end(&mut self, partition: &[u8], key: &[u8]) {
         let full: Vec<u8> = key::name(partition, key);
         if let Some((full, end)) = self.state.endings.keys.remove_entry(&full[..]) {
@@ -247,7 +248,7 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-/// Whether all replicas take such a life.
+/// Whether a lifetime is within the limits that all replicas share.
 pub(super) fn is_life(life: Life) -> bool {
     match life {
         Life::For(time) => (1..=LIFE_MAX).contains(&time),
@@ -255,13 +256,13 @@ pub(super) fn is_life(life: Life) -> bool {
     }
 }
 
-/// Most keys that are removed in one entry.
+/// The maximum number of expired keys that one entry removes.
 const REMOVED_MAX: usize = 1000;
-/// Most keys whose memory is freed in one step.
+/// The maximum number of keys whose memory one step frees.
 const DISCARDED_MAX: usize = 4096;
-/// Most keys of a shard that have a TTL or end with a lease.
+/// The maximum number of keys with a TTL and ephemeral keys in one shard.
 pub const ENDING_MAX: usize = 1 << 24;
-/// The same before format 6.
+/// The value of `ENDING_MAX` before format 6.
 pub const ENDING_MAX_BEFORE_6: usize = 1 << 20;
-/// The longest life: ten years.
+/// The maximum TTL: ten years, in nanoseconds.
 pub const LIFE_MAX: u64 = 10 * 365 * 24 * 3600 * 1_000_000_000;

@@ -1,8 +1,8 @@
-//! Questions that wait for what is yet to happen: a turn at a semaphore, another leader, logs.
+//! Long polls: queries that wait for a semaphore grant, a change of leader or new records.
 //!
-//! Each is answered with the apply that decides it. One that has waited for long is answered with
-//! what there is, and its asker asks again. A replica keeps them in memory, and loses none that
-//! matters: who is not answered asks again.
+//! A long poll is answered when an applied entry satisfies it. If it times out, it gets the current
+//! state, and the caller polls again. A replica keeps long polls only in memory. Losing one is
+//! harmless, because a caller that gets no response also polls again.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,13 +18,13 @@ use super::task::StoreDone;
 use super::topic::query::TopicAnswer;
 use crate::ids::{ReadId, Token};
 
-/// The questions to one group that wait.
+/// The long polls of one group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Waits {
     turns: BTreeMap<(Token, ReadId), ()>,
     elections: BTreeMap<(Bytes, ReadId), Option<Token>>,
     topics: BTreeMap<(Bytes, ReadId), Read>,
-    /// What each of them waits for.
+    /// The subject of each long poll.
     asked: BTreeMap<ReadId, WaitKind>,
 }
 
@@ -36,7 +36,7 @@ enum WaitKind {
 }
 
 impl Waits {
-    /// Keeps a question if there is nothing to tell yet.
+    /// Parks a query if it has nothing to report yet. Returns whether it did.
     pub(super) fn keep(&mut self, read: ReadId, query: &Query, answer: &Answer) -> bool {
         match (query, answer) {
             (Query::Semaphore(SemaphoreQuery::Await { token }), Answer::Semaphore(answer))
@@ -57,13 +57,14 @@ impl Waits {
         true
     }
 
-    /// Keeps a question about a topic that has nothing to tell yet.
+    /// Parks a topic query that has nothing to report yet.
     pub(super) fn keep_topic(&mut self, topic: Bytes, read: Read) {
         self.asked.insert(read.id, WaitKind::Topic(topic.clone()));
         self.topics.insert((topic, read.id), read);
     }
 
-    /// Takes out the questions about the `changed` topics, or about any, that can be answered now.
+    /// Takes the topic queries that can be answered now. Checks the `changed` topics, or all if it
+    /// is `None`.
     pub(super) fn take_woken(
         &mut self,
         state: &State,
@@ -85,7 +86,7 @@ impl Waits {
         woken
     }
 
-    /// Answers those for whom what a group has just done decides it.
+    /// Answers the semaphore queries that the group's latest changes satisfy.
     pub(super) fn notify(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
         let news = state.semaphores.take_news();
         if self.asked.is_empty() {
@@ -99,8 +100,8 @@ impl Waits {
         }
     }
 
-    /// Answers all that a state which came as a whole decides: nobody has told what happened on the
-    /// way to it.
+    /// Rechecks all semaphore queries after a snapshot was installed, since it reports no
+    /// individual changes.
     pub(super) fn notify_all(&mut self, state: &mut State, answers: &mut Vec<StoreDone>) {
         self.notify(state, answers);
         for asked in self.asked.clone().into_values() {
@@ -140,7 +141,7 @@ impl Waits {
         }
     }
 
-    /// A question has waited for long enough.
+    /// Ends a long poll that has timed out, and returns its response.
     pub(super) fn close(&mut self, read: ReadId, state: Option<&State>) -> Option<Answer> {
         Some(match self.asked.remove(&read)? {
             WaitKind::Turn(token) => {
@@ -160,7 +161,7 @@ impl Waits {
         })
     }
 
-    /// All questions that wait.
+    /// The ids of all long polls.
     pub(super) fn reads(&self) -> Vec<ReadId> {
         self.asked.keys().copied().collect()
     }

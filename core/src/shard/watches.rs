@@ -1,9 +1,9 @@
 //! The watches of one group, indexed by partition and key range.
 //!
-//! A watch is a series of queries, each of which continues after the revision that the last one
-//! reached. A replica remembers each watched range with a *backlog*: its changes that some watch
-//! has not acknowledged by its next query. So a watch depends on the group's [`History`] only for
-//! its first query at a replica, and changes outside its range neither end it nor wake it.
+//! A watch is a series of queries, each of which continues after the revision that the previous one
+//! reached. For each watched range, a replica keeps a *backlog*: the changes that some watch has
+//! not yet acknowledged with its next query. A watch therefore depends on the group's [`History`]
+//! only for its first query at a replica, and changes outside its range neither end it nor wake it.
 //!
 //! Invariants:
 //! 1. A range's backlog has every change of the range after `complete`, in order.
@@ -37,7 +37,7 @@ pub(super) struct Watches {
     ranges: BTreeMap<Bytes, BTreeMap<Bytes, Vec<Range>>>,
     /// The queries that have not been answered.
     open: BTreeMap<ReadId, (Watch, Peer)>,
-    /// Those of them that wait for a change.
+    /// The open queries that wait for a change.
     waiting: BTreeMap<ReadId, Read>,
     /// The group's revision, up to which the backlogs are filled.
     revision: Revision,
@@ -64,17 +64,17 @@ struct Range {
 /// A sweep removes the positions that have not moved since the sweep before.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sweep {
-    /// Shard time of the last one.
+    /// The shard time of the last sweep.
     stamp: u64,
-    /// The newest query then, and now.
+    /// The newest query at the last sweep; `newest` is the newest one now.
     before: ReadId,
     newest: ReadId,
-    /// Memory of the positions and ranges that were added since.
+    /// Memory of the positions and ranges added since the last sweep.
     added_bytes: usize,
 }
 
 impl Watches {
-    /// Opens a query, or looks at an open one again, and returns what it would be answered now.
+    /// Opens a query, or rechecks an open one, and returns its current response.
     pub(super) fn poll(
         &mut self,
         (read, peer): (ReadId, Peer),
@@ -111,14 +111,15 @@ impl Watches {
         answer
     }
 
-    /// An open query waits for a change of its range.
+    /// Parks an open query until its range changes.
     pub(super) fn wait(&mut self, read: Read) {
         let (watch, _) = self.open[&read.id].clone();
         self.find(&watch).expect("an open query has a range").waiting.insert(read.id);
         self.waiting.insert(read.id, read);
     }
 
-    /// An open query ends. Its watch is expected to continue after `upto`, or else where it was.
+    /// Ends an open query. Its watch is expected to continue after `upto`, or at its previous
+    /// position if that is `None`.
     pub(super) fn finish(&mut self, read: ReadId, upto: Option<Revision>) {
         let Some((watch, peer)) = self.open.remove(&read) else { return };
         let after = watch.after.unwrap_or_default();
@@ -136,8 +137,8 @@ impl Watches {
         Some(Answer::Changes { changes: Vec::new(), upto })
     }
 
-    /// Takes up the changes of an apply, before the history forgets any. Returns the queries that
-    /// they wake.
+    /// Copies newly applied changes to the backlogs, before the history evicts any. Returns the
+    /// queries that they wake.
     pub(super) fn on_applied(&mut self, state: &State, memory: &Memory) -> Vec<Read> {
         let mut woken = Vec::new();
         for past in state.history.after(self.revision) {
@@ -164,8 +165,8 @@ impl Watches {
         woken.iter().filter_map(|read| self.waiting.remove(read)).collect()
     }
 
-    /// The group's state is replaced. Returns the waiting queries, moved past all that they have
-    /// waited through.
+    /// Returns the waiting queries when the group's state is replaced, each advanced past the
+    /// revisions that it has waited through.
     pub(super) fn into_waiting(self) -> Vec<Read> {
         let mut reads: Vec<Read> = self.waiting.into_values().collect();
         for read in &mut reads {
@@ -189,7 +190,7 @@ impl Watches {
         self.ranges.is_empty()
     }
 
-    /// Frees `excess` bytes, or all. It gives up the watches that are furthest behind, beginning
+    /// Frees `excess` bytes, or all if there are fewer. Drops the watches that lag most, starting
     /// with the range that has the longest backlog.
     pub(super) fn shed(&mut self, excess: usize) {
         let target = self.bytes.saturating_sub(excess);
@@ -282,7 +283,7 @@ impl Range {
         size_of_val(changed)
     }
 
-    /// Adds the position of a query. Returns whether it replaces that of the query which it
+    /// Adds the position of a query. Returns whether it replaced the position of the query that it
     /// `continues`.
     fn move_position(
         &mut self,
@@ -311,7 +312,7 @@ impl Range {
     /// Removes the positions that need the oldest change. Returns the memory that this frees.
     fn shed(&mut self, open: &mut BTreeMap<ReadId, (Watch, Peer)>) -> usize {
         let oldest = self.backlog.front().map_or(Revision(0), |changed| changed.revision);
-        // A waiting query is behind no change of the backlog, so it is not among these.
+        // A waiting query has seen every change in the backlog, so it is not among these.
         for (_, read) in self.positions.extract_if(..(oldest, ReadId(0)), |_| true) {
             open.remove(&read);
         }
@@ -352,7 +353,7 @@ impl Range {
     }
 }
 
-/// Visits the ranges that are filed under a prefix of a key. No other range contains it.
+/// Visits the ranges that are indexed under a prefix of `key`. No other range can contain the key.
 fn for_each_candidate(
     by_prefix: &mut BTreeMap<Bytes, Vec<Range>>,
     key: &[u8],
@@ -385,13 +386,13 @@ fn size(changed: &Changed) -> usize {
     CHANGE_BYTES + changed.key.len() + changed.value.as_ref().map_or(0, Bytes::len)
 }
 
-/// Memory of a change beside its key and value, with the headers of its allocations.
+/// The memory of a change in addition to its key and value, including allocation headers.
 const CHANGE_BYTES: usize = size_of::<Changed>() + 80;
-/// Changes that a backlog may have, whatever `history_bytes` is.
+/// The number of changes that a backlog may always hold, regardless of `history_bytes`.
 const BACKLOG_MIN: usize = 32;
-/// Memory of a range with one position, beside its keys.
+/// The memory of a range with one position, excluding its keys.
 const RANGE_BYTES: usize = 1 << 10;
-/// New ranges and positions of this size start a sweep before its time.
+/// A sweep starts early once new ranges and positions reach this size.
 const SWEEP_BYTES: usize = 16 << 20;
 
 #[cfg(test)]
@@ -418,7 +419,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_index_finds_what_a_comparison_with_every_range_finds(
+        fn the_index_matches_a_linear_search(
             spans in prop::collection::vec((key(), prop::option::of(key())), 0..30),
             key in key(),
         ) {

@@ -1,19 +1,20 @@
-//! The store thread's machine: carries out [`StoreTask`]s in order.
+//! The state machine of the store thread, which executes [`StoreTask`]s in order.
 //!
 //! Invariants:
-//! 1. What is in memory of a group is what the store holds once the pending writes are written, with
-//!    the sessions and metas of the touched groups.
-//! 2. Nothing is answered before what it tells of is written ([`Worker::flush`]).
-//! 3. Sessions and applied index change with every entry, so they stay in memory and go to the store
-//!    only when it wants a whole batch or must have one (a sync, a snapshot): a batch is whole when no
-//!    group is touched after it. Since a crash leaves the store as it was after a whole batch, it leaves
-//!    all of an apply or nothing.
-//! 4. `Persisted` tells of what was applied when its sync began, not of what was applied meanwhile.
-//! 5. No key is ever written under an epoch that was in use before; the pointer's `next` is written
-//!    in the batch that first uses it.
-//! 6. The pointer to a complete snapshot is written after its keys, so it is never durable without them; it is read and
-//!    answered for when a sync has covered both. The sync goes on beside the other groups' work: a member that moves in
-//!    serves the first groups while others still arrive. One sync covers all that are complete when it begins.
+//! 1. A group's in-memory state equals the store's contents plus the pending writes and, for
+//!    touched groups, the sessions and metadata.
+//! 2. No result is emitted before the writes that it reports are in the store ([`Worker::flush`]).
+//! 3. Sessions and the applied index change with every entry, so they stay in memory. They are
+//!    written only when the store wants a whole batch, or when a sync or a snapshot needs one. A
+//!    batch is whole if no group remains touched after it. A crash rolls the store back to a whole
+//!    batch, so an apply survives entirely or not at all.
+//! 4. `Persisted` reports the state at the start of its sync, not entries applied since.
+//! 5. Epochs are never reused: the pointer's `next` is advanced in the first batch that uses an
+//!    epoch.
+//! 6. The pointer to a complete snapshot is written after its keys, so it is never durable without
+//!    them. The snapshot is read and reported only after a sync has covered both. The sync runs
+//!    concurrently with other groups' work, so a joining member serves its first groups while
+//!    others are still arriving. One sync covers all snapshots that are complete when it starts.
 
 mod backups;
 #[cfg(test)]
@@ -47,22 +48,22 @@ use crate::ids::{Epoch, GroupId, SnapshotId};
 use crate::raft::message::{Entry, Membership};
 use crate::store::{Store, StoreError, StoreState, SyncNumber, WriteBatch};
 
-/// Carries out store tasks on a store. Lives on the world's store thread.
+/// Executes store tasks on a store. It runs on the world's store thread.
 pub struct Worker<S: Store> {
     store: S,
     groups: BTreeMap<GroupId, Group>,
-    /// Applied and not yet written.
+    /// Writes of applied entries that are not yet in the store.
     pending: Pending,
-    /// Groups whose sessions and meta the store does not have as they are here.
+    /// Groups whose sessions and metadata changed since they were last written.
     touched: Vec<GroupId>,
-    /// Answers that wait for it.
+    /// Results that wait for `pending` to be written.
     answers: Vec<StoreDone>,
-    /// Syncs under way, each with where the groups stood when it began.
+    /// Syncs in progress, each with the groups' states at its start.
     syncing: VecDeque<(SyncNumber, Vec<StoreState>)>,
-    /// Complete snapshots that are not current yet, at most one a group.
+    /// Complete snapshots that are not yet current; at most one per group.
     closing: Vec<Closing>,
     reader: Reader<S>,
-    /// Questions that wait for what is yet to happen.
+    /// Long polls, by group.
     waits: BTreeMap<GroupId, Waits>,
     watches: BTreeMap<GroupId, Watches>,
     memory: Memory,
@@ -73,11 +74,12 @@ pub struct Worker<S: Store> {
     /// A [`StoreDone::Unfinished`] has not been followed by its [`StoreTask::Step`] yet.
     awaits_step: bool,
     sender: Sender<S>,
-    /// Ranges of keys that no longer count.
+    /// Obsolete key ranges that wait for deletion.
     garbage: VecDeque<(Vec<u8>, Vec<u8>)>,
-    /// Memory of states that no longer count, freed in steps.
+    /// The expiry indexes of obsolete states, which are freed in steps.
     discarded: Vec<Endings>,
-    /// Keys and bytes written since some were last dropped. As many more are dropped, to keep up.
+    /// Keys and bytes written since the last garbage collection step. The next step deletes that
+    /// much extra, to keep up.
     written: (usize, usize),
     failed: bool,
 }
@@ -88,28 +90,28 @@ struct Group {
     pointer: Pointer,
     state: Option<State>,
     receiving: Option<Receiving>,
-    /// The last snapshot installed since the start, with the hash of its chunks.
+    /// The last snapshot installed since startup, with the hash of its chunks.
     installed: Option<(SnapshotId, u64)>,
 }
 
-/// A complete snapshot on its way to be its group's state: all of it is written, with the pointer that names its epoch, and
-/// not durable yet. The old state is read until then.
+/// A completely received snapshot that waits for a sync. Its keys and the pointer to its epoch are
+/// written but not yet durable. Reads use the old state until then.
 struct Closing {
     group: GroupId,
     receiving: Receiving,
     /// The epoch that the pointer named before.
     before: Epoch,
-    /// What makes it durable; none: not begun.
+    /// The sync that makes it durable; `None` until that starts.
     sync: Option<SyncNumber>,
 }
 
 impl<S: Store> Worker<S> {
-    /// Reads the groups that the store holds, and says where each stands, durably: what a process wrote that
-    /// was killed can be read and may still be lost in a power cut, so the store is synced first. Of `limits`
-    /// it takes those of reads, watches and snapshot chunks.
+    /// Loads the groups in the store and returns their durable states. The store is synced first,
+    /// because data written by a killed process is readable but could still be lost in a power cut.
+    /// Only the `limits` of reads, watches and snapshot chunks are used.
     ///
     /// # Errors
-    /// The store could not be read or synced, or what it holds is damaged.
+    /// The store could not be read or synced, or its contents are damaged.
     pub fn new(mut store: S, limits: &Limits) -> Result<(Self, Vec<StoreState>), StoreError> {
         store.sync()?;
         let mut pointers = Vec::new();
@@ -122,12 +124,12 @@ impl<S: Store> Worker<S> {
         let mut garbage = VecDeque::new();
         for pointer in pointers {
             let (Some(group), Some(pointer)) = pointer else {
-                let problem = "the record that says which state of a group counts is damaged";
+                let problem = "the record that names a group's current state is damaged";
                 return Err(StoreError(String::from(problem)));
             };
             let Pointer { current, next } = pointer;
-            // An installation that a crash or a later one cut short left its keys under epochs of
-            // their own.
+            // An installation that was interrupted by a crash or by a later installation has left
+            // keys under its own epoch.
             let start = |epoch: Epoch| key::epoch(group, epoch).to_vec();
             garbage.push_back((start(Epoch(0)), start(current)));
             garbage.push_back((start(current.next()), start(next)));
@@ -166,7 +168,7 @@ impl<S: Store> Worker<S> {
         Ok((worker, states))
     }
 
-    /// Where each group stands, sorted by group.
+    /// Returns the applied state of each group, sorted by group.
     #[must_use]
     pub fn states(&self) -> Vec<StoreState> {
         let states = self.groups.values().filter_map(|group| group.state.as_ref());
@@ -185,15 +187,14 @@ impl<S: Store> Worker<S> {
         self.groups.get(&group)?.state.as_ref()
     }
 
-    /// Carries out tasks in order and adds the answers to `done`, in the same order. All of it is
-    /// written when this returns; only `Persist` and the end of an `Install` make it durable. After
-    /// `Failed` nothing is done, ever.
+    /// Executes tasks in order and appends their results to `done` in the same order. All changes
+    /// are written to the store on return, but only `Persist` and the end of an `Install` make them
+    /// durable. After `Failed`, the worker does nothing more.
     ///
-    /// Called without tasks, when the store says that a sync is done or that something went wrong
-    /// beside its work, it answers what waited for that.
+    /// Call it without tasks when the store signals a completed sync or a background failure. It
+    /// then emits the results that waited for that.
     ///
-    /// Panics when a task cannot be right: entries out of order, a group that the store does not
-    /// have.
+    /// Panics on an invalid task: entries out of order, or a group that the store does not have.
     pub fn run(&mut self, tasks: impl IntoIterator<Item = StoreTask>, done: &mut Vec<StoreDone>) {
         self.admission.begin_run();
         for task in tasks {
@@ -231,13 +232,13 @@ impl<S: Store> Worker<S> {
         !self.syncing.is_empty() || !self.closing.is_empty()
     }
 
-    /// True while keys wait to be dropped. A run drops some, also one without tasks.
+    /// True while obsolete keys wait for deletion. Every run deletes some, even without tasks.
     #[must_use]
     pub fn has_garbage(&self) -> bool {
         !self.garbage.is_empty() || !self.discarded.is_empty()
     }
 
-    /// Waits for the syncs under way and answers the tasks that asked for them.
+    /// Waits for the syncs in progress, and emits the results of the tasks that requested them.
     pub fn finish(&mut self, done: &mut Vec<StoreDone>) {
         if self.failed || !self.is_syncing() {
             return;
@@ -314,7 +315,8 @@ impl<S: Store> Worker<S> {
                 self.drop_group(group)?
             }
             StoreTask::Install { group, id, chunk, data, last } => {
-                // What comes after a complete one is judged by what that makes of the group.
+                // A chunk that follows a complete snapshot is checked against the state that this
+                // snapshot installs.
                 while self.closing.iter().any(|closing| closing.group == group) {
                     self.flush_whole(done)?;
                     self.store.sync()?;
@@ -376,7 +378,7 @@ impl<S: Store> Worker<S> {
         slot.state = Some(state);
     }
 
-    /// The pointer stays and says that no epoch counts: an epoch that was in use is never used again.
+    /// Drops a group. Its pointer is kept, with no current epoch, so that epochs are never reused.
     fn drop_group(&mut self, group: GroupId) -> Result<StoreDone, Stop> {
         self.end_reads(group);
         let Some(slot) = self.groups.get_mut(&group) else {
@@ -393,19 +395,20 @@ impl<S: Store> Worker<S> {
         let current = core::mem::replace(&mut slot.pointer.current, Epoch(0));
         self.discarded.extend(slot.state.take().map(|state| state.endings));
         slot.installed = None;
-        // What a sync under way will have made durable of it says nothing about a state that comes after.
+        // A sync in progress must not report the dropped state, which would be mistaken for a later
+        // state of the group.
         for (_, states) in &mut self.syncing {
             states.retain(|state| state.group != group);
         }
         push_pointer(&mut self.pending, group, slot.pointer);
-        self.store.write(self.pending.take(true))?; // nothing is touched
+        self.store.write(self.pending.take(true))?; // No group is touched.
         let epochs = [receiving, closed, Some(current)].into_iter().flatten();
         let epochs = epochs.filter(|&epoch| epoch != Epoch(0));
         self.garbage.extend(epochs.map(|epoch| epoch_range(group, epoch)));
         Ok(StoreDone::Dropped { group })
     }
 
-    /// Writes what is pending, then answers what waited for it.
+    /// Writes the pending batch, then emits the results that waited for it.
     fn flush(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         if self.store.wants_whole() {
             return self.flush_whole(done);
@@ -415,7 +418,7 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
-    /// The same, and the store has everything then.
+    /// As `flush`, but also writes the state of all touched groups, which makes the batch whole.
     fn flush_whole(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         for group in self.touched.drain(..) {
             state_of(&mut self.groups, group).write(&mut self.pending);
@@ -425,7 +428,7 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
-    /// The same for one group, as a snapshot needs it. The other groups' sessions can wait.
+    /// As `flush`, but also writes the state of one group, as its snapshot requires.
     fn flush_group(&mut self, group: GroupId, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         if let Some(place) = self.touched.iter().position(|&touched| touched == group) {
             self.touched.swap_remove(place);
@@ -444,7 +447,7 @@ impl<S: Store> Worker<S> {
         self.store.write(self.pending.take(whole))
     }
 
-    /// Answers the syncs that are done, and goes on with what waited for them.
+    /// Reports completed syncs, and continues the installations that waited for them.
     fn settle(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         loop {
             let synced = self.store.synced()?;
@@ -457,7 +460,7 @@ impl<S: Store> Worker<S> {
             for closing in ready {
                 self.close(closing, done)?;
             }
-            // One sync for all that have come while the last one went on.
+            // One sync covers all snapshots that were completed during the previous one.
             let waits = self.closing.iter().any(|closing| closing.sync.is_none());
             if !waits || self.closing.iter().any(|closing| closing.sync.is_some()) {
                 return Ok(());
@@ -470,7 +473,7 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// A complete snapshot is durable: from now on it is its group's state.
+    /// Makes a durable snapshot the current state of its group.
     fn close(&mut self, closing: Closing, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         let Closing { group, receiving, before, .. } = closing;
         let (id, hash) = (receiving.id, receiving.hash());
@@ -502,7 +505,7 @@ impl<S: Store> Worker<S> {
             && installed == id
             && (chunk != 0 || hash == transfer::first_hash(data))
         {
-            // Sent again before the sender knew that it was installed.
+            // The sender resent the chunk before it learned that the snapshot was installed.
             let state = Box::new(state.store_state());
             return Ok(Some(StoreDone::Installed { state, id }));
         }
@@ -535,7 +538,7 @@ impl<S: Store> Worker<S> {
         if let Some(epoch) = epoch_before
             && result.as_ref().map(|receiving| receiving.epoch) != Ok(epoch)
         {
-            self.garbage.push_back(epoch_range(group, epoch)); // refused, or begun anew
+            self.garbage.push_back(epoch_range(group, epoch)); // Refused or restarted.
         }
         let receiving = match result {
             Ok(receiving) => receiving,
@@ -564,8 +567,8 @@ impl<S: Store> Worker<S> {
         Ok(Some(StoreDone::Staged { group, id, next }))
     }
 
-    /// Drops some of the keys that no longer count. In small steps: a dropped epoch may be large,
-    /// and other groups wait for this thread.
+    /// Deletes some obsolete keys. Each step is small, because a dropped epoch may be large and
+    /// other groups share this thread.
     fn tidy(&mut self) -> Result<(), Stop> {
         let mut batch = WriteBatch { writes: Vec::new(), whole: self.touched.is_empty() };
         let written = core::mem::take(&mut self.written);
@@ -580,7 +583,7 @@ impl<S: Store> Worker<S> {
             let is_full = batch.writes.len() >= keys_max || bytes >= bytes_max;
             let last = batch.writes.last().filter(|_| is_full).map(|(last, _)| last.to_vec());
             if let Some(last) = last.or(paused) {
-                // The next step does not go through the removed keys once more.
+                // Let the next step start after the keys just deleted.
                 *from = key::next(last);
                 break;
             }
@@ -618,11 +621,11 @@ fn epoch_range(group: GroupId, epoch: Epoch) -> (Vec<u8>, Vec<u8>) {
     (prefix.to_vec(), key::after(&prefix))
 }
 
-/// Applied entries are written together until they reach this many bytes...
+/// The size in bytes at which the pending batch is written.
 const BATCH_BYTES: usize = 4 << 20;
-/// ... or this many keys.
+/// The number of keys at which the pending batch is written.
 const BATCH_KEYS: usize = 16_384;
-/// Most keys dropped at once in a store at rest...
+/// The maximum number of keys that one step deletes in an idle store.
 const TIDY_KEYS: usize = 256;
-/// ... until they had so many bytes of values, which a store may have to read for that.
+/// The maximum bytes of values that one step deletes in an idle store, which may have to read them.
 const TIDY_BYTES: usize = 256 << 10;

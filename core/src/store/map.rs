@@ -1,15 +1,17 @@
-//! An ordered map of byte strings that is copied in no time: a B+tree whose nodes are shared by all copies until
-//! one of them writes, which then copies only the nodes on the way to what it changes.
+//! An ordered map with byte-string keys and O(1) clones. It is a copy-on-write B+tree: clones share
+//! their nodes, and a write copies only the path to the changed leaf.
 //!
-//! A search mostly waits for memory, so it follows few pointers. A node holds in itself the prefix
-//! that its keys share, and the next eight bytes of each. Most keys are found without being read.
+//! Lookups are bound by memory latency, so they follow few pointers. A node stores inline the
+//! common prefix of its keys and the next eight bytes of each key, its *head*. Most lookups never
+//! read a full key.
 //!
 //! Invariants, checked by [`Map::check`] in tests:
-//! 1. All leaves are equally deep. No node but the root is empty, none holds more than [`ROOM`].
-//! 2. The keys of a node rise. Of an inner node, the keys below child `i` are at least its key `i`, and less than
-//!    its key `i + 1`.
-//! 3. All keys of a node begin with the same `shared` bytes, and its heads are their next eight, with zeros in
-//!    place of those that a key does not have.
+//! 1. All leaves have the same depth. Only the root may be empty, and no node holds more than
+//!    [`ROOM`] pairs.
+//! 2. The keys of a node ascend. In an inner node, the keys below child `i` are at least key `i`
+//!    and less than key `i + 1`.
+//! 3. All keys of a node begin with the same `shared` bytes. Each head holds the next eight bytes
+//!    of its key, padded with zeros.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,7 +20,8 @@ use core::mem;
 
 use bytes::Bytes;
 
-/// The map. A clone shares everything with the original until either is changed.
+/// An ordered copy-on-write map. A clone shares all nodes with the original until either is
+/// changed.
 #[derive(Clone, Debug)]
 pub struct Map<V> {
     root: Node<V>,
@@ -31,18 +34,18 @@ enum Node<V> {
     Inner(Arc<Keyed<Node<V>>>),
 }
 
-/// What both kinds of nodes are: keys that rise, each with something.
+/// The contents of a leaf or an inner node: ascending keys, each with a value or a child.
 #[derive(Clone, Debug)]
 struct Keyed<T> {
     shared: usize,
-    /// The shared bytes, as far as they fit.
+    /// The common prefix, truncated to `PREFIX_MAX` bytes.
     prefix: [u8; PREFIX_MAX],
-    /// One for each pair, then `u64::MAX`.
+    /// One head per pair; unused slots hold `u64::MAX`.
     heads: [u64; ROOM],
     pairs: Vec<(Bytes, T)>,
 }
 
-/// What became of a node into which something was put: a second one, with its first key.
+/// The result of an insertion that split a node: the new right node and its first key.
 type Split<V> = Option<(Bytes, Node<V>)>;
 
 impl<V: Clone> Default for Map<V> {
@@ -52,25 +55,25 @@ impl<V: Clone> Default for Map<V> {
 }
 
 impl<V: Clone> Map<V> {
-    /// An empty map.
+    /// Creates an empty map.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many keys it holds.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True when it holds nothing.
+    /// Returns whether the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// What a key has.
+    /// Returns the value of a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&V> {
         let mut node = &self.root;
@@ -84,7 +87,7 @@ impl<V: Clone> Map<V> {
         }
     }
 
-    /// Gives a key something; what it had before.
+    /// Sets the value of a key, and returns the previous value.
     pub fn insert(&mut self, key: Bytes, value: V) -> Option<V> {
         let (before, split) = self.root.insert(key, value);
         if let Some((key, right)) = split {
@@ -98,9 +101,9 @@ impl<V: Clone> Map<V> {
         before
     }
 
-    /// Takes a key out; what it had.
+    /// Removes a key, and returns its value.
     pub fn remove(&mut self, key: &[u8]) -> Option<V> {
-        self.get(key)?; // nothing is copied for nothing
+        self.get(key)?; // Avoid copying nodes if the key is absent.
         let before = self.root.remove(key);
         self.len -= usize::from(before.is_some());
         while let Node::Inner(inner) = &mut self.root
@@ -135,8 +138,8 @@ impl<V: Clone> Map<V> {
         }
     }
 
-    /// A copy that holds on to the keys in `from..to` only. It is for reading: its nodes may be
-    /// empty, and [`Map::len`] is that of the original.
+    /// Returns a read-only copy that retains only the keys in `from..to`. Its nodes may be empty,
+    /// and [`Map::len`] is that of the original.
     pub(super) fn within(&self, from: &[u8], to: &[u8]) -> Self {
         Self { root: self.root.within(from, to.max(from)), len: self.len }
     }
@@ -148,16 +151,16 @@ impl<V: Clone> Map<V> {
     }
 }
 
-/// What a node holds.
+/// The pairs of a node.
 type Pairs<'a, T> = &'a [(Bytes, T)];
 
-/// What [`Map::range`] shows.
+/// The iterator returned by [`Map::range`].
 #[derive(Clone, Debug)]
 pub struct Range<'a, V> {
     /// The inner nodes on the way to `leaf`, each with the child that was taken.
     path: Vec<(Pairs<'a, Node<V>>, usize)>,
     leaf: Pairs<'a, V>,
-    /// Rising: of the next pair. Falling: of the one before it.
+    /// The index of the next pair; in reverse order, one more than that.
     place: usize,
     from: &'a [u8],
     to: Option<&'a [u8]>,
@@ -165,7 +168,7 @@ pub struct Range<'a, V> {
 }
 
 impl<'a, V> Range<'a, V> {
-    /// Goes on to the next leaf, or the one before; false when there is none.
+    /// Moves to the next leaf in iteration order. Returns false if there is none.
     fn turn_leaf(&mut self) -> bool {
         let mut node = loop {
             let Some((pairs, child)) = self.path.pop() else {
@@ -305,7 +308,7 @@ impl<V: Clone> Node<V> {
         }
     }
 
-    /// Adds all of the node on the right, which is of the same kind.
+    /// Merges in the right sibling, which must be of the same kind.
     fn append(&mut self, right: Self) {
         match (self, right) {
             (Node::Leaf(left), Node::Leaf(right)) => Arc::make_mut(left).append(right),
@@ -318,7 +321,7 @@ impl<V: Clone> Node<V> {
 }
 
 impl<V: Clone> Keyed<Node<V>> {
-    /// Takes a child out that has become empty; joins one that has become small with a neighbour.
+    /// Removes a child that has become empty, or merges one that has become small with a neighbour.
     fn rebalance(&mut self, place: usize) {
         let len = self.pairs[place].1.len();
         if len == 0 {
@@ -353,12 +356,12 @@ impl<T: Clone> Keyed<T> {
         Arc::new(node)
     }
 
-    /// What all keys begin with.
+    /// The common prefix of all keys.
     fn shared(&self) -> &[u8] {
         self.prefix.get(..self.shared).unwrap_or_else(|| &self.pairs[0].0[..self.shared])
     }
 
-    /// Where a key is, or where it would have to go.
+    /// Returns the index of a key, or its insertion point as the error.
     fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let shared = self.shared();
         let head = match key.get(..self.shared) {
@@ -368,11 +371,13 @@ impl<T: Clone> Keyed<T> {
         };
         let mut low = self.count(|other| other < head);
         let mut high = self.count(|other| other <= head).min(self.pairs.len());
-        // With branches, unlike `binary_search_by`: the processor guesses and fetches the next key.
+        // Unlike `binary_search_by`, this loop branches, so the CPU speculates and prefetches the
+        // next key.
         while low < high {
             let middle = low.midpoint(high);
             let other = &self.pairs[middle].0;
-            // Of two keys with equal heads, a key that ends within its head begins the other.
+            // If two keys have equal heads and one ends within its head, it is a prefix of the
+            // other.
             let is_prefix = other.len().min(key.len()) <= self.shared + size_of::<u64>();
             let order = if is_prefix { other.len().cmp(&key.len()) } else { other[..].cmp(key) };
             match order {
@@ -384,7 +389,8 @@ impl<T: Clone> Keyed<T> {
         Err(low)
     }
 
-    /// Counts the low heads. It reads one of each cache line first: these reads wait together.
+    /// Counts the heads that satisfy `is_low`. It first reads one head per cache line, so that the
+    /// cache misses overlap.
     fn count(&self, is_low: impl Fn(u64) -> bool) -> usize {
         let (lines, _) = self.heads.as_chunks::<8>();
         let line = lines[1..].iter().filter(|line| is_low(line[0])).count();
@@ -399,7 +405,7 @@ impl<T: Clone> Keyed<T> {
         }
     }
 
-    /// Makes the first key one that is less.
+    /// Replaces the first key with a smaller one.
     fn lower(&mut self, key: Bytes) {
         let fits = key.starts_with(self.shared());
         if fits {
@@ -411,13 +417,13 @@ impl<T: Clone> Keyed<T> {
         }
     }
 
-    /// Puts a pair in its place; what no longer has room goes, from the middle on, to a new node.
+    /// Inserts a pair at `place`. If the node is full, splits it and returns the new right node.
     fn insert(&mut self, place: usize, key: Bytes, what: T) -> Option<(Bytes, Self)> {
         if self.pairs.len() < ROOM {
             self.put(place, key, what);
             return None;
         }
-        // Keys that only rise fill their nodes.
+        // Split at the end for ascending inserts, so that they leave full nodes.
         let middle = if place == ROOM { ROOM - 1 } else { ROOM / 2 };
         let mut right = Self::new();
         right.pairs.reserve_exact(ROOM);
@@ -458,14 +464,14 @@ impl<T: Clone> Keyed<T> {
         self.renew();
     }
 
-    /// Finds out anew what all keys share.
+    /// Recomputes the common prefix and the heads.
     fn renew(&mut self) {
         self.heads = [u64::MAX; ROOM];
         let (Some((first, _)), Some((last, _))) = (self.pairs.first(), self.pairs.last()) else {
             self.shared = 0;
             return;
         };
-        // What the first and the last of an order share, all between them do.
+        // In sorted keys, the common prefix of the first and the last is common to all.
         let shared = first.iter().zip(last.iter()).take_while(|(a, b)| a == b).count();
         self.shared = shared;
         let kept = shared.min(PREFIX_MAX);
@@ -476,7 +482,7 @@ impl<T: Clone> Keyed<T> {
     }
 }
 
-/// The first eight bytes of a key, so that they compare like it.
+/// Returns the first eight bytes of a key as an integer with the same order.
 fn head(key: &[u8]) -> u64 {
     match key.first_chunk() {
         Some(first) => u64::from_be_bytes(*first),
@@ -484,9 +490,9 @@ fn head(key: &[u8]) -> u64 {
     }
 }
 
-/// Most pairs of a node: a multiple of the eight heads in a cache line.
+/// The maximum number of pairs in a node. It is a multiple of the eight heads in a cache line.
 const ROOM: usize = 48;
-/// Most shared bytes that a node keeps in itself.
+/// The maximum length of the prefix that a node stores inline.
 const PREFIX_MAX: usize = 64;
 
 #[cfg(test)]
@@ -554,14 +560,15 @@ mod tests {
     enum Step {
         Insert(Vec<u8>, u16),
         Remove(Vec<u8>),
-        /// Removes everything that begins with it.
+        /// Removes all keys that begin with this byte.
         Clear(u8),
         /// Keeps a copy, which must stay as it is.
         Copy,
         Range(Vec<u8>, Vec<u8>, bool),
     }
 
-    /// Keys of all lengths, of few letters, some with much in common: heads tie, and zeros end them.
+    /// Keys of varied lengths over a small alphabet, some with a long common prefix, so that heads
+    /// tie and keys end in zeros.
     fn keys() -> impl Strategy<Value = Vec<u8>> {
         let letters = || prop_oneof![Just(0_u8), Just(1), Just(7), Just(255)];
         prop_oneof![
@@ -571,7 +578,7 @@ mod tests {
                 &end
             ]
             .concat()),
-            // Around the end of a head, which is the least or the greatest.
+            // Keys of about the length of a head, including the least and the greatest head.
             (letters(), proptest::collection::vec(letters(), 0..4)).prop_map(|(letter, end)| [
                 vec![letter; 7],
                 end
@@ -596,7 +603,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn it_does_what_a_plain_ordered_map_does(steps in steps()) {
+        fn the_map_matches_a_btree_map(steps in steps()) {
             let mut map = Map::new();
             let mut twin: BTreeMap<Vec<u8>, u16> = BTreeMap::new();
             let mut copies = vec![(map.clone(), twin.clone())];

@@ -1,31 +1,31 @@
-//! A store that lives in memory: for members without a directory, and for tests.
+//! An in-memory store, for members without a data directory and for tests.
 
 use bytes::Bytes;
 
 use super::{Map, Store, StoreError, View, WriteBatch};
 
-/// An ordered map in memory. Nothing fails and nothing is durable: `sync` has nothing to do.
+/// An ordered map in memory. It never fails and is not durable, so `sync` is a no-op.
 ///
-/// A snapshot shares the map; later writes copy what they change of it.
+/// A snapshot shares the map; later writes copy the nodes that they change.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
     map: Map<Bytes>,
 }
 
 impl MemoryStore {
-    /// An empty store.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many keys it holds.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.map.len()
     }
 
-    /// True when it holds nothing.
+    /// Returns whether the store is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.map.is_empty()
@@ -57,7 +57,7 @@ impl Store for MemoryStore {
     type Snapshot = Self;
 
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError> {
-        let copy = |bytes: Bytes| Bytes::copy_from_slice(&bytes); // what it was written with may go
+        let copy = |bytes: Bytes| Bytes::copy_from_slice(&bytes); // Do not pin the batch's buffer.
         for (key, value) in batch.writes {
             match value {
                 Some(value) => self.map.insert(copy(key), copy(value)),

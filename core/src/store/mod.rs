@@ -1,6 +1,6 @@
-//! The store: an ordered map with atomic batches and consistent snapshots, which the world brings. Core never
-//! touches it from its own thread: it hands out [`StoreTask`]s, and the world runs them, in order, on its store
-//! thread through [`crate::shard::Worker`].
+//! The store interface: an ordered map with atomic batches and consistent snapshots, which the
+//! world provides. Core never accesses the store from its own thread. It emits [`StoreTask`]s, and
+//! the world runs them in order on its store thread through [`crate::shard::Worker`].
 
 mod map;
 mod memory;
@@ -21,19 +21,19 @@ pub use memory::MemoryStore;
 #[doc(hidden)]
 pub use crate::shard::task::{News, StoreDone, StoreTask};
 
-/// Reading side of a store or of a snapshot of it.
+/// Read access to a store or to a snapshot of it.
 pub trait View {
-    /// The value of a key.
+    /// Returns the value of a key.
     ///
     /// # Errors
-    /// The disk could not be read, or what it holds is damaged.
+    /// The disk could not be read, or its contents are damaged.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// Shows every key in `from..to` (from inclusive, to exclusive) in order, or in reverse order, until `visit`
-    /// answers false.
+    /// Visits every key in `from..to` (from inclusive, to exclusive) in ascending or descending
+    /// order, until `visit` returns false.
     ///
     /// # Errors
-    /// The disk could not be read, or what it holds is damaged.
+    /// The disk could not be read, or its contents are damaged.
     fn scan(
         &self,
         from: &[u8],
@@ -78,10 +78,10 @@ pub trait View {
 
 /// An ordered map of byte strings. Keys are not empty.
 ///
-/// Its contract: `write` is atomic; batches become durable in the order in which they were written; after a crash or
-/// a power cut some prefix of them survives that ends with a [whole](WriteBatch::whole) batch, at least up to the
-/// last `sync` that returned without an error. `write` itself need not reach the disk: the member's log holds
-/// everything that no `sync` has covered.
+/// `write` is atomic, and batches become durable in write order. After a crash or a power cut, a
+/// prefix of the batches survives. That prefix ends with a [whole](WriteBatch::whole) batch and
+/// extends at least to the last successful `sync`. `write` itself need not reach the disk, because
+/// the member's WAL holds everything that no `sync` has covered.
 pub trait Store: View {
     /// A view that later writes do not change.
     type Snapshot: View;
@@ -92,24 +92,24 @@ pub trait Store: View {
     /// The batch was not applied. The member stops using the store.
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError>;
 
-    /// Whether the next batch should be a whole one: what has been written since the last one waits in memory, and is
-    /// enough. A store that says so before every batch is one that can stop after any.
+    /// Whether the next batch should be whole, because enough writes have been buffered in memory
+    /// since the last whole one. A store that always returns true can be recovered after any batch.
     fn wants_whole(&self) -> bool {
         true
     }
 
-    /// A hint that many new keys follow, which nobody reads yet.
+    /// Hints that many new keys follow, which are not read yet.
     fn expect_bulk(&mut self) {}
 
-    /// Makes everything written so far durable. The last batch was a whole one.
+    /// Makes everything written so far durable. The last batch must have been whole.
     ///
     /// # Errors
-    /// Nothing is known about what is durable. The member stops using the store.
+    /// It is unknown which writes are durable. The member stops using the store.
     fn sync(&mut self) -> Result<(), StoreError>;
 
-    /// Begins to make everything written so far durable. Where that takes time, a store does it beside its other
-    /// work and says in [`Store::synced`] when it is done; what is written meanwhile is no part of it. Without
-    /// more than this a store syncs at once.
+    /// Starts making everything written so far durable; later writes are not covered. A store may
+    /// sync in the background and report completion through [`Store::synced`]. The default
+    /// implementation syncs before it returns.
     ///
     /// # Errors
     /// As `sync`.
@@ -118,15 +118,16 @@ pub trait Store: View {
         Ok(SyncNumber(0))
     }
 
-    /// The last sync that is done: it and all before it. Cheap; asked after each round of tasks.
+    /// Returns the number of the last completed sync; all earlier ones are complete too. It is
+    /// called after each round of tasks, so it must be cheap.
     ///
     /// # Errors
-    /// As `sync`, also when something failed beside a sync.
+    /// As `sync`, and also after any other background failure.
     fn synced(&mut self) -> Result<SyncNumber, StoreError> {
         Ok(SyncNumber(0))
     }
 
-    /// The present state, kept apart from later writes.
+    /// Returns a snapshot of the current state.
     fn snapshot(&self) -> Self::Snapshot;
 
     /// A snapshot that is read only within `from..to`, so it need not pin anything else.
@@ -136,22 +137,23 @@ pub trait Store: View {
     }
 }
 
-/// Counts the syncs that a store has begun. Numbers never fall.
+/// The sequence number of a sync. Numbers never decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct SyncNumber(pub u64);
 
-/// Writes that happen together. A later one on a key wins over an earlier one. The bytes of many writes may share
-/// one buffer: a store that keeps some of them for long copies them.
+/// Writes that are applied atomically. A later write of a key overrides an earlier one. Many writes
+/// may share one buffer, so a store that keeps some of them for long should copy them.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct WriteBatch {
-    /// Keys with their new values; none removes.
+    /// Keys with their new values; `None` removes the key.
     pub writes: Vec<(Bytes, Option<Bytes>)>,
-    /// Whether the state after this batch makes sense by itself: the store may be found so after a crash. After any
-    /// other batch it never is, since what the groups' data belongs to is not written yet.
+    /// Whether the state after this batch is consistent, so that a crash may leave the store in it.
+    /// After any other batch, the groups' metadata for the written data is still missing, and a
+    /// crash must not expose that state.
     pub whole: bool,
 }
 
-/// The store failed: what happened and where, in the world's words.
+/// A store failure, with the world's description of the cause and location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreError(pub String);
 
@@ -163,14 +165,14 @@ impl fmt::Display for StoreError {
 
 impl core::error::Error for StoreError {}
 
-/// Where one group's state in the store stands.
+/// The applied state of one group in the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct StoreState {
     /// The group.
     pub group: GroupId,
-    /// The last index applied...
+    /// The index of the last applied entry.
     pub index: LogIndex,
-    /// ... and its term.
+    /// The term of that entry.
     pub term: Term,
     /// The membership in force at `index`.
     pub membership: Membership,
@@ -178,7 +180,7 @@ pub struct StoreState {
     pub stamp: u64,
     /// Hash over the group's history.
     pub digest: u64,
-    /// The epoch its keys are under.
+    /// The epoch of the group's keys.
     pub epoch: Epoch,
     /// The greatest version of its entries.
     pub version: u8,

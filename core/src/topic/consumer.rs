@@ -1,13 +1,13 @@
-//! The caller's side of procs: looks for logs, waits for them, and claims them.
-//! `docs/design/topics.md` describes the protocol.
+//! The caller's side of procs (durable consumers): polls for topic records, waits for them, and
+//! claims them. `docs/internals/topics.md` describes the protocol.
 //!
-//! Nothing here is durable. If this node dies, its claims time out.
+//! None of this state is durable. If this node dies, its claims time out.
 //!
-//! 1. A call claims only logs that it has in hand, and has one claim on its way at most.
-//! 2. A claim that no caller gets is given back.
-//! 3. "Nothing" is answered only if each proc had nothing to offer at some moment of the call.
-//! 4. The node has one question waiting for each idle proc, however many calls come and go.
-//! 5. No step but a return outlives its call by more than `STEP_TIME`.
+//! 1. A call claims only records that it has already fetched, and has at most one claim in flight.
+//! 2. A claim that reaches no caller is released.
+//! 3. A call returns no records only if each proc had none to offer at some point during the call.
+//! 4. The node has one waiting query per idle proc, regardless of the number of calls.
+//! 5. Except for the release of a claim, no step outlives its call by more than `STEP_TIME`.
 //! 6. A call never skips a disabled proc that the node has not reported.
 
 mod options;
@@ -35,18 +35,18 @@ use crate::transaction::coordinator::STEP_TIME;
 /// Topic and name of a proc.
 pub(crate) type ProcKey = (Bytes, Bytes);
 
-/// All calls of this node that want a claim.
+/// This node's pending claim calls.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Consumer {
     all: BTreeMap<RequestId, Claiming>,
     due: BTreeSet<(Instant, RequestId)>,
-    /// The procs for which a question waits, with the calls that want its answer.
+    /// The procs with a waiting query, and the calls that need its response.
     watches: BTreeMap<ProcKey, BTreeSet<Place>>,
-    /// How many looks at each proc, and returns to it, are under way.
+    /// The number of polls and claim releases in flight for each proc.
     looks: BTreeMap<ProcKey, usize>,
-    /// Calls that wait until all is given back, with their deadlines.
+    /// The `Close` calls that wait until all claims are released, with their deadlines.
     closing: BTreeSet<(Instant, RequestId)>,
-    /// When each proc of a list last had its turn, counted in `turns`.
+    /// The value of `turns` when each proc was last served, for round-robin order.
     served: BTreeMap<ProcKey, u64>,
     turns: u64,
     /// The procs that were reported as disabled, and have not been seen active since.
@@ -57,17 +57,17 @@ pub(crate) struct Consumer {
     steps: Vec<Step>,
 }
 
-/// A call, and one of its procs.
+/// A call, and the index of one of its procs.
 type Place = (RequestId, usize);
 
-/// What the node is to do.
+/// An action for the node to execute.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
-    /// A linearizable question of its own.
+    /// Run an internal linearizable query.
     Ask { topic: Bytes, query: TopicQuery, deadline: Instant, what: CallPurpose },
-    /// A transaction of its own.
+    /// Run an internal transaction.
     Commit { ops: Vec<Op<Bytes>>, deadline: Instant, what: CallPurpose },
-    /// A call has ended.
+    /// Complete a call.
     Reply { request: RequestId, result: Result<Reply, Failure> },
     /// Report a disabled proc.
     Disabled(ProcKey),
@@ -75,14 +75,14 @@ pub(crate) enum Step {
     OffsetIgnored { name: Bytes, offset: Offset },
 }
 
-/// What a call of the node's own is for.
+/// The purpose of an internal call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum CallPurpose {
     Look(Place, ProcKey),
     Watch(ProcKey),
-    /// A proc is made or takes options, or a log is buried. The call then looks again.
+    /// Creates a proc, stores its options, or dead-letters a record. The call then polls again.
     Repair(Place),
-    /// `is_fresh`: the offer was asked for during the call.
+    /// Claims an offer. `is_fresh` is set if the offer was requested during the call.
     Claim {
         place: Place,
         proc: ProcKey,
@@ -90,7 +90,8 @@ pub(crate) enum CallPurpose {
         holder: u64,
         is_fresh: bool,
     },
-    /// It is repeated until its outcome is clear: the claim may have no time-out.
+    /// Releases a claim. This is retried until the outcome is known, because the claim may have no
+    /// timeout.
     Return(ProcKey, ProcOp<Bytes>),
 }
 
@@ -100,18 +101,18 @@ struct Claiming {
     given: BTreeMap<ProcKey, Given>,
     wait_until: Instant,
     deadline: Instant,
-    /// The procs to look at, in order, and when the next look may begin.
+    /// The procs to poll, in order. `look_at` is when the next poll may start.
     queue: VecDeque<usize>,
     look_at: Instant,
-    /// The procs for which a look or a repair is under way.
+    /// The procs with a poll or a repair in flight.
     busy: BTreeSet<usize>,
-    /// The procs that were not yet found to have nothing.
+    /// The procs that have not yet been seen empty.
     unseen: BTreeSet<usize>,
-    /// The offers that were gone when the call tried to take them.
+    /// The offers that were gone when the call tried to claim them.
     missed: BTreeMap<usize, ClaimId>,
-    /// What the caller gets if the claim that is under way succeeds.
+    /// The reply to the caller if the claim in flight succeeds.
     taking: Option<Box<Claimed>>,
-    /// How long that claim may keep the call from its other procs.
+    /// How long that claim may block the call from trying its other procs.
     patience: Duration,
     due: Option<Instant>,
 }
@@ -123,7 +124,7 @@ impl Consumer {
         Self { all, due, watches, looks, closing, served, turns: 0, disabled, applied, rng, steps }
     }
 
-    /// Takes a call.
+    /// Starts a claim call.
     pub(crate) fn claim(
         &mut self,
         now: Instant,
@@ -133,7 +134,7 @@ impl Consumer {
         given: Vec<GivenOptions>,
     ) {
         let given = self.given_of(&wish.procs, given);
-        // Last come the procs that have had nothing lately, and those that may be out of reach.
+        // Procs that were recently empty, or may be unreachable, go last.
         wish.procs.sort_by_cached_key(|source| {
             let proc = key(source);
             (
@@ -161,18 +162,18 @@ impl Consumer {
         self.advance(now, request);
     }
 
-    /// Nobody waits for a call any more.
+    /// Cancels a call.
     pub(crate) fn cancel(&mut self, request: RequestId) {
         self.end(request, Err(Failure::Interrupted));
     }
 
-    /// The node is about to close: all calls for claims end. `request` ends with `end_closing`.
+    /// Ends all claim calls before the node closes. `end_closing` completes `request`.
     pub(crate) fn begin_closing(&mut self, request: RequestId, deadline: Instant) {
         self.close();
         self.closing.insert((deadline, request));
     }
 
-    /// Ends such calls at their deadline, or as soon as nothing `is_under_way` any more.
+    /// Completes the `Close` calls at their deadline, or as soon as `is_under_way` returns false.
     pub(crate) fn end_closing(&mut self, now: Instant, is_under_way: impl Fn() -> bool) {
         while let Some(&(deadline, request)) = self.closing.first()
             && (deadline <= now || (self.steps.is_empty() && !is_under_way()))
@@ -182,7 +183,7 @@ impl Consumer {
         }
     }
 
-    /// A call of the node's own has ended.
+    /// Handles the reply to an internal call.
     pub(crate) fn on_answer(
         &mut self,
         now: Instant,
@@ -197,7 +198,7 @@ impl Consumer {
         match what {
             CallPurpose::Look(place, proc) => {
                 self.on_heard(&proc);
-                // The question that waits should have said so. It may have been lost.
+                // The waiting query should have reported this offer, so it may have been lost.
                 let is_overtaken = matches!(&result,
                     Ok(Reply::TopicAnswer(answer)) if matches!(**answer, TopicAnswer::Offer(_)));
                 self.on_looked(now, place, result);
@@ -210,7 +211,8 @@ impl Consumer {
                 for place in self.watches.remove(&proc).unwrap_or_default() {
                     match offer.clone() {
                         Some(offer) => self.on_offer(now, place, offer, false),
-                        // It may be older than the call, so it proves nothing.
+                        // The response may predate the call, so it does not prove that the proc is
+                        // empty.
                         None => self.look_again(now, place),
                     }
                 }
@@ -241,7 +243,7 @@ impl Consumer {
         }
     }
 
-    /// Does what is due.
+    /// Handles expired timers.
     pub(crate) fn drive(&mut self, now: Instant) {
         while let Some(&(at, request)) = self.due.first()
             && at <= now
@@ -250,7 +252,7 @@ impl Consumer {
         }
     }
 
-    /// When `drive` has something to do again.
+    /// When `drive` must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.due.first().into_iter().chain(self.closing.first()).map(|&(at, _)| at).min()
     }
@@ -259,26 +261,27 @@ impl Consumer {
         mem::take(&mut self.steps)
     }
 
-    /// Calls under way.
+    /// The number of pending calls.
     pub(crate) fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// The node has halted: every call ends.
+    /// Fails all pending calls.
     pub(crate) fn close(&mut self) {
         while let Some(&request) = self.all.keys().next() {
             self.end(request, Err(Failure::Closed { maybe: false }));
         }
     }
 
-    /// A claim is being given back. Its answer is to come with what this returns.
+    /// Notes that a claim is being released. Pass the returned value to `on_answer` with the reply.
     pub(crate) fn on_returning(&mut self, proc: ProcKey, op: ProcOp<Bytes>) -> CallPurpose {
         *self.looks.entry(proc.clone()).or_default() += 1;
         CallPurpose::Return(proc, op)
     }
 
-    /// The application creates a proc, as a processor does when it starts. If the proc exists and
-    /// is disabled, that is reported again. The options that claims gave may be replaced.
+    /// Notes that the application is creating a proc, as a processor does when it starts. If the
+    /// proc exists and is disabled, that is reported again. The creation may replace options that
+    /// claims have stored.
     pub(crate) fn on_creating(&mut self, proc: &ProcKey) {
         self.applied.remove(proc);
         self.disabled.remove(proc);
@@ -295,7 +298,7 @@ impl Consumer {
         }
     }
 
-    /// Ends a call or takes its next look, and notes when it is due again.
+    /// Completes a call or starts its next poll, and schedules its next timer.
     fn advance(&mut self, now: Instant, request: RequestId) {
         let Some(call) = self.all.get_mut(&request) else { return };
         let (is_free, deadline) = (call.taking.is_none(), call.deadline);
@@ -355,7 +358,7 @@ impl Consumer {
             let ops = ops_of(key(source), ProcOp::Create { offset, rules, updates: false });
             return self.repair(now, place, ops);
         }
-        source.create = None; // A proc that is destroyed while the call waits stays so.
+        source.create = None; // Do not recreate a proc that is destroyed during the call.
         match result {
             Ok(Reply::TopicAnswer(answer)) => {
                 if let TopicAnswer::Idle(idle) = *answer {
@@ -405,7 +408,7 @@ impl Consumer {
             return self.look_again(now, place);
         };
         let Offer { id, mut logs, reclaims, timeout, dead_letter } = offer;
-        // Unless the proc was created anew, another caller has had the missed claim.
+        // Unless the proc was recreated, another caller took the missed claim.
         if call.missed.remove(&place.1).is_some_and(|missed| missed.proc == id.proc) {
             call.unseen.remove(&place.1);
         }
@@ -484,7 +487,8 @@ impl Consumer {
     }
 }
 
-/// The transaction that changes a proc. A proc and its name come and go together.
+/// The operations of a transaction that changes a proc. A proc and its name are registered and
+/// removed atomically.
 pub(crate) fn ops_of((topic, name): ProcKey, op: ProcOp<Bytes>) -> Vec<Op<Bytes>> {
     let is_named = !is_subscription(&name);
     let registers = is_named && matches!(op, ProcOp::Create { .. });
@@ -519,9 +523,9 @@ pub(super) fn refusal_in(result: &Result<Reply, Failure>) -> Option<TopicError> 
     if let Ok(Reply::Topic(TopicOutcome::Refused(error))) = result { Some(*error) } else { None }
 }
 
-/// How long a silent proc keeps a call from looking at the next one of its list.
+/// How long an unresponsive proc delays a call's poll of the next proc.
 const LOOK_PATIENCE: Duration = Duration::from_millis(50);
-/// The same for a first claim that gets no answer.
+/// How long a first claim without a response delays a call's other procs.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
-/// Most procs in each table that outlives the calls.
+/// Maximum number of procs in each table that outlives the calls.
 const REMEMBERED_MAX: usize = 65_536;

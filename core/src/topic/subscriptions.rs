@@ -1,4 +1,5 @@
-//! The subscriptions that this node has made. It renews their leases, so that they end with it.
+//! The subscriptions that this node has created. The node renews their leases, so they expire when
+//! it stops.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,25 +11,25 @@ use crate::ids::RequestId;
 use crate::shard::topic::command::{SUBSCRIPTION_LEASE, TopicError};
 use crate::time::Instant;
 
-/// All of them. They are renewed together, so that those of one shard share an entry.
+/// This node's subscriptions. They are renewed together, so that those of one shard share an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Subscriptions {
-    /// With whether each is known to exist.
+    /// Each subscription, and whether it is known to exist.
     all: BTreeMap<ProcKey, bool>,
-    /// The transactions that make or renew one.
+    /// The pending transactions that create or renew a subscription.
     asked: BTreeMap<RequestId, ProcKey>,
     due: Option<Instant>,
 }
 
 impl Subscriptions {
-    /// A transaction begins that makes or renews one.
+    /// Notes the start of a transaction that creates or renews a subscription.
     pub(crate) fn on_begun(&mut self, now: Instant, request: RequestId, proc: ProcKey) {
         self.all.entry(proc.clone()).or_insert(false);
         self.asked.insert(request, proc);
         self.due.get_or_insert(now + RENEW_EVERY);
     }
 
-    /// Any transaction of this node has ended.
+    /// Handles the end of any transaction of this node.
     pub(crate) fn on_ended(&mut self, request: RequestId, result: &Result<Reply, Failure>) {
         let Some(proc) = self.asked.remove(&request) else { return };
         let Some(exists) = self.all.get_mut(&proc) else { return };
@@ -43,12 +44,12 @@ impl Subscriptions {
         self.due = self.due.filter(|_| !self.all.is_empty());
     }
 
-    /// Forgets all, and says which they were.
+    /// Removes and returns all subscriptions.
     pub(crate) fn take_all(&mut self) -> Vec<ProcKey> {
         core::mem::take(self).all.into_keys().collect()
     }
 
-    /// Those that are to be renewed now.
+    /// The subscriptions that are due for renewal.
     pub(crate) fn take_due(&mut self, now: Instant) -> Vec<ProcKey> {
         let Some(due) = self.due.as_mut().filter(|due| **due <= now) else { return Vec::new() };
         *due = now + RENEW_EVERY;
@@ -60,5 +61,6 @@ impl Subscriptions {
     }
 }
 
-/// As long as the router tries a renewal, so that one is always under way during an outage.
+/// Equal to the time for which the router retries a renewal, so that one is always in flight during
+/// an outage.
 const RENEW_EVERY: Duration = Duration::from_nanos(SUBSCRIPTION_LEASE / 6);

@@ -1,13 +1,16 @@
-//! The caller's side of transactions: prepares the parts, asks for the decision, and tries again
-//! after a lock. `docs/design/transactions.md` describes the protocol.
+//! The two-phase-commit coordinator, which runs on the caller's node. It prepares the participants,
+//! requests the decision, and retries after a lock conflict. `docs/internals/transactions.md`
+//! describes the protocol.
 //!
-//! Nothing here is durable. If this node dies, its prepared parts inquire by themselves.
+//! No coordinator state is durable. If this node dies, the prepared participants inquire about the
+//! outcome themselves.
 //!
-//! 1. `Decide` is sent once a try, and only when all other parts are prepared.
-//! 2. A try is aborted from here only if its `Decide` was never sent, or was refused.
-//! 3. A transaction is tried again only after such an abort, so it commits at most once.
-//! 4. `Decide` goes only to a shard that has answered lately, and nothing is prepared while one of
-//!    the shards is silent. Otherwise one shard's outage would lock ever more keys in the others.
+//! 1. `Decide` is sent once per attempt, and only when all other participants are prepared.
+//! 2. The coordinator aborts an attempt only if its `Decide` was never sent, or was refused.
+//! 3. A transaction is retried only after such an abort, so it commits at most once.
+//! 4. `Decide` goes only to a shard that has responded recently, and nothing is prepared while one
+//!    of the shards is unresponsive. Otherwise one shard's outage would lock more and more keys in
+//!    the others.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -27,11 +30,11 @@ use crate::shard::transaction::command::{
 };
 use crate::time::Instant;
 
-/// All transactions that this node has under way.
+/// The transactions that this node is coordinating.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Coordinator {
     all: BTreeMap<RequestId, Running>,
-    /// When a pause ends, or a try has taken too long.
+    /// The times at which a backoff ends or an attempt times out.
     due: BTreeSet<(Instant, RequestId)>,
     contacts: BTreeMap<GroupId, Contact>,
     last_number: u64,
@@ -39,21 +42,21 @@ pub(crate) struct Coordinator {
     steps: Vec<Step>,
 }
 
-/// What the node is to do.
+/// An action for the node to execute.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
-    /// A call of its own.
+    /// Makes an internal call.
     Write {
         group: GroupId,
         command: TransactionCommand<Bytes>,
         deadline: Instant,
         what: CallPurpose,
     },
-    /// A transaction has ended.
+    /// Completes a transaction.
     Reply { request: RequestId, result: Result<Reply, Failure> },
 }
 
-/// What a call of the node's own is for.
+/// The purpose of an internal call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum CallPurpose {
     Probe(GroupId),
@@ -65,16 +68,17 @@ pub(crate) enum CallPurpose {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Running {
     deadline: Instant,
-    /// The last one decides. The others are in the order of their shards.
+    /// The participants. The last one decides, and the others are sorted by shard.
     parts: Vec<Part>,
     stage: Stage,
-    /// When the present try began.
+    /// When the current attempt began.
     begun: Instant,
-    /// How many tries have met a lock, and how many have taken too long.
+    /// The number of attempts that hit a lock. `slow` counts those that timed out.
     locked: u32,
     slow: u32,
     due: Option<Instant>,
-    /// The time of all logs of the present try: the clock of the first shard that has placed some.
+    /// The timestamp of all topic records of the current attempt, from the clock of the first shard
+    /// that placed any.
     ms: Option<u64>,
 }
 
@@ -82,23 +86,24 @@ struct Running {
 struct Part {
     group: GroupId,
     ops: Vec<Op<Bytes>>,
-    /// Where each operation stands in the whole transaction.
+    /// The index of each operation in the whole transaction.
     places: Vec<u32>,
     progress: Progress,
-    /// The ids that the shard has given to its `Append`s.
+    /// The record ids that the shard assigned to its `Append`s.
     ids: Vec<LogId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
-    /// It holds no lock, and waits for its next try or for a shard's answer to a probe.
+    /// The transaction holds no lock, and waits for its next attempt or for the response to a
+    /// probe.
     Paused,
     Preparing(TxnId),
-    /// The last step is on its way. A transaction within one shard has no id.
+    /// The final step is in flight. A single-shard transaction has no id.
     Deciding(Option<TxnId>),
 }
 
-/// What a shard may hold of the present try.
+/// A participant's progress in the current attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Progress {
     Nothing,
@@ -106,14 +111,14 @@ enum Progress {
     Prepared,
 }
 
-/// What this node knows of a shard.
+/// The coordinator's view of a shard's responsiveness.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Contact {
-    /// This node's session there, and when the shard last answered in it.
+    /// This node's session with the shard, and when the shard last responded in it.
     heard: Option<(SessionId, Instant)>,
-    /// It has left a step unanswered.
+    /// Whether the shard has failed to respond to a step.
     is_silent: bool,
-    /// When the probe was sent that is under way, and which transactions wait for it.
+    /// When the pending probe was sent. `waiting` holds the transactions that wait for it.
     probed: Option<Instant>,
     waiting: BTreeSet<RequestId>,
 }
@@ -124,7 +129,7 @@ impl Coordinator {
         Self { all, due, contacts, last_number: 0, rng, steps }
     }
 
-    /// Takes a transaction, each operation with its shard. It begins with the next `drive`.
+    /// Adds a transaction, given each operation with its shard. It starts in the next `drive`.
     pub(crate) fn commit(
         &mut self,
         now: Instant,
@@ -152,7 +157,7 @@ impl Coordinator {
         self.look_at(request, Some(now));
     }
 
-    /// A call of the node's own has ended.
+    /// Handles the reply to an internal call.
     pub(crate) fn on_reply(
         &mut self,
         now: Instant,
@@ -173,7 +178,7 @@ impl Coordinator {
                 (part, TransactionOutcome::Prepared)
             }
             (CallPurpose::Decide(_), _) => (running.parts.len() - 1, TransactionOutcome::Committed),
-            _ => return, // It answers an earlier try.
+            _ => return, // A reply to an earlier attempt.
         };
         running.ms.get_or_insert(wall_ms);
         running.parts[place].ids = ids;
@@ -195,12 +200,12 @@ impl Coordinator {
                 }
             }
             CallPurpose::Decide(request) => self.on_decided(now, request, result),
-            // If it was lost the part inquires.
+            // If the abort was lost, the participant inquires.
             CallPurpose::Abort => {}
         }
     }
 
-    /// Does what is due.
+    /// Handles expired timers.
     pub(crate) fn drive(&mut self, now: Instant) {
         while let Some(&(at, request)) = self.due.first()
             && at <= now
@@ -213,7 +218,7 @@ impl Coordinator {
         }
     }
 
-    /// When `drive` has something to do again.
+    /// When `drive` must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.due.first().map(|&(at, _)| at)
     }
@@ -222,12 +227,12 @@ impl Coordinator {
         mem::take(&mut self.steps)
     }
 
-    /// Transactions under way.
+    /// The number of pending transactions.
     pub(crate) fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// The node has halted: every transaction ends.
+    /// Fails all transactions after a halt.
     pub(crate) fn close(&mut self) {
         while let Some((&request, running)) = self.all.first_key_value() {
             let maybe = matches!(running.stage, Stage::Deciding(_));
@@ -235,7 +240,7 @@ impl Coordinator {
         }
     }
 
-    /// Begins a try, or waits for the shards that it needs.
+    /// Starts an attempt, or waits for the shards that it needs.
     fn begin(&mut self, now: Instant, request: RequestId) {
         let running = self.all.get_mut(&request).expect("it is under way");
         let Some(last) = running.parts.last().map(|part| part.group) else {
@@ -264,7 +269,7 @@ impl Coordinator {
         self.advance(now, request);
     }
 
-    /// Sends the next steps of a try that prepares.
+    /// Sends the next steps of an attempt in the prepare phase.
     fn advance(&mut self, now: Instant, request: RequestId) {
         let running = self.all.get_mut(&request).expect("it is under way");
         let (Stage::Preparing(txn), Some(deadline)) = (running.stage, running.due) else { return };
@@ -283,7 +288,8 @@ impl Coordinator {
             }
             awaits_time |= needs_time;
             is_prepared &= part.progress == Progress::Prepared;
-            // After a lock the shards are asked in order, so that of two rivals one gets all.
+            // After a lock conflict, prepare the shards in order, so that one of two competing
+            // transactions gets all its locks.
             if !is_prepared && running.locked > 0 {
                 break;
             }
@@ -380,12 +386,13 @@ impl Coordinator {
             Err(failure @ (Failure::Deadline | Failure::Malformed)) => {
                 self.abandon(now, request, Err(failure));
             }
-            // It may have committed: only the deciding shard can end the parts.
+            // The transaction may have committed, so only the deciding shard can resolve the
+            // participants.
             Err(failure) => self.end(request, Err(failure)),
         }
     }
 
-    /// A shard has said no to the part at `place`.
+    /// Handles a shard's refusal of the participant at `place`.
     fn on_refused(
         &mut self,
         now: Instant,
@@ -415,7 +422,7 @@ impl Coordinator {
         }
     }
 
-    /// A try has taken too long, or has lost a session.
+    /// Aborts and retries an attempt that timed out or lost a session.
     fn on_slow(&mut self, now: Instant, request: RequestId) {
         let running = self.all.get_mut(&request).expect("it is under way");
         running.slow += 1;
@@ -426,13 +433,14 @@ impl Coordinator {
         self.look_at(request, Some(now));
     }
 
-    /// Aborts a try that has met a lock, and begins the next one after a random time.
+    /// Aborts an attempt that hit a lock, and schedules the next one after a random backoff.
     fn pause(&mut self, now: Instant, request: RequestId) {
         self.abort(now, request);
         let running = &self.all[&request];
         let longest = PAUSE_MIN * (1 << running.locked.min(DOUBLINGS_MAX));
         let next = now + self.rng.duration(PAUSE_MIN, longest);
-        // A try that the deadline cuts short could turn a certain failure into an unknown outcome.
+        // An attempt that the deadline interrupts could turn a definite failure into an unknown
+        // outcome.
         if next + (now.since(running.begun) * 2).min(LATELY) >= running.deadline {
             return self.end(request, Err(Failure::Locked));
         }
@@ -444,7 +452,8 @@ impl Coordinator {
         self.end(request, result);
     }
 
-    /// Drops the parts of a try that cannot commit. Each abort follows its prepare in one session.
+    /// Aborts the participants of an attempt that cannot commit. Each abort follows its prepare in
+    /// the same session.
     fn abort(&mut self, now: Instant, request: RequestId) {
         let running = self.all.get_mut(&request).expect("it is under way");
         let stage = mem::replace(&mut running.stage, Stage::Paused);
@@ -476,7 +485,7 @@ impl Coordinator {
 }
 
 impl Running {
-    /// The answer after a commit, with the ids of the `Append`s in the caller's order.
+    /// The reply after a commit, with the ids of the `Append`s in the caller's order.
     fn committed(&self) -> Reply {
         let mut ids = BTreeMap::<u32, LogId>::new();
         for part in &self.parts {
@@ -486,7 +495,8 @@ impl Running {
         if ids.is_empty() { Reply::Committed } else { Reply::Appended(ids.into_values().collect()) }
     }
 
-    /// How long the present try may take: longer if it is large, goes in order, or was too slow.
+    /// The timeout of the current attempt. It is longer if the transaction is large, prepares in
+    /// order, or has timed out before.
     fn patience(&self) -> Duration {
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let bytes: usize = self.parts.iter().flat_map(|part| &part.ops).map(Op::weight).sum();
@@ -500,20 +510,21 @@ impl Running {
 }
 
 impl Part {
-    /// The part with the greatest need decides, and so is never prepared.
+    /// The participant's priority for deciding. The one with the highest priority decides, and is
+    /// therefore never prepared.
     fn need_to_decide(&self) -> (bool, bool, bool) {
         let has = |is_it: fn(&Op<Bytes>) -> bool| self.ops.iter().any(is_it);
         (
-            // A prepared release does not keep its lease from ending.
+            // A prepared release does not prevent its lease from expiring.
             has(|op| matches!(op, Op::Release { .. })),
-            // Prepared logs hold up all other commits to their topic.
+            // Prepared records block all other commits to their topic.
             has(Op::is_append),
-            // A proc keeps logs from being removed only once it is made.
+            // A proc protects records from removal only once it has been created.
             has(|op| matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })),
         )
     }
 
-    /// Its operations, with this time for their logs.
+    /// The participant's operations, with `time` as the timestamp of their topic records.
     fn ops_at(&self, time: Option<u64>) -> Vec<Op<Bytes>> {
         let mut ops = self.ops.clone();
         for op in &mut ops {
@@ -537,25 +548,25 @@ impl Contact {
         self.is_silent || self.probed.is_some_and(|probed| now.since(probed) > LATELY)
     }
 
-    /// The session, if the shard has answered in it no longer than `time` before `moment`.
+    /// The session, if the shard responded in it at most `time` before `moment`.
     fn session_within(&self, moment: Instant, time: Duration) -> Option<SessionId> {
         self.heard.filter(|&(_, heard)| heard + time >= moment).map(|(session, _)| session)
     }
 }
 
-/// The outcome in the answer to a step.
+/// Extracts the outcome from the reply to a step.
 pub(crate) fn outcome_of(result: Result<Reply, Failure>) -> Result<TransactionOutcome, Failure> {
     if let Reply::Step(outcome) = result? { Ok(outcome) } else { Err(Failure::OutcomeUnknown) }
 }
 
-/// How long a small first try may take.
+/// The timeout of a small transaction's first attempt.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// A shard that answered this long before a try began needs no probe.
+/// A shard that responded within this time before an attempt needs no probe.
 const LATELY: Duration = Duration::from_millis(200);
-/// A session that was idle for longer may have been replaced, and is asked for first.
+/// A session that has been idle for longer may have been replaced, so the shard is probed first.
 const SESSION_KNOWN: Duration = Duration::from_secs(20);
-/// How long the router tries a step for which no caller waits.
+/// How long the router retries a step that no caller waits for.
 pub(crate) const STEP_TIME: Duration = Duration::from_secs(10);
-/// The shortest pause after a lock. The longest doubles with each try, up to 128 ms.
+/// The minimum backoff after a lock conflict. The maximum doubles with each attempt, up to 128 ms.
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 const DOUBLINGS_MAX: u32 = 8;

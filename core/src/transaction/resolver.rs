@@ -1,8 +1,8 @@
-//! A member's side of transactions: the [`Chore`]s of its replicas.
+//! The resolver, which runs the transaction tasks ([`Chore`]s) that this member's replicas request.
 //!
-//! Nothing here is durable, and a step that fails is dropped: its shard names the chore again.
+//! No resolver state is durable. A failed step is dropped, and its shard requests the task again.
 //!
-//! 1. A part is resolved only by what the deciding shard has applied.
+//! 1. A participant is resolved only by an outcome that the deciding shard has applied.
 //! 2. A decision is forgotten only after each of its shards has applied the `Resolve`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,21 +18,21 @@ use crate::shard::transaction::Chore;
 use crate::shard::transaction::command::{OPS_MAX, TransactionCommand, TransactionOutcome, TxnId};
 use crate::time::Instant;
 
-/// The chores that this member has under way.
+/// The resolver tasks in progress on this member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Resolver {
     deliveries: BTreeMap<TxnId, Delivery>,
-    /// Parts, each with its shard.
+    /// The participants whose outcome is being looked up, by shard and transaction.
     inquiries: BTreeSet<(GroupId, TxnId)>,
-    /// Shards in which a reservation is asked for.
+    /// The shards with a pending reservation request.
     reserving: BTreeSet<GroupId>,
-    /// Decisions that all their shards have, and when they are forgotten together.
+    /// Decisions that have reached all their shards. They are forgotten together at `forget_at`.
     delivered: BTreeMap<GroupId, Vec<TxnId>>,
     forget_at: Option<Instant>,
     steps: Vec<Step>,
 }
 
-/// A call that the node is to make.
+/// An internal call for the node to make.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Step {
     pub(crate) group: GroupId,
@@ -40,7 +40,7 @@ pub(crate) struct Step {
     pub(crate) what: CallPurpose,
 }
 
-/// What such a call is for.
+/// The purpose of an internal call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum CallPurpose {
     Deliver(TxnId),
@@ -57,7 +57,7 @@ struct Delivery {
 }
 
 impl Resolver {
-    /// This member's replica of `group` names a chore.
+    /// Starts a task that this member's replica of `group` has requested.
     pub(crate) fn on_task(
         &mut self,
         now: Instant,
@@ -83,7 +83,7 @@ impl Resolver {
         }
     }
 
-    /// A call of the node's own has ended.
+    /// Handles the reply to an internal call.
     pub(crate) fn on_answer(
         &mut self,
         now: Instant,
@@ -112,7 +112,7 @@ impl Resolver {
         }
     }
 
-    /// Does what is due.
+    /// Forgets the delivered decisions when their timer has expired.
     pub(crate) fn drive(&mut self, now: Instant) {
         if self.forget_at.take_if(|at| *at <= now).is_none() {
             return;
@@ -128,7 +128,7 @@ impl Resolver {
         }
     }
 
-    /// When `drive` has something to do again.
+    /// When `drive` must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.forget_at
     }
@@ -164,5 +164,5 @@ impl Resolver {
     }
 }
 
-/// How long delivered decisions are gathered for one `Forget`.
+/// How long delivered decisions are collected for one `Forget`.
 const FORGET_AFTER: Duration = Duration::from_millis(250);

@@ -1,22 +1,21 @@
-//! How a batch looks on disk.
+//! The on-disk format of a WAL batch.
 //!
-//! | byte | what (little-endian) |
+//! | byte | field (little-endian) |
 //! |---|---|
 //! | 0 | the four bytes `RGWL` |
 //! | 4 | CRC-32 of the whole batch, with zeros in this place |
 //! | 8 | version of the format: 1 |
-//! | 10 | flags: 1 opens a segment, 2 there is a segment before |
+//! | 10 | flags: 1 opens a segment, 2 has a previous segment |
 //! | 12 | length of the body |
 //! | 16 | segment |
 //! | 24 | offset in the segment |
 //! | 32 | number of the batch |
-//! | 40 | all batches up to this one were durable when this one was made |
-//! | 48 | the segment before, or 0 |
-//! | 56 | how many of its bytes count, or 0 |
-//! | 64 | body: how many records, each one's length and postcard bytes, zeros to a multiple of 8 |
+//! | 40 | the last batch that was durable when this one was created |
+//! | 48 | the previous segment, or 0 |
+//! | 56 | the valid length of the previous segment in bytes, or 0 |
+//! | 64 | body: WAL record count, each one's length and postcard bytes, zeros to a multiple of 8 |
 //!
-//! Segment and offset are under the checksum, so a batch that stands in the wrong place is not
-//! valid there.
+//! The checksum covers segment and offset, so a batch at the wrong position is invalid.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -24,17 +23,19 @@ use core::fmt;
 use crate::ids::{LogSeq, SegmentId, len_u64, len_usize};
 use crate::wal::record::{Batch, Opening, Record};
 
-/// Appends exactly `batch.len` bytes. To be run where the batch is written, not where it was made.
+/// Encodes a batch, appending exactly `batch.len` bytes to `out`. Call it where the batch is
+/// written, not where it was created.
 ///
-/// What the world owes a batch: write these bytes at `offset` of the segment's file, all of them or
-/// fail; report the batch stored only when the file is synced. Before the first write of a batch
-/// that opens a segment it must have synced the file of the segment before *and* the directory,
-/// after it the new file and the directory: an opening says by being there that everything before
-/// it is durable. That holds also for a segment that recovery found, since what a killed process
-/// wrote may be readable without being durable.
+/// The world must write all of these bytes at `offset` of the segment's file or fail, and report
+/// the batch as stored only after the file is synced. Before it writes a batch that opens a
+/// segment, it must sync the previous segment's file *and* the directory. Afterwards it must sync
+/// the new file and the directory. The existence of an opening batch implies that everything before
+/// it is durable. This also applies to a previous segment found by recovery, because the writes of
+/// a killed process may be readable without being durable.
 ///
 /// # Panics
-/// If the batch was not made by [`crate::wal::Log`], so that its length is another one.
+/// If the encoded length differs from `batch.len`, which means that [`crate::wal::Log`] did not
+/// create the batch.
 pub fn encode_batch(batch: &Batch, out: &mut Vec<u8>) {
     let start = out.len();
     out.reserve(len_usize(batch.len));
@@ -77,11 +78,10 @@ pub fn encode_batch(batch: &Batch, out: &mut Vec<u8>) {
     out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Reads the batch that stands at `offset` of a segment; `bytes` are the segment's from its
-/// beginning.
+/// Decodes the batch at `offset` of a segment. `bytes` starts at the beginning of the segment.
 ///
 /// # Errors
-/// No valid batch stands there. Nothing is allocated beyond what the bytes that are there ask for.
+/// There is no valid batch at that offset. Allocation is bounded by the size of the input.
 pub fn decode_batch(bytes: &[u8], segment: SegmentId, offset: u64) -> Result<Batch, BatchError> {
     let frame = frame(bytes, segment, offset)?;
     let records = frame.records().collect::<Result<Vec<_>, _>>()?;
@@ -96,30 +96,29 @@ pub fn decode_batch(bytes: &[u8], segment: SegmentId, offset: u64) -> Result<Bat
     })
 }
 
-/// Why no batch can be read at a place.
+/// The reason why no batch can be decoded at a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchError {
-    /// The bytes are not those of a batch: never written, torn or damaged.
+    /// The bytes are not a batch: they were never written, or are torn or damaged.
     Broken(Flaw),
-    /// The batch is intact but of another version of the format.
+    /// The batch is intact but has another format version.
     Version(u16),
-    /// The batch is intact but makes no sense; or it holds a kind of record that this version does
-    /// not know.
+    /// The batch is intact but inconsistent, or holds a kind of WAL record unknown to this version.
     Malformed(&'static str),
 }
 
-/// How bytes fail to be a batch.
+/// The reason why bytes are not an intact batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
     /// The file ends before the batch does.
     Short,
-    /// It does not begin as a batch does.
+    /// The magic bytes are wrong.
     Magic,
-    /// It belongs to another segment or another offset.
+    /// The batch belongs to another segment or offset.
     Place,
-    /// It has a length that no batch has.
+    /// The length is impossible for a batch.
     Length,
-    /// The checksum is not that of the bytes.
+    /// The checksum does not match.
     Checksum,
 }
 
@@ -135,7 +134,7 @@ impl fmt::Display for Flaw {
     }
 }
 
-/// An intact batch whose records are not decoded yet.
+/// An intact batch whose WAL records are not decoded yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Frame<'a> {
     pub(super) seq: LogSeq,
@@ -147,13 +146,13 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Its records, in order; the last item is an error if one cannot be read.
+    /// The batch's WAL records, in order. If one cannot be decoded, the last item is an error.
     pub(super) fn records(&self) -> Records<'a> {
         Records { left: self.count, bytes: self.records }
     }
 }
 
-/// Finds out whether an intact batch stands at `offset` of a segment.
+/// Checks that there is an intact batch at `offset` of a segment.
 pub(super) fn frame(
     bytes: &[u8],
     segment: SegmentId,
@@ -220,7 +219,7 @@ pub(super) fn frame(
     })
 }
 
-/// The records of a frame.
+/// An iterator over the WAL records of a frame.
 #[derive(Clone, Debug)]
 pub(super) struct Records<'a> {
     left: u32,
@@ -251,12 +250,12 @@ impl Iterator for Records<'_> {
     }
 }
 
-/// How many bytes a record adds to a batch, without encoding it.
+/// The number of bytes that a WAL record adds to a batch, computed without encoding it.
 pub(super) fn record_len(record: &Record) -> u64 {
     4 + len_u64(postcard::experimental::serialized_size(record).expect(INFALLIBLE))
 }
 
-/// How long a batch is whose records add this many bytes.
+/// The length in bytes of a batch whose WAL records take `records` bytes.
 pub(super) fn batch_len(records: u64) -> u64 {
     (len_u64(HEADER) + 4 + records).next_multiple_of(8)
 }
@@ -281,7 +280,7 @@ fn decode_record(bytes: &[u8]) -> Result<(Record, &[u8]), &'static str> {
     }
 }
 
-/// Lets postcard write to the end of a buffer that is used again.
+/// Lets postcard append to a reused buffer.
 struct Append<'a>(&'a mut Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for Append<'_> {
@@ -316,7 +315,7 @@ fn u64_at(head: &[u8; HEADER], at: usize) -> u64 {
 
 /// Bytes before the body.
 pub(super) const HEADER: usize = 64;
-/// No batch is longer, so that its lengths fit their fields.
+/// Maximum length of a batch, so that its lengths fit their fields.
 pub(super) const BATCH_BYTES_MAX: u64 = 1 << 31;
 
 const MAGIC: [u8; 4] = *b"RGWL";

@@ -1,5 +1,5 @@
-//! Where the log holds a group's entries. The log and its recovery keep the same book, by the same
-//! rules.
+//! Tracks which WAL segments hold a group's entries. The running WAL and recovery share this
+//! bookkeeping.
 
 use alloc::vec::Vec;
 
@@ -7,29 +7,29 @@ use crate::ids::{LogIndex, ReplicaId, SegmentId, Term};
 use crate::raft::message::Entry;
 use crate::wal::record::GroupCheckpoint;
 
-/// What the log holds of one group, but for the entries themselves.
+/// Metadata about one group's entries in the WAL.
 ///
-/// Entries always end at `last`; while a log is replayed whose first segments were discarded, they
-/// may begin later than behind the cut.
+/// The entries always end at `last_index`. During replay of a WAL whose first segments were
+/// discarded, they may start later than `cut_index + 1`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Extent {
     /// This member's replica of the group.
     pub replica: ReplicaId,
-    /// The last index that is cut off...
+    /// The last compacted index.
     pub cut_index: LogIndex,
-    /// ... and its term.
+    /// The term at `cut_index`.
     pub cut_term: Term,
     /// The last index; `cut_index` when no entry is held.
     pub last_index: LogIndex,
-    /// Where each term begins: first index, term. The last one reaches to `last_index`.
+    /// The first index of each term, with that term. The last term extends to `last_index`.
     pub terms: Vec<(LogIndex, Term)>,
     /// The segments that hold entries, oldest first, with the first index that each holds.
     pub spans: Vec<(SegmentId, LogIndex)>,
 }
 
 impl Extent {
-    /// What the oldest checkpoint that is left says: where its entries stood may be forgotten by
-    /// now.
+    /// Creates an extent from the oldest remaining checkpoint. The location of its entries may no
+    /// longer be known.
     pub(super) fn of_checkpoint(says: &GroupCheckpoint) -> Self {
         Self {
             cut_index: says.cut_index,
@@ -39,7 +39,7 @@ impl Extent {
         }
     }
 
-    /// A group of which the log holds nothing.
+    /// Creates the extent of a group that has no entries in the WAL.
     pub(super) fn new(replica: ReplicaId) -> Self {
         Self {
             replica,
@@ -51,7 +51,7 @@ impl Extent {
         }
     }
 
-    /// The term of an entry that is held, or of the last one cut off.
+    /// The term of a held entry or of the last compacted one.
     pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.cut_index {
             return Some(self.cut_term);
@@ -63,8 +63,8 @@ impl Extent {
         Some(self.terms.get(begun.checked_sub(1)?)?.1)
     }
 
-    /// Entries were written to a segment: they replace everything from the first one's index on.
-    /// What is cut off stays cut off.
+    /// Notes that entries were written to a segment. They replace all entries from the first one's
+    /// index on. Compacted entries stay compacted.
     pub(super) fn on_entries(
         &mut self,
         segment: SegmentId,
@@ -98,8 +98,8 @@ impl Extent {
         Ok(change)
     }
 
-    /// Everything up to `index` is no longer needed. What follows stays if the log has that entry,
-    /// or had it in a segment that is gone by now (see [`Change::ambiguous`]).
+    /// Notes a compaction up to `index`. Later entries are kept if the WAL has the entry (`index`,
+    /// `term`), or had it in a segment that has since been discarded (see [`Change::ambiguous`]).
     pub(super) fn on_compaction(
         &mut self,
         index: LogIndex,
@@ -133,8 +133,8 @@ impl Extent {
         Ok(Change { freed: freed.map(|(segment, _)| segment), ambiguous: false })
     }
 
-    /// A checkpoint says where the log of this same replica ends. Entries that it does not count
-    /// are void.
+    /// Applies a checkpoint of the same replica. Entries past the checkpoint's last index are
+    /// discarded.
     pub(super) fn on_checkpoint(&mut self, says: &GroupCheckpoint) -> Result<Change, &'static str> {
         if says.last_index < says.cut_index {
             return Err("a checkpoint cuts off more than its log holds");
@@ -153,7 +153,7 @@ impl Extent {
         Ok(Change { freed: cut.freed.into_iter().chain(end.freed).min(), ambiguous: cut.ambiguous })
     }
 
-    /// Drops the spans that hold nothing before an index but what is cut off.
+    /// Drops the spans that hold no uncompacted entry before `index`.
     fn forget_from(&mut self, index: LogIndex) -> Change {
         let kept = match index.prev() == self.cut_index {
             true => 0,
@@ -164,13 +164,14 @@ impl Extent {
     }
 }
 
-/// What a record did to the spans of its group.
+/// The effect of a WAL record on the spans of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(super) struct Change {
-    /// The oldest segment that is no longer needed by this group, once the record is durable.
+    /// The oldest segment that this group no longer needs once the WAL record is durable.
     pub(super) freed: Option<SegmentId>,
-    /// A cut made entries void that it does not cover. Without the entry at the cut a replay could
-    /// not know that, and keeps them; a later checkpoint or the entries that follow the cut tell it
-    /// better. So what was freed must stay until a later segment has opened.
+    /// Whether a compaction invalidated entries past its own index. Without the entry at the
+    /// compaction point a replay cannot detect this, and keeps them until a later checkpoint or
+    /// later entries correct it. So the freed segments must be kept until a later segment has been
+    /// opened.
     pub(super) ambiguous: bool,
 }

@@ -1,4 +1,5 @@
-//! A log directory for people: what each file holds, where each group stands, what is wrong.
+//! A report on a WAL directory for operators: the contents of each file, the state of each group,
+//! and any damage.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -10,7 +11,7 @@ use crate::wal::record::Record;
 use crate::wal::recovery::{RecoveryError, SegmentSource, conclude, read_chain};
 use crate::wal::replay::Replay;
 
-/// Reads a whole log directory and reports on it. Changes nothing; what cannot be read or trusted
+/// Reads a whole WAL directory and reports on it, without modifying it. Unreadable or damaged data
 /// is part of the report.
 pub fn inspect(source: &mut dyn SegmentSource) -> Report {
     let mut replay = Replay::default();
@@ -40,52 +41,53 @@ pub fn inspect(source: &mut dyn SegmentSource) -> Report {
     Report { groups, segments: segments.collect(), damage }
 }
 
-/// What a log directory holds.
+/// The contents of a WAL directory.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Report {
     /// Every file, in the order of their ids.
     pub segments: Vec<SegmentReport>,
-    /// Every group; on damage as it stood before it.
+    /// Every group. If the WAL is damaged, this is the state before the damage.
     pub groups: BTreeMap<GroupId, GroupReport>,
-    /// Why the member would not start, if it would not.
+    /// The error that would prevent the member from starting, if any.
     pub damage: Option<RecoveryError>,
 }
 
-/// What a segment's file holds, up to the first byte that is not part of a valid batch.
+/// The contents of a segment file, up to the first byte that is not part of a valid batch.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SegmentReport {
     /// The segment.
     pub segment: SegmentId,
     /// The file's length in bytes.
     pub bytes: u64,
-    /// How many of them count; when the log is damaged, how many form valid batches.
+    /// The number of bytes that belong to the WAL; if the WAL is damaged, the number that form
+    /// valid batches.
     pub counted: u64,
-    /// How many stand behind those and are void.
+    /// The number of ignored bytes after the counted ones.
     pub void: u64,
-    /// Valid batches among those that count.
+    /// The number of valid batches in the counted bytes.
     pub batches: u64,
-    /// Number of the first of them.
+    /// The sequence number of the first batch.
     pub first: Option<LogSeq>,
-    /// Number of the last of them.
+    /// The sequence number of the last batch.
     pub last: Option<LogSeq>,
-    /// Records in them, by kind.
+    /// The number of WAL records in these batches, by kind.
     pub records: BTreeMap<&'static str, u64>,
-    /// Why the file could not be read, if it could not.
+    /// The error from reading the file, if any.
     pub problem: Option<String>,
 }
 
-/// Where a group stands.
+/// The state of one group in the WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupReport {
-    /// This member's replica of it.
+    /// This member's replica of the group.
     pub replica: ReplicaId,
-    /// Its term.
+    /// The replica's term.
     pub term: Term,
     /// An index known to be committed.
     pub commit: LogIndex,
-    /// The last index that is cut off its log.
+    /// The last compacted index of the Raft log.
     pub cut: LogIndex,
-    /// The last index of its log.
+    /// The last index of the Raft log.
     pub last: LogIndex,
 }
 

@@ -1,4 +1,5 @@
-//! The log of a running member: decides where each batch stands and which segments may go.
+//! The WAL of a running member: assigns each batch its position, and decides which segments may be
+//! deleted.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -9,13 +10,14 @@ use crate::wal::codec::{BATCH_BYTES_MAX, batch_len, record_len};
 use crate::wal::extent::{Change, Extent};
 use crate::wal::record::{Batch, Checkpoint, Opening, Record};
 
-/// The member's log. It neither writes nor encodes: it hands out batches, and learns when they are
-/// durable.
+/// The member's WAL. It neither writes nor encodes: it produces batches, and is notified when they
+/// are durable.
 ///
-/// 1. Seqs of sealed batches rise by one; offsets in a segment leave no gap and no overlap.
-/// 2. Nothing is ever placed in a segment that recovery found: the first batch opens a new one.
-/// 3. A segment is discarded only when the opening of a later one is durable, and so is every
-///    record that made its entries needless.
+/// 1. Sequence numbers of sealed batches increase by one; batches in a segment have no gaps or
+///    overlaps.
+/// 2. No batch is ever placed in a segment found by recovery: the first batch opens a new one.
+/// 3. A segment is discarded only when the opening of a later one is durable, and so is every WAL
+///    record that made its entries obsolete.
 #[doc(alias = "WAL")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
@@ -23,9 +25,9 @@ pub struct Log {
     next_seq: LogSeq,
     next_segment: SegmentId,
     stored: LogSeq,
-    /// The last segment that counts, and how many of its bytes do.
+    /// The last valid segment and its valid length in bytes.
     last: Option<(SegmentId, u64)>,
-    /// Whether `last` was opened by this log, and may be written to.
+    /// Whether `last` was opened in this run, and so may be written to.
     open: bool,
     /// Whether `last` counts as full at any length.
     is_ended: bool,
@@ -36,10 +38,10 @@ pub struct Log {
     segments: BTreeMap<SegmentId, u64>,
     bytes: u64,
     groups: BTreeMap<GroupId, Extent>,
-    /// Batches that are not durable yet, with the oldest segment that each makes needless.
+    /// Batches that are not durable yet, with the oldest segment that each makes obsolete.
     freeing: VecDeque<(LogSeq, SegmentId)>,
-    /// Segments with ambiguous cuts, with the oldest segment that each needs until a later one has
-    /// opened.
+    /// Segments with ambiguous compactions, with the oldest segment that each needs until a later
+    /// one has been opened.
     cutting: BTreeMap<SegmentId, SegmentId>,
     /// Segments whose opening is not durable yet.
     openings: VecDeque<(LogSeq, SegmentId)>,
@@ -48,13 +50,13 @@ pub struct Log {
 }
 
 impl Log {
-    /// A log that goes on behind what recovery found, or an empty one. A segment is full when it is
-    /// longer than `segment_bytes`.
+    /// Creates a WAL that continues after the recovered tail, or an empty one. A segment is full
+    /// when it is longer than `segment_bytes`.
     ///
-    /// What recovery found counts as stored. But what a killed process wrote may be readable
-    /// without being durable; it is surely durable only when the first batch of this run is stored,
-    /// for which the world syncs the segment before. So a member says nothing to anyone before
-    /// that.
+    /// Recovered data counts as stored. However, the writes of a killed process may be readable
+    /// without being durable. They are known to be durable only once the first batch of this run is
+    /// stored, for which the world syncs the previous segment. So a member sends no message before
+    /// then.
     #[must_use]
     pub fn new(tail: &Tail, segment_bytes: u64) -> Self {
         let next_seq = tail.next_seq.max(LogSeq(1));
@@ -79,11 +81,12 @@ impl Log {
         }
     }
 
-    /// Stages a record in the batch being made; returns the number that batch will have.
+    /// Stages a WAL record in the current batch, and returns that batch's sequence number.
     ///
     /// # Panics
-    /// When no segment was opened yet, or the record contradicts the ones before it (a gap between
-    /// entries, one index cut with two terms): written, it would make the log unreadable.
+    /// If no segment has been opened yet, or if the WAL record contradicts earlier ones (a gap
+    /// between entries, or one index compacted with two terms). Writing it would make the WAL
+    /// unreadable.
     pub fn push(&mut self, record: Record) -> LogSeq {
         let opening = matches!(record, Record::Checkpoint(_));
         assert!(!opening, "a checkpoint only opens a segment");
@@ -123,13 +126,13 @@ impl Log {
         self.stage(record)
     }
 
-    /// The number of the batch being made.
+    /// The sequence number of the current batch.
     #[must_use]
     pub fn next_seq(&self) -> LogSeq {
         self.next_seq
     }
 
-    /// Whether the next batch should open a segment: the present one is full (or there is none),
+    /// Whether the next batch should open a segment: the current one is full (or there is none),
     /// and nothing is staged yet.
     #[must_use]
     pub fn wants_segment(&self) -> bool {
@@ -137,16 +140,16 @@ impl Log {
         self.staged.is_empty() && (full || self.is_ended || !self.open)
     }
 
-    /// Lets the present segment count as full.
+    /// Marks the current segment as full.
     pub fn end_segment(&mut self) {
         self.is_ended = true;
     }
 
-    /// Lets the batch being made open a new segment; it begins with the checkpoint.
+    /// Makes the current batch open a new segment, starting with the checkpoint.
     ///
     /// # Panics
-    /// When a record is staged already, or the checkpoint's last index of a group is not that of
-    /// the records pushed so far: recovery would take the difference for loss.
+    /// If a WAL record is already staged, or if a group's last index in the checkpoint differs from
+    /// that of the WAL records pushed so far. Recovery would mistake the difference for data loss.
     pub fn open_segment(&mut self, checkpoint: Checkpoint) {
         assert!(self.staged.is_empty(), "only a fresh batch opens a segment");
         let (previous, previous_len) = self.last.unzip();
@@ -170,7 +173,7 @@ impl Log {
                 None => Extent::new(says.replica),
             };
             match extent.on_compaction(says.cut_index, says.cut_term) {
-                // The checkpoint itself tells where the log ends: not ambiguous.
+                // Not ambiguous: the checkpoint itself records where the Raft log ends.
                 Ok(change) => self.free(segment, Change { ambiguous: false, ..change }),
                 Err(what) => panic!("{what}: {group}"),
             }
@@ -187,7 +190,7 @@ impl Log {
         self.stage(Record::Checkpoint(checkpoint));
     }
 
-    /// The batch being made, if a record was staged in it; another one is begun.
+    /// Returns the current batch and starts a new one. Returns `None` if nothing is staged.
     pub fn seal(&mut self) -> Option<Batch> {
         if self.staged.is_empty() {
             return None;
@@ -219,10 +222,10 @@ impl Log {
         })
     }
 
-    /// All batches up to this one are durable.
+    /// Notes that all batches up to `upto` are durable.
     ///
     /// # Panics
-    /// When there is no such batch yet.
+    /// If that batch has not been sealed yet.
     pub fn on_stored(&mut self, upto: LogSeq) {
         assert!(upto < self.next_seq, "{upto} was stored before it was made");
         self.stored = self.stored.max(upto);
@@ -241,7 +244,8 @@ impl Log {
         self.stored
     }
 
-    /// `Some(below)` when segments may newly be deleted: all below that one. Each is named once.
+    /// Returns `Some(below)` if the segments before `below` may now be deleted. Each segment is
+    /// reported once.
     pub fn discardable(&mut self) -> Option<SegmentId> {
         let opened = self.opened?;
         let (oldest, _) = self.segments.first_key_value()?;
@@ -260,14 +264,14 @@ impl Log {
         (!gone.is_empty()).then_some(below)
     }
 
-    /// Bytes in all segments that count and are not discarded.
+    /// Total size in bytes of the valid segments that are not discarded.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Groups that have entries which are needed in segments older than the present one: what keeps
-    /// the log long.
+    /// The groups that still need entries in segments older than the current one, and so keep the
+    /// WAL from shrinking.
     pub fn pinning(&self) -> impl Iterator<Item = GroupId> {
         let present = self.last.filter(|_| self.open).map(|(segment, _)| segment);
         self.groups.iter().filter_map(move |(group, extent)| {
@@ -291,7 +295,7 @@ impl Log {
         self.next_seq
     }
 
-    /// The group's extent; a replica that is new to the log begins anew.
+    /// Returns the group's extent. A replica that is new to the WAL starts with an empty one.
     fn extent(&mut self, group: GroupId, replica: ReplicaId) -> &mut Extent {
         let other = self.groups.get(&group).filter(|extent| extent.replica != replica);
         if let Some(other) = other.cloned() {
@@ -307,7 +311,7 @@ impl Log {
         self.free(segment, Change { freed, ambiguous });
     }
 
-    /// Keeps what the batch being made frees until that batch is durable, or longer.
+    /// Keeps the segments freed by the current batch at least until that batch is durable.
     fn free(&mut self, segment: SegmentId, change: Change) {
         let Some(freed) = change.freed else { return };
         if change.ambiguous {

@@ -1,4 +1,4 @@
-//! The member's own log: one write-ahead log, shared by all its groups.
+//! The member's write-ahead log (WAL), shared by all its Raft groups.
 //!
 //! | module | what it is |
 //! |---|---|
@@ -10,42 +10,42 @@
 //! | [`recovery`] | reads and validates the WAL after a crash |
 //! | [`mod@inspect`] | a human-readable report on a WAL |
 //!
-//! The log is a chain of *segments*, one file each. A segment consists of *batches*, each written
-//! whole; its first batch *opens* it: it names the segment before, how many of its bytes count, and
-//! begins with a checkpoint of everything but the entries. So older segments are needed for entries
-//! only, and are deleted when no group needs theirs.
+//! The WAL is a chain of *segments*, one file each. A segment consists of *batches*, each written
+//! as a whole. The first batch *opens* the segment: it names the previous segment and that
+//! segment's valid length, and starts with a checkpoint of all state except the entries. Older
+//! segments are therefore needed only for their entries, and are deleted once no group needs those.
 //!
 //! # What a crash leaves
 //!
-//! A batch is *durable* when it was synced; each batch says how far the log before it was known
-//! durable when it was made. Of what was not synced any part may be missing, in any order.
-//! Therefore, walking along the chain:
+//! A batch is *durable* once it has been synced. Each batch records the last batch that was known
+//! to be durable when it was created. Any part of the unsynced data may be missing after a crash,
+//! in any order. Recovery therefore applies these rules along the chain:
 //!
-//! 1. Before the end that the next segment's opening names, everything was durable (the world syncs
-//!    a segment before it creates the next): a bad byte there is damage.
-//! 2. In the last segment of the chain the first bad batch is where the crash was, unless a batch
-//!    found behind it knew it to be durable: then it is damage too.
-//! 3. A file whose opening is bad, and nothing in which knew that opening to be durable, never
-//!    counted. Nor do bytes behind the end that the next segment names.
-//! 4. Recovery writes nothing, so it can be broken off and repeated. The member goes on in a new
-//!    file with an id above all that exist: nothing is ever written behind a torn tail, where a
+//! 1. All data before the end named by the next segment's opening was durable, because the world
+//!    syncs a segment before it creates the next. A bad byte there is damage.
+//! 2. In the last segment, the first bad batch marks the point of the crash. If a later batch
+//!    records it as durable, it is damage instead.
+//! 3. A file with a bad opening is ignored, unless a batch in it records that opening as durable.
+//!    Bytes past the end named by the next segment are ignored too.
+//! 4. Recovery writes nothing, so it can be interrupted and repeated. The member continues in a new
+//!    file with an id above all existing ones. Nothing is ever written after a torn tail, where a
 //!    stale batch could follow it.
-//! 5. Deleted files may come back, in any choice: what is older than a hole in the chain does not
-//!    count. Whether the hole was a deletion is seen at the end, when each group's entries must be
-//!    complete.
+//! 5. Any subset of the deleted files may reappear, so segments older than a gap in the chain are
+//!    ignored. The final check that each group's entries are complete shows whether the gap was a
+//!    deletion.
 //!
 //! # Limits
 //!
-//! - Rot of batches that no later batch knew to be durable cannot be told from a torn tail. These
-//!   are the last batch and what was in flight with it. Rot that also destroys the later batches
-//!   looks the same: that of the last 4 KiB block can take some 30 small writes. If the only
-//!   opening left rots, the directory looks empty; peers notice that.
-//! - After a failed sync the kernel may show bytes that are not on the disk, and mark them clean. The
-//!   member halts. Started again on the same running system, recovery believes what it reads. So the
-//!   world must rewrite and sync what no batch knew to be durable ([`unsure_from`]).
-//! - A value that holds a forged batch made for exactly the place where it will stand, within a
-//!   torn tail, could make recovery refuse that tail. Whoever can foresee a member's offsets can
-//!   only stop that member from starting.
+//! - Corruption of batches that no later batch records as durable is indistinguishable from a torn
+//!   tail. This affects the last batch and those in flight with it. Corruption that also destroys
+//!   the later batches looks the same: the last 4 KiB block can hold about 30 small writes. If the
+//!   only remaining opening is corrupted, the directory looks empty; peers detect that.
+//! - After a failed sync the kernel may return bytes that are not on disk, and mark them clean. The
+//!   member halts. If it is restarted without a reboot, recovery trusts the bytes that it reads. So
+//!   the world must rewrite and sync the data that no batch records as durable ([`unsure_from`]).
+//! - A value that contains a batch forged for its exact position on disk could make recovery reject
+//!   a torn tail that includes it. An attacker that can predict a member's offsets can only prevent
+//!   that member from starting.
 
 pub mod codec;
 pub mod extent;
@@ -72,31 +72,32 @@ pub use recovery::{
     RecoveryError, SegmentSource, parse_segment_name, recover, segment_name, unsure_from,
 };
 
-/// Everything that a log directory says, after recovery.
+/// The state recovered from a WAL directory.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Recovered {
-    /// The directory's number; 0 in an empty directory.
+    /// The data directory's random id; 0 in an empty directory.
     pub birth: u64,
-    /// The founders' agreement, once there is one.
+    /// The genesis that the initial members agreed on, if any.
     pub genesis: Option<Genesis>,
     /// Whether the cluster is known to exist.
     pub founded: bool,
-    /// The counter of the last start; 0 in an empty directory.
+    /// The boot counter of the last start; 0 in an empty directory.
     pub boot: Boot,
-    /// What was drawn at the starts before that, the latest last.
+    /// The random numbers of earlier starts, oldest first.
     pub earlier: Vec<u32>,
-    /// The starts in which peers were let in last.
+    /// The boot with which each peer was last admitted.
     pub peers: BTreeMap<MemberId, Boot>,
-    /// The newest directory that was taken.
+    /// The newest registry table that this member has adopted.
     pub table: Option<Box<Table>>,
-    /// Every group of which the log speaks.
+    /// Every group that appears in the WAL.
     pub groups: BTreeMap<GroupId, RecoveredGroup>,
-    /// Where the log goes on.
+    /// The position at which the WAL continues.
     pub tail: Tail,
 }
 
 impl Recovered {
-    /// What was drawn at every start that is remembered, the last one included: what the next start calls earlier.
+    /// The random numbers of all remembered starts, including the last. The next start uses them as
+    /// `earlier`.
     #[must_use]
     pub fn starts(&self) -> Vec<u32> {
         let last = (self.boot != Boot::default()).then(|| self.boot.drawn());
@@ -109,38 +110,38 @@ impl Recovered {
 /// One group's durable state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveredGroup {
-    /// This member's replica of it.
+    /// This member's replica of the group.
     pub replica: ReplicaId,
-    /// Its current term.
+    /// The replica's current term.
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The replica's vote in that term.
     pub vote: Option<ReplicaId>,
     /// An index known to be committed.
     pub commit: LogIndex,
-    /// The last index that is cut off the log...
+    /// The last compacted index.
     pub cut_index: LogIndex,
-    /// ... and its term.
+    /// The term at `cut_index`.
     pub cut_term: Term,
-    /// The membership in force at `cut_index`.
+    /// The membership at `cut_index`.
     pub membership: Membership,
-    /// The log behind the cut: contiguous from `cut_index + 1`.
+    /// The entries after the compaction point, contiguous from `cut_index + 1`.
     pub entries: Vec<Entry>,
 }
 
-/// Where a recovered log goes on: always in a new segment, so that nothing is ever written behind a
-/// torn tail.
+/// The position at which a recovered WAL continues. It is always in a new segment, so that nothing
+/// is written after a torn tail.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Tail {
     /// The number of the next batch; 1 in an empty directory (0 counts as 1).
     pub next_seq: LogSeq,
     /// The segment to open next: above every file that exists (0 counts as 1).
     pub next_segment: SegmentId,
-    /// The last segment that counts.
+    /// The last valid segment.
     pub last: Option<SegmentId>,
-    /// How many of its bytes count.
+    /// The valid length of that segment in bytes.
     pub last_len: u64,
-    /// Every segment that counts with its length, and files that do not count (length 0).
+    /// Every valid segment with its length, and every ignored file with length 0.
     pub segments: Vec<(SegmentId, u64)>,
-    /// By group: what the log holds of it and in which segments.
+    /// For each group, the entries that the WAL holds and their segments.
     pub extents: BTreeMap<GroupId, Extent>,
 }

@@ -1,5 +1,5 @@
-//! What the member's own log holds. The format of every record is frozen: golden-byte tests beside
-//! the codec.
+//! WAL records and batches. The format of every WAL record is frozen by golden tests beside the
+//! codec.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -11,19 +11,19 @@ use crate::raft::message::{Entry, Membership};
 use crate::registry::Table;
 use crate::registry::genesis::Genesis;
 
-/// One fact that must survive. Variants are only added, at the end.
+/// A WAL record. Only add variants, at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Record {
-    /// The number this directory drew when it was made.
+    /// The random id generated when this data directory was created.
     Birth {
-        /// The number.
+        /// The id.
         birth: u64,
     },
-    /// The founders' agreement, written before this member says that it has it.
+    /// The genesis that the initial members agreed on, written before this member acknowledges it.
     Genesis(Genesis),
-    /// Every founder has said that it holds the genesis: the cluster exists.
+    /// Every initial member has acknowledged the genesis, so the cluster exists.
     Founded,
-    /// This member was started once more.
+    /// This member has started.
     Boot(Boot),
     /// A peer was seen with this boot counter; a lower one is refused from now on.
     PeerBoot {
@@ -36,60 +36,60 @@ pub enum Record {
     Vote {
         /// The group.
         group: GroupId,
-        /// This member's replica of it.
+        /// This member's replica of the group.
         replica: ReplicaId,
-        /// Its current term.
+        /// The replica's current term.
         term: Term,
-        /// Whom it voted for in that term.
+        /// The replica's vote in that term.
         vote: Option<ReplicaId>,
     },
-    /// Entries of a group's log. They replace whatever stood at the first one's index and after it.
+    /// Entries of a group's Raft log. They replace any entries from the first one's index on.
     Entries {
         /// The group.
         group: GroupId,
-        /// This member's replica of it.
+        /// This member's replica of the group.
         replica: ReplicaId,
         /// Contiguous, at least one.
         entries: Vec<Entry>,
     },
-    /// The store holds this group's state up to `index` durably: the log up to there is not needed.
-    /// When the log has no entry (`index`, `term`) what follows is void too (a snapshot was
-    /// installed over it).
+    /// A compaction: the store durably holds this group's state up to `index`, so the Raft log up
+    /// to there is not needed. If the log has no entry (`index`, `term`), a snapshot was installed
+    /// over it, and later entries are discarded too.
     #[doc(alias = "Compact")]
     Cut {
         /// The group.
         group: GroupId,
-        /// This member's replica of it.
+        /// This member's replica of the group.
         replica: ReplicaId,
-        /// The last index that the store holds...
+        /// The last index that the store holds.
         index: LogIndex,
-        /// ... and its term.
+        /// The term at that index.
         term: Term,
-        /// The membership in force at `index`.
+        /// The membership at `index`.
         membership: Membership,
     },
-    /// Everything but the entries behind the cuts; the first record of each segment.
+    /// All state except the uncompacted entries. The first WAL record of each segment.
     Checkpoint(Checkpoint),
-    /// An empty replica was made.
+    /// An empty replica was created.
     Replica {
         /// The group.
         group: GroupId,
-        /// This member's replica of it.
+        /// This member's replica of the group.
         replica: ReplicaId,
     },
-    /// The newest directory that this member has taken.
+    /// The newest registry table that this member has adopted.
     Table(Box<Table>),
-    /// This member's replica of a group takes part in nothing any more: what was written of it counts no longer.
+    /// This member's replica of a group was removed. Its earlier WAL records are obsolete.
     Dropped {
         /// The group.
         group: GroupId,
     },
-    /// The genesis that was written down last is void: its proposer has given it up before anyone took part.
+    /// The last genesis written is invalid: its proposer abandoned it before any member took part.
     Released,
 }
 
 impl Record {
-    /// The group that it is about, if it is about one.
+    /// The group that this WAL record belongs to, if any.
     #[must_use]
     pub fn group(&self) -> Option<GroupId> {
         match self {
@@ -110,23 +110,23 @@ impl Record {
     }
 }
 
-/// A whole member but for its entries. Replaces all facts that were written before it, entries
-/// beyond the cuts excepted.
+/// A member's whole state except its entries. It supersedes all earlier WAL records except the
+/// uncompacted entries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// The directory's number.
+    /// The data directory's random id.
     pub birth: u64,
-    /// The founders' agreement, once there is one.
+    /// The genesis that the initial members agreed on, if any.
     pub genesis: Option<Genesis>,
     /// Whether the cluster is known to exist.
     pub founded: bool,
     /// This start's counter.
     pub boot: Boot,
-    /// What was drawn at the starts before, the latest last; at most [`Boot::EARLIER_MAX`].
+    /// The random numbers of earlier starts, oldest first; at most [`Boot::EARLIER_MAX`].
     pub earlier: Vec<u32>,
-    /// The starts in which peers were let in last, sorted by member.
+    /// The boot with which each peer was last admitted, sorted by member.
     pub peers: Vec<(MemberId, Boot)>,
-    /// The newest directory that this member has taken.
+    /// The newest registry table that this member has adopted.
     pub table: Option<Box<Table>>,
     /// Every group this member has a replica of, sorted by group.
     pub groups: Vec<GroupCheckpoint>,
@@ -137,30 +137,30 @@ pub struct Checkpoint {
 pub struct GroupCheckpoint {
     /// The group.
     pub group: GroupId,
-    /// This member's replica of it.
+    /// This member's replica of the group.
     pub replica: ReplicaId,
-    /// Its current term.
+    /// The replica's current term.
     pub term: Term,
-    /// Whom it voted for in that term.
+    /// The replica's vote in that term.
     pub vote: Option<ReplicaId>,
     /// An index known to be committed.
     pub commit: LogIndex,
-    /// The last index that is cut off the log...
+    /// The last compacted index.
     pub cut_index: LogIndex,
-    /// ... and its term.
+    /// The term at that index.
     pub cut_term: Term,
-    /// The membership in force at `cut_index`.
+    /// The membership at `cut_index`.
     pub membership: Membership,
-    /// The last index of the log; what recovery finds must reach it.
+    /// The last index of the Raft log. The recovered entries must reach it.
     pub last_index: LogIndex,
 }
 
-/// Records that become durable together. Core has decided where it stands; the world encodes it
-/// with [`crate::wal::encode_batch`], which also says what the world owes it, and writes it
-/// exactly there.
+/// WAL records that become durable together. Core assigns the position. The world encodes the batch
+/// with [`crate::wal::encode_batch`], which also lists the world's obligations, and writes it
+/// at exactly that position.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Batch {
-    /// Its number; rises by one.
+    /// The sequence number, which increases by one per batch.
     pub seq: LogSeq,
     /// The segment it belongs to.
     pub segment: SegmentId,
@@ -168,21 +168,21 @@ pub struct Batch {
     pub offset: u64,
     /// How many bytes it takes when encoded.
     pub len: u64,
-    /// All batches up to this one were known to be durable when this one was made; on a segment's
-    /// first batch all before it, because the world syncs the segment before first.
+    /// The last batch known to be durable when this one was created. For a segment's first batch
+    /// this is the preceding batch, because the world syncs the previous segment first.
     pub durable: LogSeq,
-    /// `Some` on the first batch of a segment: the world syncs the file before and the directory,
-    /// then creates this one (and syncs the directory again before it calls the batch stored).
+    /// `Some` on the first batch of a segment. The world syncs the previous file and the directory,
+    /// creates the new file, and syncs the directory again before it reports the batch as stored.
     pub opens: Option<Opening>,
-    /// What it says; a segment's first batch begins with a checkpoint.
+    /// The WAL records. A segment's first batch starts with a checkpoint.
     pub records: Vec<Record>,
 }
 
-/// What the first batch of a segment says about the segment before it.
+/// The link from a segment's first batch to the previous segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Opening {
-    /// The segment before, if there was one.
+    /// The previous segment, if any.
     pub previous: Option<SegmentId>,
-    /// How many of its bytes count; what stands behind them was torn and is void.
+    /// The valid length of the previous segment in bytes. Later bytes were torn and are ignored.
     pub previous_len: u64,
 }

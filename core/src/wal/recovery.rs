@@ -1,5 +1,4 @@
-//! What a directory says after a crash, and whether it can be trusted. The rules are in the [module
-//! above](super).
+//! Crash recovery: reads and validates a WAL directory. The rules are in the [module above](super).
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,31 +14,31 @@ use crate::wal::record::{Opening, Record};
 use crate::wal::replay::{Conflict, Replay};
 use crate::wal::{Recovered, Tail};
 
-/// Reads a log directory. Changes nothing, so it can be repeated. Holds one segment in memory at a
-/// time, beside the result.
+/// Recovers the state from a WAL directory. It modifies nothing, so it can be repeated. It holds
+/// the result and one segment at a time in memory.
 ///
 /// # Errors
-/// The directory cannot be read or cannot be trusted; the error says which file, where, and what to
-/// do.
+/// The directory is unreadable or damaged. The error names the file, the offset and the remedy.
 pub fn recover(source: &mut dyn SegmentSource) -> Result<Recovered, RecoveryError> {
     let mut replay = Replay::default();
     let walked = read_chain(source, &mut replay)?;
     conclude(walked, replay)
 }
 
-/// Where recovery reads segments from.
+/// The source from which recovery reads segments.
 pub trait SegmentSource {
-    /// The ids of all segment files, in any order. Files with other names are not the log's.
+    /// The ids of all segment files, in any order. Files with other names are not part of the WAL.
     fn segments(&self) -> Vec<SegmentId>;
 
     /// A segment's whole content.
     ///
     /// # Errors
-    /// It could not be read: what happened, in the world's words.
+    /// The segment could not be read. The error is the world's description of the failure.
     fn read(&mut self, segment: SegmentId) -> Result<Bytes, String>;
 
-    /// At least the first `len` bytes of a segment, all of it when it is shorter. Worth its own
-    /// implementation: a recovery looks at the beginning of each file before it reads them.
+    /// Returns at least the first `len` bytes of a segment, or all of a shorter one. Overriding
+    /// this is worthwhile, because recovery examines the start of each file before it reads the
+    /// files in full.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -66,7 +65,7 @@ pub fn segment_name(segment: SegmentId) -> String {
     format!("{:016x}.log", segment.0)
 }
 
-/// The segment that a file's name stands for; none when the file is not the log's.
+/// Parses a segment's file name. Returns `None` if the file is not part of the WAL.
 #[must_use]
 pub fn parse_segment_name(name: &str) -> Option<SegmentId> {
     let digits = name.strip_suffix(".log")?;
@@ -75,26 +74,26 @@ pub fn parse_segment_name(name: &str) -> Option<SegmentId> {
     (plain && digits.len() == 16).then_some(SegmentId(segment))
 }
 
-/// Why a log directory cannot be used.
+/// The reason why a WAL directory cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryError {
     /// A file could not be read.
     Read {
         /// The file.
         segment: SegmentId,
-        /// What happened, in the world's words.
+        /// The world's description of the failure.
         problem: String,
     },
-    /// Bytes that were durable are no longer what was written.
+    /// Bytes that were durable have been corrupted.
     Damaged {
         /// The file.
         segment: SegmentId,
         /// Where the bad batch begins.
         offset: u64,
-        /// What is wrong there.
+        /// The kind of damage.
         what: Flaw,
     },
-    /// A file is gone that holds entries which are still needed.
+    /// A file with entries that are still needed is missing.
     Missing {
         /// The file.
         segment: SegmentId,
@@ -109,56 +108,57 @@ pub enum RecoveryError {
         segment: SegmentId,
         /// Where the batch begins.
         offset: u64,
-        /// Its format.
+        /// The batch's format version.
         version: u16,
     },
     /// Intact batches contradict one another.
     Contradiction {
         /// The file.
         segment: SegmentId,
-        /// Where the batch begins that shows it.
+        /// The offset of the batch that reveals the contradiction.
         offset: u64,
         /// The group concerned, if one is.
         group: Option<GroupId>,
         /// The index concerned, if one is.
         index: Option<LogIndex>,
-        /// What was found.
+        /// A description of the contradiction.
         what: &'static str,
     },
 }
 
 impl fmt::Display for RecoveryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const WAY_OUT: &str = "this member cannot trust its log any more: bring the file \
-            back from a backup of this very state, or replace this member by a new one on an empty directory";
+        const WAY_OUT: &str = "this member cannot trust its WAL any more: bring the file back from \
+            a backup of exactly this state, or replace this member by a new one on an empty \
+            directory";
         match self {
             Self::Read { segment, problem } => write!(
                 f,
-                "log file {} cannot be read: {problem}; mend the disk and start this member again",
+                "WAL file {} cannot be read: {problem}; fix the disk and start this member again",
                 segment_name(*segment)
             ),
             Self::Damaged { segment, offset, what } => write!(
                 f,
-                "log file {} is damaged at byte {offset}, before its durable end: {what}; \
+                "WAL file {} is damaged at byte {offset}, before its durable end: {what}; \
                  {WAY_OUT}",
                 segment_name(*segment)
             ),
             Self::Missing { segment, group, index } => write!(
                 f,
-                "log file {} is missing: group {group} needs its log from index {index} on; \
+                "WAL file {} is missing: group {group} needs its Raft log from index {index} on; \
                  {WAY_OUT}",
                 segment_name(*segment)
             ),
             Self::Version { segment, offset, version } => write!(
                 f,
-                "log file {} has format {version} at byte {offset}, which this version does not \
+                "WAL file {} has format {version} at byte {offset}, which this version does not \
                  know: start this member with the version that wrote it, or a later one",
                 segment_name(*segment)
             ),
             Self::Contradiction { segment, offset, group, index, what } => {
                 write!(
                     f,
-                    "log file {} contradicts what stands before byte {offset}: {what}",
+                    "WAL file {} contradicts the data before byte {offset}: {what}",
                     segment_name(*segment)
                 )?;
                 if let Some(group) = group {
@@ -204,16 +204,16 @@ impl RecoveryError {
 /// A segment and an offset in it.
 type Place = (SegmentId, u64);
 
-/// What walking along the chain found, but for what the records say.
+/// The result of walking the chain, apart from the replayed state.
 pub(super) struct Walked {
     tail: Tail,
-    /// The last place that counts.
+    /// The end of the valid data.
     end: Place,
-    /// The segment that the oldest one names, if it is gone.
+    /// The predecessor of the oldest segment, if its file is missing.
     hole: Option<SegmentId>,
 }
 
-/// Replays every batch that counts, in order.
+/// Replays every valid batch, in order.
 pub(super) fn read_chain(
     source: &mut dyn SegmentSource,
     replay: &mut Replay,
@@ -262,8 +262,8 @@ pub(super) fn read_chain(
     })
 }
 
-/// Walks back from the last segment with a valid opening. Answers the segments that count, oldest
-/// first, with what their first batches say.
+/// Walks back from the last segment with a valid opening. Returns the segments of the chain, oldest
+/// first, with their openings.
 fn find_chain(
     source: &mut dyn SegmentSource,
     ids: &[SegmentId],
@@ -277,8 +277,8 @@ fn find_chain(
         let wanted = named.is_none_or(|previous| previous == Some(*id));
         match read_opening(source, *id)? {
             Ok(_) if !wanted => {
-                let what = "a segment that was begun is not part of the log: two processes wrote \
-                            here at once, or the disk once gave other bytes than now";
+                let what = "a segment that was begun is not part of the WAL: two processes wrote \
+                            here at once, or the disk returned different data earlier";
                 return Err(RecoveryError::nonsense((*id, 0), what));
             }
             Ok(opening) => {
@@ -296,8 +296,8 @@ fn find_chain(
     Ok(links)
 }
 
-/// The offset from which a log's last segment may be readable without being durable. `len` is how
-/// many of its bytes count. No batch behind that offset was known durable by a later one.
+/// The offset from which the WAL's last segment may be readable without being durable. `len` is the
+/// segment's valid length. No batch from that offset on is recorded as durable by a later batch.
 #[must_use]
 pub fn unsure_from(bytes: &[u8], segment: SegmentId, len: u64) -> u64 {
     let (mut offset, mut durable, mut batches) = (0, LogSeq(0), Vec::new());
@@ -335,7 +335,7 @@ fn read(source: &mut dyn SegmentSource, segment: SegmentId) -> Result<Bytes, Rec
     source.read(segment).map_err(|problem| RecoveryError::Read { segment, problem })
 }
 
-/// The state that a whole log adds up to.
+/// Builds the recovered state after the whole WAL has been replayed.
 pub(super) fn conclude(walked: Walked, replay: Replay) -> Result<Recovered, RecoveryError> {
     let mut recovered = replay.finish().map_err(|conflict| {
         let Conflict { group, missing, .. } = conflict;
@@ -350,8 +350,9 @@ pub(super) fn conclude(walked: Walked, replay: Replay) -> Result<Recovered, Reco
     Ok(recovered)
 }
 
-/// A file behind the chain, whose opening is bad. If a batch in it knew more to be durable than the
-/// chain has, then its opening was durable (or the chain's end was): damage.
+/// Checks a file past the end of the chain whose opening is bad. If one of its batches records a
+/// batch beyond the chain as durable, then the opening or the end of the chain was durable and is
+/// damaged.
 fn check_orphan(segment: SegmentId, bytes: &[u8], next_seq: LogSeq) -> Result<(), RecoveryError> {
     match frame(bytes, segment, 0) {
         Err(BatchError::Broken(what)) if knows(bytes, segment, 8, next_seq) => {
@@ -362,14 +363,14 @@ fn check_orphan(segment: SegmentId, bytes: &[u8], next_seq: LogSeq) -> Result<()
     }
 }
 
-/// Whether an intact batch at or behind `from` says that batch `seq` was durable.
+/// Whether an intact batch at or after offset `from` records batch `seq` as durable.
 fn knows(bytes: &[u8], segment: SegmentId, from: u64, seq: LogSeq) -> bool {
     (from..len_u64(bytes.len()))
         .step_by(8)
         .any(|offset| frame(bytes, segment, offset).is_ok_and(|frame| frame.durable >= seq))
 }
 
-/// Walks over the batches of one segment after the other.
+/// Iterates over the batches of successive segments.
 struct Cursor<'a> {
     /// None until the first batch was read.
     next_seq: Option<LogSeq>,
@@ -377,8 +378,8 @@ struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
-    /// A segment that the next one names: everything before `end` was durable, nothing behind it
-    /// counts.
+    /// Reads a segment that has a successor. All data before `end` was durable, and later data is
+    /// ignored.
     fn read_closed(
         &mut self,
         segment: SegmentId,
@@ -397,13 +398,13 @@ impl Cursor<'_> {
             frame(bytes, segment, end).is_ok_and(|frame| Some(frame.seq) == self.next_seq);
         if offset > end || goes_on {
             let what = "the next segment was begun before this one ended: two processes wrote here \
-                        at once, or the disk once gave other bytes than now";
+                        at once, or the disk returned different data earlier";
             return Err(RecoveryError::nonsense((segment, end), what));
         }
         Ok(end)
     }
 
-    /// The segment in which the member was writing. Answers how many of its bytes count.
+    /// Reads the segment that the member was writing to. Returns its valid length in bytes.
     fn read_last(&mut self, segment: SegmentId, bytes: &[u8]) -> Result<u64, RecoveryError> {
         let mut offset = 0;
         loop {
@@ -458,9 +459,10 @@ impl Cursor<'_> {
     }
 }
 
-/// No log lives long enough to count so far: such a number was not given by us.
+/// No WAL lives long enough to reach this id or sequence number, so libring cannot have assigned
+/// it.
 const IDS_END: u64 = 1 << 63;
-/// Openings are mostly shorter.
+/// Bytes read first to find a segment's opening batch. Most are shorter.
 const HEAD_LEN: usize = 64 << 10;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What the records of a log add up to.
+//! Rebuilds a member's state by replaying WAL records.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -9,17 +9,18 @@ use crate::wal::extent::Extent;
 use crate::wal::record::{Checkpoint, GroupCheckpoint, Record};
 use crate::wal::{Recovered, RecoveredGroup};
 
-/// The state after the records replayed so far.
+/// The state after the WAL records replayed so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replay {
     facts: Recovered,
     groups: BTreeMap<GroupId, Group>,
-    /// Whether a checkpoint was seen: the first one is believed about entries that are not there.
+    /// Whether a checkpoint has been seen. The first one is trusted about entries in discarded
+    /// segments.
     based: bool,
 }
 
 impl Replay {
-    /// Replays one record of a segment.
+    /// Replays one WAL record of a segment.
     pub(super) fn apply(&mut self, segment: SegmentId, record: Record) -> Result<(), Conflict> {
         match record {
             Record::Birth { birth } => self.facts.birth = birth,
@@ -31,7 +32,8 @@ impl Replay {
                 self.facts.boot = boot;
             }
             Record::PeerBoot { member, boot } => {
-                // What was let in last counts: before a cluster exists that may be an older copy.
+                // The last admitted boot wins. Before the cluster exists, it may be that of an
+                // older copy.
                 self.facts.peers.insert(member, boot);
             }
             Record::Vote { group, replica, term, vote } => {
@@ -59,7 +61,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Everything that was replayed. Fails if a group lacks entries that its log must have.
+    /// Returns the replayed state. Fails if a group lacks entries that its Raft log must have.
     pub(super) fn finish(self) -> Result<Recovered, Conflict> {
         let mut recovered = self.facts;
         for (group, held) in self.groups {
@@ -92,13 +94,13 @@ impl Replay {
         Ok(recovered)
     }
 
-    /// By group: replica, term, commit, cut, last index.
+    /// The term, commit index and extent of each group.
     pub(super) fn extents(&self) -> impl Iterator<Item = (GroupId, Term, LogIndex, &Extent)> {
         self.groups.iter().map(|(group, held)| (*group, held.term, held.commit, &held.extent))
     }
 
-    /// A record of another replica means that the group began anew on this member: nothing of the
-    /// old one counts.
+    /// Returns the group's state. A WAL record of another replica means that the group was
+    /// recreated on this member, so the old state is discarded.
     fn group(&mut self, group: GroupId, replica: ReplicaId) -> &mut Group {
         let held = self.groups.entry(group).or_insert_with(|| Group::new(Extent::new(replica)));
         if held.extent.replica != replica {
@@ -137,11 +139,11 @@ impl Replay {
     }
 }
 
-/// Records that contradict one another.
+/// A contradiction between WAL records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Conflict {
     pub(super) group: Option<GroupId>,
-    /// The first index that should be there and is not.
+    /// The first missing index.
     pub(super) missing: Option<LogIndex>,
     pub(super) what: &'static str,
 }
@@ -152,8 +154,8 @@ impl Conflict {
     }
 }
 
-/// One group. `entries` are those of `extent` that were seen: they end at its last index, and may
-/// begin too late.
+/// One group during replay. `entries` holds the entries of `extent` seen so far: they end at its
+/// last index, but earlier ones may be missing.
 #[derive(Clone, Debug)]
 struct Group {
     extent: Extent,
@@ -219,7 +221,7 @@ impl Group {
         Ok(())
     }
 
-    /// Drops the entries that the extent does not count.
+    /// Drops the entries outside the extent.
     fn trim(&mut self) {
         let Extent { cut_index, last_index, .. } = self.extent;
         let end = self.entries.partition_point(|entry| entry.index <= last_index);

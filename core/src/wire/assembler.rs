@@ -1,26 +1,27 @@
-//! Messages that travel in chunks, while they are incomplete.
+//! Reassembles messages that are sent in chunks.
 
 use alloc::vec::Vec;
 use core::mem;
 
 use super::frame::{Chunk, Lane, WireError};
 
-/// The incomplete messages of one connection: at most one of each lane. Memory grows with the bytes
-/// that came, never with what a first chunk claims.
+/// The incomplete messages of one connection, at most one per lane. Memory grows with the bytes
+/// received, never with the length that a first chunk claims.
 #[derive(Clone, Debug, Default)]
 pub struct Assembler {
     urgent: Partial,
     bulk: Partial,
-    /// Messages given up because a chunk is missing.
+    /// The number of messages dropped because a chunk was missing.
     lost: u64,
 }
 
 /// The message of one lane.
 #[derive(Clone, Debug, Default)]
 struct Partial {
-    /// The last stream of which a chunk came.
+    /// The newest stream from which a chunk arrived.
     stream: Option<u32>,
-    /// The message is still wanted: how long it will be, and the chunk that must come next.
+    /// The total length and the next expected chunk; `None` once the message is complete or
+    /// dropped.
     open: Option<Open>,
     data: Vec<u8>,
 }
@@ -31,27 +32,27 @@ struct Open {
     next: u32,
 }
 
-/// What became of a chunk.
+/// The result of accepting a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Accepted {
-    /// It was added; more must follow.
+    /// The chunk was added, and more must follow.
     More,
-    /// It was the last: the whole message.
+    /// The chunk completed this message.
     Whole(Vec<u8>),
-    /// It is of no use: it came before, or its message has been given up.
+    /// The chunk is a duplicate, or its message was dropped.
     Stale,
-    /// A chunk before it is missing: its message is given up.
+    /// An earlier chunk is missing, so the message is dropped.
     Gap,
 }
 
 impl Assembler {
-    /// With nothing to assemble.
+    /// Creates an empty assembler.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many messages were given up because a chunk of them was lost or overtaken.
+    /// Returns the number of messages dropped because a chunk was lost or reordered.
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.lost
@@ -63,7 +64,7 @@ impl Assembler {
         self.urgent.data.capacity() + self.bulk.data.capacity()
     }
 
-    /// Takes a chunk of a message that may have `limit` bytes. An error gives the message up.
+    /// Accepts a chunk of a message of at most `limit` bytes. An error drops the message.
     pub(super) fn accept(
         &mut self,
         lane: Lane,
@@ -118,7 +119,7 @@ impl Assembler {
 }
 
 impl Partial {
-    /// Turns to a new stream; opens it if this is its first chunk.
+    /// Switches to a new stream, and opens it if this is its first chunk.
     fn begin(&mut self, chunk: &Chunk<'_>, limit: usize) -> Result<(), WireError> {
         self.stream = Some(chunk.stream);
         self.data = Vec::new();
@@ -132,13 +133,13 @@ impl Partial {
         Ok(())
     }
 
-    /// Gives the message up.
+    /// Drops the message.
     fn close(&mut self) {
         self.open = None;
         self.data = Vec::new();
     }
 
-    /// Doubles the memory when it is full, never past what the message needs.
+    /// Appends data. The buffer doubles when it is full, but never exceeds the message's length.
     fn add(&mut self, data: &[u8], total: usize) {
         let need = self.data.len() + data.len();
         if need > self.data.capacity() {
@@ -149,7 +150,7 @@ impl Partial {
     }
 }
 
-/// Whether stream `a` began after stream `b`, on numbers that wrap round.
+/// Whether stream `a` began after stream `b`, allowing for wraparound.
 fn follows(a: u32, b: u32) -> bool {
     let ahead = a.wrapping_sub(b);
     ahead != 0 && ahead < 1 << 31
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_chunk_gives_its_message_up_once() {
+    fn a_missing_chunk_drops_its_message_once() {
         let mut a = Assembler::new();
         assert_eq!(a.bulk(&first(1, 4, b"a"), false).unwrap(), Accepted::More);
         assert_eq!(a.bulk(&later(1, 2, b"c"), false).unwrap(), Accepted::Gap);
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_message_gives_the_older_one_up() {
+    fn a_newer_message_drops_the_older_one() {
         let mut a = Assembler::new();
         assert_eq!(a.bulk(&first(1, 4, b"a"), false).unwrap(), Accepted::More);
         assert_eq!(a.bulk(&first(2, 2, b"x"), false).unwrap(), Accepted::More);
@@ -247,9 +248,9 @@ mod tests {
         assert_eq!(a.bulk(&first(end, 1, b"x"), true).unwrap(), Accepted::Stale);
     }
 
-    /// X1, X2: a claim of megabytes costs what was sent.
+    /// A chunk that claims megabytes costs only the bytes that were sent.
     #[test]
-    fn memory_grows_with_what_came() {
+    fn memory_grows_with_the_bytes_received() {
         let mut a = Assembler::new();
         let chunk = first(1, 16 << 20, &[7; 1000]);
         a.accept(Lane::Bulk, &chunk, false, 16 << 20).unwrap();

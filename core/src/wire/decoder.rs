@@ -11,30 +11,31 @@ use super::message::Message;
 
 /// Turns the bytes of one connection into messages.
 ///
-/// The world reads from its socket onto the end of [`Decoder::buffer`] (or hands bytes to
-/// [`Decoder::feed`]) and calls [`Decoder::next`] until there is no message left, then reads again.
-/// Any error is the connection's end.
+/// The world appends bytes from its socket to [`Decoder::buffer`], or passes them to
+/// [`Decoder::feed`]. It then calls [`Decoder::next`] until no message is left, and reads again.
+/// Any error ends the connection.
 #[derive(Clone, Debug)]
 pub struct Decoder {
     trust: Trust,
-    /// What came; everything before `taken` is decoded.
+    /// The received bytes. Those before `taken` are already decoded.
     bytes: Vec<u8>,
     taken: usize,
-    /// Bytes that are left, and messages taken, of the `Messages` frame whose CRC has been checked.
+    /// The remaining bytes of the current `Messages` frame, whose CRC is verified. `frame_messages`
+    /// counts the messages decoded from it.
     frame_left: usize,
     frame_messages: usize,
     assembler: Assembler,
     broken: Option<WireError>,
 }
 
-/// How far the other side is trusted.
+/// How far the peer is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trust {
-    /// It dialled, and may be anyone.
+    /// An inbound connection from an unidentified peer.
     Stranger,
-    /// It was dialled: its address is known, not yet its name.
+    /// An outbound connection: the peer's address is known, but not yet its name.
     Dialled,
-    /// It was welcomed.
+    /// The handshake has completed.
     Peer,
 }
 
@@ -46,7 +47,7 @@ impl Trust {
         }
     }
 
-    /// Longest message in chunks; none: no chunks.
+    /// The maximum length of a chunked message; `None` if chunks are not allowed.
     fn chunked_bytes_max(self) -> Option<usize> {
         match self {
             Self::Stranger => None,
@@ -56,21 +57,21 @@ impl Trust {
     }
 }
 
-/// Free space that each read finds at the buffer's end.
+/// The free space reserved at the end of the buffer for each read.
 const READ_BYTES: usize = 16 << 10;
-/// What the buffer may keep allocated when it is empty.
+/// The capacity that an empty buffer may keep.
 const SPARE_BYTES: usize = 128 << 10;
 
 impl Decoder {
-    /// For a connection that was accepted. Until [`Decoder::authenticated`] frames have at most
-    /// [`STRANGER_BYTES_MAX`] and hold whole messages only.
+    /// Creates a decoder for an inbound connection. Until [`Decoder::authenticated`], frames are
+    /// limited to [`STRANGER_BYTES_MAX`] and must hold whole messages.
     #[must_use]
     pub fn accepted() -> Self {
         Self::new(Trust::Stranger)
     }
 
-    /// For a connection that was dialled. Until [`Decoder::authenticated`] messages have at most
-    /// [`WELCOME_BYTES_MAX`]: a welcome can name every member of the cluster.
+    /// Creates a decoder for an outbound connection. Until [`Decoder::authenticated`], the limit is
+    /// [`WELCOME_BYTES_MAX`] per message, because a `Welcome` can list every member of the cluster.
     #[must_use]
     pub fn dialled() -> Self {
         Self::new(Trust::Dialled)
@@ -88,14 +89,15 @@ impl Decoder {
         }
     }
 
-    /// The other side is known: full limits from the next frame on. To be called between two calls
-    /// of `next`: on the side that dialled as soon as `next` gives a `Welcome` (large messages may
-    /// follow it at once), on the other before a `Welcome` is sent.
+    /// Marks the peer as authenticated, so that the full limits apply from the next frame. Call it
+    /// between two calls of `next`. The dialling side must do so as soon as `next` returns a
+    /// `Welcome`, since large messages may follow at once. The accepting side must do so before it
+    /// sends its `Welcome`.
     pub fn authenticated(&mut self) {
         self.trust = Trust::Peer;
     }
 
-    /// The buffer to read onto the end of. What is in it must stay.
+    /// Returns the buffer to append received bytes to. Its existing contents must not be changed.
     pub fn buffer(&mut self) -> &mut Vec<u8> {
         self.make_room();
         let read = READ_BYTES.min(self.trust.frame_bytes_max());
@@ -103,7 +105,7 @@ impl Decoder {
         &mut self.bytes
     }
 
-    /// Adds bytes that came.
+    /// Appends received bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         if self.broken.is_some() {
             return;
@@ -112,11 +114,11 @@ impl Decoder {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next message; none until more bytes come.
+    /// Returns the next message, or `None` if more bytes are needed.
     ///
     /// # Errors
-    /// Whatever is wrong with the bytes. The same error comes again and again: close the
-    /// connection. Its memory is given back.
+    /// The bytes are invalid. The decoder frees its memory and returns the same error from then on;
+    /// close the connection.
     #[expect(clippy::should_implement_trait, reason = "an iterator would end at the first pause")]
     pub fn next(&mut self) -> Result<Option<Message>, WireError> {
         if let Some(error) = &self.broken {
@@ -132,7 +134,7 @@ impl Decoder {
         result
     }
 
-    /// Bytes of memory held for what is not decoded yet.
+    /// Returns the bytes of memory held for undecoded data.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.bytes.capacity() + self.assembler.held_bytes()
@@ -188,7 +190,7 @@ impl Decoder {
         Ok(message)
     }
 
-    /// Forgets what is decoded, at a cost that is constant for each byte that came.
+    /// Discards decoded bytes, at amortized constant cost per byte.
     fn make_room(&mut self) {
         if self.taken == self.bytes.len() {
             self.bytes.clear();
@@ -201,7 +203,8 @@ impl Decoder {
     }
 }
 
-/// On a stream nothing is lost and nothing comes twice: a chunk out of order is the sender's fault.
+/// Accepts a chunk from a byte stream. A stream neither loses nor duplicates data, so an
+/// out-of-order chunk is the sender's fault.
 fn take_chunk(
     assembler: &mut Assembler,
     lane: Lane,
@@ -222,13 +225,13 @@ fn take_chunk(
     Ok(message)
 }
 
-/// Decodes one frame of a transport that carries frames one by one and may lose, repeat and reorder
-/// them: a message that lacks a chunk is given up silently ([`Assembler::lost`] counts it), a
-/// repeated chunk is ignored. Messages are added to `out`. The sender is trusted as after the
-/// handshake.
+/// Decodes one frame from a transport that may lose, duplicate and reorder frames, and appends its
+/// messages to `out`. A message with a missing chunk is dropped silently and counted by
+/// [`Assembler::lost`]. A duplicate chunk is ignored. The limits are those of an authenticated
+/// peer.
 ///
 /// # Errors
-/// Whatever is wrong with the frame; nothing was added to `out`, and the next frame may be taken.
+/// The frame is invalid. Nothing was added to `out`, and decoding may continue with the next frame.
 pub fn decode_frame(
     frame: &[u8],
     assembler: &mut Assembler,

@@ -12,36 +12,37 @@ use super::message::Message;
 use crate::ids::len_usize;
 use crate::raft::message::Body;
 
-/// Turns messages into frames for one connection. A message is encoded once, when it is pushed,
-/// into its lane's buffer; frames are cut from there.
+/// Turns messages into frames for one connection. A message is encoded once, into its lane's
+/// buffer, when it is pushed. Frames are built from that buffer.
 ///
-/// Nothing here bounds the queue: look at [`Encoder::queued_bytes`] and close the connection of a
-/// peer that does not read.
+/// The queue is unbounded. The caller must monitor [`Encoder::queued_bytes`] and close the
+/// connection of a peer that does not read.
 #[derive(Clone, Debug, Default)]
 pub struct Encoder {
     urgent: Queue,
     bulk: Queue,
-    /// The number of the next message that goes in chunks.
+    /// The stream number of the next chunked message.
     next_stream: u32,
 }
 
 /// The encoded messages of one lane that are not sent yet.
 #[derive(Clone, Debug, Default)]
 struct Queue {
-    /// Everything before `sent` is gone.
+    /// The encoded messages. The bytes before `sent` are already framed.
     bytes: Vec<u8>,
     sent: usize,
-    /// Length of each message, the first one's without what was sent of it in chunks.
+    /// The length of each message, excluding the chunks of the first that are already framed.
     lens: VecDeque<u32>,
-    /// The first message is on its way in chunks: its stream and the number of the next chunk.
+    /// The stream number and next chunk number, while the first message is being sent in chunks.
     chunking: Option<(u32, u32)>,
 }
 
-/// What a lane's buffer may keep when it is empty, and the least that is worth moving its rest for.
+/// The capacity that an empty lane may keep, and the minimum of sent bytes that justifies
+/// compacting its buffer.
 const SPARE_BYTES: usize = 256 << 10;
 
 impl Encoder {
-    /// With nothing queued.
+    /// Creates an empty encoder.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -56,8 +57,8 @@ impl Encoder {
         if message.urgent() { self.urgent.push(message) } else { self.bulk.push(message) }
     }
 
-    /// As [`Encoder::push`], into the urgent lane. For a small message whose order against the
-    /// queued bulk does not matter.
+    /// As [`Encoder::push`], but always into the urgent lane. Use it for a small message that may
+    /// overtake queued bulk messages.
     ///
     /// # Errors
     /// As `push`.
@@ -71,8 +72,9 @@ impl Encoder {
         self.bulk.lens.len()
     }
 
-    /// Appends a frame of this one message to `out`, which saves a message that nearly fills a frame
-    /// a copy. False: messages are queued before it, or it does not fit; nothing was done.
+    /// Appends a frame with only this message to `out`, which saves one copy of a message that
+    /// nearly fills a frame. Returns false and does nothing if other messages are queued or the
+    /// message does not fit.
     pub fn frame_alone(&mut self, message: &Message, out: &mut Vec<u8>) -> bool {
         if !self.is_empty() {
             return false;
@@ -117,8 +119,8 @@ impl Queue {
         let start = self.bytes.len();
         let tail = Tail { bytes: &mut self.bytes, end: start + MESSAGE_BYTES_MAX };
         if postcard::serialize_with_flavor(message, tail).is_err() {
-            // A message serializes unless it is too long: no list in it hides its length, and
-            // nothing fails by hand.
+            // Serialization can fail only on length: every list has a known length, and no custom
+            // serializer returns an error.
             self.bytes.truncate(start);
             return Err(WireError::MessageTooLong { limit: MESSAGE_BYTES_MAX });
         }
@@ -139,7 +141,7 @@ impl Queue {
         true
     }
 
-    /// As many whole messages as fit.
+    /// Appends a frame with as many whole messages as fit.
     fn messages(&mut self, out: &mut Vec<u8>) {
         let mut end = self.sent;
         let mut count = 0;
@@ -156,7 +158,7 @@ impl Queue {
         self.sent = end;
     }
 
-    /// The next part of the first message.
+    /// Appends the next chunk of the first message.
     fn chunk(&mut self, lane: Lane, next_stream: &mut u32, out: &mut Vec<u8>) {
         let left = self.lens.front_mut().expect("a message is queued");
         let rest = usize_of(*left);
@@ -185,7 +187,7 @@ impl Queue {
         }
     }
 
-    /// Forgets what was sent, at a cost that is constant for each byte sent.
+    /// Discards sent bytes, at amortized constant cost per byte.
     fn make_room(&mut self) {
         if self.sent == self.bytes.len() {
             self.bytes.clear();
@@ -199,9 +201,9 @@ impl Queue {
 }
 
 impl Message {
-    /// True for what keeps the cluster alive and is small: it overtakes everything else on its
-    /// connection. What must keep its order with proposals and their answers is not urgent; nor is
-    /// what carries data.
+    /// Whether this is a small control message that overtakes all bulk messages on its connection.
+    /// Messages that carry data, or that must stay ordered with proposals and their responses, are
+    /// not urgent.
     #[must_use]
     pub fn urgent(&self) -> bool {
         match self {

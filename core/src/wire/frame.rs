@@ -1,5 +1,4 @@
-//! The format of a frame (the table stands in [`crate::wire`]), its limits, and what can be wrong
-//! with one.
+//! The frame format (described in [`crate::wire`]), its limits and its errors.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -8,15 +7,15 @@ use crate::ids::len_usize;
 
 /// Longest frame, header included.
 pub const FRAME_BYTES_MAX: usize = 64 << 10;
-/// Longest frame from a stranger: who dialled in and has not been welcomed.
+/// Longest frame from an inbound peer before the handshake has completed.
 pub const STRANGER_BYTES_MAX: usize = 4 << 10;
 /// Longest message, encoded.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
-/// Longest message from a member that was dialled, until it is trusted: room for a genesis of
-/// [`crate::bounded::MEMBERS_MAX`] members with the longest names and addresses.
+/// Longest message on an outbound connection before the handshake has completed. It fits a genesis
+/// of [`crate::bounded::MEMBERS_MAX`] members with the longest names and addresses.
 pub const WELCOME_BYTES_MAX: usize = 1 << 20;
-/// Most messages in one frame. Without it 64 KiB could become 64 Ki messages of hundreds of bytes
-/// each.
+/// The maximum number of messages in one frame. Without it, 64 KiB could decode into 65,536
+/// messages of hundreds of bytes each.
 pub const FRAME_MESSAGES_MAX: usize = 1024;
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 12;
@@ -27,10 +26,10 @@ pub const VERSION: u8 = 1;
 
 const FLAG_LAST: u16 = 1;
 const FLAG_URGENT: u16 = 2;
-/// Where the part of a frame begins that its CRC covers.
+/// The offset of the first byte that a frame's CRC covers.
 const CRC_FROM: usize = 8;
 
-/// What a body is.
+/// The kind of a frame's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Whole messages.
@@ -44,7 +43,7 @@ pub(super) enum Kind {
     },
 }
 
-/// Order is kept inside a lane only.
+/// A priority lane. Order is preserved only within a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     /// Overtakes bulk.
@@ -53,7 +52,7 @@ pub(super) enum Lane {
     Bulk,
 }
 
-/// The first bytes of a frame, checked but for the CRC.
+/// A frame header, validated except for the CRC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) kind: Kind,
@@ -63,8 +62,8 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// The header at the beginning of `bytes`; none if it is not all there. The frame may have
-    /// `limit` bytes.
+    /// Decodes the header at the start of `bytes`, for a frame of at most `limit` bytes. Returns
+    /// `None` if the header is incomplete.
     pub(super) fn decode(bytes: &[u8], limit: usize) -> Result<Option<Self>, WireError> {
         let Some((&head, _)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
@@ -109,14 +108,15 @@ pub(super) fn write(kind: Kind, head: &[u8], rest: &[u8], out: &mut Vec<u8>) {
     finish(kind, at, out);
 }
 
-/// Begins a frame at the end of `out`, and says where: its body is to be appended, then comes [`finish`].
+/// Starts a frame at the end of `out`, and returns its offset. Append the body, then call
+/// [`finish`].
 pub(super) fn begin(out: &mut Vec<u8>) -> usize {
     let at = out.len();
     out.extend_from_slice(&[0; HEADER_BYTES]);
     at
 }
 
-/// Ends the frame that begins at this place.
+/// Fills in the header of the frame that starts at `at`.
 pub(super) fn finish(kind: Kind, at: usize, out: &mut [u8]) {
     let (code, flags) = match kind {
         Kind::Messages => (0, 0),
@@ -139,9 +139,9 @@ pub(super) fn finish(kind: Kind, at: usize, out: &mut [u8]) {
 /// The body of a [`Kind::Chunk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Chunk<'a> {
-    /// Names the message; rises on a connection, round the end of u32.
+    /// Identifies the message. It increases per connection and wraps around.
     pub(super) stream: u32,
-    /// Place of this part in the message, from 0.
+    /// The index of this chunk in the message, from 0.
     pub(super) number: u32,
     /// Bytes of the whole message; in chunk 0 only.
     pub(super) total: Option<usize>,
@@ -150,11 +150,11 @@ pub(super) struct Chunk<'a> {
 }
 
 impl<'a> Chunk<'a> {
-    /// Bytes before the data in chunk 0, and in every other.
+    /// The length of the header of chunk 0. `HEAD_BYTES` is that of later chunks.
     const FIRST_HEAD_BYTES: usize = 12;
     const HEAD_BYTES: usize = 8;
 
-    /// Most bytes of data in the chunk with this number.
+    /// The maximum length of the data in the chunk with this number.
     pub(super) fn room(number: u32) -> usize {
         let head = if number == 0 { Self::FIRST_HEAD_BYTES } else { Self::HEAD_BYTES };
         BODY_BYTES_MAX - head
@@ -199,14 +199,14 @@ fn word(bytes: &[u8]) -> Result<(u32, &[u8]), WireError> {
     }
 }
 
-/// What is wrong with what came from a connection, or with what was to be sent on it. On a stream
-/// nothing after it can be trusted: close the connection.
+/// An error in received data, or in a message to be sent. After a receive error on a stream, no
+/// later data can be trusted; close the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WireError {
-    /// A frame of another format. The peer runs a release that this one cannot talk to, or is no
-    /// member at all.
+    /// A frame has another format version. The peer runs an incompatible release, or is not a
+    /// libring node.
     Version {
-        /// What it says.
+        /// The version in the frame.
         found: u8,
     },
     /// A kind of frame, or flags, that this release does not know.
@@ -216,19 +216,19 @@ pub enum WireError {
         /// The flags.
         flags: u16,
     },
-    /// A frame longer than allowed (for now, if the peer has not been welcomed).
+    /// A frame exceeds the limit, which is lower before the handshake has completed.
     FrameTooLong {
-        /// Bytes of body that it claims.
+        /// The declared length of the body in bytes.
         body: usize,
-        /// Bytes that a frame may have, header included.
+        /// The maximum length of a frame in bytes, including the header.
         limit: usize,
     },
-    /// A frame handed over alone is not as long as its header says.
+    /// The length of a standalone frame differs from that in its header.
     FrameLength {
-        /// How long it is.
+        /// The actual length in bytes.
         len: usize,
     },
-    /// A frame was damaged on the way.
+    /// A frame was corrupted in transit.
     Crc,
     /// A frame without a message.
     NoMessage,
@@ -237,7 +237,7 @@ pub enum WireError {
     /// A message that cannot be decoded: damaged before it was framed, a list over its bound, or a
     /// message that only a later release knows.
     Malformed {
-        /// What the decoder says.
+        /// The decoder's error.
         error: postcard::Error,
     },
     /// A message ends before its chunks do.
@@ -245,27 +245,27 @@ pub enum WireError {
         /// Bytes left over.
         bytes: usize,
     },
-    /// A chunk from a peer that may not send any yet.
+    /// A chunk arrived before the handshake had completed.
     ChunkTooEarly,
-    /// A chunk without its numbers, or without data.
+    /// A chunk has a truncated header or no data.
     ChunkShort,
     /// A chunk that does not follow the one before it.
     ChunkOrder {
         /// The message that it belongs to.
         stream: u32,
-        /// Its place.
+        /// The chunk's number.
         number: u32,
     },
-    /// The chunks of a message are more, or fewer, than the first one said.
+    /// The chunks of a message do not add up to the length that the first one declared.
     ChunkTotal {
         /// The message.
         stream: u32,
-        /// Its length, as the first chunk said.
+        /// The declared length in bytes.
         total: usize,
     },
-    /// A message longer than allowed. When it was to be sent: nothing of it was queued.
+    /// A message exceeds the limit. If it was being sent, nothing of it was queued.
     MessageTooLong {
-        /// Bytes that a message may have.
+        /// The maximum length of a message in bytes.
         limit: usize,
     },
 }

@@ -1,4 +1,4 @@
-//! What members say to each other. Every type is flat (no recursion), every count is bounded when decoded.
+//! The messages between nodes. No type is recursive, and every list is bounded when decoded.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -20,35 +20,35 @@ use crate::wire::request::{Part, StreamOf};
 #[doc(hidden)]
 pub use crate::raft::message::Role;
 
-/// One message between two connected nodes. Variants are only added, at the end. What is large and rare is boxed: a
-/// message is moved some times on its way, and many wait in queues.
+/// One message between two connected nodes. Add variants only at the end. Large, infrequent
+/// variants are boxed, because messages are moved several times and many wait in queues.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// First message on a connection, from the side that dialled.
     Hello(Box<Hello>),
-    /// The answer when the two may talk.
+    /// Accepts a `Hello`.
     Welcome(Box<Welcome>),
-    /// The answer when they may not; the connection is closed after it.
+    /// Rejects a `Hello`. The connection is then closed.
     Refuse(Refusal),
-    /// Between founders until the cluster exists.
+    /// Exchanged by the initial members until the cluster is bootstrapped.
     Founding(Founding),
-    /// One group's protocol.
+    /// A Raft message of one group.
     Raft(raft::message::Message),
-    /// All beats for one member in one frame.
+    /// The heartbeats of all groups for one member, batched.
     Beats(
         #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
         Vec<BeatOf<raft::message::Beat>>,
     ),
-    /// Their answers.
+    /// The responses to `Beats`.
     BeatAnswers(
         #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
         Vec<BeatOf<raft::message::BeatAnswer>>,
     ),
-    /// Open a session of a group, to its leader.
+    /// Asks a group's leader to open a session.
     Open {
         /// The group.
         group: GroupId,
-        /// The opener's number of the attempt.
+        /// Identifies this attempt among those of the sender.
         nonce: u64,
     },
     /// A session is open.
@@ -66,28 +66,28 @@ pub enum Message {
         group: GroupId,
         /// The session.
         session: SessionId,
-        /// Everything before this is answered.
+        /// The sender has the replies to all commands before `first`.
         first: Seq,
         /// Encoded [`crate::shard::command::Command`]s.
         #[serde(deserialize_with = "bounded::list::<COMMANDS_MAX, _, _>")]
         commands: Vec<(Seq, Bytes)>,
     },
-    /// What became of them.
+    /// The outcomes of proposed commands.
     Proposed {
         /// The group.
         group: GroupId,
         /// The session.
         session: SessionId,
-        /// For each command that was applied or refused.
+        /// One outcome for each command that was applied or refused.
         #[serde(deserialize_with = "bounded::list::<COMMANDS_MAX, _, _>")]
         outcomes: Vec<(Seq, ItemOutcome)>,
     },
-    /// The asked member does not lead the group, or ceased to: whatever was sent to it for this group and is not
-    /// answered must be sent again.
+    /// The sender is not, or no longer, the group's leader. All unanswered messages to it for this
+    /// group must be resent.
     NotLeader {
         /// The group.
         group: GroupId,
-        /// Who leads, as far as the asked member knows.
+        /// The leader, if the sender knows it.
         hint: Option<MemberId>,
     },
     /// The leader has no room for more commands of this group now: send again later.
@@ -95,260 +95,268 @@ pub enum Message {
         /// The group.
         group: GroupId,
     },
-    /// A question to a replica of a group.
+    /// A query to a replica of a group.
     #[doc(alias = "Query")]
     Ask {
-        /// The asker's number of the question.
+        /// The caller's id for this request.
         call: u64,
         /// The group.
         group: GroupId,
-        /// The question.
+        /// The query.
         query: Query,
-        /// False: answer from what is applied now, however old; with `LocalAnswer`, if it is about a value or a range.
+        /// If false, the replica answers from its applied state, however stale. It then uses
+        /// `LocalAnswer` for a value or a range.
         linearizable: bool,
     },
-    /// Its answer.
+    /// The response to an `Ask`.
     Answer {
         /// As in `Ask`.
         call: u64,
-        /// What was found; an error if the asked member cannot answer (ask another).
+        /// The result, or an error if this member cannot answer and the caller should try another.
         result: Result<Answer, AskError>,
     },
-    /// How are you? To any member, from anyone connected.
+    /// Requests a member's status. Any connected node may send it.
     AskStatus {
-        /// The asker's number of the question.
+        /// The caller's id for this request.
         call: u64,
-        /// Whether it is told to leave the cluster, too.
+        /// Whether the member should also leave the cluster.
         leave: Leave,
     },
-    /// The answer.
+    /// The response to an `AskStatus`.
     Status {
         /// As in `AskStatus`.
         call: u64,
-        /// What the member says of itself.
+        /// The member's status.
         status: Box<MemberStatus>,
     },
-    /// Are you there? Answered with `Pong`.
+    /// A liveness check of the connection. Answered with `Pong`.
     Ping,
-    /// I am.
+    /// The response to a `Ping`.
     Pong,
-    /// The directory, as its sender knows it. Whoever has an older one takes it.
+    /// The sender's copy of the registry. A receiver with an older copy adopts it.
     Table(Table),
-    /// The version of the directory that its sender has: who has a later one sends it, who has an older one asks
-    /// likewise.
+    /// The version of the sender's registry. A receiver with a newer copy sends it; one with an
+    /// older copy replies with its own version.
     TableVersion(u64),
-    /// A member asks the directory's leader to be registered as it says.
+    /// Asks the registry's leader to register the sender with these values.
     Register {
-        /// Where it listens.
+        /// The member's address.
         address: String,
-        /// Its weight.
+        /// The member's weight.
         weight: u16,
     },
-    /// A member asks the directory's leader to be let go.
+    /// Asks the registry's leader to remove the sender from the cluster.
     Leave {
-        /// Also where that needs members to be given up that are away.
+        /// Whether to proceed even if absent members must be declared dead.
         force: bool,
     },
-    /// A group's leader tells the directory's that the membership of an order is committed.
+    /// A group's leader reports to the registry's leader that an ordered membership change is
+    /// committed.
     Settled {
         /// The group.
         group: GroupId,
-        /// The order.
+        /// The number of the order.
         order: u64,
     },
-    /// The directory's leader cannot do what a member asked for.
+    /// The registry's leader refuses a requested change.
     ChangeRefused(ChangeRefused),
-    /// Two members compare whom they hold for alive.
+    /// Synchronizes the SWIM membership state of two members.
     Sync(SyncMessage),
-    /// A part of the talk about requests.
+    /// One part of the request protocol.
     Request {
         /// The weight of all parts that were sent before it on this connection.
         at: u64,
         /// The part.
         part: Part,
     },
-    /// The sender has taken the parts of the talk about requests up to this place.
+    /// Acknowledges the parts of the request protocol up to this offset.
     RequestsTaken {
-        /// Weight since the connection's beginning.
+        /// The offset: the total weight of the parts since the connection began.
         upto: u64,
     },
-    /// The sender has sent the parts up to this place, and waits for word that they were taken. Answered with
+    /// Asks for an acknowledgement of the parts sent up to this offset. Answered with
     /// `RequestsTaken`.
     RequestsSent {
-        /// Weight since the connection's beginning.
+        /// The offset: the total weight of the parts since the connection began.
         upto: u64,
     },
-    /// The reader of a stream allows so many bytes.
+    /// Flow control: the reader of a stream grants credit up to a byte offset.
     StreamCredit {
-        /// The stream, as the reader calls it.
+        /// The stream, as the reader identifies it.
         of: StreamOf,
         /// Bytes since the stream's beginning.
         upto: u64,
     },
-    /// Between members that look for others to found a cluster with; one that belongs to a cluster answers with it.
+    /// Peer discovery between members that are bootstrapping a cluster. A member that already
+    /// belongs to a cluster replies with that cluster.
     Gather(Box<Gather>),
-    /// Answer to an `Ask` that was not linearizable, about a value or a range.
+    /// The response to a non-linearizable `Ask` for a value or a range.
     LocalAnswer {
         /// As in `Ask`.
         call: u64,
-        /// What was found.
+        /// The result.
         answer: Answer,
-        /// Nanoseconds: every write that was acknowledged longer ago is in it; none: that is not known.
+        /// The staleness bound in nanoseconds: the result includes every write acknowledged longer
+        /// ago. `None` if it is unknown.
         age: Option<u64>,
     },
-    /// The version of entries that all members of the cluster understand. Only between nodes that speak version 2.
+    /// The entry version that all members of the cluster support. Since protocol version 2.
     Version(u8),
-    /// A member or client asks the directory's leader for a number of replicas. Since version 5.
+    /// A member or client asks the registry's leader to change the replication factor. Since
+    /// version 5.
     SetReplication(Replication),
-    /// The number of replicas that the directory stores, as its sender knows it. Since version 5.
+    /// The replication factor in the sender's copy of the registry. Since version 5.
     Replication(Replication),
 }
 
 const _: () = assert!(size_of::<Message>() <= 128, "what is rarer than these can be boxed");
 
-/// Who dials and whom it takes the other side for.
+/// The dialling side's half of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Hello {
-    /// The lowest version of the protocol that it speaks...
+    /// The lowest protocol version that the sender supports.
     pub version_min: u16,
-    /// ... and the highest.
+    /// The highest protocol version that the sender supports.
     pub version_max: u16,
-    /// Who it is.
+    /// The sender's identity.
     pub who: Identity,
 }
 
-/// The other side's introduction.
+/// The accepting side's half of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The version that both will speak: the highest that both know.
+    /// The negotiated protocol version: the highest that both sides support.
     pub version: u16,
-    /// Who it is.
+    /// The sender's identity.
     pub who: Identity,
-    /// For a client: the cluster's members and shards; none while the cluster is being founded.
+    /// For a client, the cluster's members and shards; `None` until the cluster is bootstrapped.
     pub genesis: Option<Genesis>,
 }
 
-/// What a node says of itself when it connects.
+/// The identity that a node presents when it connects.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Identity {
     /// Name of its cluster.
     pub cluster_name: String,
     /// The cluster, if it belongs to one already.
     pub cluster: Option<ClusterId>,
-    /// Its id.
+    /// The member id.
     pub member: MemberId,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its start counter; 0 for clients.
+    /// The boot counter; 0 for clients.
     pub boot: Boot,
-    /// What its directory drew at the starts before, the latest last; so that a peer can look for the one it has seen.
+    /// The random numbers that its data directory generated at earlier starts, oldest first. A peer
+    /// looks for the one that it last saw.
     #[serde(deserialize_with = "bounded::list::<{ Boot::EARLIER_MAX }, _, _>")]
     pub earlier: Vec<u32>,
-    /// The number its directory drew at its making.
+    /// The random number generated when its data directory was created.
     pub birth: u64,
-    /// Hash of what all founders must agree on: members, or how many are expected, shards, replication. 0 for clients and
-    /// for members that join.
+    /// A hash of the settings that all initial members must share: the members or their expected
+    /// number, the shard count and the replication factor. 0 for clients and joining members.
     pub agreement: u64,
-    /// How it places slots and shards: [`crate::ring::parameters`].
+    /// The parameters by which it places slots and shards: [`crate::ring::parameters`].
     pub ring: u64,
 }
 
-/// Why a connection is refused. The text says it to people; the kind decides what is done.
+/// Why a connection is refused. The variant determines how the refused node reacts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// No common protocol version.
     Version {
-        /// The refusing side's lowest...
+        /// The lowest version that the refusing side supports.
         min: u16,
-        /// ... and highest.
+        /// The highest version that the refusing side supports.
         max: u16,
     },
-    /// Another cluster's name.
+    /// The cluster names differ.
     ClusterName {
-        /// The refusing side's.
+        /// The refusing side's value.
         expected: String,
     },
-    /// The same name, another cluster.
+    /// The cluster names are equal, but the cluster ids differ.
     Cluster {
-        /// The refusing side's.
+        /// The refusing side's value.
         expected: ClusterId,
     },
     /// The two were configured with different members, shards or replication.
     Agreement,
-    /// The caller's directory is older than what the refusing side has seen of it.
+    /// The caller's data directory was rolled back: the refusing side has seen a later state of it.
     RolledBack {
         /// The boot counter seen.
         seen: Boot,
     },
-    /// The caller's directory is new, but the refusing side knows the member from an older one: it was wiped.
+    /// The caller's data directory was wiped: the refusing side knows the member from an earlier
+    /// one.
     Wiped,
     /// The caller is not a member that the refusing side knows.
     Stranger,
     /// No room for more clients, or for more members that are not registered yet.
     Full,
-    /// Both sides have the same id, and are not the same start of it: one runs on a copy of the other's directory.
+    /// Two different processes have the same member id: one runs on a copy of the other's data
+    /// directory.
     Twin,
-    /// The other side introduced itself as somebody whom its certificate does not name.
+    /// The peer presented an identity that its certificate does not name.
     Certificate,
     /// The two would place keys and shards on different members.
     Ring,
-    /// Both sides are this very node: it dialled an address of its own.
+    /// The node dialled one of its own addresses.
     Itself,
 }
 
-/// What a founder knows of the founding.
+/// An initial member's view of the bootstrap.
 #[doc(alias = "Bootstrap")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Founding {
-    /// Every founder whose birth is known: id and number.
+    /// The id and birth number of every initial member whose birth number is known.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub births: Vec<(MemberId, u64)>,
-    /// The cluster id of the genesis that this founder has written down, if it has.
+    /// The cluster id of the genesis that the sender has persisted, if any.
     pub holds: Option<ClusterId>,
-    /// Whether this founder knows the cluster to exist.
+    /// Whether the sender knows that the cluster exists.
     pub founded: bool,
 }
 
-/// What a member says while it looks for others to found a cluster with: see `expect` of [`Config`](crate::Config).
+/// A member's state during peer discovery; see `expect` of [`Config`](crate::Config).
 #[doc(alias = "PeerDiscovery")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Gather {
-    /// Where the sender is reached.
+    /// The sender's address.
     pub address: String,
-    /// Whom it found at the addresses that it was told to join...
+    /// The members that the sender found at its configured join addresses.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub told: Vec<MemberId>,
-    /// ... and whether that is all of them.
+    /// Whether `told` covers all those addresses.
     pub is_complete: bool,
-    /// Others that it is connected to, and where they are reached; only what it has not said before.
+    /// Other connected members and their addresses, except those already reported.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub others: Vec<(MemberId, String)>,
-    /// The genesis that it holds, durably.
+    /// The genesis that the sender has persisted.
     pub holds: Option<ClusterId>,
-    /// The genesis that it proposes to the receiver.
+    /// The genesis that the sender proposes to the receiver.
     pub proposal: Option<Genesis>,
-    /// The genesis that the receiver holds, if the sender will never found that cluster.
+    /// The genesis that the receiver holds, if the sender will never bootstrap that cluster.
     pub void: Option<ClusterId>,
     /// The cluster that the sender belongs to.
     pub cluster: Option<Genesis>,
 }
 
-/// A beat or its answer, addressed.
+/// A heartbeat or its response, with its group and replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BeatOf<T> {
     /// The group.
     pub group: GroupId,
     /// The sending replica.
     pub from: ReplicaId,
-    /// The replica meant.
+    /// The receiving replica.
     pub to: ReplicaId,
     /// The sender's term.
     pub term: Term,
-    /// The beat.
+    /// The heartbeat or the response.
     pub beat: T,
 }
 
-/// Why a member did not answer a question.
+/// Why a member did not answer a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum AskError {
     /// It has no replica of the group.
@@ -359,34 +367,35 @@ pub enum AskError {
     Busy,
     /// The read waits here for a transaction's lock, and may yet be answered. Since version 3.
     Locked {
-        /// The member that knows first when the lock is freed.
+        /// The group's leader, which is the first to learn that the lock is released.
         leader: MemberId,
     },
-    /// The read waits here for its turn, or its response is being sent: repeat it here and not
-    /// elsewhere. Since version 6.
+    /// The read is queued here, or its response is being sent. Retry it at this member only. Since
+    /// version 6.
     Pending,
 }
 
-/// Whether a member is told to leave the cluster.
+/// Whether and how a member is asked to leave the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Leave {
-    /// It is not.
+    /// The member stays.
     #[default]
     No,
-    /// What it holds moves elsewhere, then it may be closed. Refused when too many others are away.
+    /// The member's replicas move elsewhere, and it may then be closed. Refused if too many other
+    /// members are absent.
     Drained,
-    /// Those who are away are given up, if they are in the way of that.
+    /// As `Drained`, but absent members are declared dead if they would block the move.
     Forced,
 }
 
-/// What a member says of itself.
+/// The status that a member reports.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Its id.
+    /// The member id.
     pub member: MemberId,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its start counter.
+    /// The boot counter.
     pub boot: Boot,
     /// Nanoseconds since it was started.
     pub uptime: u64,
@@ -395,22 +404,23 @@ pub struct MemberStatus {
     pub connected: Vec<MemberId>,
     /// Clients connected to it.
     pub clients: u64,
-    /// Bytes of its log's files.
+    /// The total size of its WAL files in bytes.
     pub log_bytes: u64,
     /// Every replica it has.
     #[serde(deserialize_with = "bounded::list::<GROUPS_MAX, _, _>")]
     pub groups: Vec<GroupStatus>,
-    /// What it thinks of the other registered members.
+    /// Its view of the state of the other registered members.
     #[serde(deserialize_with = "bounded::list::<MEMBERS_MAX, _, _>")]
     pub members: Vec<(MemberId, State)>,
-    /// The application's own data about this one.
+    /// The tags that the application set on this member.
     #[serde(deserialize_with = "bounded::list::<TAGS_MAX, _, _>")]
     pub tags: Vec<(String, String)>,
-    /// Why the directory did not let it leave the last time that it asked; none: it did not ask, waits, or goes.
+    /// Why the registry refused its last request to leave. `None` if it has not asked, is waiting,
+    /// or is leaving.
     pub stays: Option<ChangeRefused>,
 }
 
-/// What a member says of one of its replicas.
+/// The status of one of a member's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GroupStatus {
     /// The group.
@@ -419,11 +429,11 @@ pub struct GroupStatus {
     pub replica: ReplicaId,
     /// Its term.
     pub term: Term,
-    /// What it is now.
+    /// Its Raft role.
     pub role: Role,
     /// The leader it knows.
     pub leader: Option<MemberId>,
-    /// Last index of its log.
+    /// The last index of its Raft log.
     pub last: LogIndex,
     /// Its commit index.
     pub commit: LogIndex,
@@ -431,7 +441,7 @@ pub struct GroupStatus {
     pub applied: LogIndex,
 }
 
-/// The protocol's lowest version spoken by this library.
+/// The lowest protocol version that this library supports.
 pub const VERSION_MIN: u16 = 1;
-/// The highest.
+/// The highest protocol version that this library supports.
 pub const VERSION_MAX: u16 = 6;

@@ -1,4 +1,4 @@
-//! How messages become bytes on a connection, and bytes messages again.
+//! The wire protocol: encodes messages into frames on a connection, and decodes them.
 //!
 //! | module | what it is |
 //! |---|---|
@@ -11,9 +11,9 @@
 //!
 //! # A frame
 //!
-//! At most 64 KiB; numbers are little-endian.
+//! A frame is at most 64 KiB. Numbers are little-endian.
 //!
-//! | bytes | what |
+//! | bytes | contents |
 //! |---|---|
 //! | 0..4 | length of the body |
 //! | 4..8 | CRC-32 of everything from byte 8 on |
@@ -22,35 +22,35 @@
 //! | 10..12 | flags; all 0 in `Messages` |
 //! | 12.. | body |
 //!
-//! The body of `Messages` is one or more whole messages, each in postcard, until the body ends. The
-//! body of `Chunk` is a stream number (u32), the chunk's number in it (u32), in chunk 0 the length
-//! of the whole message (u32), and a part of the message. Its flags say whether it is the last part
-//! (bit 0) and whether it travels in the urgent lane (bit 1).
+//! The body of `Messages` is one or more whole postcard-encoded messages. The body of `Chunk` is a
+//! stream number (u32), the chunk's number in that stream (u32), the length of the whole message
+//! (u32, only in chunk 0), and a part of the message. The flags of a `Chunk` mark the last part
+//! (bit 0) and the urgent lane (bit 1).
 //!
 //! # Two lanes
 //!
-//! What keeps a cluster alive (beats, votes, acknowledgements, handshakes: [`Message::urgent`])
-//! must not wait behind a value of megabytes. Urgent messages go out before all bulk that is
-//! queued, also between two chunks of one bulk message. Inside a lane the order is kept, so at most
-//! one message of each lane is ever incomplete at the receiver. A sender may also put other small
+//! Control messages such as heartbeats, votes, acknowledgements and handshakes
+//! ([`Message::urgent`]) must not wait behind a value of several megabytes. They are sent before
+//! all queued bulk messages, even between two chunks of one. Order is preserved within a lane, so
+//! the receiver has at most one incomplete message per lane. A sender may also put other small
 //! messages in the urgent lane ([`Encoder::push_ahead`]).
 //!
 //! # What a sender cannot do
 //!
-//! 1. Make the receiver hold more than it sent: buffers grow with the bytes that came, whatever a
-//!    length claims. A [`Decoder`] holds at most one frame that is incomplete and, for each lane,
-//!    one message that is.
-//! 2. Blow up by decoding: an element of a list takes at most 256 bytes in memory and at most 32
-//!    times what it takes on the wire, and a list has at most as many elements as [`bounded`]
-//!    allows. So a message of *n* bytes takes some 32·*n* bytes when decoded (twice that while a
-//!    list grows), and a list at most 8 MiB beyond the bytes that it was decoded from. No type in a
-//!    message is recursive.
-//! 3. Spend more than a few kilobytes before it has said who it is: see [`Decoder::accepted`].
+//! 1. Make the receiver buffer more than was sent. Buffers grow with the bytes received, regardless
+//!    of declared lengths. A [`Decoder`] holds at most one incomplete frame, and one incomplete
+//!    message per lane.
+//! 2. Exhaust memory through decoding. A list element takes at most 256 bytes in memory, and at
+//!    most 32 times its encoded size. A list has at most as many elements as [`bounded`] allows. A
+//!    message of *n* bytes therefore decodes to at most about 32·*n* bytes (twice that while a list
+//!    grows), and a list to at most 8 MiB more than its encoding. No message type is recursive.
+//! 3. Use more than a few kilobytes of memory before it has identified itself; see
+//!    [`Decoder::accepted`].
 //!
 //! # Limits
 //!
-//! The CRC finds accidents, not forgeries: that is the work of TLS below. A bulk message of 16 MiB
-//! delays what must stay behind it by its own length.
+//! The CRC detects accidental corruption, not tampering; that is the job of TLS. A bulk message of
+//! 16 MiB delays later bulk messages by its whole transfer time.
 
 pub mod frame;
 pub mod message;

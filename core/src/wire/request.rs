@@ -1,5 +1,5 @@
-//! What two nodes say to each other about requests. Every count and length is bounded when it is decoded, or by the length
-//! of its message; what a member allows beyond that is its own limit, checked when a request comes.
+//! The wire format of requests. Every count and length is bounded during decoding, or by the length
+//! of its message. A member's own limits are checked when a request arrives.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -11,83 +11,84 @@ use serde::{Deserialize, Serialize};
 use crate::bounded;
 use crate::ids::{MemberId, len_u64};
 
-/// Most headers of a request or a response.
+/// Maximum number of headers of a request or a response.
 pub const HEADERS_MAX: usize = 64;
-/// Most streams that a request opens, and most that its response adds.
+/// Maximum number of streams that a request opens, and that its response adds.
 pub const STREAMS_MAX: usize = 64;
-/// Most members that a request says it has passed over.
+/// Maximum number of skipped members that a request lists.
 pub const SKIPPED_MAX: usize = 16;
 
-/// One part of the talk about requests on one connection. Variants are only added, at the end.
+/// One message of the request protocol on a connection. Only add variants, at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Part {
-    /// Handle this.
+    /// A request.
     Ask(Box<Ask>),
-    /// How a request ended, from whom was asked.
+    /// The outcome of a request, from the member that received it.
     Answer {
-        /// The caller's number of the request.
+        /// The caller's number for the request.
         number: u64,
         /// The response, or why there is none.
         result: Result<Box<Response>, Fault>,
     },
-    /// The caller wants no answer any more.
+    /// The caller no longer wants a response.
     Cancel {
-        /// The caller's number of the request.
+        /// The caller's number for the request.
         number: u64,
     },
     /// The next bytes of a stream.
     Data {
-        /// Which stream.
+        /// The stream.
         of: StreamOf,
-        /// Bytes that went before on this stream.
+        /// The number of earlier bytes on this stream.
         offset: u64,
         /// The bytes.
         data: Bytes,
-        /// None follow.
+        /// Whether these are the last bytes.
         last: bool,
     },
-    /// The sender of this writes no more on a stream, and has not come to its end.
+    /// The sender stops writing to a stream before its end.
     Abort {
-        /// Which stream.
+        /// The stream.
         of: StreamOf,
     },
-    /// The sender of this reads no more of a stream.
+    /// The sender stops reading from a stream.
     Stop {
-        /// Which stream.
+        /// The stream.
         of: StreamOf,
     },
 }
 
-/// A stream, as both ends of a connection call it.
+/// Identifies a stream to both ends of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StreamOf {
-    /// True when who says this is the caller of the request.
+    /// Whether the sender of this message is the request's caller.
     pub by_caller: bool,
-    /// The caller's number of the request.
+    /// The caller's number for the request.
     pub number: u64,
-    /// The stream: the request's own from 0, then those of its response.
+    /// The stream's index: the request's own streams from 0, then those of its response.
     pub index: u16,
 }
 
-/// A request on its way.
+/// A request on the wire.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Ask {
-    /// The caller's number of it, the same in every attempt, used for no other request of this run of the caller.
+    /// The caller's number for the request. It is the same in every attempt, and unique within the
+    /// caller's run.
     pub number: u64,
-    /// How often it was sent before, plus one.
+    /// The number of this attempt, from 1.
     pub attempt: u32,
-    /// What the caller expects.
+    /// The request's delivery semantics.
     pub kind: Kind,
-    /// Who is to handle it.
+    /// The target that should handle the request.
     pub target: Target,
-    /// Members before the one asked that the caller could not reach.
+    /// Earlier candidates that the caller could not reach.
     #[serde(deserialize_with = "bounded::list::<SKIPPED_MAX, _, _>")]
     pub skipped: Vec<MemberId>,
-    /// Nanoseconds until the caller gives up.
+    /// Nanoseconds until the caller's deadline.
     pub left: u64,
-    /// What is asked for.
+    /// The route, which names the requested operation.
     pub route: String,
-    /// Names and values.
+    /// The headers, as names and values.
     #[serde(deserialize_with = "bounded::list::<HEADERS_MAX, _, _>")]
     pub headers: Vec<(String, Bytes)>,
     /// The body.
@@ -97,18 +98,19 @@ pub struct Ask {
     pub streams: Vec<(String, Way)>,
 }
 
-/// What a caller expects of a request.
+/// The delivery semantics of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// One response. Sent again, to the next in line, when it is not known whether it was handled.
+    /// One response. Retried with the next candidate if it is unknown whether the request was
+    /// handled.
     Retried,
-    /// One response. Handled once at most.
+    /// One response. Handled at most once.
     Once,
-    /// No response, and no word of what became of it. Handled once at most.
+    /// No response and no notification of the outcome. Handled at most once.
     OneWay,
 }
 
-/// Who is to handle a request.
+/// The target that should handle a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Target {
     /// The owner of a key, by the ring.
@@ -119,21 +121,21 @@ pub enum Target {
     Partition(Bytes),
 }
 
-/// Which way a stream goes.
+/// The direction of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Way {
     /// From the caller to the handler.
     Up,
     /// From the handler to the caller.
     Down,
-    /// Both.
+    /// In both directions.
     Both,
 }
 
-/// What a handler answers.
+/// A handler's response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Response {
-    /// Names and values.
+    /// The headers, as names and values.
     #[serde(deserialize_with = "bounded::list::<HEADERS_MAX, _, _>")]
     pub headers: Vec<(String, Bytes)>,
     /// The body.
@@ -146,32 +148,32 @@ pub struct Response {
 /// Why there is no response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Fault {
-    /// The handler says so.
+    /// The handler returned an error.
     Handler {
-        /// Its code.
+        /// The error code.
         code: u32,
-        /// Its text.
+        /// The error text.
         text: String,
     },
-    /// Nobody handles this route there. It was not handled.
+    /// The receiver has no handler for this route. The request was not handled.
     NoRoute,
-    /// Who was asked is not the one. It was not handled.
+    /// The receiver is not responsible for the target. The request was not handled.
     NotOwner {
-        /// Who is, as far as known there.
+        /// The responsible member, if the receiver knows it.
         hint: Option<MemberId>,
     },
-    /// Too many requests are being handled there. It was not handled.
+    /// The receiver is handling too many requests. The request was not handled.
     Busy,
-    /// It is larger than allowed there. It was not handled.
+    /// The request exceeds a limit of the receiver, and was not handled.
     TooLarge {
-        /// What.
+        /// The part that is too large.
         what: Large,
         /// The limit.
         limit: u64,
     },
 }
 
-/// What of a request or a response is too large.
+/// The part of a request or response that is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Large {
     /// The key, or the name of the partition.
@@ -189,7 +191,7 @@ pub enum Large {
 }
 
 impl Large {
-    /// As a user knows it.
+    /// The name of this part in messages to users.
     #[must_use]
     pub fn what(self) -> &'static str {
         match self {
@@ -202,18 +204,20 @@ impl Large {
         }
     }
 
-    /// The same, given the limit that was exceeded: headers have one for their number, too.
+    /// Like `what`, but uses the exceeded limit to distinguish the number of headers from their
+    /// size.
     pub(crate) fn what_at(self, limit: u64) -> &'static str {
         let is_number = self == Self::Headers && limit == len_u64(HEADERS_MAX);
         if is_number { "number of headers" } else { self.what() }
     }
 }
 
-/// Nothing counts less.
+/// The minimum weight of a part.
 pub(crate) const WEIGHT_MIN: u64 = 64;
 
 impl Part {
-    /// What it counts in the window of its connection. The same on both sides.
+    /// The amount that this part counts towards its connection's window. Both sides compute the
+    /// same value.
     #[must_use]
     pub fn weight(&self) -> u64 {
         let held = match self {
@@ -255,7 +259,7 @@ impl Response {
     }
 }
 
-/// Bytes of names and values, with something for each.
+/// The bytes of all names and values, plus a fixed overhead per header.
 pub(crate) fn headers_bytes(headers: &[(String, Bytes)]) -> usize {
     headers.iter().map(|(name, value)| name.len() + value.len() + 32).sum()
 }

@@ -19,7 +19,7 @@ fn founder(birth: u64) -> Founder {
     Founder { id, name: format!("m{birth}"), address: format!("a{birth}"), birth }
 }
 
-/// One that knows who is at every address that it was told to join.
+/// A member that has found the member at each of its `join` addresses.
 fn discovery(birth: u64, founders: usize, join: &[u64]) -> Discovery {
     let addresses: Vec<String> = join.iter().map(|birth| format!("a{birth}")).collect();
     let mut made =
@@ -36,13 +36,13 @@ fn connect(one: &mut Discovery, birth: u64) -> MemberId {
     id
 }
 
-/// What a member says that was told to join these.
+/// The state message of a member with these seeds.
 fn report(birth: u64, told: &[u64], holds: Option<ClusterId>) -> Gather {
     let told = told.iter().map(|&birth| founder(birth).id).collect();
     Gather { address: founder(birth).address, told, is_complete: true, holds, ..Gather::default() }
 }
 
-/// The proposer of two, when it has proposed.
+/// The proposer in a set of two, after it has proposed.
 fn proposer() -> (Discovery, Genesis) {
     let mut one = discovery(1, 2, &[2]);
     let two = connect(&mut one, 2);
@@ -116,7 +116,7 @@ fn the_cluster_exists_when_all_hold_it() {
 }
 
 #[test]
-fn what_is_given_up_is_let_go() {
+fn an_aborted_proposal_is_released() {
     let (mut one, genesis) = proposer();
     let (first, two) = (founder(1).id, founder(2).id);
     let mut other = discovery(2, 2, &[1]);
@@ -142,7 +142,7 @@ fn what_is_given_up_is_let_go() {
 }
 
 #[test]
-fn who_holds_a_genesis_takes_no_other() {
+fn a_holder_of_a_genesis_accepts_no_other() {
     let (_, genesis) = proposer();
     let first = founder(1).id;
     let mut other = discovery(2, 2, &[1]);
@@ -194,7 +194,7 @@ fn a_proposal_must_fit() {
     assert_eq!(other.on_report(first, proposal), Step::Wait, "without whom it was told to join");
 }
 
-/// A member of the model: what is durable of it, and the machine that is rebuilt from that.
+/// A member of the model: its durable state, and the state machine that is rebuilt from it.
 struct Member {
     own: Founder,
     join: Vec<String>,
@@ -209,12 +209,12 @@ struct Durable {
     founded: bool,
 }
 
-/// Members that tick, talk, crash, lose their links and their disks as the dice fall.
+/// Members that randomly tick, exchange messages, crash, and lose their links and disks.
 struct Model {
     rng: Rng,
     expect: usize,
     members: Vec<Member>,
-    /// Connections, and what is under way on them.
+    /// The connections and their messages in flight.
     links: BTreeMap<(usize, usize), VecDeque<Gather>>,
     next_birth: u64,
     /// The cluster, once it exists.
@@ -257,7 +257,7 @@ impl Model {
         member.discovery = (!founded).then_some(made);
     }
 
-    /// Some of what was being written has become durable, and all else is lost.
+    /// Crashes a member. Some pending writes become durable, and all other state is lost.
     fn crash(&mut self, place: usize) {
         for _ in 0..self.rng.below(3) {
             self.write(place);
@@ -265,7 +265,8 @@ impl Model {
         self.restart(place);
     }
 
-    /// Its directory is emptied: another member is there. Not that of one on whose word others wait.
+    /// Empties a data directory, which makes it a new member. Skips a member whose decision others
+    /// await.
     fn wipe(&mut self, place: usize) {
         let id = self.members[place].own.id;
         let waits = |member: &Member| {
@@ -318,7 +319,7 @@ impl Model {
         }
     }
 
-    /// What a member says to all.
+    /// Broadcasts a member's state.
     fn report(&mut self, place: usize) {
         let peers: Vec<usize> =
             self.links.keys().filter(|(from, _)| *from == place).map(|&(_, to)| to).collect();
@@ -374,12 +375,12 @@ impl Model {
         self.members[place].writes.push_back(write);
     }
 
-    /// Every founder holds it, durably.
+    /// Asserts that every initial member holds the genesis durably.
     fn assert_may_exist(&self, genesis: &Genesis) {
         assert_eq!(genesis.members.len(), self.expect);
         for founder in &genesis.members {
             let found = self.members.iter().find(|member| member.own == *founder);
-            // One that is gone with its disk held it, and never let it go.
+            // A member that lost its disk held the genesis, and never released it.
             let held = found.map(|member| &member.durable.held);
             assert!(held.is_none_or(|held| held.as_ref() == Some(genesis)), "{founder:?}");
         }
@@ -405,7 +406,7 @@ impl Model {
         true
     }
 
-    /// Whether everyone would meet, in whatever closed set, somebody who knows the cluster, if it exists.
+    /// Whether every closed set would still include a member that knows the cluster, if it exists.
     fn is_remembered_without(&self, place: usize) -> bool {
         let knows = |at: usize| at != place && self.members[at].durable.founded;
         let remembers = |at: usize| {
@@ -424,7 +425,7 @@ impl Model {
         self.cluster.is_none() || (0..self.members.len()).all(remembers)
     }
 
-    /// One event, drawn.
+    /// Runs one random event.
     fn stir(&mut self, faults: u64) {
         let len = crate::ids::len_u64(self.members.len());
         let draw = |rng: &mut Rng| crate::ids::len_usize(rng.below(len));
@@ -440,7 +441,7 @@ impl Model {
         }
     }
 
-    /// Without faults all belong to the one cluster in bounded time.
+    /// Without faults, all members belong to one cluster within a bounded time.
     #[track_caller]
     fn settle(&mut self) {
         let count = self.members.len();
@@ -472,19 +473,20 @@ impl Model {
     }
 }
 
-/// Whatever is lost, crashes or is emptied, there is one cluster, and in the end all belong to it.
+/// Despite lost messages, crashes and wiped disks there is one cluster, and all members eventually
+/// belong to it.
 #[test]
 fn there_is_one_cluster_whatever_happens() {
     let all = |count: usize| alloc::vec![(0..count).collect::<Vec<usize>>(); count];
     for seed in 0..1500 {
         let (expect, joins) = match seed % 5 {
             0 => (3, all(3)),
-            // All were told to join the first.
+            // Every member's seed is the first member.
             1 => (3, alloc::vec![Vec::new(), alloc::vec![0], alloc::vec![0]]),
             2 => (3, alloc::vec![alloc::vec![0]; 6]),
-            // Each was told of the next.
+            // Each member's seed is the next member.
             3 => (4, alloc::vec![alloc::vec![1], alloc::vec![2], alloc::vec![3], alloc::vec![0]]),
-            // Two pairs of three, over the same two.
+            // Five members that expect three, all with the same two seeds.
             _ => (3, alloc::vec![alloc::vec![0, 1]; 5]),
         };
         let mut model = Model::start(seed, expect, joins);
@@ -495,9 +497,9 @@ fn there_is_one_cluster_whatever_happens() {
     }
 }
 
-/// Without one of the expected nothing is founded, however long the others wait.
+/// No cluster is created while an expected member is missing.
 #[test]
-fn without_one_nothing_is_founded() {
+fn a_missing_member_prevents_bootstrap() {
     for seed in 0..100 {
         let joins = alloc::vec![alloc::vec![0, 1, 2]; 3];
         let mut model = Model::start(seed, 3, joins);

@@ -1,4 +1,5 @@
-//! Any bytes and any order of inputs: no panic, every bound and invariant holds, no incarnation falls.
+//! Arbitrary bytes and input orders cause no panic, break no bound or invariant, and never lower an
+//! incarnation.
 
 use alloc::vec;
 use proptest::prelude::*;
@@ -18,7 +19,7 @@ enum Act {
         body: Body,
         updates: Vec<Update>,
     },
-    /// Answers what was asked last, so that a proof comes about.
+    /// Acks a recent datagram, which produces a freshness proof.
     Answer {
         sender: u64,
         incarnation: Incarnation,
@@ -151,7 +152,7 @@ impl Victim {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
     #[test]
-    fn nothing_that_comes_breaks_it(seed: u64, acts in proptest::collection::vec(act(), 1..80)) {
+    fn no_input_breaks_the_invariants(seed: u64, acts in proptest::collection::vec(act(), 1..80)) {
         let config = Config { members_max: 6, dead_max: 4, ..Config::new(CLUSTER) };
         let (me, restored) = (MemberId(1), Incarnation::default());
         let (now, rng) = (Instant(1_000_000_000), Rng::new(seed));

@@ -1,4 +1,4 @@
-//! The machine's rules, one by one; the traps; a small network; hostile input.
+//! Tests of the failure detector: its rules, known pitfalls, a small network and hostile input.
 
 mod hostile;
 mod network;

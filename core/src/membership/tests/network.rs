@@ -1,5 +1,5 @@
-//! A few members on a network that loses, repeats and delays, with processes that stop: nobody healthy is buried,
-//! and all agree in the end.
+//! A few members on a network that loses, duplicates and delays datagrams, with processes that
+//! pause. No healthy member is declared dead, and all views converge.
 
 use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use core::cmp::Reverse;
@@ -18,7 +18,7 @@ pub(super) struct Net {
     /// Datagrams that come twice, in 1,000.
     pub(super) repeats: u64,
     pub(super) delay: (Duration, Duration),
-    /// Pairs that cannot talk are those of which exactly one is in here.
+    /// One side of a network split. Members inside cannot reach members outside.
     pub(super) island: BTreeSet<u64>,
     pub(super) events: Vec<(Instant, u64, Event)>,
     incarnations: BTreeMap<u64, Incarnation>,
@@ -55,7 +55,7 @@ impl Net {
         }
     }
 
-    /// Members 1 to n, all of which look for the first.
+    /// Starts members 1 to n with the first as their seed.
     pub(super) fn cluster(seed: u64, n: u64) -> Self {
         let mut net = Self::new(seed);
         for id in 1..=n {
@@ -80,7 +80,7 @@ impl Net {
         self.on(id).stopped = Some(Instant::NEVER);
     }
 
-    /// The process does not run for a while; what comes waits in its socket.
+    /// Pauses a process. Incoming datagrams wait in its socket.
     pub(super) fn stop(&mut self, id: u64, time: Duration) {
         let until = self.now + time;
         self.on(id).stopped = Some(until);
@@ -198,12 +198,12 @@ impl Net {
         self.carry_out(id);
     }
 
-    /// Who is a member, as one of them sees it.
+    /// The members present in one member's view.
     pub(super) fn view(&self, id: u64) -> Vec<u64> {
         self.machine(id).present().map(|member| member.id.0).collect()
     }
 
-    /// Runs until these members, and only they, see each other; at most so long.
+    /// Runs until exactly these members see each other, for at most `most`.
     pub(super) fn settle(&mut self, ids: &[u64], most: Duration) {
         let end = self.now + most;
         while !self.agree(ids) {
@@ -236,7 +236,7 @@ fn members_that_know_one_seed_find_each_other() {
 }
 
 #[test]
-fn a_crashed_member_is_buried_by_all_and_a_restart_brings_it_back() {
+fn a_crashed_member_is_declared_dead_and_rejoins_after_a_restart() {
     let mut net = Net::cluster(2, 5);
     net.settle(&[1, 2, 3, 4, 5], secs(10));
     net.kill(3);
@@ -248,7 +248,7 @@ fn a_crashed_member_is_buried_by_all_and_a_restart_brings_it_back() {
 }
 
 #[test]
-fn loss_repeats_and_delays_bury_nobody() {
+fn loss_duplicates_and_delays_cause_no_false_deaths() {
     for seed in 0..5 {
         let mut net = Net::cluster(seed, 9);
         (net.loss, net.repeats, net.delay) = (100, 100, (millis(1), millis(200)));
@@ -258,9 +258,9 @@ fn loss_repeats_and_delays_bury_nobody() {
     }
 }
 
-/// G6: it was stopped, not the others.
+/// A paused member does not mistake its own pause for a failure of others.
 #[test]
-fn a_member_that_was_stopped_accuses_nobody_when_it_wakes() {
+fn a_paused_member_makes_no_accusation_when_it_resumes() {
     for seed in 0..20 {
         let mut net = Net::cluster(seed, 7);
         net.settle(&[1, 2, 3, 4, 5, 6, 7], secs(10));
@@ -278,7 +278,7 @@ fn a_member_that_was_stopped_accuses_nobody_when_it_wakes() {
     }
 }
 
-/// A split long enough for each side to bury the other heals by itself.
+/// A split that lasts until each side has declared the other dead heals by itself.
 #[test]
 fn a_long_split_heals() {
     for seed in 0..5 {
@@ -310,7 +310,8 @@ fn a_member_that_leaves_is_gone_at_once_and_is_not_called_dead() {
     net.settle(&[1, 2, 3, 4, 5, 6], secs(10));
 }
 
-/// G2: many restarts at once, with loss; each new life outranks what is said of the old one.
+/// Many simultaneous restarts with datagram loss. Each new life overrides the updates about the old
+/// one.
 #[test]
 fn a_mass_restart_settles() {
     let mut net = Net::cluster(4, 9);
@@ -329,7 +330,7 @@ fn a_mass_restart_settles() {
     net.settle(&[1, 2, 3, 4, 5, 6, 7, 8, 9], secs(60));
 }
 
-/// G9: the only seed is down at the start.
+/// The only seed is down at the start.
 #[test]
 fn a_seed_that_comes_up_later_is_found() {
     let mut net = Net::new(5);

@@ -1,4 +1,4 @@
-//! One test a rule: a state, an input, what exactly comes out.
+//! One test per rule: a state, one input, the exact output.
 
 mod bounds;
 
@@ -7,14 +7,14 @@ use crate::membership::wire::{
     Body, Claim, Header, Recipient, SyncMessage, Update, VERSION, Writer, decode,
 };
 
-/// A member 1 that runs, and others played by the test.
+/// A running member 1. The test plays the other members.
 pub(super) struct Bench {
     pub(super) machine: Membership,
     pub(super) now: Instant,
     seqs: alloc::collections::BTreeMap<u64, u64>,
 }
 
-/// A datagram that came out: to whom, its header, body and updates.
+/// A sent datagram: destination, header, body and updates.
 pub(super) type Said = (SocketAddr, Header, Body, Vec<Update>);
 
 /// The first incarnation of a peer's start.
@@ -77,7 +77,7 @@ impl Bench {
         Self { machine, now, seqs: alloc::collections::BTreeMap::new() }
     }
 
-    /// Member 1 with these others, each of which has proven itself.
+    /// Member 1 with these peers, each of which has proven freshness.
     pub(super) fn among(ids: &[u64]) -> Self {
         let mut bench = Self::new();
         ids.iter().for_each(|id| bench.introduce(*id));
@@ -85,7 +85,7 @@ impl Bench {
         bench
     }
 
-    /// A member joins, proves itself and is known.
+    /// Lets a member join and prove freshness.
     pub(super) fn introduce(&mut self, id: u64) {
         self.flush();
         self.receive(id, life(1), Body::Join, &[alive(id, life(1))]);
@@ -93,7 +93,7 @@ impl Bench {
         let [(to, header, Body::AckProve { .. }, _)] = &asked[..] else { panic!("{asked:?}") };
         assert_eq!(*to, address(id));
         self.receive(id, life(1), Body::Ack { echo: header.seq }, &[alive(id, life(1))]);
-        // No time passed; a round trip of nothing is no sample.
+        // No time has passed, and a round-trip time of zero is not a useful sample.
         self.machine.table.contact(MemberId(id)).unwrap().1.take();
     }
 
@@ -116,7 +116,7 @@ impl Bench {
         self.machine.check();
     }
 
-    /// News from a member that has proven itself.
+    /// Delivers updates from a member that has proven freshness.
     pub(super) fn hear(&mut self, id: u64, updates: &[Update]) {
         self.receive(id, life(1), Body::Gossip, updates);
     }
@@ -147,7 +147,7 @@ impl Bench {
         self.machine.check();
     }
 
-    /// Acts on every deadline of so long a time. Nobody answers.
+    /// Runs all timers due within `time`. No peer responds.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while self.machine.deadline().is_some_and(|at| at <= end) {
@@ -156,7 +156,7 @@ impl Bench {
         self.now = end;
     }
 
-    /// Acts on deadlines until a ping goes out; who was asked, and its number.
+    /// Runs timers until a ping is sent. Returns its target and sequence number.
     pub(super) fn until_ping(&mut self) -> (MemberId, u64) {
         self.flush();
         loop {
@@ -238,7 +238,8 @@ fn a_ping_is_answered_with_its_number() {
     assert_eq!(header.incarnation, bench.machine.incarnation());
 }
 
-/// SWIM 3.1: first direct, then through k others, then a suspicion. Lifeguard: the suspect hears of it at once.
+/// SWIM 3.1: a direct ping, then k indirect ones, then a suspicion. Lifeguard: the suspect is
+/// notified immediately.
 #[test]
 fn a_probe_without_an_answer_goes_through_its_steps() {
     let mut bench = Bench::among(&[2, 3, 4, 5, 6]);
@@ -274,7 +275,7 @@ fn any_answer_ends_a_probe() {
     bench.receive(target.0, life(1), Body::Ack { echo: seq }, &[]);
     assert_eq!(bench.machine.probe, None);
 
-    // The next: through another.
+    // The next probe is acked indirectly.
     let (target, _) = bench.until_ping();
     bench.now = bench.now + millis(320);
     bench.machine.on_wakeup(bench.now);
@@ -287,7 +288,7 @@ fn any_answer_ends_a_probe() {
 }
 
 #[test]
-fn an_answer_of_somebody_else_ends_no_probe() {
+fn an_ack_from_another_member_ends_no_probe() {
     let mut bench = Bench::among(&[2, 3]);
     let (target, seq) = bench.until_ping();
     let other = 5 - target.0;
@@ -310,9 +311,9 @@ fn the_direct_wait_follows_the_round_trip_time() {
     assert_eq!(bench.now.since(begun), millis(50), "the least wait, for 20 ms and no deviation");
 }
 
-/// Lifeguard: who pings for another says before the end when there was no answer.
+/// Lifeguard: an indirect prober sends a nack before the probe times out.
 #[test]
-fn a_helper_pings_relays_and_says_when_there_was_no_answer() {
+fn an_indirect_prober_pings_relays_and_sends_a_nack() {
     let mut bench = Bench::among(&[2, 3]);
     let asked = bench.seq(2) + 1;
     bench.receive(2, life(1), Body::PingFor { target: MemberId(3) }, &[]);
@@ -332,9 +333,9 @@ fn a_helper_pings_relays_and_says_when_there_was_no_answer() {
     assert_eq!((*to, *body), (address(2), Body::Relayed { echo: asked }), "late is not too late");
 }
 
-/// Lifeguard, local health: nobody even said that it had no answer either.
+/// Lifeguard, local health: not even a nack arrives.
 #[test]
-fn a_member_that_hears_nothing_becomes_patient_and_recovers() {
+fn missing_nacks_worsen_local_health_and_acks_restore_it() {
     let mut bench = Bench::among(&[2, 3, 4, 5]);
     bench.until_ping();
     bench.pass(millis(760));
@@ -348,7 +349,7 @@ fn a_member_that_hears_nothing_becomes_patient_and_recovers() {
 }
 
 #[test]
-fn helpers_that_say_that_there_was_no_answer_leave_health_alone() {
+fn nacks_leave_local_health_unchanged() {
     let mut bench = Bench::among(&[2, 3, 4, 5]);
     let (target, _) = bench.until_ping();
     bench.wake();
@@ -364,7 +365,7 @@ fn helpers_that_say_that_there_was_no_answer_leave_health_alone() {
     assert_eq!(bench.machine.health(), 0);
 }
 
-/// SWIM 4.2 and Lifeguard: alone 30 s among five, with three confirmations 5 s.
+/// SWIM 4.2 and Lifeguard: the timeout is 30 s with one accuser, and 5 s with three confirmations.
 #[test]
 fn a_suspicion_ends_sooner_the_more_share_it() {
     let mut bench = Bench::among(&[2, 3, 4, 5, 6]);
@@ -382,7 +383,7 @@ fn a_suspicion_ends_sooner_the_more_share_it() {
 }
 
 #[test]
-fn a_refutation_ends_a_suspicion_and_a_silent_suspect_is_buried() {
+fn a_refutation_ends_a_suspicion_and_a_silent_suspect_is_declared_dead() {
     let mut bench = Bench::among(&[2, 3]);
     bench.hear(2, &[suspect(3, life(1), &[2])]);
     bench.hear(3, &[alive(3, life(1).next())]);
@@ -397,7 +398,8 @@ fn a_refutation_ends_a_suspicion_and_a_silent_suspect_is_buried() {
     assert_eq!(bench.machine.present().map(|member| member.id.0).collect::<Vec<_>>(), [1, 2]);
 }
 
-/// SWIM 4.2: of two things said the one with the greater incarnation holds; of one incarnation the graver.
+/// SWIM 4.2: the update with the higher incarnation wins; for equal incarnations, the more severe
+/// state wins.
 #[test]
 fn the_order_in_which_news_comes_does_not_matter() {
     let one = life(1);
@@ -435,9 +437,9 @@ fn an_accused_member_refutes_with_a_greater_incarnation() {
     assert_eq!(bench.machine.incarnation(), mine.next(), "an old accusation needs no refutation");
 }
 
-/// A member whose disk was put back hears of its own later life.
+/// A member whose disk was rolled back learns of its own later life.
 #[test]
-fn above_a_later_life_nothing_is_said_before_it_is_durable() {
+fn an_incarnation_above_a_later_life_is_used_only_once_durable() {
     let mut bench = Bench::among(&[2]);
     let mine = bench.machine.incarnation();
     bench.hear(2, &[alive(1, life(9))]);
@@ -452,9 +454,9 @@ fn above_a_later_life_nothing_is_said_before_it_is_durable() {
     assert_eq!(bench.events(), [Event::Refuted { incarnation: next }]);
 }
 
-/// Lifeguard, buddy notice: the accused hears of it from whoever talks to it.
+/// Lifeguard, buddy system: every datagram to a suspect carries the suspicion.
 #[test]
-fn a_suspect_is_told_whenever_it_is_talked_to() {
+fn every_datagram_to_a_suspect_carries_the_suspicion() {
     let mut bench = Bench::among(&[2, 3]);
     bench.hear(2, &[suspect(3, life(1), &[2])]);
     bench.machine.news = News::default();
@@ -465,9 +467,9 @@ fn a_suspect_is_told_whenever_it_is_talked_to() {
     }
 }
 
-/// SWIM 4.1: an update is told a bounded number of times.
+/// SWIM 4.1: an update is transmitted a bounded number of times.
 #[test]
-fn news_is_told_so_often_and_no_more() {
+fn an_update_is_transmitted_a_bounded_number_of_times() {
     let mut bench = Bench::among(&[2, 3]);
     bench.machine.news = News::default();
     bench.hear(2, &[dead(9, life(4))]);
@@ -515,9 +517,10 @@ fn what_a_member_says_of_itself_can_change() {
     assert_eq!(bench.machine.incarnation(), mine.next(), "nothing was changed");
 }
 
-/// A departure before the first word, and a return: still nothing is said before it is durable.
+/// A member leaves before its first datagram and rejoins. It still sends nothing until its
+/// incarnation is durable.
 #[test]
-fn a_member_that_left_before_its_first_word_waits_when_it_comes_back() {
+fn a_member_that_left_before_its_first_datagram_waits_when_it_rejoins() {
     let (config, now) = (Config::new(CLUSTER), Instant(5));
     let (restored, rng) = (Incarnation::default(), Rng::new(1));
     let mut machine = Membership::new(config, MemberId(1), profile(1), restored, rng, now).unwrap();
@@ -545,7 +548,7 @@ fn others_hear_of_changes_and_of_restarts() {
 }
 
 #[test]
-fn a_departure_is_told_and_ends_in_silence() {
+fn a_departure_is_gossiped_and_ends_in_silence() {
     let mut bench = Bench::among(&[2, 3, 4]);
     let mine = bench.machine.incarnation();
     bench.machine.leave(bench.now);
@@ -563,7 +566,7 @@ fn a_departure_is_told_and_ends_in_silence() {
 }
 
 #[test]
-fn who_left_is_not_thought_dead_and_not_brought_back() {
+fn a_departed_member_is_neither_declared_dead_nor_revived() {
     let mut bench = Bench::among(&[2, 3]);
     bench.hear(3, &[left(3, life(1))]);
     bench.hear(2, &[dead(3, life(1)), suspect(3, life(1), &[2]), alive(3, life(1))]);
@@ -604,9 +607,9 @@ fn equal_views_cost_one_hash_and_different_ones_only_what_differs() {
     assert_eq!(*wanted, [], "it ends here");
 }
 
-/// A death told in a comparison is a suspicion: the accused is heard first.
+/// A death received in a sync counts as a suspicion, so that the accused can refute it.
 #[test]
-fn a_comparison_buries_nobody_at_once() {
+fn a_sync_declares_no_present_member_dead() {
     let mut bench = Bench::among(&[2, 3]);
     let updates = alloc::vec![dead(3, life(1)), dead(9, life(1))];
     let records = SyncMessage::Records { updates, wanted: Vec::new() };
@@ -647,7 +650,7 @@ fn memory_is_bounded() {
     assert!(bench.machine.counters().full > 0);
 }
 
-/// News that comes while it leaves does not take its own place.
+/// Updates received while a member leaves do not take its own slot in the table.
 #[test]
 fn a_member_that_comes_back_finds_room_for_itself() {
     let mut bench = Bench::with(Config { members_max: 3, ..Config::new(CLUSTER) });
@@ -661,7 +664,7 @@ fn a_member_that_comes_back_finds_room_for_itself() {
 }
 
 #[test]
-fn seeds_are_asked_again_and_again_with_growing_pauses() {
+fn seeds_are_retried_with_exponential_backoff() {
     let mut bench = Bench::new();
     bench.machine.join(bench.now, &[address(9)]);
     let mut asked = Vec::new();
@@ -677,7 +680,7 @@ fn seeds_are_asked_again_and_again_with_growing_pauses() {
 }
 
 #[test]
-fn a_seed_says_why_it_does_not_let_a_member_in() {
+fn a_failed_join_reports_its_cause() {
     let mut bench = Bench::new();
     bench.machine.join(bench.now, &[address(5), address(6), address(7), address(8), address(1)]);
     let joins = bench.flush().datagrams;
@@ -688,7 +691,7 @@ fn a_seed_says_why_it_does_not_let_a_member_in() {
     version[32] = VERSION + 1;
     bench.machine.on_datagram(bench.now, address(6), &version);
     bench.machine.on_datagram(bench.now, address(7), b"HTTP/1.1 400 Bad Request");
-    // Through another name this member met itself.
+    // This member reached itself through another address.
     let own = joins.iter().find(|(to, _)| *to == address(8)).unwrap().1.clone();
     bench.machine.on_datagram(bench.now, address(1), &own);
 

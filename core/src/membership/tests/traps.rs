@@ -4,7 +4,7 @@ use super::rules::{Bench, alive, datagram, dead, left, life, read, suspect};
 use super::*;
 use crate::membership::wire::{Body, SyncMessage, Update};
 
-/// G1: Alive@1, Dead@1, Dead@10, then a late Alive@2 must not bring it back.
+/// After Alive@1, Dead@1 and Dead@10, a late Alive@2 must not revive the member.
 #[test]
 fn g1_later_evidence_raises_the_incarnation_of_the_dead() {
     let mut bench = Bench::among(&[2]);
@@ -18,7 +18,7 @@ fn g1_later_evidence_raises_the_incarnation_of_the_dead() {
     assert_eq!(bench.state(9), Some(State::Alive), "it refuted");
 }
 
-/// G1, for every state and every later evidence.
+/// A later update raises the incarnation, for every pair of states.
 #[test]
 fn g1_later_evidence_always_raises() {
     let one = life(1);
@@ -35,8 +35,8 @@ fn g1_later_evidence_always_raises() {
     }
 }
 
-/// G2: the first thing that a restarted member says outranks all that was said of its earlier life, however
-/// often it had refuted there, also when what it had said was never stored.
+/// A restarted member's first incarnation overrides all updates about its earlier life, however
+/// often it refuted in that life, and even if those incarnations were never persisted.
 #[test]
 fn g2_a_restart_outranks_everything_said_before() {
     let mut restored = Incarnation::default();
@@ -53,7 +53,8 @@ fn g2_a_restart_outranks_everything_said_before() {
     }
 }
 
-/// G3: an accusation against an unknown member is passed on, and who told it is asked.
+/// An accusation against an unknown member is gossiped on, and its sender is asked for the member's
+/// profile.
 #[test]
 fn g3_an_accusation_against_a_stranger_is_passed_on_and_asked_about() {
     let mut bench = Bench::among(&[2, 3]);
@@ -76,9 +77,9 @@ fn g3_an_accusation_against_a_stranger_is_passed_on_and_asked_about() {
     );
 }
 
-/// G3, the other side.
+/// The receiver of a `Pull` responds with its entry for the member.
 #[test]
-fn g3_who_is_asked_about_a_member_tells_what_it_knows() {
+fn g3_a_pull_returns_the_profile_and_the_state() {
     let mut bench = Bench::among(&[2, 3]);
     bench.hear(3, &[suspect(2, life(1), &[3])]);
     bench.machine.news = News::default();
@@ -92,9 +93,9 @@ fn g3_who_is_asked_about_a_member_tells_what_it_knows() {
     assert_eq!(bench.said().len(), 0);
 }
 
-/// G4: death is told, and who is dead is not added again, neither by a datagram nor by a comparison.
+/// A death is gossiped, and neither a datagram nor a sync revives the dead member.
 #[test]
-fn g4_a_ghost_is_not_added_again() {
+fn g4_a_dead_member_is_not_added_again() {
     let mut bench = Bench::among(&[2, 3]);
     bench.hear(2, &[suspect(3, life(1), &[2, 1])]);
     bench.pass(secs(6));
@@ -114,18 +115,19 @@ fn g4_a_ghost_is_not_added_again() {
     assert!(!bench.events().iter().any(|event| matches!(event, Event::Joined(_))));
 }
 
-/// G5: who has a member's address now does not answer for it.
+/// The new owner of a member's address does not respond in its place.
 #[test]
 fn g5_a_ping_for_the_former_owner_of_the_address_is_not_answered() {
     let mut bench = Bench::among(&[2]);
     bench.receive(2, life(1), Body::Ping { to: MemberId(7).into() }, &[]);
     assert_eq!((bench.said().len(), bench.machine.counters().misdirected), (0, 1));
-    // Nor is one from a stranger.
+    // The same holds for a ping from an unknown member.
     bench.receive(3, life(1), Body::Ping { to: MemberId(7).into() }, &[]);
     assert_eq!((bench.said().len(), bench.machine.counters().misdirected), (0, 2));
 }
 
-/// G5: what an earlier life of a member sent does not count, and an answer of another member is none.
+/// Datagrams from an earlier life of a member are ignored, and an ack from another member does not
+/// count.
 #[test]
 fn g5_an_earlier_life_does_not_count() {
     let mut bench = Bench::among(&[2]);
@@ -135,13 +137,13 @@ fn g5_an_earlier_life_does_not_count() {
     assert_eq!(bench.state(3), Some(State::Alive));
     assert_eq!((bench.machine.counters().stale, bench.said().len()), (1, 0));
 
-    // If it is the member itself, put back to an earlier state, it is told.
+    // The sender may have been rolled back, so it is sent its later life.
     bench.receive(2, life(1), Body::Join, &[alive(2, life(1))]);
     let said = bench.said();
     assert!(said[0].3.contains(&alive(2, life(2))), "{said:?}");
 }
 
-/// G6: it was this member that did not run.
+/// A member's own pause does not count against other members.
 #[test]
 fn g6_a_stopped_member_gives_no_verdict_when_it_wakes() {
     let mut bench = Bench::among(&[2, 3, 4, 5]);
@@ -155,13 +157,14 @@ fn g6_a_stopped_member_gives_no_verdict_when_it_wakes() {
     assert_eq!(bench.state(5), Some(State::Suspect), "its time did not run");
     assert_eq!(bench.machine.health(), 1);
 
-    // What waited in the socket is read now.
+    // The datagrams that waited in the socket are read now.
     bench.hear(5, &[alive(5, life(1).next())]);
     bench.receive(target.0, life(1), Body::Ack { echo: ping }, &[]);
     assert_eq!(bench.state(5), Some(State::Alive));
 }
 
-/// G6: a suspicion that was nearly over when the process stopped waits for what is in the socket.
+/// A suspicion that had nearly expired when the process paused waits until the socket has been
+/// read.
 #[test]
 fn g6_a_suspicion_does_not_end_right_after_a_pause() {
     let mut bench = Bench::among(&[2, 3]);
@@ -177,7 +180,7 @@ fn g6_a_suspicion_does_not_end_right_after_a_pause() {
     assert_eq!(bench.state(3), Some(State::Dead), "but it ends");
 }
 
-/// G8: nothing of another cluster counts, whatever address it comes from.
+/// Datagrams from another cluster are ignored, regardless of their address.
 #[test]
 fn g8_another_cluster_changes_nothing() {
     let mut bench = Bench::among(&[2]);
@@ -198,7 +201,7 @@ fn g8_another_cluster_changes_nothing() {
     assert_eq!(updates, [], "and learns nothing");
 }
 
-/// G10: nobody can send to a wildcard or to port 0.
+/// A wildcard address or port 0 cannot be a destination.
 #[test]
 fn g10_a_wildcard_is_no_address() {
     for wrong in ["0.0.0.0:7000", "[::]:7000", "10.0.0.1:0", "224.0.0.1:7000", "255.255.255.255:1"]
@@ -219,7 +222,7 @@ fn g10_a_wildcard_is_no_address() {
             assert!(matches!(error, ProfileError::Address { .. }), "{error}");
         }
     }
-    // A peer that says so is not believed.
+    // A peer's profile with such an address is rejected.
     let mut bench = Bench::among(&[2]);
     let nowhere = Profile { datagram: "0.0.0.0:1".parse().unwrap(), ..profile(9) };
     let (member, incarnation) = (MemberId(9), life(1));
@@ -227,7 +230,7 @@ fn g10_a_wildcard_is_no_address() {
     assert_eq!((bench.state(9), bench.machine.counters().malformed), (None, 1));
 }
 
-/// X10: a datagram counts once.
+/// A datagram is accepted only once.
 #[test]
 fn x10_a_repeated_datagram_changes_nothing() {
     let mut bench = Bench::among(&[2, 3]);
@@ -245,10 +248,10 @@ fn x10_a_repeated_datagram_changes_nothing() {
     assert_eq!(bench.machine.table, before.table);
 }
 
-/// X10: what was recorded before a restart of this member does not count after it, although it knows nothing any
-/// more of what it had seen; nor does what a member sent whom all have forgotten.
+/// Datagrams recorded before this member's restart are ignored after it, although the replay
+/// windows are lost. So are datagrams from a member that the cluster has forgotten.
 #[test]
-fn x10_what_was_recorded_before_a_restart_changes_nothing() {
+fn x10_datagrams_replayed_after_a_restart_change_nothing() {
     let mut recorded = Vec::new();
     for seq in 0..50 {
         let news = [alive(9, life(1)), dead(3, life(7)), alive(2, life(1))];
@@ -290,7 +293,7 @@ fn x10_what_was_recorded_before_a_restart_changes_nothing() {
     }
 }
 
-/// X10: an answer proves something only to the question that was asked of that member.
+/// An ack proves freshness only if it matches a query sent to that member.
 #[test]
 fn x10_a_proof_fits_its_question() {
     let mut bench = Bench::new();
@@ -305,7 +308,7 @@ fn x10_a_proof_fits_its_question() {
     assert_eq!(bench.state(3), None, "a question is answered once");
 }
 
-/// X1, X3: a length that is claimed reserves nothing.
+/// A length field alone allocates no memory.
 #[test]
 fn x1_a_claimed_length_is_refused() {
     let mut bench = Bench::among(&[2]);
@@ -321,7 +324,7 @@ fn x1_a_claimed_length_is_refused() {
     assert!(postcard::from_bytes::<SyncMessage>(&too_many_buckets).is_err());
 }
 
-/// X3: what a datagram becomes in memory is a small multiple of its length.
+/// A decoded datagram takes a small multiple of its length in memory.
 #[test]
 fn x3_a_datagram_holds_few_updates() {
     let shortest = dead(1, life(1));

@@ -24,7 +24,7 @@ pub(super) struct Callers {
     leases: Leases,
     /// The calls that callers are yet to make.
     agenda: BTreeSet<(Instant, usize, Call)>,
-    /// Their unanswered calls, with the deadlines.
+    /// Their pending calls, with the deadlines.
     calls: BTreeMap<RequestId, (Instant, usize, Call)>,
     /// Unanswered calls of `leases` to the router.
     asked: BTreeMap<RequestId, CallPurpose>,
@@ -40,8 +40,8 @@ pub(super) struct Caller {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Stage {
     Asking,
-    /// It counts on its lease up to `until`, also after a report of its loss: it needs that time
-    /// to stop.
+    /// The caller relies on its lease until `until`, even after a report of its loss, because it
+    /// needs that time to stop.
     Holding {
         token: Token,
         until: Instant,
@@ -132,7 +132,7 @@ impl Callers {
         }
     }
 
-    /// A counter would tell states apart by calls that are long answered.
+    /// A counter would distinguish states by calls that completed long ago.
     fn own_call(&mut self, what: CallPurpose) -> RequestId {
         let last = self.asked.keys().next_back();
         let request = last.map_or(RequestId::internal(0), |last| last.next());

@@ -29,7 +29,7 @@ fn exclusive() {
     explore([&[kept("a")], &[kept("b")]], &CRASHES, &[HAND_OVER]);
 }
 
-/// One lease runs out, and its holder releases it too late. The other one is kept.
+/// One lease expires, and its holder releases it too late. The other is renewed automatically.
 #[test]
 fn unkept() {
     let unkept = Plan { keep: false, lease: ms(700), hold: Some(ms(800)), ..plan("a") };
@@ -44,7 +44,7 @@ fn renewed() {
     explore([&[renewed], &[lead("b")]], &CRASHES, &[HAND_OVER, EXPIRY]);
 }
 
-/// A waiter's patience ends in the moment in which the only permit is released.
+/// A waiter times out at the moment when the only permit is released.
 #[test]
 fn impatient() {
     let permit = |holder| Plan { want: Want::Permit { create: Some(1) }, ..plan(holder) };
@@ -68,14 +68,14 @@ fn permits() {
     explore([&two, &[permit("b")]], &CRASHES, &[TWO_HOLDERS, HAND_OVER]);
 }
 
-/// A client stands still for longer than its lease or its place, or an election outlasts a lease.
+/// A client pauses for longer than its lease or its queue place, or an election outlasts a lease.
 #[test]
 fn paused() {
     let long = Plan { hold: Some(ms(1000)), ..plan("a") };
     explore([&[long], &[plan("b")]], &PAUSES, &[HAND_OVER, LOSS]);
 }
 
-/// The search can fail, and the allowance for drift has no percent to spare.
+/// Shows that the search can fail, and that the allowance for clock drift is tight.
 #[test]
 #[should_panic(expected = "HOLDERS")]
 fn a_clock_beyond_the_bound_is_noticed() {
@@ -85,7 +85,7 @@ fn a_clock_beyond_the_bound_is_noticed() {
     search(&[start], &Rows::default());
 }
 
-/// Searches a configuration, in which the `expected` situations must come about.
+/// Searches a configuration, which must reach the `expected` situations.
 fn explore(plans: [&[Plan]; 2], faults: &Faults, expected: &[&str]) {
     let programs = plans.map(Callers::new);
     let run = |clocks: &[[u64; 3]], budget| {
@@ -130,12 +130,12 @@ const fn budget(crashes: u8, messages: u8, delays: u8) -> Budget {
     Budget { crashes, messages, delays }
 }
 
-/// What one caller does.
+/// The behaviour of one caller.
 #[derive(Clone, Copy, Hash)]
 struct Plan {
     holder: &'static str,
     want: Want,
-    /// When it asks.
+    /// When it acquires.
     start: Duration,
     wait: Duration,
     /// The time for each call, beyond `wait`.
@@ -148,7 +148,7 @@ struct Plan {
     hold: Option<Duration>,
 }
 
-/// A patient caller that holds a kept lock for a moment.
+/// A caller with a long wait that briefly holds an automatically renewed lock.
 fn plan(holder: &'static str) -> Plan {
     Plan {
         holder,
@@ -170,7 +170,7 @@ const fn ms(millis: u64) -> Duration {
 const GROUP: GroupId = GroupId(1);
 const NAME: &str = "x";
 const HOLD: Duration = ms(200);
-/// A caller that waits for this time must have its turn.
+/// A caller that waits for this time must get the lock.
 const PATIENCE: Duration = ms(30_000);
 const CRASHES: Faults = Faults {
     crashes: &[

@@ -1,4 +1,4 @@
-//! What must hold between the callers and the shard. `sim/EXPLORED.md` lists the rules by name.
+//! The invariants between the callers and the shard. `sim/EXPLORED.md` lists the rules by name.
 
 use alloc::vec::Vec;
 
@@ -16,7 +16,7 @@ use crate::shard::semaphore::command::{Holder, SemaphoreQuery, Want};
 #[derive(Clone, Default, Hash)]
 pub(super) struct Rows {
     held: Vec<Token>,
-    /// In the order in which they came.
+    /// The waiters, in arrival order.
     waiting: Vec<Token>,
     /// The greatest token that was ever held.
     greatest: Token,
@@ -66,7 +66,8 @@ impl Rows {
     }
 }
 
-/// The callers that count on a lease, each by its own clock, fit beside each other and have rows.
+/// Checks that the callers that rely on a lease, each by its own clock, are mutually compatible and
+/// have rows.
 fn check_holders(cluster: &Cluster<Callers>, holders: &[Holder], situations: &mut Situations) {
     let mut counting = Vec::new();
     for host in &cluster.clients {

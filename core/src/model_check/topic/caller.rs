@@ -1,4 +1,4 @@
-//! A script of calls over the real `Consumer` and `Coordinator`, joined as in `node/topics.rs`.
+//! A script of calls over the real `Consumer` and `Coordinator`, joined as in `node/topic.rs`.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -23,7 +23,7 @@ use crate::transaction::coordinator::{self, Coordinator};
 /// One line of a script. Each begins when the one before has ended.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Act {
-    /// Claims one log of `in`, with this wait. Without a claim the script ends.
+    /// Claims one record of `in`, with this wait. Without a claim the script ends.
     Claim(Duration),
     /// Acks the claim, and commits the caller's name to `out`.
     Ack,
@@ -31,7 +31,7 @@ pub(super) enum Act {
     /// Commits this body to both topics, or to `in` alone.
     Both(&'static str),
     Plain(&'static str),
-    /// Makes or destroys the proc of this topic.
+    /// Creates or destroys the proc of this topic.
     Create(&'static str),
     Destroy(&'static str),
 }
@@ -40,7 +40,7 @@ pub(super) enum Act {
 pub(super) struct Caller {
     pub(super) name: &'static str,
     pub(super) script: &'static [Act],
-    /// Of the lines that have ended.
+    /// The replies to the completed lines.
     pub(super) replies: Vec<Reply>,
     /// When the next line begins.
     wakes: Option<Instant>,
@@ -188,7 +188,7 @@ impl Program for Caller {
         is_busy
     }
 
-    /// A try is repeated at whole seconds only, as in the search of transactions.
+    /// Attempts are retried only at whole seconds, as in the search of transactions.
     fn deadline(&self) -> Option<Instant> {
         let again = self.coordinator.deadline().map(|at| Instant(at.0.next_multiple_of(SECOND)));
         [again, self.consumer.deadline(), self.wakes].into_iter().flatten().min()

@@ -23,14 +23,15 @@ use crate::shard::topic::id::Offset;
 use crate::shard::transaction::command::{Op, TransactionCommand};
 use crate::topic::consumer::ops_of;
 
-/// Both want the one log, and ack it with an output in the other group. One does not wait.
+/// Both clients claim the only record, and ack it with an output in the other group. One does not
+/// wait.
 #[test]
 fn two_consumers() {
     let scripts: Scripts = [&[Act::Claim(PATIENT), Act::Ack], &[Act::Claim(ZERO), Act::Ack]];
     explore(&with_log(), scripts, &[PINNED, SECOND_CLAIM, FENCED, NOTHING]);
 }
 
-/// The first holder acks in the moment of its time-out, while the second one takes over.
+/// The first holder acks at the moment of its timeout, while the second takes over.
 #[test]
 fn late_ack() {
     let late = &[Act::Claim(ZERO), Act::Sleep(TIMEOUT), Act::Ack];
@@ -44,13 +45,13 @@ fn two_committers() {
     explore(&[], [&[Act::Both("a"), Act::Plain("b")], &[Act::Both("c")]], &[UNRESOLVED, BETWEEN]);
 }
 
-/// The proc exists. One makes it again while the other destroys it.
+/// The proc exists. One client creates it again while the other destroys it.
 #[test]
 fn create_against_destroy() {
     explore(&create(IN), [&[Act::Create(IN)], &[Act::Destroy(IN)]], &[NAME_IN_DOUBT, MADE_AGAIN]);
 }
 
-/// One makes and destroys the proc while the other wants its name for another topic.
+/// One client creates and destroys the proc while the other wants its name for another topic.
 #[test]
 fn one_name_for_two_topics() {
     let scripts: Scripts = [&[Act::Create(IN), Act::Destroy(IN)], &[Act::Create(OUT)]];

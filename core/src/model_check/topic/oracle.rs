@@ -1,4 +1,4 @@
-//! What must hold of both topics, the proc and its name. `sim/EXPLORED.md` lists the rules.
+//! The invariants of both topics, the proc and its name. `sim/EXPLORED.md` lists the rules.
 
 use alloc::vec::Vec;
 use core::ops::Bound::Unbounded;
@@ -15,14 +15,14 @@ use crate::shard::topic::query::{Log, ProcInfo, TopicAnswer, TopicQuery};
 
 #[derive(Clone, Default, Hash)]
 pub(super) struct Rules {
-    /// What each group has shown last.
+    /// The last observed state of each group.
     shown: [Option<Hashed<Shown>>; 2],
     /// The topics that have had the proc, in order.
     made: Vec<&'static str>,
     is_destroyed: bool,
 }
 
-/// What a group has of its topic, with whether a question about that would wait for a lock.
+/// A group's state of its topic, and whether a query for it would wait for a lock.
 #[derive(Clone, Hash)]
 struct Shown {
     /// The hash of the group.

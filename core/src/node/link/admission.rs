@@ -8,24 +8,24 @@ use crate::registry::genesis::Genesis;
 use crate::registry::is_called;
 use crate::wire::message::{Identity, Refusal};
 
-/// What this node knows when it judges a peer.
+/// The node state that is needed to validate a peer's handshake.
 pub(crate) struct Admission<'a> {
-    /// What it would say of itself.
+    /// This node's identity.
     pub(crate) me: &'a Identity,
-    /// Members by id with name, and birth where it is agreed on.
+    /// The known members by id, each with its name and, once agreed, its birth.
     pub(crate) members: &'a BTreeMap<MemberId, (String, Option<u64>)>,
-    /// The starts in which they were let in last.
+    /// The start in which each member was last admitted.
     pub(crate) boots: &'a BTreeMap<MemberId, Boot>,
-    /// Who was registered, and is not any more.
+    /// The members that are no longer registered.
     pub(crate) former: &'a BTreeSet<MemberId>,
     /// The version of the cluster's entries.
     pub(crate) version: u16,
-    /// A genesis that this node holds: whom it names may have founded the cluster.
+    /// A proposed genesis that this node holds. Its members may already have created the cluster.
     pub(crate) held: Option<&'a Genesis>,
 }
 
 impl Admission<'_> {
-    /// True for a member that is not registered: it may talk, to ask for that.
+    /// Whether a member is unregistered. It may connect in order to register.
     pub(super) fn is_unregistered(&self, peer: MemberId) -> bool {
         peer.is_joiner() && !self.members.contains_key(&peer)
     }
@@ -66,12 +66,13 @@ impl Admission<'_> {
             return Err(Refusal::Agreement);
         }
         let Some((name, birth)) = self.members.get(&peer.member) else {
-            // A former member on a copy of its directory is not who has left: what it did since then is lost. So is what
-            // one has promised that founds a cluster.
+            // Refuse a former member on a copy of its data directory, which lacks its later writes.
+            // The same applies to the acknowledgements of a member of the held genesis.
             if self.former.contains(&peer.member) || self.is_held(peer.member) {
                 self.check_start(peer)?;
             }
-            // Who is not registered yet may ask for it, once there is a cluster; whom a joiner finds it believes.
+            // An unregistered member may connect once the cluster exists. A joining member trusts
+            // any member that it finds.
             let may_join = joins(peer.member) && self.me.cluster.is_some();
             return match may_join || joins(self.me.member) {
                 true if is_full => Err(Refusal::Full),
@@ -79,13 +80,15 @@ impl Admission<'_> {
                 false => Err(Refusal::Stranger),
             };
         };
-        // Also of one whose name another member has taken: what it holds may be needed.
+        // A member whose name was taken over is still admitted, because its replicas may be needed.
         if !is_called(name, &peer.name) {
             return Err(Refusal::Stranger);
         }
-        // Until the founders have agreed nobody has promised anything, and a directory may be made anew.
+        // Before the initial members agree, nothing has been acknowledged, so a data directory may
+        // be recreated.
         let Some(birth) = birth else { return Ok(()) };
-        // Another birth than the founders agreed on: the directory is not the one that made promises.
+        // The birth differs from the agreed one, so this is not the data directory that
+        // acknowledged writes.
         if *birth != peer.birth {
             return Err(Refusal::Wiped);
         }

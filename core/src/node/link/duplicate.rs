@@ -1,33 +1,35 @@
-//! Two starts of one member that speak at the same time: the one that is connected and answers stays.
+//! Duplicate members: when two starts of one member run at the same time, the one that is connected
+//! and responsive keeps the link.
 //!
-//! A machine that was cloned, or a copy of a data directory that was started beside the original, introduces itself
-//! as the next start of its member. Let in, it would take the original's place with an older state. A process that
-//! died closes its connections, so a real restart finds no rival. After a power cut the old connection is silent: it
-//! is asked once, and given up an election time-out later; the newcomer gets in at its next dial.
+//! A cloned machine, or a copy of a data directory that runs beside the original, presents itself
+//! as the member's next start. If it were admitted, it would replace the original with older state.
+//! A process that dies closes its connections, so a real restart finds no rival. After a power
+//! failure the old connection is silent. It is pinged once and closed an election timeout later,
+//! and the new start is admitted at its next dial.
 //!
-//! Only the pong to that question is an answer. Anything else may have been sent by a start that is dead: a bad network
-//! brings it seconds later.
+//! Only the pong to that ping proves liveness. Any other message may come from a dead start,
+//! delayed for seconds by the network.
 
 use super::{Links, Stage};
 use crate::ids::{Boot, ConnId, MemberId};
 use crate::time::Instant;
 
-/// How a newcomer stands to the link that its member has.
+/// The result of checking a new connection against its member's existing link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DuplicateCheck {
     /// No other start of this member is connected.
     Free,
-    /// Another one is. Whether it lives is open: the newcomer may come again, and this connection is to be asked for
-    /// a sign of life, unless it was asked already.
+    /// Another start is connected, and its liveness is not yet known. The newcomer may retry. Holds
+    /// the connection to ping, unless it has already been pinged.
     Open(Option<ConnId>),
-    /// The other one has answered: the newcomer runs on a copy.
+    /// The other start has responded, so the newcomer runs on a copy.
     Lost,
-    /// The other one did not answer in time: its connection is to be given up.
+    /// The other start did not respond in time, so its connection must be closed.
     Won(ConnId),
 }
 
 impl Links {
-    /// A start of this member wants to be let in.
+    /// Checks whether start `boot` of a member may be admitted.
     pub(crate) fn check_duplicate(
         &mut self,
         now: Instant,
@@ -45,7 +47,7 @@ impl Links {
         }
         match state.asked {
             Some((_, pings)) if state.pongs >= pings => {
-                // The next newcomer may come much later: then its word is old.
+                // The next newcomer may arrive much later, when this pong is stale.
                 state.asked = None;
                 DuplicateCheck::Lost
             }
@@ -58,7 +60,7 @@ impl Links {
         }
     }
 
-    /// Whether another start of this member is connected: one that came while this one waited to be believed.
+    /// Whether another start of this member connected while this connection was pending.
     pub(super) fn has_rival(&self, conn: ConnId, peer: MemberId) -> bool {
         let link = self.up.get(&peer).and_then(|link| self.conns.get(link));
         link.is_some_and(|link| link.stage == Stage::Up(peer) && link.boot != self.boot_of(conn))

@@ -1,12 +1,15 @@
-//! Connections and the handshake: who may talk to this node, and over which connection.
+//! Connections and the handshake, which decides whether a peer is admitted and which connection is
+//! its link.
 //!
-//! Of two members the one with the lower id dials first; a client dials every member. The dialler says `Hello`, the
-//! other side `Welcome` or `Refuse`. A link is up only when the peer's start counter is durable here: otherwise a
-//! peer whose disk was rolled back could be believed again after this member's own crash.
+//! Of two members, the one with the lower id dials first. A client dials every member. The dialler
+//! sends `Hello`, and the other side responds with `Welcome` or `Refuse`. A link is up only once
+//! the peer's start counter is durable on this member. Otherwise, after a crash, this member could
+//! admit a peer whose disk was rolled back.
 //!
-//! Each member that the directory has is a *target*, dialled where the directory has it for as long as it is there. An
-//! address that this node was told is a *seed*: it is dialled as long as that can lead to somebody who is not connected,
-//! and no directory says better where to find him. What answers at one address takes nobody's place at another.
+//! Each registered member is a *target*, which is dialled at its registered address while it is
+//! registered. A configured address is a *seed*. A seed is dialled while it may lead to a
+//! disconnected member for which the registry has no better address. A member that answers at one
+//! address never displaces the target of another member.
 
 mod admission;
 mod duplicate;
@@ -35,13 +38,13 @@ pub(crate) struct Links {
     timers: Timers,
     strangers_max: usize,
     clients_max: usize,
-    /// As many members that are not registered are let in as connections that have not shaken hands.
+    /// Maximum number of connected members that are not registered. Equal to `strangers_max`.
     unregistered_max: usize,
     conns: BTreeMap<ConnId, Conn>,
     up: BTreeMap<MemberId, ConnId>,
-    /// Members that were connected once.
+    /// Members that have been connected at least once.
     reached: BTreeSet<MemberId>,
-    /// By number, in the order in which they came.
+    /// Targets by number, in the order in which they were added.
     targets: BTreeMap<u64, Target>,
     next_target: u64,
     next_dial: u64,
@@ -50,33 +53,35 @@ pub(crate) struct Links {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Conn {
-    /// Which target it was dialled for, though that may be gone; none if it was accepted.
+    /// The target that was dialled, which may since have been removed. `None` for an inbound
+    /// connection.
     target: Option<u64>,
     stage: Stage,
-    /// When anything last came on it.
+    /// When the last message arrived.
     heard: Instant,
-    /// When it was asked for a sign of life because another start of its member came, and how many pings had been
-    /// sent then, that one included.
+    /// Set when another start of the peer caused a liveness ping: its time, and the number of pings
+    /// sent up to and including it.
     asked: Option<(Instant, u64)>,
-    /// Pings that were sent on it, and pongs that came: they answer in order.
+    /// The number of pings sent. `pongs` counts the responses, which arrive in order.
     pings: u64,
     pongs: u64,
-    /// Which start of the peer's speaks on it, once it has said so...
+    /// The peer's start, once the handshake has identified it.
     boot: Boot,
-    /// ... and the version that both speak; 0 before.
+    /// The negotiated protocol version, or 0 before the handshake.
     version: u16,
-    /// Parts of requests that came before the link was up on this side, with their places, and what they weigh.
+    /// Request parts that arrived before the link was up on this side, with their positions.
+    /// `early_weight` is their total size.
     early: Vec<(u64, Part)>,
     early_weight: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
-    /// The handshake must be over by then.
+    /// The handshake must complete by `until`.
     Handshake {
         until: Instant,
     },
-    /// Checked; up when this batch is durable.
+    /// The peer has been validated. The link is up once WAL batch `seq` is durable.
     Pending {
         peer: MemberId,
         seq: LogSeq,
@@ -85,24 +90,24 @@ enum Stage {
     Up(MemberId),
 }
 
-/// An address that is dialled: where the directory has a member, of which there is one for each, or a *seed*, which this
-/// node was told and where somebody may be, one after the other, or several.
+/// An address to dial. It is either a member's registered address, with one target per member, or a
+/// configured *seed*, at which different members may answer over time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Target {
     address: String,
-    /// Who is to be there; none for a seed.
+    /// The member expected at the address, or `None` for a seed.
     member: Option<MemberId>,
-    /// Who answered there last instead, or at all.
+    /// The member that last answered at the address, if it is not `member`.
     found: Option<MemberId>,
     state: TargetState,
     backoff: Duration,
-    /// From when a lost link is dialled without a pause again.
+    /// The earliest time at which a lost link is again redialled without backoff.
     next_quick_dial: Instant,
-    /// Dials in a row that nobody answered.
+    /// The number of consecutive dials that failed to connect.
     failures: u32,
-    /// Dials in a row that led to no link.
+    /// The number of consecutive dials that did not result in a link.
     fruitless: u32,
-    /// The link that it was dialled for was lost, and it was not dialled since.
+    /// Whether the target's link was lost and has not been redialled since.
     was_lost: bool,
     /// The process that listens there has refused this node with [`Refusal::Agreement`].
     has_disagreed: bool,
@@ -116,45 +121,46 @@ enum TargetState {
 }
 
 impl Target {
-    /// Who is there, as far as is known.
+    /// The member at this address, if known.
     fn peer(&self) -> Option<MemberId> {
         self.member.or(self.found)
     }
 
-    /// Is dialled after a while, and after a longer one the next time.
+    /// Schedules the next dial after the current backoff, and doubles the backoff.
     fn wait(&mut self, now: Instant, redial_max: Duration) {
         self.state = TargetState::Idle { dial_at: now + self.backoff };
         self.backoff = (self.backoff * 2).min(redial_max);
     }
 }
 
-/// After so many dials in a row that led to no link a member is also looked for where it was found before.
+/// After this number of consecutive dials without a link, a member is also dialled at the seeds
+/// where it was found before.
 const FRUITLESS: u32 = 3;
 
-/// So many idle times without a sign of life break a link.
+/// A link is closed after this number of idle periods without a message.
 const SILENCE: u32 = 4;
 
-/// A link that was lost, with both its ends alive, is up again within this: it is noticed on either side, and dialled.
+/// The time within which two live members detect a lost link and reconnect.
 pub(crate) fn flap(timers: &Timers) -> Duration {
     timers.election_max * SILENCE * 2 + timers.redial_max
 }
 
-/// What became of a handshake.
+/// The outcome of a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Handshake {
-    /// The peer may talk.
+    /// The peer is admitted.
     Accepted(Box<Accepted>),
-    /// It may not.
+    /// One side has refused the other.
     Refused { peer: Option<MemberId>, reason: Refusal },
 }
 
-/// A peer that may talk.
+/// An admitted peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Accepted {
     pub(crate) peer: Identity,
-    /// Its start counter, if it is new and must be durable first.
+    /// The peer's start counter, if it is new and must be persisted first.
     pub(crate) new_boot: Option<Boot>,
-    /// What the dialled side said.
+    /// The peer's `Welcome`, if this node dialled.
     pub(crate) welcome: Option<Welcome>,
 }
 
@@ -175,8 +181,8 @@ impl Links {
         }
     }
 
-    /// The address of a member is another now, or there is nothing to dial it for any more. A link that is up stays for as
-    /// long as the other side keeps it.
+    /// Changes a member's address, or stops dialling the member if `address` is `None`. An
+    /// established link stays up until the peer closes it.
     pub(crate) fn readdress(&mut self, now: Instant, member: MemberId, address: Option<&String>) {
         let Some(address) = address else {
             self.targets.retain(|_, target| target.member != Some(member));
@@ -187,18 +193,18 @@ impl Links {
         let Some(target) = self.targets.values_mut().find(is_its).filter(moved) else { return };
         target.address.clone_from(address);
         target.backoff = self.timers.redial_min;
-        // What is under way there does not count any more.
+        // Abandon any dial or handshake at the old address.
         let is_up = |conn| matches!(self.conns.get(&conn), Some(Conn { stage: Stage::Up(_), .. }));
         if !matches!(target.state, TargetState::Connected(conn) if is_up(conn)) {
             target.state = TargetState::Idle { dial_at: now };
         }
-        // It may not be any more where it was found.
+        // The member may no longer be at the other addresses where it was found.
         for target in self.targets.values_mut().filter(|target| target.member.is_some()) {
             target.found = target.found.filter(|found| *found != member);
         }
     }
 
-    /// Keeps a connection to this member, or to whoever is at this address, from then on.
+    /// Starts maintaining a connection to `member`, or to any member at `address`.
     pub(crate) fn add_target(&mut self, at: Instant, member: Option<MemberId>, address: String) {
         let is_there = |target: &Target| match member {
             Some(_) => target.member == member,
@@ -223,7 +229,8 @@ impl Links {
         self.next_target += 1;
     }
 
-    /// Whether a dial would reach nobody new: a second connection would only take the place of the one that is in use.
+    /// Whether a dial would reach no new member. A second connection would only replace the one in
+    /// use.
     fn is_needless(&self, number: u64, target: &Target) -> bool {
         let is_up = |peer: Option<MemberId>| peer.is_some_and(|peer| self.up.contains_key(&peer));
         if is_up(target.member) || is_up(target.found) {
@@ -240,7 +247,8 @@ impl Links {
         if target.member.is_some() {
             return false;
         }
-        // A seed: where the directory has somebody, or the same one as an earlier seed, it need not be dialled, too.
+        // Skip a seed that is a registered address, or that leads to the same member as another
+        // target.
         let is_listed = |address: &String| {
             let listed = |other: &Target| other.member.is_some() && other.address == *address;
             self.targets.values().any(listed)
@@ -256,7 +264,7 @@ impl Links {
             })
     }
 
-    /// Dials who is due, and closes handshakes that took too long.
+    /// Dials the targets that are due, and closes connections whose handshake has timed out.
     pub(crate) fn drive(&mut self, now: Instant, out: &mut Vec<Output>) {
         let is_due = |target: &Target| matches!(target.state, TargetState::Idle { dial_at } if dial_at <= now);
         let due = self.targets.iter().filter(|(_, target)| is_due(target));
@@ -291,7 +299,7 @@ impl Links {
         }
     }
 
-    /// Something came on a connection.
+    /// Records that a message arrived on a connection.
     pub(crate) fn on_heard(&mut self, now: Instant, conn: ConnId, message: &Message) {
         if let Some(conn) = self.conns.get_mut(&conn) {
             conn.heard = now;
@@ -299,21 +307,21 @@ impl Links {
         }
     }
 
-    /// A connection is asked for a sign of life.
+    /// Records that a ping was sent on a connection.
     pub(crate) fn on_pinged(&mut self, conn: ConnId) {
         if let Some(conn) = self.conns.get_mut(&conn) {
             conn.pings += 1;
         }
     }
 
-    /// Whether something came from this member after a moment, on the connection that is up.
+    /// Whether a message arrived on this member's link later than `after`.
     pub(crate) fn has_heard(&self, member: MemberId, after: Instant) -> bool {
         let conn = self.conn_of(member).and_then(|conn| self.conns.get(&conn));
         conn.is_some_and(|conn| conn.heard > after)
     }
 
-    /// Links on which nothing has come for `idle`, and among them those silent for so long, although they were asked,
-    /// that they are taken for broken.
+    /// The links that have been silent for at least `idle`. The flag is set for those that have
+    /// been silent long enough, despite pings, to count as broken.
     pub(crate) fn idle(&self, now: Instant, idle: Duration) -> Vec<(ConnId, bool)> {
         let up = self.conns.iter().filter(|(_, conn)| matches!(conn.stage, Stage::Up(_)));
         up.filter(|(_, conn)| now.since(conn.heard) >= idle)
@@ -381,7 +389,7 @@ impl Links {
         }
     }
 
-    /// Nobody answers. Returns what to tell of it: the first time since somebody did.
+    /// Handles a failed dial. Returns an event for the first of consecutive failures.
     pub(crate) fn on_connect_failed(&mut self, now: Instant, dial: Dial) -> Option<Event> {
         let redial_max = self.timers.redial_max;
         let (_, target) = self.target_of(dial)?;
@@ -394,7 +402,7 @@ impl Links {
         (target.failures == 1).then_some(Event::PeerFailed { member, address })
     }
 
-    /// A handshake's message. `None` when the connection is not shaking hands (any more).
+    /// Handles a handshake message. Returns `None` if the connection is not in its handshake.
     pub(crate) fn on_handshake(
         &mut self,
         conn: ConnId,
@@ -421,7 +429,8 @@ impl Links {
             // No other message is allowed before the handshake is over.
             return Some(Handshake::Refused { peer: None, reason: Refusal::Stranger });
         };
-        // Between members the cluster's version counts: an older one would not understand what the others write.
+        // A member must support the cluster version, or it could not decode the entries that the
+        // others write.
         let is_client = peer.member.is_client() || admission.me.member.is_client();
         let min = if is_client { VERSION_MIN } else { admission.version.max(VERSION_MIN) };
         if versions.0 > VERSION_MAX || versions.1 < min {
@@ -439,7 +448,8 @@ impl Links {
         Some(Handshake::Accepted(Box::new(Accepted { peer: peer.clone(), new_boot, welcome })))
     }
 
-    /// True when there is no room for one more like this one. What it has itself is given up for the new connection.
+    /// Whether the connection limit for this kind of peer has been reached. A member's own existing
+    /// connection does not count, because the new one replaces it.
     fn is_full_for(&self, member: MemberId, admission: &Admission<'_>) -> bool {
         if member.is_client() {
             return self.clients >= self.clients_max;
@@ -453,8 +463,8 @@ impl Links {
         admission.is_unregistered(member) && unregistered.count() >= self.unregistered_max
     }
 
-    /// At the address that was dialled there is this node itself. An address that is a member's is dialled on: the
-    /// member may come back to it.
+    /// Drops a seed at which this node has reached itself. A member's address is still dialled,
+    /// because that member may return to it.
     pub(crate) fn on_dialled_itself(&mut self, conn: ConnId) {
         let Some(number) = self.conns.get(&conn).and_then(|conn| conn.target) else { return };
         if self.targets.get(&number).is_some_and(|target| target.member.is_none()) {
@@ -468,13 +478,14 @@ impl Links {
         Some(&self.targets.get(&number)?.address)
     }
 
-    /// How many dials in a row led to no link at an address; none if it is not dialled.
+    /// The number of consecutive dials of an address that did not result in a link, or `None` if
+    /// the address is not a target.
     pub(crate) fn fruitless_at(&self, address: &str) -> Option<u32> {
         let there = self.targets.values().filter(|target| target.address == address);
         there.map(|target| target.fruitless).max()
     }
 
-    /// Notes that a dialled peer has other terms of founding. True the first time.
+    /// Notes that a dialled peer has different bootstrap settings. Returns true the first time.
     pub(crate) fn note_disagreement(&mut self, conn: ConnId) -> bool {
         let target = self.conns.get(&conn).and_then(|conn| self.targets.get_mut(&conn.target?));
         target.is_some_and(|target| !core::mem::replace(&mut target.has_disagreed, true))
@@ -489,13 +500,13 @@ impl Links {
         self.conns.keys().copied().filter(|conn| *conn != kept).collect()
     }
 
-    /// Nobody is dialled at this address any more, unless the directory has a member there.
+    /// Stops dialling a seed. A member that is registered at the same address is still dialled.
     pub(crate) fn forget_seed(&mut self, address: &str) {
         let is_it = |target: &Target| target.member.is_none() && target.address == address;
         self.targets.retain(|_, target| !is_it(target));
     }
 
-    /// Who answers at the address that was dialled.
+    /// Records which member answered at the dialled address.
     pub(crate) fn identify(&mut self, now: Instant, conn: ConnId, peer: MemberId) {
         let Some(number) = self.conns.get(&conn).and_then(|conn| conn.target) else { return };
         let Some(target) = self.targets.get_mut(&number) else { return };
@@ -504,12 +515,13 @@ impl Links {
         }
         target.found = Some(peer).filter(|_| target.member != Some(peer));
         if target.member.is_some_and(|member| member != peer) {
-            // It is another one's connection: this member may come back while that stays.
+            // The connection belongs to another member. Keep dialling, because the expected member
+            // may return while it is open.
             target.state = TargetState::Idle { dial_at: now + self.timers.redial_max };
         }
     }
 
-    /// The peer is believed once this batch is durable.
+    /// Marks a connection as pending until WAL batch `seq` is durable.
     pub(crate) fn hold(
         &mut self,
         conn: ConnId,
@@ -524,7 +536,7 @@ impl Links {
         }
     }
 
-    /// Whether the peer is checked, and only what it said is not durable yet.
+    /// Whether the peer has been validated, and waits for its start counter to become durable.
     pub(crate) fn is_pending(&self, conn: ConnId) -> bool {
         self.pending_peer(conn).is_some()
     }
@@ -534,8 +546,9 @@ impl Links {
         Some(peer)
     }
 
-    /// Keeps a part of a request that came on a connection which is pending: its peer takes it for up, and would send the part
-    /// again only if the connection ended. False: that is more than its window lets it send.
+    /// Buffers a request part that arrived on a pending connection. The peer considers the link up,
+    /// and would resend the part only after a disconnection. Returns false if the peer has exceeded
+    /// its window.
     pub(crate) fn keep_early(&mut self, conn: ConnId, at: u64, part: Part) -> bool {
         let Some(state) = self.conns.get_mut(&conn) else { return true };
         if state.early_weight >= WINDOW {
@@ -546,12 +559,12 @@ impl Links {
         true
     }
 
-    /// What was kept of a connection that is up now.
+    /// Takes the buffered request parts of a connection that is now up.
     pub(crate) fn take_early(&mut self, conn: ConnId) -> Vec<(u64, Part)> {
         self.conns.get_mut(&conn).map(|state| mem::take(&mut state.early)).unwrap_or_default()
     }
 
-    /// Connections whose peer can be believed now.
+    /// The pending connections whose WAL batch is now durable.
     pub(crate) fn ready(&mut self, stored: LogSeq) -> Vec<(ConnId, MemberId, Option<Welcome>)> {
         let mut ready = Vec::new();
         for (&id, conn) in &self.conns {
@@ -564,11 +577,12 @@ impl Links {
         ready
     }
 
-    /// The link is up, unless the two have a better one. Returns the connection that is given up for the other: the
-    /// one that the peer had so far, or this one.
+    /// Makes a connection the link to a peer, unless a preferred one exists. Returns the connection
+    /// to close, which is either the previous link or this one.
     ///
-    /// Of two that the same starts of both have, that of the lower id's dialling stays: each side for itself would
-    /// otherwise keep the later one, which is another for each, and both would end, again and again.
+    /// Of two connections between the same starts, the one that the lower id dialled is kept. If
+    /// each side kept its newer connection, the two could choose differently and close both,
+    /// repeatedly.
     pub(crate) fn set_up(&mut self, me: MemberId, conn: ConnId, peer: MemberId) -> Option<ConnId> {
         let dialled = |conn: &Conn| if conn.target.is_some() { me } else { peer };
         let before = self.up.get(&peer).and_then(|before| self.conns.get(before));
@@ -592,20 +606,20 @@ impl Links {
         self.up.insert(peer, conn)
     }
 
-    /// Forgets a connection. Returns the member to which it was the link.
+    /// Removes a connection. Returns the peer if the connection was its link.
     pub(crate) fn drop_conn(&mut self, now: Instant, conn: ConnId) -> Option<MemberId> {
         let state = self.conns.remove(&conn)?;
         if let Some(target) = state.target.and_then(|number| self.targets.get_mut(&number))
             && target.state == TargetState::Connected(conn)
         {
             if matches!(state.stage, Stage::Handshake { .. }) {
-                // Whoever answers there does not let this node in, or is nobody that it looks for.
+                // The process at the address did not admit this node, or is not a wanted peer.
                 target.fruitless = target.fruitless.saturating_add(1);
                 target.found = None;
             }
             target.wait(now, self.timers.redial_max);
-            // Followers replace a leader that is not back within 100 ms (`raft/succession.rs`).
-            // A link that keeps breaking gets the usual pause.
+            // Redial immediately, because fast failover replaces a leader that is not back within
+            // 100 ms. A link that keeps breaking gets the normal backoff.
             if matches!(state.stage, Stage::Up(_)) && now >= target.next_quick_dial {
                 target.state = TargetState::Idle { dial_at: now };
                 target.next_quick_dial = now + self.timers.redial_max;
@@ -620,13 +634,13 @@ impl Links {
             self.up.remove(&peer);
             for target in self.targets.values_mut() {
                 if target.member.is_some() && target.found == Some(peer) {
-                    target.found = None; // where it comes back is to be seen
+                    target.found = None; // it may return at another address
                 }
                 if target.peer() != Some(peer) {
                     continue;
                 }
                 target.was_lost = true;
-                // Who has dialled dials again, though it may have been at a seed.
+                // The side that dialled redials, even if the lost connection came from a seed.
                 if state.target.is_some()
                     && let TargetState::Idle { dial_at } = &mut target.state
                 {
@@ -643,7 +657,7 @@ impl Links {
         self.reached.contains(&member)
     }
 
-    /// Which start of the peer's speaks on a connection.
+    /// The peer's start on a connection.
     pub(crate) fn boot_of(&self, conn: ConnId) -> Boot {
         self.conns.get(&conn).map_or(Boot(0), |conn| conn.boot)
     }
@@ -652,7 +666,7 @@ impl Links {
         self.up.get(&member).copied()
     }
 
-    /// The version that this node speaks with a member that is connected.
+    /// The protocol version negotiated with a connected member.
     pub(crate) fn speaks_of(&self, member: MemberId) -> Option<u16> {
         Some(self.conns.get(&self.conn_of(member)?)?.version)
     }
@@ -665,7 +679,7 @@ impl Links {
         })
     }
 
-    /// Who speaks on a connection that is up.
+    /// The peer of a connection that is up.
     pub(crate) fn member_of(&self, conn: ConnId) -> Option<MemberId> {
         match self.conns.get(&conn)?.stage {
             Stage::Up(peer) => Some(peer),
@@ -673,7 +687,7 @@ impl Links {
         }
     }
 
-    /// How many addresses are dialled, or were.
+    /// The number of targets.
     pub(crate) fn targets(&self) -> usize {
         self.targets.len()
     }
@@ -700,7 +714,7 @@ impl Links {
     }
 }
 
-/// The version both sides speak, for the `Welcome`.
+/// The highest version that both sides support, for the `Welcome`.
 pub(crate) fn common_version(hello: &Hello) -> u16 {
     hello.version_max.min(VERSION_MAX)
 }

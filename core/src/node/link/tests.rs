@@ -1,4 +1,4 @@
-//! Whom to dial.
+//! The choice of addresses to dial.
 
 use super::*;
 use crate::ids::ClusterId;
@@ -20,7 +20,7 @@ fn me() -> Identity {
     }
 }
 
-/// Who is dialled next, and where.
+/// The next dials and their addresses.
 fn connects(links: &mut Links, now: Instant) -> Vec<(Dial, String)> {
     let mut out = Vec::new();
     links.drive(now, &mut out);
@@ -39,7 +39,7 @@ fn dialled(links: &mut Links, now: Instant) -> Vec<String> {
     connects(links, now).into_iter().map(|(_, address)| address).collect()
 }
 
-/// A dial is answered by this member, and the link is up. Returns the connection that was given up for it.
+/// Answers a dial as this member and brings the link up. Returns the connection that it replaced.
 fn answered(
     links: &mut Links,
     now: Instant,
@@ -57,7 +57,7 @@ fn answered(
     surplus
 }
 
-/// Dials, and finds this node itself there.
+/// Dials an address and reaches this node itself.
 fn dial_itself(links: &mut Links, now: Instant, conn: ConnId) {
     let dial = dials(links, now).pop().expect("it is due");
     links.on_connected(now, conn, Some(dial), &me(), &mut Vec::new());
@@ -65,9 +65,9 @@ fn dial_itself(links: &mut Links, now: Instant, conn: ConnId) {
     links.drop_conn(now, conn);
 }
 
-/// The own address is dialled again when it is another member's, and never given up for that one.
+/// This node's own address is still dialled while it is registered for another member.
 #[test]
-fn an_own_address_may_be_anothers_later() {
+fn the_own_address_may_later_belong_to_another_member() {
     let mut links = Links::new(Timers::default(), 8, 8);
     let mut now = Instant(0);
     links.add_target(now, None, "a".to_string());
@@ -82,7 +82,7 @@ fn an_own_address_may_be_anothers_later() {
     assert_eq!(dials(&mut links, now).len(), 1);
 }
 
-/// A member that was forgotten, and is registered again under its id, is dialled again, where it is by then, and once.
+/// A removed member that registers again under its id is dialled once, at its current address.
 #[test]
 fn a_member_that_was_forgotten_is_dialled_when_it_is_back() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -104,9 +104,9 @@ fn a_member_that_was_forgotten_is_dialled_when_it_is_back() {
     assert!(out.len() == 1 && out.iter().all(is_there), "{out:?}");
 }
 
-/// So is one that was connected all the while.
+/// A removed member that stayed connected and registers again is redialled when its link is lost.
 #[test]
-fn a_member_that_was_forgotten_and_stayed_connected_is_dialled_when_its_link_is_lost() {
+fn a_removed_member_that_stayed_connected_is_redialled_later() {
     let mut links = Links::new(Timers::default(), 8, 8);
     let (member, mut now) = (MemberId::joiner(3), Instant(0));
     links.add_target(now, Some(member), "a".to_string());
@@ -122,9 +122,10 @@ fn a_member_that_was_forgotten_and_stayed_connected_is_dialled_when_its_link_is_
     assert_eq!(dials(&mut links, now).len(), 1);
 }
 
-/// Two members were at one address, one after the other: the one that is connected is not dialled for the other's sake.
+/// Two members used one address in turn. The connected one is not dialled again on behalf of the
+/// other.
 #[test]
-fn who_is_connected_is_not_dialled_for_the_sake_of_another() {
+fn a_connected_member_is_not_dialled_on_behalf_of_another() {
     let (gone, here) = (MemberId::joiner(3), MemberId::joiner(4));
     let up = |links: &mut Links, now: Instant, conn: ConnId| {
         links.on_connected(now, conn, None, &me(), &mut Vec::new());
@@ -146,17 +147,17 @@ fn who_is_connected_is_not_dialled_for_the_sake_of_another() {
             links.add_target(now, Some(gone), "a".to_string());
             assert_eq!(dials(&mut links, now), []);
         }
-        // When it is lost somebody is dialled there again, once.
+        // When the link is lost, the address is dialled again, once.
         links.drop_conn(now, ConnId(1));
         now = now + A_MINUTE;
         assert_eq!(dials(&mut links, now).len(), 1);
     }
 }
 
-/// A member was found at another name first. Where the directory has it it is dialled after each loss, and the name only
-/// when nobody is there for a while.
+/// A member was first found at a seed. After each disconnection it is dialled at its registered
+/// address, and at the seed only when that keeps failing.
 #[test]
-fn a_member_is_dialled_where_the_directory_has_it_and_then_at_its_seed() {
+fn a_member_is_dialled_at_its_registered_address_then_at_its_seed() {
     let mut links = Links::new(Timers::default(), 8, 8);
     let (member, mut now) = (MemberId::joiner(3), Instant(0));
     links.add_target(now, None, "seed".to_string());
@@ -183,9 +184,10 @@ fn a_member_is_dialled_where_the_directory_has_it_and_then_at_its_seed() {
     assert_eq!(addresses, ["a", "seed"]);
 }
 
-/// One name leads to each of several members. Whoever is found there keeps none of them from being dialled.
+/// One name resolves to several members. The member found there does not stop any of them from
+/// being dialled.
 #[test]
-fn a_name_that_leads_to_several_takes_nobody_from_another() {
+fn a_name_shared_by_several_members_displaces_none() {
     let mut links = Links::new(Timers::default(), 8, 8);
     let (one, two, mut now) = (MemberId::joiner(3), MemberId::joiner(4), Instant(0));
     links.add_target(now, None, "ring".to_string());
@@ -204,9 +206,9 @@ fn a_name_that_leads_to_several_takes_nobody_from_another() {
     }
 }
 
-/// The directory does not know where a member is: it is dialled where it was found.
+/// A member without a registered address is dialled where it was found.
 #[test]
-fn an_address_that_is_not_known_takes_the_place_of_none() {
+fn an_unknown_address_does_not_replace_a_known_one() {
     let mut links = Links::new(Timers::default(), 8, 8);
     let (member, mut now) = (MemberId::joiner(3), Instant(0));
     links.add_target(now, None, "a".to_string());
@@ -224,10 +226,10 @@ fn an_address_that_is_not_known_takes_the_place_of_none() {
     assert_eq!(dialled(&mut links, now), [""; 0], "it is being dialled there");
 }
 
-/// Another member answers where one was, and has an address of its own: it is left alone, however many tables come, until it
-/// has moved or is lost.
+/// A member with its own address answers at another member's address. It is not dialled again,
+/// despite new tables, until it moves or disconnects.
 #[test]
-fn who_answers_for_another_is_left_alone() {
+fn a_member_at_another_members_address_is_not_redialled() {
     for moves in [false, true] {
         let mut links = Links::new(Timers::default(), 8, 8);
         let (gone, here, mut now) = (MemberId::joiner(3), MemberId::joiner(4), Instant(0));
@@ -257,7 +259,7 @@ fn who_answers_for_another_is_left_alone() {
     }
 }
 
-/// A member moves while it is dialled where it was: what answers there late is not it.
+/// A member moves during a dial. A late answer from the old address is not attributed to it.
 #[test]
 fn a_dial_under_way_does_not_outlive_its_address() {
     let mut links = Links::new(Timers::default(), 8, 8);
@@ -271,9 +273,9 @@ fn a_dial_under_way_does_not_outlive_its_address() {
     assert!(matches!(out[..], [Output::Disconnect { conn: ConnId(1) }]), "{out:?}");
 }
 
-/// A member is forgotten while the link to it seems up, and another one has its address.
+/// A member is removed while its link seems up, and another member takes its address.
 #[test]
-fn who_takes_an_address_over_is_dialled_when_the_last_one_is_forgotten() {
+fn a_reused_address_is_dialled_once_its_old_member_is_removed() {
     let mut links = Links::new(Timers::default(), 8, 8);
     let (last, next, mut now) = (MemberId::joiner(3), MemberId::joiner(4), Instant(0));
     links.add_target(now, Some(last), "a".to_string());
@@ -287,10 +289,10 @@ fn who_takes_an_address_over_is_dialled_when_the_last_one_is_forgotten() {
     assert_eq!(dialled(&mut links, now), ["a"]);
 }
 
-/// Two seeds lead to one member, which has moved: the one where it was, as the directory still says, keeps nobody from the other.
-/// The same if somebody accepts there and says nothing.
+/// Two seeds lead to a member that has moved. The stale one, which the registry still lists, does
+/// not block the other, even if it accepts connections and stays silent.
 #[test]
-fn a_seed_that_leads_nowhere_keeps_nobody_from_another() {
+fn a_dead_seed_does_not_block_another() {
     for answers in [false, true] {
         let mut links = Links::new(Timers::default(), 8, 8);
         let (member, mut now) = (MemberId::joiner(3), Instant(0));
@@ -321,8 +323,8 @@ fn a_seed_that_leads_nowhere_keeps_nobody_from_another() {
     }
 }
 
-/// A member moves, and another one takes its place, while this node shakes hands there: the handshake says nothing of where
-/// the first one is now.
+/// A member moves during a handshake, and another takes its address. The handshake does not affect
+/// the first member's target.
 #[test]
 fn a_handshake_under_way_does_not_outlive_its_address() {
     let mut links = Links::new(Timers::default(), 8, 8);

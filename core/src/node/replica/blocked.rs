@@ -1,7 +1,8 @@
-//! Sessions whose next write has met a transaction's lock.
+//! Sessions whose next write is blocked by a transaction's lock.
 //!
-//! Such a write is answered with a gap at its own number, and a router sends again at once what
-//! follows a gap. So the leader holds that answer back until another try makes sense.
+//! The outcome of such a write is a gap at its own sequence number, and a router immediately
+//! resends the commands after a gap. The leader therefore withholds that response until a retry can
+//! succeed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,7 +13,7 @@ use crate::shard::command::ItemOutcome;
 use crate::time::Instant;
 use crate::wire::message::Message;
 
-/// Those of one group, on its leader.
+/// The blocked sessions of one group, on its leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Blocked {
     all: BTreeMap<SessionId, Write>,
@@ -22,17 +23,17 @@ pub(crate) struct Blocked {
 struct Write {
     member: MemberId,
     seq: Seq,
-    /// When it is answered even if no lock was freed.
+    /// When the response is sent even if no lock has been released.
     until: Instant,
 }
 
 impl Blocked {
-    /// Whether a command stands behind a write that waits. It could only meet a gap.
+    /// Whether a command follows a blocked write, so that its outcome could only be a gap.
     pub(super) fn is_behind(&self, session: SessionId, seq: Seq) -> bool {
         self.all.get(&session).is_some_and(|write| seq > write.seq)
     }
 
-    /// Notes the outcome of a command. True when it is held back.
+    /// Records the outcome of a command. Returns true if its response is withheld.
     pub(super) fn holds_back(
         &mut self,
         now: Instant,
@@ -45,12 +46,12 @@ impl Blocked {
         let Some(write) = self.all.get_mut(&session) else { return false };
         let is_gap = matches!(outcome, ItemOutcome::Gap { .. });
         if !is_gap && seq >= write.seq {
-            write.until = now; // The write was given up, or has passed: the others may come.
+            write.until = now; // The write was skipped or applied: unblock the session.
         }
         is_gap
     }
 
-    /// Answers the writes whose time has come, or all if a lock was `freed`.
+    /// Responds to the writes that have timed out, or to all if a lock was `freed`.
     pub(crate) fn let_go(
         &mut self,
         now: Instant,
@@ -64,11 +65,11 @@ impl Blocked {
         }
     }
 
-    /// The nodes that wait for an answer.
+    /// The nodes that wait for a response.
     pub(super) fn into_members(self) -> impl Iterator<Item = MemberId> {
         self.all.into_values().map(|write| write.member)
     }
 }
 
-/// How long an answer is held back at most: less than a router waits before it asks elsewhere.
+/// The maximum time to withhold a response. It is shorter than a router's retry timeout.
 const HOLD: Duration = Duration::from_millis(300);

@@ -1,5 +1,5 @@
-//! One replica of a shard on its member: the Raft replica, what its leader gathers for the next entry, who waits
-//! for what, and where the store stands.
+//! One replica of a shard: its Raft state, the commands staged for the next entry, the waiting
+//! callers, and the store's progress.
 
 mod blocked;
 
@@ -23,19 +23,20 @@ use crate::store::StoreState;
 use crate::time::{Instant, Now};
 use crate::wire::message::{GroupStatus, Message};
 
-/// A shard's replica with everything around it.
+/// A shard's replica and the node's bookkeeping for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Group {
     pub(crate) raft: Raft,
-    /// The last batch that holds a record of this replica: its promises wait for it.
+    /// The last WAL batch with a record of this replica. Its acknowledgements wait for that batch.
     pub(crate) last_record: LogSeq,
     /// The last index that the store has applied.
     pub(crate) applied: LogIndex,
-    /// Apply tasks that the store has not answered.
+    /// The number of outstanding apply tasks.
     pub(crate) applying: usize,
-    /// The version of the entries that it writes while it leads: at least that of every one in its log.
+    /// The version of the entries that it writes as leader. It is at least that of every entry in
+    /// its Raft log.
     version: u8,
-    /// What the store said last.
+    /// The store's latest report.
     pub(crate) news: News,
     /// Greatest shard time in the store.
     pub(crate) stamp: u64,
@@ -43,7 +44,7 @@ pub(crate) struct Group {
     pub(crate) digest: u64,
     /// The last index that the store holds durably.
     pub(crate) persisted: LogIndex,
-    /// Bytes of the log in memory when the node last counted them.
+    /// Bytes of the Raft log in memory when the node last counted them.
     pub(crate) counted_bytes: usize,
     /// Bytes of waiting proposals when the node last counted them.
     pub(crate) counted_waiting: usize,
@@ -54,25 +55,25 @@ pub(crate) struct Group {
     /// Commands in `staged` and `proposed`, so that a repeated one is not proposed twice at once.
     in_flight: BTreeSet<(SessionId, Seq)>,
     pub(crate) blocked: Blocked,
-    /// Shard time at the moment when this replica became leader, and that moment.
+    /// The shard time and the local time at which this replica became leader.
     clock: (u64, Instant),
-    /// Since when the store has been handed all that was acknowledged before.
+    /// The staleness bound for local reads.
     pub(crate) freshness: Freshness,
-    /// Local reads that wait for that to be newer.
+    /// Local reads that wait for a newer staleness bound.
     pub(crate) confirming: BTreeSet<ReadId>,
     /// Reads that wait for an index to be handed to the store.
     reads: BTreeMap<(LogIndex, ReadId), Query>,
     trail: Option<Trail>,
 }
 
-/// What was committed some time ago, as the leader of one term knew it.
+/// Recent samples of the commit index, taken by the leader of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Trail {
     term: Term,
-    /// Noted at `since`.
+    /// The commit index at `since`.
     newer: LogIndex,
     since: Instant,
-    /// Noted a span or more before that.
+    /// The previous sample, taken at least one span earlier.
     older: Option<LogIndex>,
 }
 
@@ -90,7 +91,7 @@ struct Proposed {
     bytes: usize,
 }
 
-/// Who waits for the outcome of an item.
+/// The node that waits for the outcome of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Waiter {
     member: MemberId,
@@ -103,9 +104,9 @@ enum Awaited {
     Command { session: SessionId, seq: Seq },
 }
 
-/// Bytes that an item takes beyond its command.
+/// The bytes that an item needs in addition to its command.
 const ITEM_OVERHEAD: usize = 32;
-/// Places for gathered items are kept for as many.
+/// The capacity that `staged` keeps after it is drained.
 const STAGED_SPARE: usize = 32;
 
 impl Group {
@@ -137,7 +138,7 @@ impl Group {
         }
     }
 
-    /// A leader notes what is committed, so that it can say later what was. With each tick.
+    /// Samples the commit index on a leader, for `has_caught_up`. Runs on each tick.
     pub(crate) fn note_commit(&mut self, now: Instant, span: Duration) {
         if !self.raft.is_leader() {
             self.trail = None;
@@ -154,10 +155,11 @@ impl Group {
         }
     }
 
-    /// True when this replica leads and the other has all that is committed. Or all up to the membership in force, and
-    /// all that was committed one to two spans ago ([`note_commit`](Self::note_commit)): under a steady load no follower
-    /// ever has the last entry at the moment of the question, it is a round trip behind. One that is behind by a span
-    /// makes that good in about a span (Ongaro's dissertation 4.2.1, whose rounds measure the same).
+    /// Whether this replica leads and `replica` has caught up. That is the case if it has all
+    /// committed entries. It also suffices to have the current membership entry and all entries
+    /// committed one to two spans ago ([`note_commit`](Self::note_commit)), because under steady
+    /// load every follower is a round trip behind. A follower that is one span behind recovers in
+    /// about one span. The rounds in Ongaro's dissertation, section 4.2.1, measure the same.
     pub(crate) fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let older = self.trail.filter(|trail| trail.term == self.raft.term());
         let older = older.and_then(|trail| trail.older);
@@ -166,7 +168,7 @@ impl Group {
         self.raft.holds(replica, near.map_or(commit, |near| near.min(commit)))
     }
 
-    /// Gathers the opening of a session. False when there is no room.
+    /// Stages the opening of a session. Returns false if there is no room.
     pub(crate) fn stage_open(&mut self, member: MemberId, nonce: u64, bytes_max: usize) -> bool {
         let waiter = Waiter { member, what: Awaited::Open { nonce } };
         if self.staged.iter().any(|staged| staged.waiter == waiter) {
@@ -175,7 +177,7 @@ impl Group {
         self.stage(waiter, Item::Open { member, nonce }, ITEM_OVERHEAD, bytes_max)
     }
 
-    /// Gathers a command. False when there is no room.
+    /// Stages a command. Returns false if there is no room.
     pub(crate) fn stage_command(
         &mut self,
         member: MemberId,
@@ -184,11 +186,11 @@ impl Group {
         (seq, command): (Seq, Bytes),
         bytes_max: usize,
     ) -> bool {
-        // It is on its way already: its outcome answers this one too.
+        // The command is already in flight, and its outcome also answers this duplicate.
         if self.in_flight.contains(&(session, seq)) {
             return true;
         }
-        // The answer that is held back makes it come again.
+        // The withheld response will make the router resend this command.
         if self.blocked.is_behind(session, seq) {
             return true;
         }
@@ -211,12 +213,12 @@ impl Group {
         true
     }
 
-    /// Bytes of proposals that are gathered or not applied yet.
+    /// Bytes of proposals that are staged, or proposed but not yet applied.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.staged_bytes + self.proposed_bytes
     }
 
-    /// How many proposals are in no entry yet, and their bytes.
+    /// The number of staged proposals, and their bytes.
     pub(crate) fn staged(&self) -> (usize, usize) {
         (self.staged.len(), self.staged_bytes)
     }
@@ -225,18 +227,18 @@ impl Group {
         !self.staged.is_empty() || !self.proposed.is_empty()
     }
 
-    /// Its log goes on from a state with entries of this version.
+    /// Notes that the Raft log continues from a state with entries of this version.
     pub(crate) fn note_version(&mut self, version: u8) {
         self.version = self.version.max(version);
     }
 
-    /// Whether an entry without commands is to be written: one of a version that the group has not seen, or one that lets
-    /// time pass. Asked with each beat, so that all groups of a member write theirs in one batch. `version` is the
-    /// cluster's.
+    /// Whether to write an entry without commands, either to introduce a new version or to advance
+    /// shard time. This is checked on each heartbeat, so that all groups of a member write theirs
+    /// in one batch. `version` is the cluster version.
     ///
-    /// Something that ends ends with the first entry after its time. A new leader's clock goes on from the last entry, so
-    /// long leases are marked on the way to their end, too: a change of leader lengthens what is left by a tenth at
-    /// most, or by a second.
+    /// A lease or a key expires with the first entry after its expiry time. A new leader's clock
+    /// continues from the last entry, so entries are also written during long leases. A leader
+    /// change then extends the remaining time by at most a tenth, or by 1 s.
     pub(crate) fn wants_tick(&self, now: Instant, version: u8) -> bool {
         if !self.raft.is_leader() || self.is_busy() {
             return false;
@@ -257,19 +259,20 @@ impl Group {
             && self.proposed.iter().all(|proposed| !proposed.waiters.is_empty())
     }
 
-    /// Writes an entry without commands, of this version at least.
+    /// Writes an entry without commands, of at least this version.
     pub(crate) fn tick(&mut self, now: Instant, version: u8, fx: &mut Effects) {
         self.version = self.version.max(version);
         let payload: Payload<Bytes> =
             Payload { version: self.version, stamp: self.stamp_now(now), items: Vec::new() };
         let data = postcard::to_allocvec(&payload).expect("memory is the only limit");
-        // Refused while leadership is handed over: it is asked for again with the next beat.
+        // Raft refuses during a leadership transfer. The next heartbeat retries.
         if let Ok(index) = self.raft.propose(Bytes::from(data), fx) {
             self.proposed.push_back(Proposed { index, waiters: Vec::new(), bytes: 0 });
         }
     }
 
-    /// Proposes what was gathered: one entry for all of it, or a few of about `entry_bytes`; of this version at least.
+    /// Proposes the staged items, in entries of about `entry_bytes` each and of at least this
+    /// version.
     pub(crate) fn propose_staged(
         &mut self,
         now: Now,
@@ -297,7 +300,8 @@ impl Group {
                     self.proposed_bytes += bytes;
                     self.proposed.push_back(Proposed { index, waiters, bytes });
                 }
-                // While leadership is handed over they wait: success drops them with `NotLeader`.
+                // The items wait during a leadership transfer. If it succeeds, they are dropped
+                // with `NotLeader`.
                 Err(
                     ProposeRefused::Transferring
                     | ProposeRefused::NotLeader
@@ -309,20 +313,21 @@ impl Group {
         }
     }
 
-    /// Shard time now: what the log says, and the time that this leader has led since.
+    /// The current shard time: the last stamp in the Raft log at the election, plus the time since.
     fn stamp_now(&self, now: Instant) -> u64 {
         let led = u64::try_from(now.since(self.clock.1).as_nanos()).unwrap_or(u64::MAX);
         self.clock.0.saturating_add(led)
     }
 
-    /// This replica leads from now on: shard time goes on from the greatest stamp in its log, and versions never fall.
+    /// Starts leading. Shard time continues from the greatest stamp in the Raft log, and the
+    /// version never decreases.
     pub(crate) fn on_lead(&mut self, now: Instant) {
         let log = self.raft.log();
         let mut stamp = self.stamp;
         let mut index = log.last_index();
         while index > log.cut_index() {
             if let Some(EntryBody::Data(data)) = log.entry(index).map(|entry| &entry.body) {
-                // Stamps never fall along a log, so the last one is the greatest.
+                // Stamps never decrease along a Raft log, so the last one is the greatest.
                 let (version, last) = begin_of(data).unwrap_or_default();
                 stamp = stamp.max(last);
                 self.version = self.version.max(version);
@@ -333,7 +338,7 @@ impl Group {
         self.clock = (stamp, now);
     }
 
-    /// Everyone who waits for an outcome must ask the next leader. Returns them, each once.
+    /// Drops all waiters, which must retry at the next leader. Returns their nodes.
     pub(crate) fn drop_waiters(&mut self) -> BTreeSet<MemberId> {
         let staged = self.staged.drain(..).map(|staged| staged.waiter.member);
         let proposed =
@@ -346,8 +351,8 @@ impl Group {
         members
     }
 
-    /// True when there are committed entries for the store, and no call here waits for them.
-    /// A log of `bytes_max` must not wait: a follower takes no entries while it lags with one.
+    /// Whether there are committed entries to apply that no local call waits for. A Raft log of
+    /// `bytes_max` must not wait, because a lagging follower with such a log accepts no entries.
     pub(crate) fn may_apply_later(&self, bytes_max: usize) -> bool {
         !self.raft.is_leader()
             && self.raft.handed() < self.raft.commit()
@@ -356,12 +361,12 @@ impl Group {
             && self.raft.log().bytes() < bytes_max
     }
 
-    /// Whether the outcomes of entries up to `index` are wanted.
+    /// Whether a caller waits for the outcome of an entry up to `index`.
     pub(crate) fn wants_outcomes(&self, index: LogIndex) -> bool {
         self.proposed.front().is_some_and(|proposed| proposed.index <= index)
     }
 
-    /// The store has applied entries. Appends the answers for those who wait.
+    /// Handles applied entries, and appends the responses for their waiters to `answers`.
     pub(crate) fn on_applied(
         &mut self,
         now: Instant,
@@ -410,12 +415,13 @@ impl Group {
         self.blocked.let_go(now, id, self.news.transactions.freed, answers);
     }
 
-    /// A read that may be answered once `index` is with the store.
+    /// Queues a read until `index` has been handed to the store.
     pub(crate) fn wait_to_read(&mut self, index: LogIndex, read: ReadId, query: Query) {
         self.reads.insert((index, read), query);
     }
 
-    /// Reads whose index is with the store: tasks keep their order, so they will see it.
+    /// Takes the reads whose index has been handed to the store. Tasks run in order, so the reads
+    /// will see that index.
     pub(crate) fn take_readable(&mut self) -> Vec<(ReadId, Query)> {
         let mut readable = Vec::new();
         while let Some(first) = self.reads.first_entry() {
@@ -428,12 +434,13 @@ impl Group {
         readable
     }
 
-    /// A read that waits and is given up by the node.
+    /// Removes a queued read that has timed out.
     pub(crate) fn forget_read(&mut self, index: LogIndex, read: ReadId) {
         self.reads.remove(&(index, read));
     }
 
-    /// Up to where the log may be cut: what the store holds, less a tail for followers that lag.
+    /// The index up to which the Raft log may be compacted: the store's durable index, minus a tail
+    /// for lagging followers.
     pub(crate) fn compaction_target(&self, tail_bytes: usize) -> LogIndex {
         let log = self.raft.log();
         let mut index = self.persisted.min(self.raft.handed());
@@ -477,5 +484,5 @@ fn begin_of(data: &[u8]) -> Option<(u8, u64)> {
     postcard::take_from_bytes::<(u8, u64)>(data).ok().map(|(begin, _)| begin)
 }
 
-/// A second of shard time.
+/// One second of shard time.
 const SECOND: u64 = 1_000_000_000;

@@ -1,4 +1,4 @@
-//! Backups beside transactions and faults, and the files that come of them.
+//! Backups during transactions and faults, and the resulting files.
 
 use alloc::{format, vec};
 
@@ -134,7 +134,7 @@ fn a_hold_stops_only_transactions_over_several_shards_and_ends_by_itself() {
 }
 
 #[test]
-fn a_snapshot_goes_with_its_end_with_its_time_or_for_a_later_one() {
+fn a_snapshot_is_dropped_when_ended_expired_or_superseded() {
     let mut cluster = Cluster::with_caller();
     for id in 0..=BACKUPS_MAX as u64 {
         assert_eq!(
@@ -150,7 +150,7 @@ fn a_snapshot_goes_with_its_end_with_its_time_or_for_a_later_one() {
 }
 
 #[test]
-fn the_shard_is_named_that_keeps_a_transaction_open_or_does_not_answer() {
+fn a_failure_names_the_shard_that_is_blocked_or_silent() {
     let (mut cluster, _) = Cluster::in_doubt();
     cluster.net.loses = Some(|message| {
         let Message::Propose { commands, .. } = message else { return false };
@@ -192,7 +192,7 @@ fn a_backup_outlives_a_leader_that_is_lost_after_any_turn() {
 }
 
 #[test]
-fn every_cut_and_every_flipped_bit_of_a_file_is_noticed_and_so_is_a_later_release() {
+fn truncated_corrupt_and_newer_files_are_detected() {
     let mut cluster = Cluster::with_caller();
     let mut file = Backup::begin(&cluster, CALLER).finish(&mut cluster).unwrap();
     for at in 0..file.len() {
@@ -217,7 +217,7 @@ fn every_cut_and_every_flipped_bit_of_a_file_is_noticed_and_so_is_a_later_releas
 }
 
 #[test]
-fn the_snapshot_of_a_shard_without_a_majority_goes_while_others_are_written() {
+fn a_shard_without_a_majority_drops_its_snapshot_under_other_writes() {
     let mut cluster = Cluster::with_caller();
     assert_eq!([BackupStep::Hold, BackupStep::Pin].map(|s| cluster.backup_step(1, s)), [Done; 2]);
     cluster.net.loses = Some(replicates::<1>);

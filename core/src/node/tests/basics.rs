@@ -1,4 +1,4 @@
-//! Founding, plain calls, handshakes and restarts.
+//! Bootstrap, plain calls, handshakes and restarts.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn a_cluster_of_one_answers_at_once() {
 }
 
 #[test]
-fn three_members_found_one_cluster_and_any_answers() {
+fn three_members_bootstrap_one_cluster_and_any_serves_calls() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
     let ids: Vec<_> =
@@ -53,8 +53,8 @@ fn leaderships_spread() {
     }
 }
 
-/// A leader counts its own copy only when its disk has it, and nobody is answered before a majority
-/// has.
+/// A leader counts its own copy only when it is durable, and no call completes before a majority
+/// has stored it.
 #[test]
 fn nothing_is_answered_before_a_majority_has_stored_it() {
     let mut cluster = Cluster::start(3);
@@ -71,10 +71,10 @@ fn nothing_is_answered_before_a_majority_has_stored_it() {
     assert_eq!(reply, Reply::Written { revision: Revision(1) });
 }
 
-/// A write that was sent and not answered is unknown at its deadline; one that was never sent did
+/// At its deadline, a write that was sent has an unknown outcome, and one that was never sent did
 /// not happen.
 #[test]
-fn deadlines_tell_what_can_have_happened() {
+fn a_timeout_reports_whether_the_write_was_sent() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(30));
     cluster.call(0, put("k", "v")).unwrap();
@@ -96,8 +96,8 @@ fn deadlines_tell_what_can_have_happened() {
     assert_eq!(value, "x", "what was given up does not apply later");
 }
 
-/// Planted bug R21: a member on an empty directory is told so by those who know it, and halts;
-/// whoever dialled.
+/// A member on an empty data directory is refused by the peers that know it, and halts, whichever
+/// side dialled. Covers mutation R21.
 #[test]
 fn a_wiped_member_halts() {
     for i in 0..3 {
@@ -110,8 +110,8 @@ fn a_wiped_member_halts() {
     }
 }
 
-/// A directory that is older than what its peers have seen of it halts its member, also when both
-/// counted to the same number of starts.
+/// A member halts if its data directory is older than its peers have seen, even with the same
+/// number of starts.
 #[test]
 fn a_rolled_back_member_halts() {
     for i in 0..3 {
@@ -128,10 +128,10 @@ fn a_rolled_back_member_halts() {
     }
 }
 
-/// A directory that was put back is recognised however often it was started before it met a peer,
-/// and one that was only started often is let in.
+/// A rollback is detected regardless of the number of restarts before the member meets a peer. A
+/// member that only restarted often is admitted.
 #[test]
-fn starts_that_nobody_saw_hide_no_rollback() {
+fn unobserved_restarts_do_not_hide_a_rollback() {
     for is_rolled_back in [true, false] {
         let mut cluster = Cluster::start(3);
         cluster.run(Duration::from_secs(3));
@@ -156,7 +156,7 @@ fn starts_that_nobody_saw_hide_no_rollback() {
     }
 }
 
-/// A start counts once it is durable with who has seen it, whichever connection brought it first.
+/// A start counts once it is durable on the peer, whichever connection introduced it.
 #[test]
 fn a_second_connection_waits_for_the_start_too() {
     let mut cluster = Cluster::start(3);
@@ -177,7 +177,7 @@ fn a_second_connection_waits_for_the_start_too() {
     assert!(is_up(&cluster));
 }
 
-/// Who cannot talk is told why, and by the kind of it what to do; the connection is closed.
+/// A refused peer receives the reason, and the connection is closed.
 #[test]
 fn strangers_are_refused_with_the_reason() {
     use crate::ids::ClusterId;
@@ -252,10 +252,9 @@ fn strangers_are_refused_with_the_reason() {
     }
 }
 
-/// A connection that does not shake hands in time is closed, and there are never more of them than
-/// allowed.
+/// Connections that do not complete the handshake in time are closed, and their number is limited.
 #[test]
-fn silence_is_not_waited_for() {
+fn handshakes_time_out_and_are_limited() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
     let node = &mut cluster.members[2].node;
@@ -276,7 +275,7 @@ fn silence_is_not_waited_for() {
     assert_eq!(closed(node, later), strangers + 2, "and the two links, silent as long");
 }
 
-/// More than fits one message is sent in several, and all of it is done.
+/// Commands that exceed one message are sent in several, and all are applied.
 #[test]
 fn a_flood_of_large_values_is_sent_in_parts() {
     let mut cluster = Cluster::start(3);
@@ -295,8 +294,7 @@ fn a_flood_of_large_values_is_sent_in_parts() {
     }
 }
 
-/// Two values that each are allowed and together fit no message are refused before anything
-/// happens.
+/// Two values that are each allowed, but together exceed a message, are refused immediately.
 #[test]
 fn a_comparison_of_large_values_is_refused() {
     let mut cluster = Cluster::start(1);
@@ -313,9 +311,9 @@ fn a_comparison_of_large_values_is_refused() {
     assert!(matches!(refused, Err(crate::error::Refused::TooLarge { .. })), "{refused:?}");
 }
 
-/// A late answer to a question of this member's last life is not taken for one of this life.
+/// A late response to this member's previous run matches no query of this run.
 #[test]
-fn an_answer_to_an_earlier_life_is_not_taken() {
+fn a_response_to_an_earlier_run_is_ignored() {
     let mut cluster = Cluster::start(5);
     cluster.run(Duration::from_secs(30));
     let genesis = cluster.members[0].node.view().genesis().unwrap().clone();
@@ -351,9 +349,9 @@ fn an_answer_to_an_earlier_life_is_not_taken() {
     assert_eq!(value, "value of y");
 }
 
-/// Only those whom a member dialled, or whom it knows, can tell it that its directory is void.
+/// Only a peer that a member dialled or knows can halt it with a refusal.
 #[test]
-fn a_strangers_refusal_halts_nobody() {
+fn a_refusal_from_an_unknown_peer_does_not_halt() {
     use crate::wire::message::Refusal;
 
     let mut cluster = Cluster::start(3);
@@ -366,8 +364,7 @@ fn a_strangers_refusal_halts_nobody() {
     assert!(!node.view().is_halted());
 }
 
-/// A client that was told another address of a member than the members use keeps one connection to
-/// it.
+/// A client that is configured with an alternative address of a member keeps one connection to it.
 #[test]
 fn two_addresses_of_one_member_are_one_link() {
     let mut cluster = Cluster::start(3);
@@ -378,7 +375,7 @@ fn two_addresses_of_one_member_are_one_link() {
     assert_eq!(cluster.members[3].events.iter().filter(is_connected).count(), 3);
 }
 
-/// A call ends at its deadline even while the member waits for its disk to begin.
+/// A call times out even while the member waits for its first sync.
 #[test]
 fn a_deadline_holds_before_the_first_sync() {
     let mut cluster = Cluster::start(1);
@@ -388,7 +385,7 @@ fn a_deadline_holds_before_the_first_sync() {
     assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Deadline)));
 }
 
-/// The store's snapshot for a scan that nobody continues is given up.
+/// The snapshot of an abandoned scan is closed.
 #[test]
 fn an_abandoned_scan_is_closed() {
     let mut cluster = Cluster::start(1);
@@ -409,7 +406,7 @@ fn an_abandoned_scan_is_closed() {
     assert!(member.node.cursors.is_empty());
 }
 
-/// A connection that the network lost without telling anyone is noticed, and dialled again.
+/// A silently lost connection is detected and redialled.
 #[test]
 fn a_silent_link_is_broken_off() {
     let mut cluster = Cluster::start(3);
@@ -429,8 +426,8 @@ fn a_silent_link_is_broken_off() {
     cluster.call(0, put("k", "v")).unwrap();
 }
 
-/// What no message or no directory could hold is refused before anything is started, with the
-/// field's name.
+/// A configuration that fits no message or registry table is refused at startup, with the field's
+/// name.
 #[test]
 fn configurations_that_cannot_be_used_are_refused() {
     let check = |change: &dyn Fn(&mut Config)| {

@@ -1,10 +1,10 @@
-//! Members that found a cluster with whom they find.
+//! Bootstrap by peer discovery.
 
 use super::*;
 use crate::bootstrap::discovery::Step;
 use crate::wire::message::Gather;
 
-/// Members that expect three, at places from 0 on, were told to join those at `join`, and are all started.
+/// Starts `count` members that expect three and join the members at the indexes in `join`.
 fn expecting(count: usize, join: &[usize]) -> Cluster {
     let mut cluster = Cluster::start(0);
     for place in 0..count {
@@ -34,7 +34,7 @@ impl Cluster {
         Member::new(node, worker)
     }
 
-    /// A member is started again on what its log says; its connections break.
+    /// Restarts a member from this WAL state. Its connections break.
     fn expects_again(&mut self, place: usize, join: &[usize], log: Recovered) {
         self.break_links(|_, _| true);
         self.members[place] = self.expects(place, join, log);
@@ -45,13 +45,13 @@ impl Cluster {
         genesis.map(|genesis| (genesis.cluster, genesis.members.len()))
     }
 
-    /// The genesis that a member holds, or is to.
+    /// The genesis that a member holds or is writing.
     fn held(&self, place: usize) -> Option<Genesis> {
         let discovery = self.members[place].node.discovery.as_ref();
         discovery.and_then(Discovery::written).cloned()
     }
 
-    /// What the log of a member says to its next start, as long as it has no cluster.
+    /// The state that a member without a cluster would recover from its WAL.
     fn unborn_log_of(&self, place: usize) -> Recovered {
         let node = &self.members[place].node;
         assert!(node.genesis.is_none());
@@ -77,7 +77,7 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// One turn of every member, and all are woken after this time.
+    /// Runs one turn of every member, and wakes all after `time`.
     fn step(&mut self, time: Duration) {
         self.turn();
         self.now.instant = self.now.instant + time;
@@ -86,7 +86,7 @@ impl Cluster {
         }
     }
 
-    /// Turn by turn, until something is so.
+    /// Runs turns until the condition holds.
     #[track_caller]
     fn until(&mut self, is: impl Fn(&Self) -> bool) {
         for _ in 0..1000 {
@@ -102,7 +102,7 @@ impl Cluster {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn three_find_each_other_and_found_one_cluster() {
+fn three_members_discover_each_other_and_bootstrap_one_cluster() {
     for join in [&[0, 1, 2][..], &[0], &[1, 2]] {
         let mut cluster = expecting(3, join);
         cluster.run(SECOND * 5);
@@ -114,13 +114,13 @@ fn three_find_each_other_and_found_one_cluster() {
     }
 }
 
-/// A proposer that comes back on a copy of its directory does not know what it has proposed, and may have founded: who
-/// holds that does not hear it, also after a restart.
+/// A proposer that returns on a copy of its data directory has forgotten its proposal, which may
+/// have been committed. The holders refuse it, even after they restart.
 #[test]
 fn a_proposer_on_a_copy_voids_nothing() {
     for restarts in [false, true] {
         let mut cluster = expecting(3, &[0, 1, 2]);
-        // What each writes from the moment when it may dial.
+        // The writes of each member from the time when it may dial.
         cluster.until(|cluster| {
             cluster.members.iter().all(|member| member.node.log.stored() > LogSeq(0))
         });
@@ -161,10 +161,10 @@ fn a_proposer_on_a_copy_voids_nothing() {
     }
 }
 
-/// Who is named by a genesis and is not connected when that is held is known by its next word: what came under its name
-/// before, from a copy of its directory, does not count.
+/// If a listed member is disconnected when the genesis is persisted, its next handshake sets its
+/// start. An earlier start from a copy of its data directory does not count.
 #[test]
-fn a_start_of_who_is_gone_is_not_held_against_it() {
+fn an_earlier_start_of_a_disconnected_member_does_not_count() {
     let mut cluster = expecting(3, &[0, 1, 2]);
     cluster.until(|cluster| cluster.held(0).is_some());
     let genesis = cluster.held(0).expect("just seen");
@@ -179,7 +179,7 @@ fn a_start_of_who_is_gone_is_not_held_against_it() {
     assert_eq!((node.boots.get(&ids[1]), node.boots.get(&ids[2])), (None, Some(&seen)));
 }
 
-/// What a founder has not made durable it tells no client, and tells it then.
+/// An initial member sends the genesis to a client only once it is durable.
 #[test]
 fn a_client_hears_of_a_cluster_when_its_member_has_it_durably() {
     let mut cluster = expecting(3, &[0, 1, 2]);
@@ -195,9 +195,9 @@ fn a_client_hears_of_a_cluster_when_its_member_has_it_durably() {
     assert_eq!(cluster.cluster_of(client), cluster.cluster_of(0));
 }
 
-/// What a member that joins has not made durable it tells nobody who looks for a cluster.
+/// A joining member sends the genesis to a peer in discovery only once it is durable.
 #[test]
-fn a_cluster_is_told_on_by_whom_it_is_durable_with() {
+fn a_member_passes_on_the_genesis_only_once_it_is_durable() {
     let mut cluster = expecting(3, &[0, 1, 2]);
     cluster.run(SECOND * 5);
     let joiner = cluster.join("m3");
@@ -218,9 +218,9 @@ fn a_cluster_is_told_on_by_whom_it_is_durable_with() {
     }
 }
 
-/// Who comes later joins, and so does one whose disk was lost; a second set joins as a whole.
+/// Later members join the cluster, including one that lost its disk and a whole second set.
 #[test]
-fn who_comes_later_joins() {
+fn later_members_join() {
     let mut cluster = expecting(2, &[0, 1, 2]);
     cluster.run(SECOND * 60);
     assert_eq!((cluster.cluster_of(0), cluster.cluster_of(1)), (None, None), "one is missing");
@@ -245,9 +245,9 @@ fn who_comes_later_joins() {
     assert_eq!(table.members.len(), 6, "in the place of the one that is gone");
 }
 
-/// All lose their power at every moment of the creation, and go on from what is durable.
+/// All members lose power at each step of bootstrap, and continue from their durable state.
 #[test]
-fn a_crash_at_any_moment_delays_it() {
+fn a_crash_at_any_moment_only_delays_bootstrap() {
     for turns in (0..36).step_by(3) {
         let mut cluster = expecting(3, &[0, 1, 2]);
         // From deadline to deadline until all are connected; then turn by turn.
@@ -266,9 +266,9 @@ fn a_crash_at_any_moment_delays_it() {
     }
 }
 
-/// The founders start again as what they were, also without being told whom they expected.
+/// Initial members restart with the same identity, even without `expect`.
 #[test]
-fn founders_start_again() {
+fn initial_members_restart() {
     let mut cluster = expecting(3, &[0, 1, 2]);
     cluster.run(SECOND * 5);
     let before = cluster.members[1].node.view().me();
@@ -286,7 +286,8 @@ fn founders_start_again() {
     assert!(matches!(&refused, StartError::Config(e) if e.field == "members"), "{refused}");
 }
 
-/// Two that expect different clusters halt, and say why; one that only joins waits.
+/// Two members with different bootstrap settings halt with the reason. A member that only joins
+/// waits.
 #[test]
 fn all_must_expect_the_same() {
     let mut cluster = expecting(3, &[0, 1, 2]);
@@ -325,7 +326,7 @@ fn expectations_that_cannot_be_met_are_refused() {
     }
 }
 
-/// What no member can say is dropped, and what concerns nobody is not answered.
+/// Invalid discovery messages are dropped, and irrelevant ones get no response.
 #[test]
 fn introductions_are_bounded() {
     let mut cluster = expecting(2, &[0, 1]);

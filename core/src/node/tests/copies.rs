@@ -1,4 +1,4 @@
-//! Two starts of one member at a time, and what is told of promises that were lost.
+//! Duplicate members, and the reporting of lost acknowledged writes.
 
 use super::*;
 use crate::ids::{LogIndex, Term};
@@ -7,7 +7,7 @@ use crate::raft::message::{Body, Message};
 use crate::wire::message::{Message as WireMessage, Refusal};
 
 impl Cluster {
-    /// A copy of the directory of member `i` is started on another machine. Its place.
+    /// Starts a copy of member `i`'s data directory on another machine, and returns its index.
     fn start_copy(&mut self, i: usize) -> usize {
         let names: Vec<String> = (0..3).map(|i| alloc::format!("m{i}")).collect();
         let place = self.members.len();
@@ -27,7 +27,7 @@ impl Cluster {
     }
 }
 
-/// A machine is cloned: whoever is connected and answers stays, and nobody notices anything but the copy.
+/// A machine is cloned. The connected, responsive original stays, and only the copy is affected.
 #[test]
 fn a_copy_beside_its_original_is_turned_away_and_halts() {
     for original in 0..3 {
@@ -45,9 +45,10 @@ fn a_copy_beside_its_original_is_turned_away_and_halts() {
     }
 }
 
-/// The power of a machine failed, and its peers have not noticed: its next start waits for as long as they ask.
+/// After a power failure that its peers have not detected, a member is admitted once their ping has
+/// timed out.
 #[test]
-fn a_start_after_a_silent_end_gets_in() {
+fn a_restart_after_a_power_failure_is_admitted() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
     cluster.net.isolated.insert(1);
@@ -65,9 +66,9 @@ fn a_start_after_a_silent_end_gets_in() {
     assert_eq!(cluster.members[next].halt, None);
 }
 
-/// A bad network brings what a start has sent long after its end: that is no sign of life.
+/// Delayed messages from a dead start do not prove liveness.
 #[test]
-fn late_words_of_a_dead_start_keep_nobody_out() {
+fn late_messages_of_a_dead_start_do_not_block_the_next() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
     let me = cluster.members[1].node.me;
@@ -92,9 +93,9 @@ fn late_words_of_a_dead_start_keep_nobody_out() {
     assert!(is_in(&cluster, 0) && is_in(&cluster, 2));
 }
 
-/// A refusal now and then, while the original ends or long ago, halts nobody.
+/// Occasional refusals, while the original exits or long ago, do not halt a member.
 #[test]
-fn only_who_is_turned_away_for_long_halts() {
+fn only_persistent_rejection_halts_a_member() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
     let (other, me) = (cluster.members[1].node.me, cluster.members[0].node.me);
@@ -108,10 +109,10 @@ fn only_who_is_turned_away_for_long_halts() {
     assert!(!node.is_rejected_for_too_long(at(100), Some(me)));
 }
 
-/// On the machine of a member that is dead a copy of this one answers: it halts nobody who is connected to others. Before
-/// there is a cluster two members may have been given one name by mistake.
+/// A copy of this member answers on a dead member's machine. That does not halt a member that is
+/// connected to others. Nor does a duplicate before bootstrap, which may be a naming mistake.
 #[test]
-fn who_answers_in_the_place_of_the_dead_halts_nobody() {
+fn a_copy_at_a_dead_members_address_does_not_halt_the_original() {
     let mut cluster = Cluster::start(3);
     let refused_for_long = |cluster: &mut Cluster, by| {
         let node = &mut cluster.members[0].node;
@@ -126,13 +127,14 @@ fn who_answers_in_the_place_of_the_dead_halts_nobody() {
     assert!(!refused_for_long(&mut cluster, dead));
     let lives = cluster.members[2].node.me;
     assert!(refused_for_long(&mut cluster, lives));
-    // A copy that nobody lets in has no connection.
+    // A copy that no peer admits has no connection.
     cluster.net.cut = true;
     cluster.run(Duration::from_secs(5));
     assert!(refused_for_long(&mut cluster, dead));
 }
 
-/// Refusals that name no other member count for nothing: the copy at a seed refuses its original, too.
+/// Refusals that name no other member are ignored, because a copy at a seed also refuses its
+/// original.
 #[test]
 fn the_refusal_of_its_own_copy_halts_no_original() {
     let mut cluster = Cluster::start(3);
@@ -147,7 +149,7 @@ fn the_refusal_of_its_own_copy_halts_no_original() {
 
 /// One event for all shards, once for each start of the member.
 #[test]
-fn a_lost_end_is_told_once() {
+fn a_lost_log_tail_is_reported_once() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
     let member = cluster.members[1].node.me;
@@ -176,10 +178,10 @@ fn a_lost_end_is_told_once() {
     assert_eq!(reported(&mut cluster).len(), 1, "its next start has lost something, too");
 }
 
-/// A replica that misses the last writes says who is waited for once nobody can be elected; not while others elect, or
-/// while it cannot ask them.
+/// A replica that lacks the last writes reports the awaited member once no leader can be elected.
+/// It does not report during an election, or while it is isolated.
 #[test]
-fn who_is_waited_for_is_told_when_nobody_can_be_elected() {
+fn the_awaited_member_is_reported_when_no_leader_can_be_elected() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(5));
     let holder = cluster.members[1].node.me;
@@ -212,9 +214,10 @@ fn who_is_waited_for_is_told_when_nobody_can_be_elected() {
     assert!(!reported(&mut cluster), "it cannot know");
 }
 
-/// What the group has forgotten is still on one member's disk: reads there are answered by the others.
+/// One member's disk still has entries that the group has lost. The other replicas serve that
+/// member's reads.
 #[test]
-fn who_was_forgotten_shows_nothing() {
+fn a_quarantined_replica_serves_no_reads() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(5));
     let partitions: Vec<String> = (0..16).map(|i| alloc::format!("p{i}")).collect();

@@ -1,9 +1,10 @@
-//! What callers see when the connections of a leader end.
+//! Fast failover, as callers see it when a leader's connections close.
 
 use super::*;
 use crate::ids::Term;
 
-/// A cluster whose client has written: the client, and the leader of its partition.
+/// A cluster whose client has written, with the indexes of the client and of its partition's
+/// leader.
 fn written() -> (Cluster, usize, usize) {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(2));

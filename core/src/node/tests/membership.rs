@@ -1,4 +1,4 @@
-//! Who is alive: what the members think of each other, and what they tell the application.
+//! Membership: the members' views of each other, and the events that they emit.
 
 use alloc::boxed::Box;
 
@@ -19,7 +19,7 @@ impl Cluster {
         self.members[member].node.view().me()
     }
 
-    /// What the application of a member was told of another since it was asked last.
+    /// The changes of `of` that a member has reported since the last call.
     fn reported(&mut self, member: usize, of: MemberId) -> Vec<MemberChange> {
         let mut reported = Vec::new();
         self.members[member].events.retain(|event| match event {
@@ -37,7 +37,7 @@ impl Cluster {
         view.gossip().unwrap().thought(of).expect("known by then").0
     }
 
-    /// The members with these names, founded; those of which `gossips` is false have no address for datagrams.
+    /// A bootstrapped cluster. Members whose entry in `gossips` is false have no datagram address.
     fn some_gossip(gossips: &[bool]) -> Self {
         let mut cluster = Self::start(gossips.len());
         let names: Vec<String> = (0..gossips.len()).map(|i| alloc::format!("m{i}")).collect();
@@ -59,7 +59,7 @@ impl Cluster {
 const ALL: [MemberId; 3] = [MemberId(1), MemberId(2), MemberId(3)];
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Nobody is told anybody's address for datagrams: the links are enough to find each other.
+/// Members need no configured datagram addresses of their peers. They learn them over their links.
 #[test]
 fn members_find_each_other_over_their_links() {
     let mut cluster = Cluster::start(3);
@@ -82,7 +82,8 @@ fn members_find_each_other_over_their_links() {
     }
 }
 
-/// A member that is cut off is a suspect, which is still alive, then dead; when it is back it is alive again, for all.
+/// An isolated member becomes suspect, which still counts as alive, and then dead. When it returns,
+/// all members consider it alive.
 #[test]
 fn a_member_that_is_cut_off_fails_and_returns() {
     let mut cluster = Cluster::start(3);
@@ -117,10 +118,10 @@ fn a_member_that_is_cut_off_fails_and_returns() {
     assert_eq!(cluster.state(0, MemberId(3)), Some(State::Alive));
 }
 
-/// A member that was started again outranks all that was said of it before, though nothing of the failure detector was
-/// ever written down.
+/// A restarted member overrides all earlier gossip about it, although the failure detector persists
+/// nothing.
 #[test]
-fn a_restart_begins_a_greater_life() {
+fn a_restart_begins_with_a_greater_incarnation() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 5);
     cluster.net.isolated.insert(2);
@@ -138,7 +139,8 @@ fn a_restart_begins_a_greater_life() {
     }
 }
 
-/// The start counter is durable before the first datagram leaves, so its life is never used twice.
+/// The start counter is durable before the first datagram is sent, so an incarnation is never
+/// reused.
 #[test]
 fn nothing_is_gossiped_before_the_start_is_durable() {
     let mut cluster = Cluster::start(3);
@@ -156,7 +158,7 @@ fn nothing_is_gossiped_before_the_start_is_durable() {
     assert_eq!(gossip.incarnation().0 >> 40, 2, "the second start");
 }
 
-/// Who joins counts from when it is registered. Who leaves says so: the others need not find out.
+/// A joining member counts once it is registered. A leaving member announces its departure.
 #[test]
 fn who_joins_and_leaves_is_told() {
     let mut cluster = Cluster::start(3);
@@ -179,9 +181,9 @@ fn who_joins_and_leaves_is_told() {
     }
 }
 
-/// Who is stopped in good order is not waited for; when it is started again it is there at once.
+/// A clean shutdown is seen without a timeout, and so is the restart.
 #[test]
-fn who_stops_in_good_order_says_so() {
+fn a_clean_shutdown_is_announced() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 10);
     let id = cluster.me(2);
@@ -203,7 +205,8 @@ fn who_stops_in_good_order_says_so() {
     assert_eq!(cluster.alive(0), ALL);
 }
 
-/// Everybody can gossip who knows the cluster's id. Who is not registered owns nothing, and nobody is told of it.
+/// Any node that knows the cluster id can gossip. An unregistered one owns nothing and causes no
+/// event.
 #[test]
 fn a_stranger_that_gossips_does_not_count() {
     let mut cluster = Cluster::start(3);
@@ -246,13 +249,13 @@ fn a_stranger_that_gossips_does_not_count() {
     assert_eq!(cluster.state(0, id), None);
 }
 
-/// A member that was let go and does not know gossips on, and counts no more.
+/// A member that is unaware of its removal keeps gossiping, but no longer counts.
 #[test]
 fn a_former_member_does_not_count() {
     let mut cluster = Cluster::start(4);
     cluster.run(SECOND * 30);
     let gone = cluster.me(3);
-    // Nobody can connect to it any more, but its datagrams pass.
+    // It cannot be connected to, but its datagrams are delivered.
     cluster.net.unlinked.insert(3);
     cluster.run(SECOND * 400);
     assert_eq!(cluster.members[0].node.view().directory().unwrap().member(gone), None);
@@ -262,7 +265,7 @@ fn a_former_member_does_not_count() {
     assert_eq!(cluster.reported(0, gone).last(), Some(&MemberChange::Left));
 }
 
-/// Links that are lost while datagrams pass say nothing about who is alive.
+/// Lost links do not affect liveness while datagrams are delivered.
 #[test]
 fn gossip_outlives_links() {
     let mut cluster = Cluster::start(3);
@@ -275,7 +278,8 @@ fn gossip_outlives_links() {
     assert_eq!(cluster.reported(0, MemberId(3)), []);
 }
 
-/// Where datagrams are not let through, links say who answers: nobody is suspected, and who is silent on both fails.
+/// If datagrams are blocked, responses on links prove liveness. No responsive member is suspected,
+/// and a member that is silent on both fails.
 #[test]
 fn links_vouch_where_datagrams_do_not_pass() {
     let mut cluster = Cluster::start(3);
@@ -291,7 +295,7 @@ fn links_vouch_where_datagrams_do_not_pass() {
             assert_eq!(cluster.reported(member, other), []);
         }
     }
-    // Away for a moment: it hears of the suspicion when it is back, and refutes.
+    // After a brief absence it learns of the suspicion and refutes it.
     cluster.net.isolated.insert(2);
     cluster.run(SECOND * 4);
     cluster.net.isolated.clear();
@@ -307,9 +311,10 @@ fn links_vouch_where_datagrams_do_not_pass() {
     assert_eq!(cluster.reported(0, MemberId(2)), []);
 }
 
-/// Where a member does not gossip its link says whether it is alive; others go by gossip.
+/// The link determines the liveness of a member that does not gossip. Gossip determines that of the
+/// others.
 #[test]
-fn links_tell_of_members_that_do_not_gossip() {
+fn links_decide_for_members_that_do_not_gossip() {
     let mut cluster = Cluster::some_gossip(&[true, true, false]);
     cluster.run(SECOND * 10);
     for member in 0..3 {
@@ -328,9 +333,9 @@ fn links_tell_of_members_that_do_not_gossip() {
     assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Joined]);
 }
 
-/// A member that is known by its link alone is not dead when that is lost for a moment: it has as long as a suspect.
+/// A member known only by its link survives a brief disconnection, for as long as a suspect would.
 #[test]
-fn a_link_that_comes_back_was_no_death() {
+fn a_brief_disconnection_is_not_a_failure() {
     let mut cluster = Cluster::some_gossip(&[true, true, false]);
     cluster.run(SECOND * 10);
     cluster.reported(0, MemberId(3));
@@ -354,7 +359,7 @@ fn a_link_that_comes_back_was_no_death() {
     assert_eq!(cluster.reported(0, MemberId(3)), [MemberChange::Failed]);
 }
 
-/// What a member says of itself reaches the others, and a change of it does, with the next start.
+/// A member's tags reach the others, and so do changed tags after a restart.
 #[test]
 fn tags_reach_the_others() {
     let mut cluster = Cluster::start(3);
@@ -377,7 +382,7 @@ fn tags_reach_the_others() {
     assert!(cluster.members[0].events.contains(&reported), "{:?}", cluster.members[0].events);
 }
 
-/// Tags that nobody could be sent are refused before anything happens.
+/// Tags that cannot be gossiped are refused at startup.
 #[test]
 fn tags_are_bounded() {
     let refused = |tags: &[(&str, &str)]| {
@@ -402,7 +407,7 @@ fn tags_are_bounded() {
     assert!(matches!(error, StartError::Config(error) if error.field == "gossip"));
 }
 
-/// The same seeds and inputs give the same members, to the last bit.
+/// The same seeds and inputs give bit-identical members.
 #[test]
 fn gossip_is_deterministic() {
     let run = || {
@@ -415,9 +420,9 @@ fn gossip_is_deterministic() {
     assert!(run() == run());
 }
 
-/// Of what comes in a comparison from a client nothing is taken in.
+/// A state sync from a client is ignored.
 #[test]
-fn a_client_compares_nothing() {
+fn a_sync_from_a_client_is_ignored() {
     let mut cluster = Cluster::start(1);
     cluster.run(SECOND * 2);
     let node = &mut cluster.members[0].node;

@@ -40,7 +40,7 @@ fn joining(count: usize, names: &[&str]) -> Cluster {
 }
 
 impl Cluster {
-    /// These members resolve a name. Returns what delays the last one.
+    /// Resolves a name on these members. Returns the addresses that delay the last one.
     fn resolve(
         &mut self,
         places: core::ops::Range<usize>,
@@ -159,7 +159,7 @@ fn stale_addresses_count_until_a_lookup_lacks_them() {
     cluster.assert_bootstrapped_by(3);
 }
 
-/// Disjoint lookups cannot be noticed in time, but they are afterwards.
+/// Disjoint lookups cannot be detected before bootstrap, but they are afterwards.
 #[test]
 fn a_second_cluster_behind_the_name_is_reported() {
     let mut cluster = joining(6, &[NAME]);

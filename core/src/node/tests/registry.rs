@@ -1,4 +1,4 @@
-//! Members that come, go, and are replaced.
+//! Members that join, leave and are replaced.
 
 mod names;
 mod replication;
@@ -17,7 +17,7 @@ impl Cluster {
         place
     }
 
-    /// A member that joins from an empty disk, to be reached at this place.
+    /// A member that joins from an empty disk, at the address of this index.
     fn joiner(&self, place: usize, name: &str, seed: u64) -> Member {
         let config = joining(place, name);
         let (worker, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
@@ -26,7 +26,7 @@ impl Cluster {
         Member::new(Node::new(config, restored, seed, self.now).unwrap(), worker)
     }
 
-    /// Whoever was at this place is gone with its disk, and another one is there.
+    /// Replaces the member at this index, and its disk, with another member.
     fn replace(&mut self, place: usize, member: Member) {
         self.break_links(|_, _| true);
         self.members[place] = member;
@@ -57,7 +57,7 @@ impl Cluster {
         self.members[member].node.view().directory().expect("known by then")
     }
 
-    /// The membership of a group as its leader has it, all of it committed.
+    /// A group's committed membership, as its leader has it.
     fn membership(&self, group: GroupId) -> Membership {
         let leader = *self.leaders(group).last().expect("a leader");
         let view = self.members[leader].node.view();
@@ -73,7 +73,7 @@ impl Cluster {
         members.iter().map(|&member| self.id(member)).collect()
     }
 
-    /// Every group's voters, the directory's too, are on these members.
+    /// Asserts that the voters of every group, including the registry, are on these members.
     #[track_caller]
     fn assert_voters(&self, members: &[usize]) {
         for group in GROUPS {
@@ -81,14 +81,14 @@ impl Cluster {
         }
     }
 
-    /// The member reads this value of the key.
+    /// Asserts that the member reads this value for the key.
     #[track_caller]
     fn assert_reads(&mut self, member: usize, expected: &str) {
         let value = self.call(member, get("k")).unwrap();
         assert!(matches!(&value, Reply::Value(Some((value, _))) if value == expected), "{value:?}");
     }
 
-    /// Everything is where the table wants it, and the table wants nothing else.
+    /// Whether every replica is placed as the table requires, and no change is pending.
     fn is_idle(&self) -> bool {
         let newest =
             (0..self.members.len()).filter_map(|m| self.members[m].node.view().directory());
@@ -102,7 +102,8 @@ fn settings() -> Config {
     config
 }
 
-/// Of a member that joins, at this place, through its own address, nobody's, and the first member's.
+/// The configuration of a joining member. Its seeds are its own address, an unused one, and the
+/// first member's.
 fn joining(place: usize, name: &str) -> Config {
     let address = alloc::format!("m{place}");
     let join = alloc::vec![address.clone(), "nobody".to_string(), "m0".to_string()];
@@ -127,7 +128,7 @@ fn a_new_member_leads_only_when_it_has_all_its_replicas() {
     assert!(cluster.is_idle() && leads(&cluster));
 }
 
-/// From one to three to five: every group follows, and what was written stays.
+/// A cluster grows from one member to three and to five. Every group follows, and no data is lost.
 #[test]
 fn a_cluster_grows() {
     let mut cluster = Cluster::alone();
@@ -159,7 +160,7 @@ fn a_cluster_grows() {
         let preferred = cluster.table(0).group(*group).unwrap().preferred_leader();
         assert_eq!(Some(cluster.id(leader[0])), preferred, "{group}");
     }
-    // Who holds nothing of a group any more has forgotten it.
+    // A member that no longer has a replica of a group has deleted its state.
     for member in 0..5 {
         let id = cluster.id(member);
         for (group, _) in cluster.members[member].node.view().groups() {
@@ -169,7 +170,7 @@ fn a_cluster_grows() {
     cluster.assert_reads(4, "v");
 }
 
-/// A member that asks to go is drained first: nothing is lost, and it learns when it may be closed.
+/// A leaving member is drained first. No data is lost, and the member learns when it may close.
 #[test]
 fn a_member_leaves() {
     let mut cluster = Cluster::alone();
@@ -189,7 +190,7 @@ fn a_member_leaves() {
     cluster.assert_reads(3, "v");
 }
 
-/// The only member that holds the data is not let go.
+/// The only member that holds the data may not leave.
 #[test]
 fn the_last_member_stays() {
     let mut cluster = Cluster::alone();
@@ -200,8 +201,8 @@ fn the_last_member_stays() {
     cluster.call(0, put("k", "v")).unwrap();
 }
 
-/// What a member held that is away for too long moves to another, if there is one; when it comes back it drops what
-/// it had and gets replicas under new names.
+/// The replicas of a member that is down for too long move to another member, if there is one. When
+/// it returns, it drops its old replicas and gets new replica ids.
 #[test]
 fn a_member_that_is_away_is_replaced_and_may_return() {
     let mut cluster = Cluster::alone();
@@ -233,7 +234,8 @@ fn a_member_that_is_away_is_replaced_and_may_return() {
     cluster.assert_reads(1, "new");
 }
 
-/// Without a substitute a member that is away keeps its vote: two of three are worth no less than two of two.
+/// Without a substitute, a member that is down keeps its vote, because two of three are no worse
+/// than two of two.
 #[test]
 fn a_member_that_is_away_without_a_substitute_stays() {
     let mut cluster = Cluster::alone();
@@ -250,8 +252,8 @@ fn a_member_that_is_away_without_a_substitute_stays() {
     cluster.assert_reads(1, "v");
 }
 
-/// A second member of the same name is not let in while the first is there; when that is gone for good it takes
-/// the name and what the other held.
+/// A second member with the same name is not admitted while the first is up. Once the first is
+/// permanently gone, the second takes its name and replicas.
 #[test]
 fn a_name_has_one_member() {
     let mut cluster = Cluster::alone();
@@ -270,8 +272,8 @@ fn a_name_has_one_member() {
     assert_eq!(cluster.table(0).members.len(), 3);
 }
 
-/// A member whose disk is lost comes back under its name, where it was, as another one; a client that knew the first
-/// finds the second.
+/// A member that lost its disk returns as a new member with the same name and address. A client
+/// that knew the old member finds the new one.
 #[test]
 fn a_client_follows_a_member_to_its_new_directory() {
     let mut cluster = Cluster::alone();
@@ -290,10 +292,10 @@ fn a_client_follows_a_member_to_its_new_directory() {
     cluster.assert_voters(&[0, 1, 2]);
 }
 
-/// A member has left before it was registered, and is registered after all, since what it asked for before was under way: it
-/// takes nothing on, and goes again.
+/// A member leaves while its registration request is in flight, and is then registered. It takes no
+/// replicas, and leaves again.
 #[test]
-fn who_is_registered_after_it_left_goes_again() {
+fn a_member_registered_after_it_left_leaves_again() {
     let mut cluster = Cluster::alone();
     cluster.members[0].disk_stalls = true;
     let late = cluster.join("m1");
@@ -314,7 +316,7 @@ fn who_is_registered_after_it_left_goes_again() {
         cluster.run(Duration::from_millis(10));
         was_registered |= cluster.table(0).member(id).is_some();
         assert!(cluster.members[late].node.groups.is_empty());
-        // Nor does it take itself for the owner of any key.
+        // Nor does it consider itself the owner of any key.
         let ring = cluster.members[late].node.ring();
         assert!((0..100_u8).all(|key| ring.owner(&[key]) != Some(id)));
     }
@@ -325,8 +327,8 @@ fn who_is_registered_after_it_left_goes_again() {
     cluster.assert_voters(&[0]);
 }
 
-/// A member that is told to go before it was ever registered has nothing to leave: it learns so, and asks for nothing any
-/// more.
+/// A member that is requested to leave before it was registered reports that it has left, and sends
+/// no more requests.
 #[test]
 fn a_member_that_was_never_registered_leaves() {
     let mut cluster = Cluster::alone();
@@ -348,9 +350,10 @@ fn a_member_that_was_never_registered_leaves() {
     assert_eq!(left.count(), 1);
 }
 
-/// A member that has asked to be registered, and is told to go before it hears of it, takes back what it asked for.
+/// A member that is requested to leave while its registration is pending withdraws the
+/// registration.
 #[test]
-fn a_request_to_be_registered_is_taken_back() {
+fn a_pending_registration_is_withdrawn() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
     cluster.join("m2");
@@ -361,7 +364,7 @@ fn a_request_to_be_registered_is_taken_back() {
     while !joins(&cluster) {
         cluster.run(Duration::from_millis(10));
     }
-    // The directory's leader writes it down only when another disk has it.
+    // The registry's leader commits it only when another disk has it.
     let leader = cluster.leaders(GroupId::DIRECTORY)[0];
     for member in (0..3).filter(|&member| member != leader) {
         cluster.members[member].disk_stalls = true;
@@ -384,8 +387,8 @@ fn a_request_to_be_registered_is_taken_back() {
 }
 
 impl Cluster {
-    /// The third has left while the second was away: the first goes on alone with what was written, and the two are
-    /// whole again when the second is back.
+    /// Asserts that the third member has left while the second was down. The first continues alone
+    /// with all data, and the second catches up when it returns.
     fn assert_the_third_has_left(&mut self) {
         assert!(self.members[2].events.contains(&Event::Left));
         self.net.isolated.insert(2);
@@ -401,8 +404,8 @@ impl Cluster {
     }
 }
 
-/// With one member away for good another may still go: what is left must be able to decide without the one that is
-/// away.
+/// A member may leave while another is permanently down, if the remaining members can form a
+/// majority without the absent one.
 #[test]
 fn a_member_leaves_while_another_is_away() {
     let mut cluster = Cluster::alone();
@@ -417,8 +420,8 @@ fn a_member_leaves_while_another_is_away() {
     cluster.assert_the_third_has_left();
 }
 
-/// While a member is away no other may go whose vote the two that stay would need: it is told so, and stays. By force
-/// it may: who is away is given up, and comes back as any other that was.
+/// While a member is down, a leave that would cost the majority is refused. A forced leave
+/// succeeds: the absent member is declared dead, and later returns like any other dead member.
 #[test]
 fn a_leave_that_would_lose_the_majority_is_refused() {
     let mut cluster = Cluster::alone();
@@ -442,10 +445,10 @@ fn a_leave_that_would_lose_the_majority_is_refused() {
     cluster.assert_reads(1, "w");
 }
 
-/// With the majority lost nobody can decide about a leave, forced or not: the member is told so within seconds, and does not
-/// leave by surprise when the others are back.
+/// Without a majority, a leave cannot be decided, even if forced. It is refused within seconds, and
+/// the member does not leave unexpectedly when the others return.
 #[test]
-fn a_leave_without_a_majority_is_given_up() {
+fn a_leave_without_a_majority_times_out() {
     for force in [false, true] {
         let mut cluster = Cluster::alone();
         cluster.join("m1");
@@ -467,9 +470,9 @@ fn a_leave_without_a_majority_is_given_up() {
     }
 }
 
-/// The same before a founder knows of any directory.
+/// A leave without a majority also fails before an initial member has any registry table.
 #[test]
-fn a_leave_before_the_first_table_is_given_up() {
+fn a_leave_before_the_first_table_times_out() {
     let mut cluster = Cluster::start(3);
     while !cluster.members[0].events.iter().any(|event| matches!(event, Event::Up { .. })) {
         cluster.run(Duration::from_millis(1));
@@ -483,8 +486,8 @@ fn a_leave_before_the_first_table_is_given_up() {
     assert!(cluster.members[0].events.contains(&refused));
 }
 
-/// A member that joins while the cluster is split is registered at once by the side that can decide, and by the other
-/// one not before the split is over. It never makes another cluster.
+/// A member that joins during a network split is registered immediately on the majority side, and
+/// only after the split on the minority side. It never creates another cluster.
 #[test]
 fn a_member_joins_during_a_split() {
     for aside in [BTreeSet::from([0, 3]), BTreeSet::from([2])] {
@@ -517,10 +520,10 @@ fn a_member_joins_during_a_split() {
     }
 }
 
-/// A founder that was away for so long that it was given up and forgotten comes back like any other member, whichever
+/// An initial member that was declared dead and removed returns like any other member, whichever
 /// side dials.
 #[test]
-fn a_founder_that_was_replaced_returns() {
+fn an_initial_member_that_was_replaced_returns() {
     for gone in [0, 3] {
         let mut cluster = Cluster::start(4);
         cluster.run(Duration::from_secs(30));
@@ -541,16 +544,16 @@ fn a_founder_that_was_replaced_returns() {
     }
 }
 
-/// The word that a founder has left may be lost with its connection.
+/// The notification that an initial member has left may be lost with its connection.
 #[test]
-fn a_founder_that_left_hears_of_it_later() {
+fn an_initial_member_that_left_learns_of_it_later() {
     for gone in [0, 3] {
         let mut cluster = Cluster::start(4);
         cluster.run(Duration::from_secs(30));
         cluster.members[gone].node.leave(false);
         let has_left = |cluster: &Cluster| cluster.members[gone].events.contains(&Event::Left);
         let (id, other) = (cluster.id(gone), (gone + 1) % 4);
-        // Cut off when the last order is given that takes something from it.
+        // Isolate it when the last order that removes one of its replicas is issued.
         while cluster.table(other).groups.iter().any(|group| group.on_member(id).is_some()) {
             assert!(!has_left(&cluster));
             if !cluster.turn() {

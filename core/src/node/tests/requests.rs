@@ -1,4 +1,4 @@
-//! Requests in a whole cluster: the owner handles them, and another when it is gone.
+//! Requests in a whole cluster: the owner handles them, and another member does when it fails.
 
 use super::*;
 use crate::request::{Effect, Failure, Handle, Kind, Request, Response, Target};
@@ -17,7 +17,7 @@ fn start() -> Cluster {
     cluster
 }
 
-/// A key of this member.
+/// A key that this member owns.
 fn key_of(cluster: &mut Cluster, owner: usize) -> Bytes {
     let owner = me(cluster, owner);
     let ring = cluster.members[0].node.ring();
@@ -43,7 +43,7 @@ fn ask(cluster: &mut Cluster, member: usize, target: Target, kind: Kind) -> Requ
     request
 }
 
-/// Requests that wait for this member's answer.
+/// The requests that await this member's response.
 fn handles(cluster: &mut Cluster, member: usize) -> Vec<Handle> {
     let effects = core::mem::take(&mut cluster.members[member].effects);
     let handles = effects.into_iter().filter_map(|effect| match effect {
@@ -71,7 +71,7 @@ fn answers(cluster: &Cluster, member: usize) -> Vec<(RequestId, Result<Bytes, Fa
 }
 
 #[test]
-fn the_owner_answers_whoever_asks() {
+fn the_owner_responds_to_every_caller() {
     let mut cluster = start();
     for owner in 0..3 {
         let key = key_of(&mut cluster, owner);
@@ -123,8 +123,8 @@ fn a_partitions_leader_answers() {
     }
 }
 
-/// A request to a partition that nobody leads yet reaches its leader in the turn in which its caller hears of one, however
-/// long its next try is off.
+/// A request to a leaderless partition reaches the new leader in the turn in which the caller
+/// learns of it, without waiting for the next retry.
 #[test]
 fn a_request_to_a_partition_goes_to_a_new_leader_at_once() {
     let (partition, group) = (Bytes::from("p"), shard_of(b"p", 4));

@@ -5,7 +5,7 @@ use crate::call::KeyLife;
 
 const MIB: usize = 1 << 20;
 
-/// Three members with a value of 1 MiB, and the place of a client.
+/// Three members with a value of 1 MiB, and the index of a client.
 fn with_large_value() -> (Cluster, usize) {
     let mut cluster = Cluster::start(3);
     let client = cluster.client("m0", Config::default());
@@ -19,7 +19,7 @@ fn get_of(key: &'static str) -> Action {
     Action::Get { key: Bytes::from(key), consistency: Consistency::Linearizable }
 }
 
-/// The connections have sent what they had, and from now on send at once.
+/// Confirms all queued messages as sent, and makes connections send immediately from now on.
 fn drain(cluster: &mut Cluster) {
     for (member, conn) in cluster.net.unconfirmed.take().unwrap() {
         cluster.members[member].inputs.push_back(Input::Sent { conn });

@@ -1,11 +1,11 @@
-//! The ring of a whole cluster: who owns a key when members come and go.
+//! Key ownership in a whole cluster as members join and fail.
 
 use super::*;
 use crate::event::Event;
 use crate::node::Awaited;
 use crate::ring::{RingEvent, TrackError};
 
-/// Long enough for a member that does not answer to be dead, and for one that is back to be alive to all.
+/// Long enough for all members to declare a silent member dead, or to see a returned one as alive.
 const LOST: Duration = Duration::from_secs(45);
 
 fn owners(cluster: &mut Cluster, keys: &[String]) -> Vec<Vec<Option<MemberId>>> {
@@ -45,7 +45,7 @@ fn all_members_give_the_same_answers_and_each_owns_some() {
 }
 
 #[test]
-fn who_is_up_knows_the_ring_already() {
+fn the_ring_is_known_when_a_member_is_up() {
     let mut cluster = Cluster::start(1);
     cluster.run(Duration::from_secs(1));
     let up = |event: &Event| matches!(event, Event::Up { .. });
@@ -54,7 +54,8 @@ fn who_is_up_knows_the_ring_already() {
     assert!(events.iter().position(ring).unwrap() < events.iter().position(up).unwrap());
 }
 
-/// What one loses the others say they take, and it all comes back.
+/// The other members report taking over the keys of a lost member, and all keys move back when it
+/// returns.
 #[test]
 fn keys_of_a_lost_member_go_to_others_and_come_back() {
     let mut cluster = Cluster::start(3);
@@ -79,7 +80,7 @@ fn keys_of_a_lost_member_go_to_others_and_come_back() {
 }
 
 #[test]
-fn a_tracked_key_tells_once_when_it_leaves_and_one_awaited_when_it_comes() {
+fn a_track_fires_once_when_its_key_leaves_or_arrives() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(3));
     let (first, last) = (me(&cluster, 0), me(&cluster, 2));
@@ -98,14 +99,14 @@ fn a_tracked_key_tells_once_when_it_leaves_and_one_awaited_when_it_comes() {
     assert!(reported.contains(&next), "{reported:?}");
     ring_events(&mut cluster, 0);
 
-    // The others lose it, and it loses the others: its own keys stay its own.
+    // Each side declares the other dead, so the isolated member keeps its own keys.
     cluster.net.isolated.insert(2);
     cluster.run(LOST);
     assert!(ring_events(&mut cluster, 0).contains(&RingEvent::Came { track: coming }));
     let reported = ring_events(&mut cluster, 2);
     assert!(!reported.iter().any(|event| matches!(event, RingEvent::Left { .. })), "{reported:?}");
 
-    // Now the first owner says what becomes of it.
+    // Now the first owner tracks the key.
     let again = cluster.members[0].node.track(key.as_bytes(), Awaited::Leaving).unwrap();
     cluster.net.isolated.clear();
     cluster.run(LOST);

@@ -1,4 +1,4 @@
-//! Semaphores, locks and living keys, over members that fail.
+//! Semaphores, locks and ephemeral keys while members fail.
 
 mod undo;
 
@@ -55,7 +55,7 @@ impl Cluster {
         }
     }
 
-    /// Runs until the request is answered; how long that took.
+    /// Runs until the request completes, and returns the elapsed time.
     fn until_held(&mut self, member: usize, request: RequestId, most: Duration) -> Duration {
         let begin = self.now.instant;
         while self.has(member, request).is_none() {
@@ -84,8 +84,7 @@ fn a_lock_can_be_had_as_soon_as_the_cluster_is_there() {
     }
 }
 
-/// A release reaches who waits with the messages that it causes: nobody polls, no timer is waited
-/// for.
+/// A release reaches the waiter through the messages that it causes, without polling or timers.
 #[test]
 fn a_release_hands_over_at_once() {
     let mut cluster = Cluster::start(3);
@@ -104,7 +103,7 @@ fn a_release_hands_over_at_once() {
 }
 
 #[test]
-fn a_lease_that_a_node_keeps_lasts() {
+fn an_automatically_renewed_lease_lasts() {
     let mut cluster = Cluster::start(3);
     let first = cluster.acquire(0, "l", "a", 2);
     cluster.until_held(0, first, SECOND * 5);
@@ -116,9 +115,9 @@ fn a_lease_that_a_node_keeps_lasts() {
     assert_eq!(cluster.has(1, second), None);
 }
 
-/// Whoever is cut off knows that it has lost the lock before anybody else has it.
+/// An isolated holder learns that it has lost the lock before another holder gets it.
 #[test]
-fn who_is_cut_off_stops_before_the_next_one_begins() {
+fn an_isolated_holder_stops_before_the_next_one_begins() {
     let mut cluster = Cluster::start(3);
     let first = cluster.acquire(0, "l", "a", 5);
     cluster.until_held(0, first, SECOND * 5);
@@ -138,13 +137,12 @@ fn who_is_cut_off_stops_before_the_next_one_begins() {
     }
 
     assert!(lost_at.expect("it was told") < cluster.now.instant);
-    // Its lease and a second, and two election time-outs and a second for the leader that may have
-    // been cut off.
+    // The lease plus 1 s, and two election timeouts plus 1 s in case the leader was isolated.
     assert!(cluster.now.instant.since(begin) <= SECOND * 9);
 }
 
 #[test]
-fn who_waits_long_enough_gives_up_and_leaves_nothing_behind() {
+fn a_waiter_that_times_out_leaves_nothing_behind() {
     let mut cluster = Cluster::start(3);
     let first = cluster.acquire(0, "l", "a", 30);
     cluster.until_held(0, first, SECOND * 5);
@@ -174,8 +172,8 @@ fn who_waits_long_enough_gives_up_and_leaves_nothing_behind() {
     assert_eq!((info.active, info.waiting), (1, 0));
 }
 
-/// The place in the queue is lost while its node is cut off; back again it waits on, and gets its
-/// turn.
+/// A queue place expires while its node is isolated. After reconnecting, the node keeps waiting and
+/// gets the lock.
 #[test]
 fn a_waiter_that_was_away_for_long_waits_on() {
     let mut cluster = Cluster::start(3);
@@ -199,7 +197,7 @@ fn renew(holder: &'static str, token: Token, lease: Duration) -> Action {
     Action::Semaphore(SemaphoreAction::Renew { holder: Bytes::from(holder), token, lease })
 }
 
-/// Who is not told that its lease is shorter from now on must not rely on the longer one.
+/// A holder may miss the response to a shorter renewal, so that renewal must not shorten the lease.
 #[test]
 fn a_shorter_lease_whose_answer_is_lost_shortens_nothing() {
     let mut cluster = Cluster::start(3);
@@ -226,7 +224,7 @@ fn a_shorter_lease_whose_answer_is_lost_shortens_nothing() {
 }
 
 #[test]
-fn nobody_gives_back_what_is_anothers() {
+fn a_holder_cannot_release_another_holders_lease() {
     let mut cluster = Cluster::start(3);
     let first = cluster.acquire(0, "l", "a", 2);
     cluster.until_held(0, first, SECOND * 5);
@@ -242,10 +240,10 @@ fn nobody_gives_back_what_is_anothers() {
     assert_eq!((cluster.lost(0), cluster.has(1, second)), (Vec::new(), None));
 }
 
-/// The first write of a living key has the node get a lease. Those that come meanwhile wait for it
-/// no longer than they said, and no shorter.
+/// The first put of an ephemeral key makes the node acquire a lease. Puts that arrive meanwhile
+/// wait for it until their own deadlines.
 #[test]
-fn writes_of_living_keys_keep_their_own_deadlines() {
+fn puts_of_ephemeral_keys_keep_their_own_deadlines() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 3);
     cluster.net.isolated.insert(0);
@@ -284,7 +282,7 @@ fn a_client_holds_a_lock_and_breaks_no_rule() {
 }
 
 #[test]
-fn living_keys_end_with_their_node() {
+fn ephemeral_keys_expire_with_their_node() {
     let mut cluster = Cluster::start(3);
     let put = |key: &'static str| {
         let (key, value) = (Bytes::from(key), Bytes::from("here"));

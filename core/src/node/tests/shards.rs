@@ -1,4 +1,5 @@
-//! Members that were given no number of shards. One of 0.1.0 shakes hands as if it was given 64.
+//! Members without a configured number of shards. A 0.1.0 member's handshake behaves as if it had
+//! configured 64.
 
 use super::*;
 use crate::ring::shard_of;
@@ -8,7 +9,7 @@ const WHILE: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug)]
 enum By {
     List,
-    /// All dial the first member, which is told of none.
+    /// All members dial the first, which has no seeds.
     Number,
     Joining,
 }
@@ -70,7 +71,7 @@ fn a_new_cluster_has_16() {
 }
 
 #[test]
-fn founders_give_way_to_a_late_one_of_the_first_release() {
+fn initial_members_adopt_the_default_of_a_late_0_1_member() {
     for (by, old) in [(By::List, 0), (By::List, 2), (By::Number, 0), (By::Number, 2)] {
         let mut cluster = Cluster::founders(by, [0, 1, 2].map(|k| if k == old { 64 } else { 0 }));
         cluster.net.old.insert(old);
@@ -92,7 +93,7 @@ fn any_other_number_is_refused() {
 }
 
 #[test]
-fn a_founding_that_the_first_release_began_is_finished() {
+fn a_bootstrap_that_the_first_release_began_is_finished() {
     for by in [By::List, By::Number] {
         let mut first = Cluster::founders(by, [64; 3]);
         first.assert_shards(64);
@@ -112,7 +113,7 @@ fn a_founding_that_the_first_release_began_is_finished() {
 }
 
 #[test]
-fn a_wiped_founder_of_the_first_release_learns_that_it_was_wiped() {
+fn a_wiped_initial_member_of_the_first_release_detects_the_wipe() {
     let mut cluster = Cluster::founders(By::List, [64; 3]);
     cluster.assert_shards(64);
     cluster.start_at(1, By::List, 0, Recovered::default());

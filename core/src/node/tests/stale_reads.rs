@@ -1,11 +1,11 @@
-//! Reads of what a replica has, and how stale they say they are.
+//! Local reads and their staleness bounds.
 
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// What a member's replica says of the key, and how stale that may be.
+    /// Reads the key from a member's replica, with the staleness bound.
     fn read_local(&mut self, member: usize) -> (Option<Bytes>, Option<Duration>) {
         let action = Action::Get { key: Bytes::from("k"), consistency: Consistency::Local };
         let request = self.submit(member, "p", action);
@@ -16,8 +16,8 @@ impl Cluster {
     }
 }
 
-/// A replica that hears its leader is fresh. One that is cut off says since when, the leader of before too; what is
-/// written meanwhile is not in it, and was written later than it says.
+/// A replica that reaches its leader is fresh. An isolated one, even the former leader, reports a
+/// growing bound, and every write that it lacks is newer than that bound.
 #[test]
 fn staleness_grows_while_a_replica_is_cut_off() {
     for cut_off in 0..3 {
@@ -55,9 +55,9 @@ fn staleness_grows_while_a_replica_is_cut_off() {
     }
 }
 
-/// A replica that nobody has read knows how stale it is, too, once it is cut off.
+/// An isolated replica has a staleness bound even if it was never read.
 #[test]
-fn a_replica_that_nobody_reads_asks_now_and_then() {
+fn an_unread_replica_requests_a_read_index_periodically() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 60);
     cluster.net.isolated.insert(2);
@@ -66,9 +66,9 @@ fn a_replica_that_nobody_reads_asks_now_and_then() {
     assert!(age.is_some_and(|age| age >= SECOND * 5 && age < SECOND * 20), "{age:?}");
 }
 
-/// While no leader is known a local read is answered at once, and says that it knows nothing.
+/// While no leader is known, a local read returns immediately, without a bound.
 #[test]
-fn without_a_leader_nothing_is_known() {
+fn without_a_leader_staleness_is_unknown() {
     let mut cluster = Cluster::start(3);
     while cluster.members[0].node.view().genesis().is_none() {
         if !cluster.turn() {
@@ -85,9 +85,9 @@ fn without_a_leader_nothing_is_known() {
     assert_eq!((value, age), (None, None));
 }
 
-/// A scan says how stale its snapshot is, on its first page.
+/// A local scan reports the staleness of its snapshot on its first page.
 #[test]
-fn a_local_scan_tells_it_too() {
+fn a_local_scan_reports_its_staleness() {
     let mut cluster = Cluster::start(3);
     cluster.run(SECOND * 5);
     cluster.call(0, put("k", "v")).unwrap();

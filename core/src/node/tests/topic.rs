@@ -40,7 +40,8 @@ fn ack(Claimed { token, .. }: &Claimed) -> Op<Bytes> {
     Op::Topic { topic: token.topic.clone(), op }
 }
 
-/// One log of these shards' procs. Claims of a proc that it makes never time out.
+/// A claim for one record from these shards' procs. Claims of a proc that it creates never time
+/// out.
 fn wish(shards: &[u32], wait: Duration) -> ClaimWish {
     let create = || Some((Offset::All, ProcRules { reclaim_timeout: None, ..Default::default() }));
     let source =
@@ -57,7 +58,7 @@ fn refused(error: TopicError) -> Reply {
 }
 
 impl Cluster {
-    /// Three members and a client. Shards 1 to 3 have a proc each, and no logs.
+    /// Three members and a client. Shards 1 to 3 each have a proc and no records.
     fn with_procs() -> Self {
         let mut cluster = Self::with_caller();
         cluster.run(SECOND * 10);
@@ -66,7 +67,7 @@ impl Cluster {
         cluster
     }
 
-    /// The answer to a call, as soon as it comes.
+    /// Runs until a call completes, and returns its reply.
     #[track_caller]
     fn answer_to(&mut self, member: usize, request: RequestId) -> Reply {
         let mut waits = [ZERO].into_iter().chain([MOMENT; 100]);
@@ -133,9 +134,9 @@ impl Cluster {
     }
 }
 
-/// On the leader, both followers and a client; also after the question was renewed.
+/// Holds on the leader, both followers and a client, even after the query has been renewed.
 #[test]
-fn a_waiting_claim_writes_nothing_and_is_woken_by_the_commit_without_any_time() {
+fn a_waiting_claim_writes_nothing_and_a_commit_wakes_it_at_once() {
     for (member, idle) in (0..=CALLER).flat_map(|member| [(member, MOMENT), (member, SECOND * 9)]) {
         let mut cluster = Cluster::with_procs();
         let request = cluster.claim(member, &[1], SECOND * 60);
@@ -218,7 +219,7 @@ fn a_claim_stores_the_options_that_it_gives_once_and_keeps_the_others() {
 }
 
 #[test]
-fn waiting_callers_get_one_log_each_in_order() {
+fn waiting_callers_get_one_record_each_in_order() {
     let mut cluster = Cluster::with_procs();
     let calls = [0, 1, CALLER, CALLER].map(|at| (at, cluster.claim(at, &[1], SECOND * 60)));
     cluster.run(SECOND);
@@ -245,7 +246,7 @@ fn a_waiting_claim_follows_a_new_leader() {
 }
 
 #[test]
-fn lost_answers_make_no_second_log_claim_or_output() {
+fn lost_responses_cause_no_second_record_claim_or_output() {
     let mut cluster = Cluster::with_procs();
     let lose = |cluster: &mut Cluster, loses: fn(&Message) -> bool| {
         cluster.net.loses = Some(loses);
@@ -271,7 +272,7 @@ fn lost_answers_make_no_second_log_claim_or_output() {
 }
 
 #[test]
-fn a_claim_that_is_never_answered_is_given_back() {
+fn a_claim_that_is_never_answered_is_released() {
     let mut cluster = Cluster::with_procs();
     cluster.on_topic(0, 1, logs(&["a"]));
     cluster.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
@@ -285,7 +286,7 @@ fn a_claim_that_is_never_answered_is_given_back() {
 }
 
 #[test]
-fn a_cancel_after_each_turn_leaves_the_claim_with_its_caller_or_with_nobody() {
+fn a_cancel_after_any_turn_delivers_or_releases_the_claim() {
     let mut seen = BTreeSet::new();
     for turns in 0..20 {
         let mut cluster = Cluster::with_procs();
@@ -330,7 +331,7 @@ fn the_procs_of_a_list_take_turns_and_a_silent_shard_holds_up_none() {
 }
 
 #[test]
-fn a_list_passes_a_shard_that_offers_logs_and_commits_no_claim() {
+fn a_list_skips_a_shard_that_offers_records_but_commits_no_claim() {
     let mut cluster = Cluster::with_procs();
     cluster.transact(0, vec![append(1, "1"), append(2, "2")]);
     cluster.net.loses = Some(replicates::<1>);
@@ -349,7 +350,7 @@ fn a_list_passes_a_shard_that_offers_logs_and_commits_no_claim() {
 }
 
 #[test]
-fn a_claim_is_given_back_after_an_outage_that_outlasts_the_session() {
+fn a_claim_is_released_after_an_outage_that_outlasts_the_session() {
     let mut cluster = Cluster::with_procs();
     cluster.on_topic(0, 1, logs(&["a"]));
     cluster.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
@@ -388,7 +389,7 @@ fn a_close_after_each_turn_leaves_no_subscription_and_no_claim_without_a_caller(
 }
 
 #[test]
-fn a_log_whose_holders_hang_is_handed_out_again_and_then_buried() {
+fn a_record_whose_holders_hang_is_redelivered_then_dead_lettered() {
     let mut cluster = Cluster::with_procs();
     let on_max_reclaims = OnMaxReclaims::DeadLetter(topic(2).into());
     let rules =
@@ -445,7 +446,7 @@ fn a_subscription_lasts_as_long_as_its_node() {
 }
 
 #[test]
-fn a_leader_applies_a_retention_by_itself_and_then_rests() {
+fn a_leader_applies_a_retention_by_itself_and_then_idles() {
     let mut cluster = Cluster::with_procs();
     cluster.on_topic(0, 1, TopicAction::Proc { name: proc(1), op: ProcOp::Destroy });
     let excess = Excess { age: Some(5_000_000_000), ..Excess::default() };
@@ -460,7 +461,7 @@ fn a_leader_applies_a_retention_by_itself_and_then_rests() {
 }
 
 #[test]
-fn logs_in_several_shards_share_their_time_whatever_the_leaders_clocks() {
+fn records_in_several_shards_share_a_time_despite_clock_skew() {
     for shards in [&[3, 1, 2][..], &[4, 2, 3, 1]] {
         let mut cluster = Cluster::with_procs();
         for (member, wall_ms) in cluster.members.iter_mut().zip([2000, 1000, 3000, 9000]) {
@@ -496,7 +497,7 @@ fn a_commit_stands_behind_an_acknowledged_one_that_is_not_resolved() {
 }
 
 #[test]
-fn after_a_leader_an_hour_ahead_the_time_of_ids_stands_still_and_the_next_leader_says_so() {
+fn ids_ahead_of_the_next_leaders_clock_stand_still_and_are_reported() {
     let mut cluster = Cluster::with_procs();
     let placed = |ms, seq| Reply::Topic(TopicOutcome::Appended(LogId { ms, seq }));
     let ahead = cluster.leaders(GroupId(1))[0];

@@ -1,4 +1,4 @@
-//! Transactions over members that fail, with the schedules that break the obvious ways.
+//! Transactions while members fail, with schedules that break naive implementations.
 
 use alloc::{format, vec};
 
@@ -11,7 +11,7 @@ use crate::shard::transaction::command::{Op, TransactionCommand};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const MOMENT: Duration = Duration::from_millis(10);
-/// The place of the client that commits.
+/// The index of the client that commits.
 pub(super) const CALLER: usize = 3;
 
 /// A partition in this shard.
@@ -41,7 +41,7 @@ fn decides(message: &Message) -> bool {
     carries(message, |step| matches!(step, TransactionCommand::Decide { .. }))
 }
 
-/// Without these a shard commits nothing.
+/// Whether a message is Raft traffic of this shard. Without it the shard commits nothing.
 pub(super) fn replicates<const SHARD: u32>(message: &Message) -> bool {
     matches!(message, Message::Raft(raft) if raft.group == GroupId(SHARD))
 }
@@ -90,7 +90,7 @@ impl Cluster {
         }
     }
 
-    /// Parts and decisions, on the member that has most.
+    /// The numbers of open participants and decisions, on the member that has the most.
     fn open(&self) -> (u32, u32) {
         let up = (0..3).filter(|member| !self.net.isolated.contains(member));
         let counts = up.map(|member| self.members[member].node.view().transactions());
@@ -104,7 +104,7 @@ impl Cluster {
         self.submit(member, &format!("{{{}}}lock", of(shard)), Action::Semaphore(acquire))
     }
 
-    /// The client takes a shard's lock as "a". Returns the operation that gives it back.
+    /// Makes the client acquire a shard's lock as "a". Returns the operation that releases it.
     fn hold(&mut self, shard: u32) -> Op<Bytes> {
         let request = self.ask_for_lock(CALLER, shard, "a");
         let answer = self.after(SECOND, CALLER, request);
@@ -190,7 +190,7 @@ fn a_decision_without_an_answer_is_unknown_and_commits_once() {
     }
 }
 
-/// In one session the `Resolve` would stand behind the put that waits for it.
+/// With a single session, the `Resolve` would be queued behind the put that waits for it.
 #[test]
 fn writes_wait_for_a_lock_in_order_and_hold_up_no_resolve() {
     let (mut cluster, _) = Cluster::in_doubt();
@@ -317,7 +317,7 @@ fn a_lease_that_ends_before_the_decision_fences_the_changes_in_other_shards() {
     assert_eq!(cluster.value_in(4), "old");
 }
 
-/// With its old token the holder would lose the lock to the `Resolve`, and not know.
+/// With its old token, the holder would lose the lock to the `Resolve` without noticing.
 #[test]
 fn a_holder_that_asks_again_before_its_release_is_resolved_gets_a_new_lease() {
     let mut cluster = Cluster::with_caller();

@@ -30,7 +30,7 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     assert!(matches!(cluster.call(0, create()), Ok(Reply::Semaphore(_))));
     assert!(cluster.members.iter().all(|member| member.node.versions.cluster == 6));
 
-    // Another goes back to the old one: nobody lets it in, and it is told why.
+    // Another member is downgraded. Its peers refuse it with the reason.
     cluster.net.old.insert(1);
     cluster.break_links(|from, to| from == 1 || to == 1);
     cluster.members[1].events.clear();
@@ -45,7 +45,8 @@ fn new_calls_wait_for_the_last_older_member_and_older_ones_stay_out_then() {
     assert!(matches!(cluster.call(0, put("a", "2")), Ok(Reply::Written { .. })));
 }
 
-/// A call that comes before the members have agreed waits for that, and no longer than it may.
+/// A call that arrives before the members have agreed on the version waits, but only until its
+/// deadline.
 #[test]
 fn a_call_waits_for_the_version_until_its_deadline() {
     let mut cluster = Cluster::start(3);
@@ -59,7 +60,7 @@ fn a_call_waits_for_the_version_until_its_deadline() {
     assert_eq!(cluster.members[0].replies.get(&request), Some(&Err(Failure::Deadline)));
 }
 
-/// The side that was dialled tells the version while the dialler still stores that side's start.
+/// The accepting side sends the version while the dialler is still persisting that side's start.
 #[test]
 fn a_members_version_counts_before_its_link_is_up() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-//! Watches through a whole cluster, whoever leads.
+//! Watches in a whole cluster, with any leader.
 
 use super::*;
 use crate::ids::LogIndex;
@@ -8,7 +8,7 @@ fn watch(after: u64) -> Action {
     Action::Watch { from: Bytes::new(), to: None, after: Some(Revision(after)), limit: 10 }
 }
 
-/// The answer that has come to a call, if one has.
+/// The reply to a call, if it has arrived.
 fn answer(
     cluster: &mut Cluster,
     member: usize,
@@ -21,7 +21,7 @@ fn answer(
 }
 
 #[test]
-fn a_watch_is_told_at_once_and_ends_empty_when_nothing_happens() {
+fn a_watch_returns_a_change_at_once_and_ends_empty_without_one() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(30));
     cluster.call(0, put("k", "1")).unwrap();
@@ -48,7 +48,8 @@ fn a_watch_is_told_at_once_and_ends_empty_when_nothing_happens() {
     assert!(cluster.members[1].replies.contains_key(&written));
 }
 
-/// The member that was asked is cut off while the question waits: another is asked, and nothing is missed.
+/// The replica is isolated while the query waits. Another replica takes over, and no change is
+/// missed.
 #[test]
 fn a_watch_outlives_the_replica_that_was_asked() {
     let mut cluster = Cluster::start(3);
@@ -79,7 +80,8 @@ fn a_watch_outlives_the_replica_that_was_asked() {
     assert_eq!(seen, [1, 2, 3, 4, 5, 6]);
 }
 
-/// A replica whose link to its leader is broken, before or after it asked there, does not let a read wait: others answer.
+/// A replica whose link to its leader breaks, before or after it requested a read index, does not
+/// block a read. Other replicas serve it.
 #[test]
 fn a_read_does_not_wait_for_a_broken_link() {
     let mut cluster = Cluster::start(3);

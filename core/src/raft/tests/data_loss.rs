@@ -1,4 +1,4 @@
-//! The rules for members whose disk holds less than they confirmed, one by one. `lost.rs` runs them together.
+//! Tests of the data-loss rules, one at a time. `lost.rs` runs them together.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn granted(fx: &Effects) -> bool {
     fx.promises.iter().any(|(_, message)| message.body == Body::VoteAnswer { granted: true })
 }
 
-/// Replica 1 leads with entries up to 3, which replica 2 has confirmed.
+/// Replica 1 leads with entries up to 3, which replica 2 has acknowledged.
 fn leader_and_follower() -> Raft {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1]);
     flush(&mut raft);
@@ -25,7 +25,7 @@ fn leader_and_follower() -> Raft {
 
 /// Rule 1.
 #[test]
-fn a_confirmation_counts_for_its_connection() {
+fn an_acknowledgement_counts_only_for_its_connection() {
     let mut raft = leader_and_follower();
     let propose = |raft: &mut Raft| {
         let mut fx = Effects::default();
@@ -46,9 +46,9 @@ fn a_confirmation_counts_for_its_connection() {
     assert_eq!((raft.commit(), fx.losses), (LogIndex(4), vec![]));
 }
 
-/// Rule 1: what it confirmed before tells what it has lost, once.
+/// Rule 1: earlier acknowledgements reveal the loss, which is reported once.
 #[test]
-fn a_lost_end_is_told_and_sent_again() {
+fn a_lost_tail_is_reported_and_resent() {
     let mut raft = leader_and_follower();
     raft.on_peer_lost(MemberId(2));
     raft.on_peer_linked(MemberId(2));
@@ -70,33 +70,33 @@ fn a_lost_end_is_told_and_sent_again() {
     assert_eq!(step(&mut raft, at(0), from(2, 2, rejected(1))).losses, []);
 }
 
-/// Rule 2: a leader of a released version takes this replica for one that has entry 5.
+/// Rule 2: a leader of an earlier release assumes that this replica has entry 5.
 #[test]
-fn a_leader_that_counts_lost_words_gets_no_answer_for_a_while() {
+fn a_leader_that_counts_lost_entries_gets_no_response_for_a_while() {
     let mut raft = three(2, &[1, 2]);
     assert_eq!(step(&mut raft, at(0), from(2, 2, beat(5, 7))).sends, []);
     assert_eq!(step(&mut raft, at(10), from(2, 2, append((5, 2), 5, vec![]))).sends, []);
     assert_eq!(step(&mut raft, at(1999), from(2, 2, beat(2, 8))).sends, []);
     assert_eq!(step(&mut raft, at(2000), from(2, 2, beat(2, 9))).sends.len(), 1);
-    // Another leader, in a new term, has asked anew.
+    // The leader of a new term has probed again, and gets a response.
     step(&mut raft, at(2010), from(2, 2, beat(5, 10)));
     assert_eq!(step(&mut raft, at(2020), from(3, 3, beat(0, 1))).sends.len(), 1);
 }
 
-/// Rule 2: as many entries as were confirmed, but older ones.
+/// Rule 2: the log has as many entries as were acknowledged, but older ones.
 #[test]
 fn a_beat_commits_no_entry_that_came_back() {
     let mut raft = three(2, &[1, 1, 1]);
     step(&mut raft, at(0), from(2, 2, beat(3, 1)));
     assert_eq!(raft.commit(), LogIndex(0));
-    // The leader asks whether it has entry 3 of term 2, as it once said.
+    // The leader probes for entry 3 of term 2, which this replica once acknowledged.
     assert_eq!(step(&mut raft, at(0), from(2, 2, append((3, 2), 3, vec![]))).sends, []);
     let mut raft = three(2, &[1, 1, 2]);
     step(&mut raft, at(0), from(2, 2, beat(3, 1)));
     assert_eq!(raft.commit(), LogIndex(3));
 }
 
-/// Rule 3: entry 9 is committed somewhere, and whoever lacks it may not lead.
+/// Rule 3: entry 9 is committed somewhere, so a replica that lacks it may not lead.
 #[test]
 fn who_has_heard_of_a_commit_elects_nobody_without_it() {
     let mut raft = three(2, &[1, 2]);
@@ -139,9 +139,9 @@ fn after_an_end_that_was_not_clean_the_others_elect() {
     assert_eq!((raft.role(), raft.term()), (Role::Candidate, Term(20)));
 }
 
-/// Rule 4: there is nobody else who could elect, or nothing that could be lost.
+/// Rule 4 does not apply if there is no other voter, or no entry that could be lost.
 #[test]
-fn a_voter_alone_or_without_a_log_waits_for_nobody() {
+fn a_voter_alone_or_without_a_log_does_not_wait() {
     let mut alone = with_log(membership(&[1], &[]), 4, &[1, 4]);
     let before = alone.clone();
     alone.doubt_own_log(at(0));
@@ -154,7 +154,7 @@ fn a_voter_alone_or_without_a_log_waits_for_nobody() {
 
 /// Rule 5: entry 2 is committed here, and the group has another one there.
 #[test]
-fn who_was_forgotten_by_its_group_rests() {
+fn a_replica_whose_commits_the_group_lost_is_quarantined() {
     let forgotten = || {
         let mut raft = three(1, &[1, 1]);
         step(&mut raft, at(0), from(2, 1, append((2, 1), 2, vec![])));
@@ -186,7 +186,8 @@ fn who_was_forgotten_by_its_group_rests() {
         raft.on_wakeup(at(9000), &mut fx);
         assert_eq!((fx, raft.role()), (Effects::default(), Role::Follower));
     }
-    // Its next start remembers: a snapshot from beyond its log would replace what only it has.
+    // The quarantine survives a restart. Otherwise a snapshot past its log would replace entries
+    // that only it has.
     let mut raft = three(1, &[1, 1]);
     let loss = Loss::Forgotten { replica: raft.id(), first: LogIndex(2), last: LogIndex(2) };
     let mut fx = Effects::default();
@@ -202,15 +203,16 @@ fn who_was_forgotten_by_its_group_rests() {
     };
     assert_eq!(step(&mut raft, at(10), from(2, 3, snapshot)), Effects::default());
 
-    // What agrees is no contradiction.
+    // Matching entries are no conflict.
     let mut raft = forgotten();
     step(&mut raft, at(10), from(3, 2, append((1, 1), 2, vec![entry(2, 1), other(3)])));
     assert!(!raft.is_cast_off());
 }
 
-/// A leader of the first release hands over to a replica that it takes for one that has everything.
+/// A leader of the first release transfers leadership to a replica that it wrongly assumes to have
+/// the whole log.
 #[test]
-fn who_lacks_what_is_committed_takes_no_leadership() {
+fn a_replica_that_lacks_committed_entries_refuses_a_transfer() {
     for (commit, stands) in [(3, false), (2, true)] {
         let mut raft = three(1, &[1, 1]);
         step(&mut raft, at(0), from(2, 1, append((2, 1), commit, vec![])));
@@ -220,9 +222,10 @@ fn who_lacks_what_is_committed_takes_no_leadership() {
     }
 }
 
-/// The others may be electing: what a replica lacks does not make it follow a leader that has fallen silent.
+/// A replica that lacks committed entries still forgets a silent leader, because the others may be
+/// electing a new one.
 #[test]
-fn a_silent_leader_is_forgotten_by_who_cannot_stand() {
+fn a_replica_that_cannot_campaign_forgets_a_silent_leader() {
     let mut raft = three(1, &[1, 1]);
     step(&mut raft, at(0), from(2, 1, append((2, 1), 3, vec![])));
     assert!(raft.leader().is_some());
@@ -231,9 +234,9 @@ fn a_silent_leader_is_forgotten_by_who_cannot_stand() {
     assert_eq!((raft.leader(), fx.leader_changed, raft.role()), (None, true, Role::Follower));
 }
 
-/// A start that ends before a leader has counted on it leaves its doubts to the next one.
+/// If a run ends before a leader has counted on the replica, rule 4 also applies to the next run.
 #[test]
-fn doubts_end_with_a_leader() {
+fn the_unclean_shutdown_rule_ends_with_a_leader() {
     let mut raft = three(1, &[1, 1]);
     assert!(raft.is_sure(at(0)), "it was closed in good order");
     raft.doubt_own_log(at(0));

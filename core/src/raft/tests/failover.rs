@@ -1,11 +1,11 @@
-//! The rules of `succession.rs`. In this group replica 1 is the second in turn after leader 2.
+//! Tests of fast failover. In this group replica 1 is the second to campaign after leader 2 fails.
 
 use super::*;
 
 const ASK: Body = Body::PreVote { last_index: LogIndex(1), last_term: Term(1) };
 const GRANT: Body = Body::PreVoteAnswer { granted: true };
 
-/// Replica 1 hears leader 2, and loses its connection to `lost` at once.
+/// Replica 1 hears from leader 2, and immediately loses its connection to `lost`.
 fn after_loss(mut raft: Raft, lost: u64) -> Raft {
     step(&mut raft, at(0), from(2, 1, append((1, 1), 0, vec![])));
     let mut fx = Effects::default();
@@ -32,7 +32,7 @@ fn only_the_loss_of_the_leader_frees_the_pre_vote() {
 }
 
 #[test]
-fn a_voter_asks_in_each_round_for_one_time_out() {
+fn a_voter_campaigns_in_each_round_for_one_timeout() {
     let mut raft = after_loss(three(1, &[1]), 2);
     for millis in (150..=1050).step_by(100) {
         assert_eq!(raft.deadline(), at(millis));
@@ -43,7 +43,7 @@ fn a_voter_asks_in_each_round_for_one_time_out() {
 }
 
 #[test]
-fn a_leader_that_is_heard_again_has_the_whole_time_out() {
+fn a_leader_that_is_heard_again_has_the_whole_timeout() {
     let mut raft = after_loss(three(1, &[1]), 2);
     wake(&mut raft);
     step(&mut raft, at(160), from(2, 1, append((1, 1), 0, vec![])));
@@ -53,7 +53,7 @@ fn a_leader_that_is_heard_again_has_the_whole_time_out() {
 }
 
 #[test]
-fn a_vote_has_the_whole_time_out() {
+fn a_vote_has_the_whole_timeout() {
     let mut raft = after_loss(three(1, &[1]), 2);
     wake(&mut raft);
     step(&mut raft, at(150), from(3, 2, GRANT));
@@ -62,9 +62,9 @@ fn a_vote_has_the_whole_time_out() {
 }
 
 #[test]
-fn of_two_that_ask_at_once_the_later_withdraws() {
+fn the_later_of_two_simultaneous_candidates_withdraws() {
     let short = Body::PreVote { last_index: LogIndex(0), last_term: Term(0) };
-    // Replica 3 is before this one in turn, replica 0 behind it.
+    // Replica 3 comes before this one in the order, and replica 0 after it.
     for (rival, ask, role) in
         [(3, ASK, Role::Follower), (0, ASK, Role::Candidate), (3, short, Role::Candidate)]
     {
@@ -77,7 +77,7 @@ fn of_two_that_ask_at_once_the_later_withdraws() {
 }
 
 #[test]
-fn a_learner_and_a_doubted_log_do_not_stand_early() {
+fn learners_and_uncleanly_stopped_replicas_do_not_campaign_early() {
     let raft = after_loss(with_log(membership(&[2], &[1]), 1, &[1]), 2);
     assert!(raft.deadline() >= at(500));
 

@@ -1,5 +1,6 @@
-//! Random runs of three replicas, one of which loses what it had confirmed: its disk goes back to what it held at an
-//! earlier moment. The replicas are the real ones, with timers, delays and disks; links and starts are modelled.
+//! Random runs of three replicas, one of which loses acknowledged writes because its disk reverts
+//! to an earlier state. The replicas are real, with timers, delays and disks; links and restarts
+//! are modelled.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
@@ -7,7 +8,7 @@ use alloc::string::String;
 
 use super::*;
 
-/// What a restart finds.
+/// The durable state that a restart finds.
 #[derive(Clone, Default)]
 struct Disk {
     term: Term,
@@ -16,7 +17,7 @@ struct Disk {
     applied: Vec<Entry>,
 }
 
-/// Records and promises of one step, and when the disk has them.
+/// The WAL records and acknowledgements of one step, and the time at which they become durable.
 struct Batch {
     due: u64,
     records: Vec<Record>,
@@ -31,9 +32,9 @@ struct Member {
     stored: u64,
     /// How long a sync takes.
     sync: u64,
-    /// Number of its present start; 0 while it is down.
+    /// Number of its current start; 0 while it is down.
     start: u64,
-    /// It does as released versions do, which take a confirmation for good.
+    /// Whether it behaves like earlier releases, which treat an acknowledgement as permanent.
     is_released: bool,
     losses: Vec<Loss>,
 }
@@ -43,7 +44,7 @@ struct Flying {
     due: u64,
     from: usize,
     to: usize,
-    /// The starts of both: a message ends with its connection.
+    /// The starts of sender and receiver. A message is lost when either restarts.
     starts: (u64, u64),
     message: Message,
 }
@@ -54,18 +55,18 @@ struct Cluster {
     starts: u64,
     flying: Vec<Flying>,
     rng: Rng,
-    /// Two that cannot reach each other.
+    /// Two members that cannot reach each other.
     cut: Option<(usize, usize)>,
-    /// Proposals that wait, with their leader and its term, and those that were acknowledged.
+    /// Pending proposals, with their leader and its term. `acknowledged` holds the completed ones.
     open: Vec<(usize, LogIndex, Term)>,
     acknowledged: Vec<(LogIndex, Term)>,
     leaders: BTreeMap<Term, ReplicaId>,
-    /// Entries are proposed all the time.
+    /// Whether entries are proposed continuously.
     is_busy: bool,
 }
 
 const MEMBERS: usize = 3;
-/// From here on entries are proposed.
+/// The time in milliseconds from which entries are proposed.
 const WARM: u64 = 2500;
 
 fn rebuilt(member: usize, disk: &Disk, now: u64) -> Raft {
@@ -174,7 +175,7 @@ impl Cluster {
         self.store(member);
     }
 
-    /// Whatever the disk is done with counts.
+    /// Completes the batches whose sync has finished.
     fn store(&mut self, member: usize) {
         while self.members[member].batches.front().is_some_and(|batch| batch.due <= self.now) {
             let this = &mut self.members[member];
@@ -207,7 +208,7 @@ impl Cluster {
         self.notify_others(member, Raft::on_peer_lost);
     }
 
-    /// The connections of a member have ended, or are up again.
+    /// Notifies the other members that a member's connections have closed or reopened.
     fn notify_others(&mut self, member: usize, reported: fn(&mut Raft, MemberId)) {
         let id = MemberId(crate::ids::len_u64(member) + 1);
         for other in 0..MEMBERS {
@@ -217,7 +218,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a member on a disk; its former start is over.
+    /// Starts a member on a disk, stopping it first if it is running.
     fn start(&mut self, member: usize, disk: Disk) {
         if self.is_up(member) {
             self.stop(member);
@@ -234,7 +235,7 @@ impl Cluster {
         self.start(member, disk);
     }
 
-    /// One millisecond.
+    /// Advances time by one millisecond.
     fn tick(&mut self) {
         self.now += 1;
         let (due, later): (Vec<Flying>, Vec<Flying>) =
@@ -288,7 +289,7 @@ impl Cluster {
         }
     }
 
-    /// Acknowledges what is committed while its leader still leads.
+    /// Acknowledges the proposals that are committed while their leader still leads.
     fn collect(&mut self) {
         let members = &self.members;
         let acknowledged = &mut self.acknowledged;
@@ -309,7 +310,7 @@ impl Cluster {
         }
     }
 
-    /// What is wrong at the end, if anything is.
+    /// Checks the final state.
     fn verdict(&self) -> Verdict {
         let losses = self.members.iter().flat_map(|member| &member.losses);
         let is_reported = losses
@@ -335,7 +336,7 @@ impl Cluster {
         if lost > 0 {
             return of(&format!("{lost} acknowledged entries are lost"));
         }
-        // Some are always on their way.
+        // Some entries are always in flight.
         let is_behind = |index: LogIndex| index.0 + 20 < log.last_index().0;
         if is_behind(self.members[leader].raft.commit()) {
             return of("nothing is committed");
@@ -351,24 +352,24 @@ impl Cluster {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
     Fine,
-    /// Something is lost, or waits for a member, and a replica said so.
+    /// Data is lost or the group waits for a member, and a replica reported it.
     Reported,
     Silent(String),
 }
 
-/// One member's disk loses its last moments, up to 1.5 s of writes.
+/// A run in which one member's disk loses up to its last 1.5 s of writes.
 struct Torn {
     cluster: Cluster,
-    /// Who led when the disk began to forget.
+    /// The leader at the time of the first lost write.
     leader: usize,
     victim: usize,
     third: usize,
     kept: Disk,
-    /// The victim is back from here on.
+    /// The time at which the victim restarts.
     back: u64,
 }
 
-/// The run up to the moment before the victim ends. `of_leader`: the victim may be the leader.
+/// Runs up to the moment before the victim stops. With `of_leader`, the victim may be the leader.
 fn torn(seed: u64, of_leader: bool, third_stops: bool, released: bool) -> Torn {
     let mut cluster = Cluster::new(seed);
     let mut rng = Rng::new(seed ^ 0x9e37);
@@ -391,7 +392,7 @@ fn torn(seed: u64, of_leader: bool, third_stops: bool, released: bool) -> Torn {
 }
 
 impl Torn {
-    /// The victim ends, and comes back with what its disk has kept.
+    /// Stops the victim, and restarts it with the state that its disk has kept.
     fn bring_back(&mut self) {
         self.cluster.stop(self.victim);
         self.cluster.run(self.back);
@@ -399,7 +400,7 @@ impl Torn {
     }
 }
 
-/// How many runs ended how.
+/// Counts the runs by verdict.
 fn tally(runs: u64, run: impl Fn(u64) -> Verdict) -> BTreeMap<Verdict, u64> {
     let mut tally = BTreeMap::new();
     for seed in 0..runs {
@@ -412,7 +413,7 @@ const RUNS: u64 = 60;
 const END: u64 = 14_000;
 
 #[test]
-fn who_lost_the_end_of_its_log_catches_up() {
+fn a_replica_that_lost_the_end_of_its_log_catches_up() {
     let run = |seed| {
         let mut torn = torn(seed, true, false, false);
         torn.bring_back();
@@ -433,7 +434,8 @@ fn leader_and_torn_follower_go_on_without_the_third() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// A released leader takes confirmations for good. It gets no answer, steps down, and asks anew in its next term.
+/// A leader of an earlier release treats acknowledgements as permanent. It gets no response, steps
+/// down, and probes again in its next term.
 #[test]
 fn a_released_leader_does_not_stop_the_shard_either() {
     let run = |seed| {
@@ -445,7 +447,8 @@ fn a_released_leader_does_not_stop_the_shard_either() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// The leader ends while the torn member is brought up, and the third, which was away, is back before it.
+/// The leader stops while the damaged member catches up, and the third member, which was down,
+/// returns before the leader.
 #[test]
 fn what_the_group_forgets_is_told() {
     let run = |seed: u64| {
@@ -468,9 +471,9 @@ fn what_the_group_forgets_is_told() {
     );
 }
 
-/// The leader's own disk is slow, so that it commits with the words of others.
+/// The leader's own disk is slow, so it commits on the acknowledgements of others.
 #[test]
-fn lost_words_commit_nothing_once_their_member_has_ended() {
+fn acknowledgements_of_a_stopped_member_commit_nothing() {
     let run = |seed| {
         let mut torn = torn(seed, false, true, false);
         torn.cluster.members[torn.leader].sync = 400;
@@ -483,7 +486,7 @@ fn lost_words_commit_nothing_once_their_member_has_ended() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// The leader loses its own end and is back at once, shortly after an election.
+/// Shortly after an election, the leader loses the tail of its own log and restarts immediately.
 #[test]
 fn a_torn_leader_that_is_back_at_once_loses_nothing() {
     let run = |seed: u64| {
@@ -505,8 +508,9 @@ fn a_torn_leader_that_is_back_at_once_loses_nothing() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// What was lost had replaced older entries, as many: those are back, and must not be taken for the others. Returns
-/// how often what never was stands in the leader's applied entries and in the victim's, and the verdict.
+/// The lost entries had replaced the same number of older ones, which reappear and must not be
+/// mistaken for them. Returns the number of these stale entries that the leader and the victim
+/// applied, and the verdict.
 fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
     let mut cluster = Cluster::new(seed);
     cluster.run(WARM);
@@ -545,7 +549,8 @@ fn replaced(seed: u64, released: bool) -> Option<([usize; 2], Verdict)> {
     Some(([count(leader), count(victim)], cluster.verdict()))
 }
 
-/// The victim may have won an election with them, and then all have applied them.
+/// The victim may have won an election with the stale entries, in which case all replicas have
+/// applied them.
 #[test]
 fn replaced_entries_that_come_back_are_never_applied() {
     let run = |seed| match replaced(seed, false) {
@@ -555,9 +560,10 @@ fn replaced_entries_that_come_back_are_never_applied() {
     assert_eq!(tally(RUNS, run), BTreeMap::from([(Verdict::Fine, RUNS)]));
 }
 
-/// Under a released leader it may stay behind until the next election; applied is nothing of it there either.
+/// Under a leader of an earlier release the victim may lag until the next election, but does not
+/// apply the stale entries either.
 #[test]
-fn nor_does_a_released_leader_commit_them() {
+fn a_released_leader_commits_no_replaced_entries() {
     for seed in 0..RUNS {
         let ([all, victims], _) = replaced(seed, true).expect("there was a leader");
         assert_eq!(all, victims, "seed {seed}");

@@ -27,7 +27,8 @@ fn snapshot(chunk: u64, last: bool) -> Body {
     }
 }
 
-/// Section 5: the index is accepted when the store has installed it and the log says so.
+/// Section 5: the index is acknowledged once the store has installed the snapshot and the WAL has
+/// recorded that.
 #[test]
 fn a_snapshot_is_accepted_when_installed_and_recorded() {
     let mut raft = three(2, &[1]);
@@ -49,7 +50,8 @@ fn a_snapshot_is_accepted_when_installed_and_recorded() {
     raft.check();
 }
 
-/// The answer to a repeated chunk must not let entries be applied to a state that is about to be replaced.
+/// The result for a duplicate chunk must not let entries be applied to a state that is about to be
+/// replaced.
 #[test]
 fn a_repeated_chunk_does_not_end_the_closing() {
     let mut raft = three(2, &[]);
@@ -76,7 +78,8 @@ fn a_late_snapshot_is_not_installed() {
     assert_eq!((fx.installs.len(), fx.promises), (0, vec![to(2, 2, accepted(6))]));
 }
 
-/// Planted bug R15: what the snapshot does not confirm of the log behind it is void, its membership too.
+/// Planted bug R15: if the log conflicts with the snapshot, its later entries and their membership
+/// are discarded.
 #[test]
 fn a_snapshot_replaces_a_log_that_conflicts() {
     let mut raft = three(2, &[1, 1, 1, 1, 1]);
@@ -94,9 +97,9 @@ fn a_snapshot_replaces_a_log_that_conflicts() {
     raft.check();
 }
 
-/// A follower that is behind the cut gets chunks, one at a time, and then the log again.
+/// A follower behind the compaction point gets chunks, one at a time, and then entries again.
 #[test]
-fn a_follower_behind_the_cut_gets_a_snapshot() {
+fn a_follower_behind_the_compaction_point_gets_a_snapshot() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[1, 1]);
     flush(&mut raft);
     step(&mut raft, at(0), from(2, 2, accepted(3)));
@@ -123,7 +126,7 @@ fn a_follower_behind_the_cut_gets_a_snapshot() {
     assert!(fx.sends.iter().any(|(member, _)| *member == MemberId(3)));
 }
 
-/// Planted bug R20: a store that is ahead of the log, or of another history, is right.
+/// Planted bug R20: a store that is ahead of the log, or has another history, takes precedence.
 #[test]
 fn a_store_ahead_of_the_log_takes_its_place() {
     let durable = Durable {
@@ -153,9 +156,10 @@ fn a_store_ahead_of_the_log_takes_its_place() {
     assert_eq!((raft.log().last_index(), raft.log().last_term()), (LogIndex(2), Term(2)));
 }
 
-/// Appends to a follower were lost and the log was cut behind them meanwhile: it gets a snapshot.
+/// Appends to a follower were lost and their entries have since been compacted, so it gets a
+/// snapshot.
 #[test]
-fn a_follower_whose_lost_appends_were_cut_gets_a_snapshot() {
+fn a_follower_whose_lost_appends_were_compacted_gets_a_snapshot() {
     let mut raft = leader(membership(&[1, 2, 3], &[]), &[]);
     flush(&mut raft);
     step(&mut raft, at(0), from(3, 2, accepted(1)));

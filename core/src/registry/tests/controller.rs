@@ -1,4 +1,4 @@
-//! The director and its plan, rule by rule.
+//! Tests of the registry controller and its plan, one per rule.
 
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;
@@ -56,12 +56,12 @@ fn voters(table: &Table, group: u32) -> Vec<MemberId> {
     voters
 }
 
-/// Everyone of the table that is active and has a weight.
+/// The active members with a nonzero weight.
 fn everywhere(table: &Table) -> Vec<MemberId> {
     table.active().filter(|&(_, weight)| weight > 0).map(|(member, _)| member).collect()
 }
 
-/// Moves until nothing is left to be done.
+/// Issues and settles orders until the table no longer changes.
 fn settled(mut table: Table, moving_max: u64) -> Table {
     for _ in 0..100 {
         let everywhere = everywhere(&table);
@@ -90,10 +90,10 @@ fn controller() -> Director {
     })
 }
 
-/// A director that has just begun to lead knows of nobody yet whether it is there: a lost member stays lost until
-/// somebody has said that it is back.
+/// A new controller does not know yet which members are reachable. A lost member stays lost until
+/// it is reported reachable.
 #[test]
-fn a_new_director_takes_nobody_for_returned() {
+fn a_new_controller_assumes_no_member_has_returned() {
     let table = with(&Table::of_genesis(&genesis(3, 4)), &[Change::Lose(MemberId(3))]);
     let place = |table: &Table| {
         let everywhere = everywhere(table);
@@ -117,9 +117,9 @@ fn a_new_director_takes_nobody_for_returned() {
     assert_eq!(written(true).member(MemberId(3)).unwrap().standing, Standing::Active);
 }
 
-/// Whoever is left when others go can decide without those that are away.
+/// The members that remain after a departure have a majority without the lost ones.
 #[test]
-fn who_stays_can_decide_without_who_is_away() {
+fn remaining_members_have_a_majority_without_lost_ones() {
     let lost = with(&Table::of_genesis(&genesis(3, 2)), &[Change::Lose(MemberId(3))]);
     let leaving = with(&lost, &[leave(1)]);
     let next = leaving.advanced(&|_| ids(&[2]), 100, &NO_GROUPS).unwrap();
@@ -129,23 +129,23 @@ fn who_stays_can_decide_without_who_is_away() {
     let next = drained.advanced(&|_| ids(&[2]), 100, &NO_GROUPS).unwrap();
     assert_eq!(voters(&next, 1), ids(&[2]));
 
-    // Two of the directory's five are away when two more go.
+    // Two of the registry's five voters are lost when two more leave.
     let five = Table::of_genesis(&genesis(5, 1));
     let changes = [Change::Lose(MemberId(4)), Change::Lose(MemberId(5)), leave(1), leave(2)];
     let next = with(&five, &changes).advanced(&|_| ids(&[3]), 100, &NO_GROUPS).unwrap();
     assert_eq!(voters(&next, 0), ids(&[3]));
 }
 
-/// Where nobody could hold a group it stays where it is, also when some of those who hold it are away.
+/// A group that no member could take stays where it is, even if some of its holders are lost.
 #[test]
-fn a_group_that_nobody_could_hold_stays() {
+fn a_group_that_no_member_could_hold_stays() {
     let changes = [registration(1, 0), registration(2, 0), Change::Lose(MemberId(3))];
     let table = with(&Table::of_genesis(&genesis(3, 2)), &changes);
     let next = settled(table.clone(), 100);
     assert_eq!(voters(&next, 1), ids(&[1, 2, 3]));
 }
 
-/// A member is not told that it may go when those who stay may hold nothing.
+/// A member may not leave if all remaining members have weight 0.
 #[test]
 fn the_last_member_with_a_weight_stays() {
     let table = with(&Table::of_genesis(&genesis(2, 2)), &[registration(2, 0)]);
@@ -153,7 +153,8 @@ fn the_last_member_with_a_weight_stays() {
     assert_eq!(refused, Err(ChangeRefused::LastMember));
 }
 
-/// What becomes of a leave of the first of three members, of whom these are there: the next table, or the refusal.
+/// The result of a leave by the first of three members while those in `here` are reachable: the
+/// next table or the rejection.
 fn leave_of_the_first(here: &[u64], force: bool) -> Result<Table, ChangeRefused> {
     let mut controller = controller();
     controller.on_lead(Some(Term(1)));
@@ -175,8 +176,8 @@ fn leave_of_the_first(here: &[u64], force: bool) -> Result<Table, ChangeRefused>
     Ok(Table::decode(&value).unwrap())
 }
 
-/// With one member away for a moment another may not go: the two that stay could decide nothing, and the membership
-/// that they are to have would never come into force. With all of them there it may.
+/// While one member is unreachable, another may not leave: the remaining two would lack a majority,
+/// and their new membership would never take effect. It may leave once all are reachable.
 #[test]
 fn a_leave_that_would_lose_the_majority_is_refused() {
     assert_eq!(leave_of_the_first(&[1, 2], false), Err(ChangeRefused::NoMajority));
@@ -186,9 +187,10 @@ fn a_leave_that_would_lose_the_majority_is_refused() {
     assert_eq!(voters(&table, 1), ids(&[2, 3]));
 }
 
-/// By force it may: who is away is given up, so that who stays can decide alone. Not even so if nobody stays.
+/// A forced leave declares unreachable members lost, so that the remaining one has a majority
+/// alone. It is still rejected if no reachable member remains.
 #[test]
-fn a_forced_leave_gives_up_who_is_away() {
+fn a_forced_leave_declares_unreachable_members_lost() {
     let table = leave_of_the_first(&[1, 2], true).unwrap();
     assert_eq!(table.member(MemberId(3)).unwrap().standing, Standing::Lost);
     for group in 0..=2 {
@@ -197,9 +199,9 @@ fn a_forced_leave_gives_up_who_is_away() {
     assert_eq!(leave_of_the_first(&[1], true), Err(ChangeRefused::LastMember));
 }
 
-/// Orders that wait for somebody who is away do not keep other groups from moving.
+/// Orders that wait for a lost member do not keep other groups from moving.
 #[test]
-fn orders_that_wait_for_the_lost_hold_up_nobody() {
+fn orders_that_wait_for_a_lost_member_block_no_others() {
     // Two members hold everything; two more join, and one of them is lost before it has caught up.
     let table = with(&Table::of_genesis(&genesis(2, 2)), &[registration(3, 1), registration(4, 1)]);
     let mut table = table.advanced(&|_| ids(&[1, 3, 4]), 1, &NO_GROUPS).unwrap();
@@ -222,9 +224,10 @@ fn orders_that_wait_for_the_lost_hold_up_nobody() {
     assert_eq!(voters(&table, 2), ids(&[1, 3]), "who leaves is drained");
 }
 
-/// Between two terms of one leader another may have led and written: what was read before counts no longer.
+/// Another leader may have written the table between two terms of this one, so an earlier read is
+/// stale.
 #[test]
-fn a_director_reads_in_every_term() {
+fn a_controller_reads_in_every_term() {
     let mut controller = controller();
     controller.on_lead(Some(Term(1)));
     assert_eq!(controller.take_ask(), Some(Ask::Read));
@@ -235,11 +238,11 @@ fn a_director_reads_in_every_term() {
     assert_eq!(controller.take_ask(), Some(Ask::Read));
 }
 
-/// Groups that have lost their majority get no order and keep no place; those that lose it under way are not waited
-/// for beyond some time.
+/// Groups without a majority get no order and do not count towards `moving_max`. Groups that lose
+/// their majority during a move are waited for only for a limited time.
 #[test]
-fn groups_without_a_majority_hold_up_nobody() {
-    // Of one group two replicas of three are away, of the other one.
+fn groups_without_a_majority_block_no_others() {
+    // Some groups have lost two of three replicas, and others one.
     let table = Table::of_genesis(&genesis(6, 8));
     let away = [MemberId(5), MemberId(6)];
     let changes = away.map(Change::Lose);
@@ -260,7 +263,7 @@ fn groups_without_a_majority_hold_up_nobody() {
         assert_eq!(group.order == was.order, is_dead, "{group:?}");
     }
 
-    // An order that is under way keeps its place, unless it is taken for stalled.
+    // An order in progress counts towards the limit unless it is stalled.
     let first = table.advanced(&place, 1, &NO_GROUPS).unwrap();
     let moving: BTreeSet<GroupId> =
         first.groups.iter().filter(|group| !group.settled).map(|group| group.group).collect();
@@ -270,9 +273,9 @@ fn groups_without_a_majority_hold_up_nobody() {
     assert_eq!(second.moving(), 2);
 }
 
-/// An order that is not settled within the time after which a member is given up takes nobody's turn any more.
+/// An order that has not settled within `replace_after` no longer counts towards `moving_max`.
 #[test]
-fn an_order_is_not_waited_for_for_ever() {
+fn an_order_is_not_waited_for_forever() {
     let table = with(&Table::of_genesis(&genesis(3, 4)), &[registration(4, 1)]);
     let place = |_: &Table| |_: GroupId| ids(&[1, 2, 4]);
     let settings = DirectorSettings {
@@ -298,7 +301,8 @@ fn an_order_is_not_waited_for_for_ever() {
     assert_eq!(orders, [(0, 1), (10, 2), (20, 3)]);
 }
 
-/// A link that breaks for a moment costs no member its name; where the member itself listened it is gone for sure.
+/// A briefly broken link does not cost a member its name, unless the new member listens on the same
+/// address.
 #[test]
 fn a_name_outlives_a_broken_link() {
     let twin = |id: u64, address: &str| {
@@ -327,7 +331,7 @@ fn a_name_outlives_a_broken_link() {
     assert_eq!(answer(0, &twin(9, "m2")), None);
 }
 
-/// A member whose name another one takes is called so that people can read it, type it and tell it from others.
+/// A member whose name is taken gets a name that is readable, typeable and unique.
 #[test]
 fn a_lost_name_can_be_read() {
     let twin = |id: u64| {
@@ -349,10 +353,12 @@ fn a_lost_name_can_be_read() {
     assert_eq!(read.members[1].name, "(lost, m2)");
 }
 
-/// A member that votes in a group which can decide nothing cannot be drained: it is told so at once, and by force too.
+/// A voter in a group without a majority cannot be drained. Its leave is rejected immediately, even
+/// if forced.
 #[test]
 fn a_member_that_cannot_be_drained_stays() {
-    // Of seven, whose directory has five voters, two are away: of some groups that is the majority.
+    // Two of seven members are unreachable, which is a majority in some groups. The registry has
+    // five voters.
     let table = Table::of_genesis(&genesis(7, 32));
     let away = ids(&[6, 7]);
     let is_stuck = |group: &&Assignment| {
@@ -384,7 +390,7 @@ fn a_member_that_cannot_be_drained_stays() {
     }
 }
 
-/// The number of replicas follows the table's bytes, under a format of its own.
+/// The replication factor is stored after the table's bytes, under its own format version.
 #[test]
 fn the_number_of_replicas_is_stored_behind_the_table() {
     let table = Table::of_genesis(&genesis(3, 2));
@@ -396,6 +402,6 @@ fn the_number_of_replicas_is_stored_behind_the_table() {
         assert_eq!(Table::decode_with(&bytes), Ok((table.clone(), set)));
     }
     for tail in [&[][..], &[0, 5], &[1, 0], &[1, 10], &[1, 5, 0]] {
-        assert_eq!(Table::decode(&stored(2, tail)), Err("the directory is damaged"));
+        assert_eq!(Table::decode(&stored(2, tail)), Err("the registry is damaged"));
     }
 }

@@ -1,4 +1,4 @@
-//! What a group's leader does about an order, step by step.
+//! Tests of the steps that a group's leader takes for an order.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -31,8 +31,8 @@ fn ready(ids: &[u64]) -> impl Fn(ReplicaId) -> bool {
     move |replica| ids.contains(&replica.0)
 }
 
-/// A group of three that loses one on purpose while another of them is away stays as it is: of the two that would be left
-/// one could decide nothing, nor take the change back.
+/// A group of three does not shrink to two while one of those two is unreachable: the other could
+/// neither commit nor undo the change.
 #[test]
 fn voters_that_are_away_hold_a_change_up() {
     let order = order(&[1, 2], 7);
@@ -42,7 +42,7 @@ fn voters_that_are_away_hold_a_change_up() {
     assert_eq!(order.next_step(&before, ready(&[1, 2])), Step::Switch(after));
 }
 
-/// One of three may be away for as long as the others are a majority of what is asked for.
+/// One of three voters may be unreachable as long as the others are a majority of the target.
 #[test]
 fn a_minority_that_is_away_holds_nothing_up() {
     let order = order(&[1, 2, 4], 7);
@@ -52,7 +52,7 @@ fn a_minority_that_is_away_holds_nothing_up() {
     assert_eq!(order.next_step(&before, ready(&[1, 2])), Step::Wait, "who is new has caught up");
 }
 
-/// New voters are learners first; an order that is not newer than the one in force is over.
+/// New voters are learners first. An order that is not newer than the current one is ignored.
 #[test]
 fn an_order_is_followed_once_and_in_steps() {
     let order = order(&[1, 2, 4], 7);

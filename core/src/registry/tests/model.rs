@@ -1,5 +1,5 @@
-//! Every schedule of directors, leaders and members over an abstract cluster: groups are chains of memberships, and
-//! whoever acts on a table may act on any that was ever written.
+//! Random schedules of controllers, leaders and members on an abstract cluster. A group is a chain
+//! of memberships, and each actor may use any table that was ever written.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -17,19 +17,20 @@ const MEMBERS: u64 = 6;
 const SHARDS: u32 = 2;
 const GROUPS: u32 = SHARDS + 1;
 
-/// What happens next. Numbers are taken modulo what there is to choose from.
+/// One step of a schedule. Numbers are taken modulo the number of choices.
 #[derive(Clone, Debug)]
 enum Event {
-    /// A director works out a table and asks for what it needs; whether the answer reaches it.
+    /// A controller computes a table and issues its request. `is_answered` is whether the response
+    /// reaches it.
     Direct {
         controller: usize,
         is_answered: bool,
     },
-    /// A director is deposed and leads again, without knowing more than that.
+    /// A controller is deposed and re-elected, and learns nothing else.
     Depose {
         controller: usize,
     },
-    /// A director sees a member, or does not.
+    /// A controller finds a member reachable or unreachable.
     See {
         controller: usize,
         member: u64,
@@ -45,30 +46,30 @@ enum Event {
         member: u64,
         force: bool,
     },
-    /// A wish for a number of replicas that was made under some table, however late.
+    /// An arbitrarily delayed request for a replication factor, made under some table.
     Wish {
         controller: usize,
         table: usize,
         replicas: u32,
     },
-    /// A leader of a group, with whatever table, takes the next step.
+    /// A group's leader takes the next step under an arbitrary table.
     Step {
         group: u32,
         table: usize,
         is_ready: bool,
     },
-    /// What was appended last is committed, or its leader is deposed and it is replaced.
+    /// The last appended membership is committed, or is replaced after its leader is deposed.
     Decide {
         group: u32,
         commits: bool,
     },
-    /// Some leader's word of a membership that is committed, however late.
+    /// An arbitrarily delayed report from a leader that a membership is committed.
     Settle {
         controller: usize,
         group: u32,
         back: usize,
     },
-    /// A member hears of a table.
+    /// A member receives a table.
     Hear {
         member: u64,
         table: usize,
@@ -86,7 +87,7 @@ impl Group {
         self.committed.last().unwrap()
     }
 
-    /// Everyone who takes part or may yet take part.
+    /// All replicas that take part or may yet take part.
     fn replicas(&self) -> BTreeSet<Replica> {
         let all = self.appended.iter().chain([self.committed()]);
         all.flat_map(Membership::replicas).collect()
@@ -110,14 +111,14 @@ impl Group {
 }
 
 struct Cluster {
-    /// Every table that was ever written; the place is its revision.
+    /// Every table that was ever written, indexed by revision.
     tables: Vec<Table>,
-    /// What is stored with each of them.
+    /// The replication setting stored with each table.
     settings: Vec<Option<Replication>>,
     controllers: Vec<Director>,
     term: Term,
     groups: Vec<Group>,
-    /// What each member has heard of, and its replicas.
+    /// For each member, the latest table that it has received, and its replicas.
     members: BTreeMap<MemberId, (usize, BTreeMap<GroupId, ReplicaId>)>,
     made: BTreeSet<ReplicaId>,
 }
@@ -298,7 +299,7 @@ impl Cluster {
             Event::Decide { group, commits } => {
                 let group = &mut self.groups[usize::try_from(group % GROUPS).unwrap()];
                 let leaves_joint = group.committed().is_joint();
-                // Whoever leads next leaves a joint membership that is committed, too.
+                // The next leader also leaves a committed joint membership.
                 if commits || leaves_joint { group.commit() } else { group.appended = None }
             }
             Event::Settle { controller, group, back } => self.settle(controller, group, back),
@@ -315,7 +316,7 @@ impl Cluster {
                 self.newest().group(GroupId(place)).unwrap().replicas().collect();
             let takes_part = group.replicas();
             assert!(takes_part.is_subset(&named), "1: g{place}: {takes_part:?} of {named:?}");
-            // However old the table is that somebody goes by.
+            // This must hold for every table, however old.
             let is_void = |replica: &Replica| {
                 self.tables.iter().any(|table| table.is_void(GroupId(place), *replica))
             };
@@ -324,7 +325,8 @@ impl Cluster {
         }
     }
 
-    /// Everyone is here and every message arrives: everything comes to where it belongs.
+    /// Runs with all members reachable and no message loss, and checks that the cluster converges
+    /// to the placement.
     fn run_until_idle(&mut self) {
         self.controllers[1].on_lead(None);
         self.on(&Event::Depose { controller: 0 });
@@ -388,7 +390,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 
 proptest! {
     #[test]
-    fn every_schedule_keeps_the_promises(events in events()) {
+    fn every_schedule_keeps_the_invariants(events in events()) {
         let mut cluster = Cluster::new();
         for event in &events {
             cluster.on(event);

@@ -1,8 +1,9 @@
-//! What lost connections, and connections that lose, repeat and reorder, do to requests.
+//! Tests of requests on connections that break, or that lose, duplicate and reorder messages.
 
 use super::*;
 
-/// The answer may be lost with the connection: the next in line handles it, and sees that it is a retry.
+/// The response may be lost with the connection. The next candidate then handles the request, and
+/// sees that it is a retry.
 #[test]
 fn a_lost_connection_sends_a_request_to_the_next_in_line() {
     let mut one = One::new(&[A, B]);
@@ -15,9 +16,9 @@ fn a_lost_connection_sends_a_request_to_the_next_in_line() {
     assert_eq!(one.effects(), [done(1, "done")]);
 }
 
-/// H5: a request that is to be handled once is not sent again when it may have been handled.
+/// An at-most-once request is not resent if it may have been handled.
 #[test]
-fn a_request_for_once_is_not_sent_again() {
+fn an_at_most_once_request_is_not_resent() {
     for what in [request(Kind::Once), with_streams(&[Way::Down])] {
         let mut one = One::new(&[A, B]);
         one.ask(1, what);
@@ -29,9 +30,9 @@ fn a_request_for_once_is_not_sent_again() {
     }
 }
 
-/// What has certainly not been handled goes elsewhere, whatever it is.
+/// A request of any kind is tried elsewhere after a definite rejection.
 #[test]
-fn a_request_for_once_that_was_refused_goes_elsewhere() {
+fn a_rejected_at_most_once_request_goes_elsewhere() {
     let mut one = One::new(&[A, B]);
     one.ask(1, request(Kind::Once));
     assert_eq!(one.asked().0, A);
@@ -39,7 +40,7 @@ fn a_request_for_once_that_was_refused_goes_elsewhere() {
     assert_eq!(one.asked().0, B);
 }
 
-/// A refusal after a lost attempt does not make that one undone.
+/// A rejection after a lost attempt does not prove that the lost attempt was not handled.
 #[test]
 fn a_refused_retry_leaves_the_outcome_unknown() {
     for refusal in [Fault::NoRoute, Fault::TooLarge { what: Large::Body, limit: 1 }] {
@@ -56,7 +57,7 @@ fn a_refused_retry_leaves_the_outcome_unknown() {
     assert_eq!(one.effects(), [failed(1, Failure::OutcomeUnknown)]);
 }
 
-/// When everybody in line was tried the first is asked again, if it is back.
+/// After all candidates have been tried, the first is tried again if it has reconnected.
 #[test]
 fn a_member_that_comes_back_is_asked_again() {
     let mut one = One::new(&[A]);
@@ -74,7 +75,7 @@ fn a_member_that_comes_back_is_asked_again() {
 }
 
 #[test]
-fn a_caller_that_vanishes_is_told_to_its_handlers() {
+fn handlers_are_notified_when_their_caller_is_lost() {
     let mut one = One::new(&[ME, A, B]);
     one.comes(A, Part::Ask(Box::new(ask(1)))).unwrap();
     let of_a = one.handle().handle;
@@ -99,7 +100,7 @@ fn a_one_way_request_outlives_its_caller() {
     assert_eq!(one.machine.handled(), 1);
 }
 
-/// N: what comes twice is handled once, also when its first answer is long gone.
+/// A duplicate is handled once, even if it arrives after the response was sent.
 #[test]
 fn a_repeated_message_is_taken_once() {
     let mut one = One::new(&[ME, A]);
@@ -118,7 +119,7 @@ fn a_repeated_message_is_taken_once() {
     assert_eq!(one.sent().len(), 1);
 }
 
-/// A message that was overtaken is as good as lost.
+/// A message that was overtaken counts as lost.
 #[test]
 fn an_overtaken_message_is_not_taken() {
     let mut one = One::new(&[ME, A]);
@@ -131,8 +132,8 @@ fn an_overtaken_message_is_not_taken() {
     assert_eq!(one.handle().id.number, 2);
 }
 
-/// N1, N2: what the other end does not take waits here, bounded by the application's own limits, and a request that
-/// still waits at its deadline has certainly not happened.
+/// Requests beyond the window wait at the caller, bounded by the application's own limits. A
+/// request that still waits at its deadline was not handled.
 #[test]
 fn a_connection_carries_no_more_than_its_window() {
     let mut one = One::new(&[A]);
@@ -161,9 +162,9 @@ fn a_connection_carries_no_more_than_its_window() {
     assert_eq!(ended.first(), Some(&failed(1, Failure::OutcomeUnknown)));
 }
 
-/// Each side tells what it has taken, but not for each message.
+/// The receiver sends acknowledgements, but not for each message.
 #[test]
-fn what_is_taken_is_told_now_and_then() {
+fn acknowledgements_are_batched() {
     let mut one = One::new(&[ME, A]);
     let mut reported = Vec::new();
     for number in 0..8 {
@@ -179,9 +180,9 @@ fn what_is_taken_is_told_now_and_then() {
     assert_eq!(reported.last(), Some(&one.places[&ConnId(2)]));
 }
 
-/// A connection that lost parts, or the word that they were taken, does not stand still for ever.
+/// A connection that lost parts or their acknowledgement does not stall forever.
 #[test]
-fn a_full_window_is_asked_about() {
+fn a_full_window_requests_an_acknowledgement() {
     let mut one = One::new(&[A]);
     let large = || Request { body: Bytes::from(vec![7; 5 << 20]), ..request(Kind::Once) };
     one.ask(1, large());
@@ -200,9 +201,10 @@ fn a_full_window_is_asked_about() {
     assert_eq!(other.sent, [(ConnId(2), Message::RequestsTaken { upto })]);
 }
 
-/// A peer that takes nothing, however often it is asked, is given up; whatever it takes is a new beginning.
+/// A peer that acknowledges nothing despite repeated requests is dropped. Any progress restarts the
+/// timeout.
 #[test]
-fn a_window_that_stays_full_is_given_up() {
+fn a_connection_whose_window_stays_full_is_dropped() {
     let mut one = One::new(&[A]);
     let large = || Request {
         body: Bytes::from(vec![7; 5 << 20]),
@@ -229,9 +231,10 @@ fn a_window_that_stays_full_is_given_up() {
     assert!(matches!((to, part), (ConnId(9), Part::Ask(ask)) if ask.number == 1), "{part:?}");
 }
 
-/// N2: a peer that asks on and takes no answers does not make them pile up: errors hold no room of handlers.
+/// A peer that keeps sending requests without consuming responses cannot make them pile up,
+/// although errors do not count against the handlers' limits.
 #[test]
-fn a_peer_that_takes_no_answers_is_given_up() {
+fn a_peer_that_consumes_no_responses_is_dropped() {
     let limits = Limits { handlers: 1, ..Limits::default() };
     let mut one = One::with(&limits, &[ME, A]);
     one.comes(A, Part::Ask(Box::new(ask(0)))).unwrap();
@@ -255,7 +258,7 @@ fn a_peer_that_takes_no_answers_is_given_up() {
     assert_eq!(one.machine.stuck(), None);
 }
 
-/// A request's deadline is its caller's, be it far.
+/// A handler has its caller's deadline, however distant.
 #[test]
 fn a_handler_has_as_long_as_its_caller_waits() {
     let mut one = One::new(&[ME, A]);
@@ -273,9 +276,9 @@ fn a_handler_has_as_long_as_its_caller_waits() {
     }
 }
 
-/// A peer that says it has taken what was never sent opens no window.
+/// An acknowledgement of data that was never sent opens no window.
 #[test]
-fn a_false_word_of_what_was_taken_is_harmless() {
+fn a_false_acknowledgement_is_harmless() {
     let mut one = One::new(&[ME, A]);
     one.machine.on_taken(ConnId(2), u64::MAX);
     one.machine.on_sent(ConnId(2), u64::MAX);
@@ -290,9 +293,9 @@ fn a_false_word_of_what_was_taken_is_harmless() {
     assert_eq!(one.machine.asked(), 1);
 }
 
-/// Answers to whatever nobody asked for.
+/// Messages about unknown requests, or from the wrong member, are ignored.
 #[test]
-fn what_nobody_waits_for_is_ignored() {
+fn unsolicited_messages_are_ignored() {
     let mut one = One::new(&[A, B]);
     one.ask(1, request(Kind::Retried));
     one.sent();
@@ -315,7 +318,8 @@ fn what_nobody_waits_for_is_ignored() {
     assert_eq!(one.machine.asked(), 1);
 }
 
-/// The same number twice on one connection is a lie: places keep honest repetitions apart.
+/// Reusing a request number on one connection violates the protocol. Mere duplicates are already
+/// filtered by their offsets.
 #[test]
 fn the_same_request_twice_is_a_fault() {
     let mut one = One::new(&[ME, A]);

@@ -1,4 +1,4 @@
-//! The machine alone: state, one input, the exact effects and messages.
+//! Tests of the state machine alone: a state, one input, the exact effects and messages.
 
 mod faults;
 mod rules;
@@ -27,20 +27,20 @@ const ME: MemberId = MemberId(1);
 const A: MemberId = MemberId(2);
 const B: MemberId = MemberId(3);
 
-/// What a machine is told of the others.
+/// The state machine's view of the other members.
 #[derive(Clone, Debug)]
 struct Around {
     me: MemberId,
     conns: BTreeMap<MemberId, ConnId>,
-    /// Who is in line for every key, and for every partition.
+    /// The candidates for every key and every partition, in order.
     line: Vec<MemberId>,
     leader: Option<MemberId>,
-    /// Those that were never connected.
+    /// The members that have never been connected.
     strange: Vec<MemberId>,
 }
 
 impl Around {
-    /// `me` connected to members by connections that have their numbers.
+    /// Connects `me` to the members in `line`. Each connection's id equals its member's id.
     fn new(me: MemberId, line: &[MemberId]) -> Self {
         let others = line.iter().filter(|&&member| member != me);
         let conns = others.map(|&member| (member, ConnId(member.0))).collect();
@@ -74,14 +74,14 @@ impl Reach for Around {
     }
 }
 
-/// One machine, and what is around it.
+/// One state machine and its environment.
 struct One {
     now: Instant,
     machine: Requests,
     around: Around,
     sent: Vec<(ConnId, Message)>,
     effects: Vec<Effect>,
-    /// Weight of what each peer has sent.
+    /// Total weight that each peer has sent.
     places: BTreeMap<ConnId, u64>,
 }
 
@@ -112,7 +112,7 @@ impl One {
         assert!(due.is_none_or(|due| due > self.now), "nothing is left to do now");
     }
 
-    /// Time passes, from deadline to deadline.
+    /// Advances time from deadline to deadline.
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(due) = self.machine.deadline().filter(|&due| due <= end) {
@@ -127,7 +127,7 @@ impl One {
         self.drive();
     }
 
-    /// A part comes from a member.
+    /// Delivers a part from a member.
     fn comes(&mut self, from: MemberId, part: Part) -> Result<(), &'static str> {
         let conn = self.around.conns[&from];
         let place = self.places.entry(conn).or_default();
@@ -138,7 +138,7 @@ impl One {
         result
     }
 
-    /// The connection to a member is lost.
+    /// Drops the connection to a member.
     fn lose(&mut self, member: MemberId) {
         let conn = self.around.conns.remove(&member).unwrap();
         self.machine.on_conn_lost(self.now, conn);
@@ -153,7 +153,7 @@ impl One {
         parts.collect()
     }
 
-    /// The one request that was sent, and to whom.
+    /// The single request that was sent, with its destination.
     fn asked(&mut self) -> (MemberId, Ask) {
         let mut sent = self.sent();
         assert_eq!(sent.len(), 1, "{sent:?}");

@@ -1,4 +1,4 @@
-//! Who is asked, who handles, how a request ends.
+//! Tests of routing, handling and completion of requests.
 
 use super::*;
 use crate::wire::request::SKIPPED_MAX;
@@ -43,9 +43,9 @@ fn a_request_is_handled_and_answered() {
     assert_eq!(one.sent(), [(ConnId(2), answer(7, "done"))], "one answer a request");
 }
 
-/// H4: only who is the first in line that the caller has not passed over handles it.
+/// Only the first candidate that the caller has not skipped handles a request.
 #[test]
-fn who_is_not_the_owner_says_so() {
+fn a_member_that_is_not_the_owner_rejects_the_request() {
     let mut one = One::new(&[A, ME, B]);
     one.comes(B, Part::Ask(Box::new(ask(1)))).unwrap();
     let refused = fault(1, Fault::NotOwner { hint: Some(A) });
@@ -69,7 +69,7 @@ fn a_request_to_a_partition_is_handled_by_its_leader_alone() {
     assert_eq!(one.handle().target, target);
 }
 
-/// While nobody leads it waits for its next try, and goes as soon as somebody does.
+/// A request backs off while there is no leader, and is sent as soon as there is one.
 #[test]
 fn a_request_to_a_partition_follows_its_new_leader_at_once() {
     let mut one = One::new(&[A, B]);
@@ -111,9 +111,10 @@ fn a_hint_is_followed() {
     assert_eq!((to, sent.attempt, sent.skipped), (B, 2, vec![]));
 }
 
-/// Who was asked takes another for the owner, and that one is gone: it must hear so.
+/// The receiver names an unreachable member as the owner. The retry must list that member as
+/// skipped.
 #[test]
-fn a_hint_to_one_that_cannot_be_reached_is_told_to_who_gave_it() {
+fn an_unreachable_hint_is_reported_to_its_sender() {
     let mut one = One::new(&[A, B]);
     one.around.conns.remove(&B);
     one.ask(1, request(Kind::Retried));
@@ -123,9 +124,9 @@ fn a_hint_to_one_that_cannot_be_reached_is_told_to_who_gave_it() {
     assert_eq!((to, sent.skipped), (A, vec![B]));
 }
 
-/// Two members that send a caller to each other do not keep it busy.
+/// Two members that redirect a caller to each other do not cause a busy loop.
 #[test]
-fn hints_that_go_round_in_circles_are_left_for_a_while() {
+fn circular_hints_cause_a_backoff() {
     let mut one = One::new(&[A, B]);
     one.ask(1, request(Kind::Retried));
     assert_eq!(one.asked().0, A);
@@ -140,7 +141,7 @@ fn hints_that_go_round_in_circles_are_left_for_a_while() {
 }
 
 #[test]
-fn a_busy_member_is_asked_again_with_longer_and_longer_pauses() {
+fn a_busy_member_is_retried_with_exponential_backoff() {
     let mut one = One::new(&[A]);
     one.ask(1, request(Kind::Once));
     let mut pauses = Vec::new();
@@ -158,7 +159,7 @@ fn a_busy_member_is_asked_again_with_longer_and_longer_pauses() {
 }
 
 #[test]
-fn who_cannot_be_reached_is_passed_over() {
+fn an_unreachable_member_is_skipped() {
     let mut one = One::new(&[A, B]);
     one.around.conns.remove(&A);
     one.ask(1, request(Kind::Once));
@@ -173,7 +174,7 @@ fn requests_that_waited_for_a_connection_leave_in_order() {
     for number in 1..=50 {
         one.ask(number, request(Kind::Once));
     }
-    // Some of their random pauses are over when the connection comes.
+    // Some of their random backoffs have expired when the connection is established.
     one.now = START + Duration::from_millis(15);
     one.around.conns.insert(A, conn);
     one.machine.on_change();
@@ -185,9 +186,10 @@ fn requests_that_waited_for_a_connection_leave_in_order() {
     assert_eq!(numbers.collect::<Vec<u64>>(), (1..=50).collect::<Vec<u64>>());
 }
 
-/// A node that has just begun is not connected to all: it waits for the owner before it passes it over.
+/// A node that has just started is not connected to all members, so it waits for the owner before
+/// skipping it.
 #[test]
-fn who_was_never_reached_is_waited_for() {
+fn a_member_that_was_never_connected_is_waited_for() {
     let mut one = One::new(&[A, B]);
     let conn = one.around.conns.remove(&A).unwrap();
     one.around.strange = vec![A];
@@ -205,7 +207,7 @@ fn who_was_never_reached_is_waited_for() {
     let (to, sent) = one.asked();
     assert_eq!((to, sent.skipped), (B, vec![A]));
 
-    // Also when only the asked member knows of it.
+    // The same holds if the owner is known only from a hint.
     let mut one = One::new(&[B]);
     one.around.strange = vec![A];
     one.ask(1, request(Kind::Once));
@@ -218,7 +220,7 @@ fn who_was_never_reached_is_waited_for() {
 }
 
 #[test]
-fn what_certainly_did_not_happen_says_why() {
+fn an_unhandled_request_reports_what_it_waited_for() {
     for (failure, waited) in [
         (None, Waited::Connection),
         (Some(not_owner(None)), Waited::Agreement),
@@ -246,7 +248,7 @@ fn what_certainly_did_not_happen_says_why() {
 }
 
 #[test]
-fn a_request_without_anybody_to_handle_it_waits_for_one() {
+fn a_request_without_an_owner_waits_for_one() {
     let mut one = One::new(&[]);
     one.ask(1, request(Kind::Once));
     one.run(SECOND);
@@ -264,7 +266,7 @@ fn a_request_without_anybody_to_handle_it_waits_for_one() {
 }
 
 #[test]
-fn an_unanswered_request_ends_at_its_deadline_and_says_that_it_may_have_happened() {
+fn a_request_without_a_response_ends_with_an_unknown_outcome() {
     let mut one = One::new(&[A]);
     one.ask(1, request(Kind::Retried));
     one.sent();
@@ -276,7 +278,7 @@ fn an_unanswered_request_ends_at_its_deadline_and_says_that_it_may_have_happened
 }
 
 #[test]
-fn what_the_asked_side_says_ends_a_request() {
+fn a_final_fault_from_the_receiver_ends_a_request() {
     let text = "no such thing".to_string();
     let limit = 9;
     for (fault_of, failure) in [
@@ -310,9 +312,10 @@ fn a_one_way_request_ends_when_it_is_sent_and_holds_no_place() {
     assert!(matches!(full, Err(Refused::Full { limit: 1, .. })), "{full:?}");
 }
 
-/// 100 one-way requests whose handlers never answer do not take a connection's places.
+/// 100 one-way requests whose handlers never respond do not block further requests on the
+/// connection.
 #[test]
-fn a_one_way_request_is_answered_by_nobody() {
+fn a_one_way_request_gets_no_response() {
     let mut one = One::new(&[ME, A]);
     for number in 0..100 {
         let one_way = Ask { kind: Kind::OneWay, ..ask(number) };
@@ -414,7 +417,7 @@ fn a_long_error_is_cut_off_between_characters() {
 }
 
 #[test]
-fn who_serves_nothing_has_no_route() {
+fn a_node_that_does_not_serve_has_no_route() {
     let mut one = One::new(&[ME, A]);
     one.machine = Requests::new(ME, Boot(5), &Limits::default(), Rng::new(9));
     one.comes(A, Part::Ask(Box::new(ask(1)))).unwrap();
@@ -422,7 +425,7 @@ fn who_serves_nothing_has_no_route() {
 }
 
 #[test]
-fn a_request_that_is_given_up_ends_at_once_and_its_handler_is_told() {
+fn a_cancelled_request_ends_at_once_and_its_handler_is_notified() {
     let mut one = One::new(&[A]);
     one.ask(1, request(Kind::Retried));
     one.sent();
@@ -471,10 +474,10 @@ fn all_ends_when_the_node_halts() {
     assert_eq!(one.machine.deadline(), None);
 }
 
-/// A peer refuses a request that passes over more members than [`SKIPPED_MAX`], and the connection with it: whatever
-/// hints this node is given, it sends none such.
+/// A peer drops the connection if a request lists more than [`SKIPPED_MAX`] skipped members. No
+/// sequence of hints makes this node send such a request.
 #[test]
-fn no_request_passes_over_more_than_a_peer_reads() {
+fn no_request_skips_more_members_than_a_peer_accepts() {
     let mut one = One::new(&[A]);
     one.ask(1, Request { target: Target::Member(A), ..request(Kind::Retried) });
     for hint in (100..).map(MemberId).take(SKIPPED_MAX + 4) {

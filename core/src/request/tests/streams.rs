@@ -7,12 +7,12 @@ fn caller(index: u16) -> StreamId {
     StreamId { side: Side::Caller(RequestId(1)), index }
 }
 
-/// As the handler's side says it.
+/// A stream's id as sent by the handler's side.
 fn of(index: u16) -> StreamOf {
     StreamOf { by_caller: false, number: 1, index }
 }
 
-/// As the caller's side says it.
+/// A stream's id as sent by the caller's side.
 fn of_caller(index: u16) -> StreamOf {
     StreamOf { by_caller: true, number: 1, index }
 }
@@ -25,7 +25,7 @@ fn broken(stream: StreamId, half: Half, why: Broken) -> Effect {
     Effect::Broken { stream, half, why }
 }
 
-/// A handler that has been asked for a request with these streams.
+/// A node that is handling a request with these streams.
 fn handling(ways: &[Way]) -> (One, HandleId) {
     let mut one = One::new(&[ME, A]);
     let streams = with_streams(ways).streams;
@@ -35,7 +35,7 @@ fn handling(ways: &[Way]) -> (One, HandleId) {
     (one, handle.handle)
 }
 
-/// The first bytes wait for the word that somebody reads them.
+/// The first bytes wait for the reader's initial credit.
 #[test]
 fn a_stream_to_the_handler_begins_when_the_request_is_handled() {
     let mut one = One::new(&[A, B]);
@@ -43,7 +43,7 @@ fn a_stream_to_the_handler_begins_when_the_request_is_handled() {
     assert_eq!(one.asked().0, A);
     let early = one.machine.stream_write(caller(0), Bytes::from("x"), false);
     assert!(matches!(early, Err(Refused::Invalid { .. })));
-    // A refused request has lost none of them.
+    // A rejected request has lost no stream data.
     one.comes(A, not_owner(Some(B))).unwrap();
     assert_eq!(one.asked().0, B);
     one.machine.on_credit(ConnId(3), of(0), STREAM_WINDOW);
@@ -57,7 +57,7 @@ fn a_stream_to_the_handler_begins_when_the_request_is_handled() {
 }
 
 #[test]
-fn a_handler_is_told_its_credit_and_grants_the_callers() {
+fn a_handler_receives_its_credit_and_grants_the_callers() {
     let mut one = One::new(&[ME, A]);
     let streams = with_streams(&[Way::Up, Way::Down, Way::Both]).streams;
     one.comes(A, Part::Ask(Box::new(Ask { streams, ..ask(1) }))).unwrap();
@@ -88,7 +88,7 @@ fn bytes_come_in_order_and_end_the_stream() {
     assert_eq!(one.machine.streams.len(), 0);
 }
 
-/// A request with open streams is answered, and they go on; when the last has ended it is forgotten.
+/// Open streams continue after the response. The request is forgotten when the last one ends.
 #[test]
 fn streams_outlive_the_answer() {
     let mut one = One::new(&[A]);
@@ -148,7 +148,7 @@ fn a_reader_that_takes_gives_credit_and_one_that_does_not_stops_its_writer() {
     one.drive();
     let upto = STREAM_WINDOW + (256 << 10) + 100;
     assert_eq!(one.sent, [(ConnId(2), Message::StreamCredit { of: of(0), upto })]);
-    // More than came was not taken.
+    // The reader cannot consume more than has arrived.
     one.machine.stream_taken(stream(0), u64::MAX);
     one.sent.clear();
     one.drive();
@@ -173,7 +173,7 @@ fn a_gap_breaks_a_stream_on_both_ends() {
 }
 
 #[test]
-fn a_direction_that_is_given_up_breaks_at_the_other_end() {
+fn a_cancelled_direction_breaks_at_the_other_end() {
     let (mut one, handle) = handling(&[Way::Both]);
     one.sent.clear();
     let stream = StreamId { side: Side::Handler(handle), index: 0 };
@@ -183,7 +183,7 @@ fn a_direction_that_is_given_up_breaks_at_the_other_end() {
     one.drive();
     let parts = [Part::Stop { of: of(0) }, Part::Abort { of: of(0) }];
     assert_eq!(one.sent(), parts.map(|part| (ConnId(2), part)));
-    // What was on its way is answered so again.
+    // Data that was already in flight gets another `Stop`.
     one.comes(A, data(of_caller(0), 0, "late", false)).unwrap();
     assert_eq!(one.effects(), []);
     assert_eq!(one.sent(), [(ConnId(2), Part::Stop { of: of(0) })]);
@@ -196,9 +196,9 @@ fn a_direction_that_is_given_up_breaks_at_the_other_end() {
     assert_eq!(one.effects(), [given_up(Half::Write), given_up(Half::Read)]);
 }
 
-/// A writer that ends, or gives up, before anybody reads.
+/// A writer ends or cancels its stream before there is a reader.
 #[test]
-fn a_stream_that_ends_before_it_begins_tells_its_reader() {
+fn a_stream_that_ends_before_it_begins_notifies_its_reader() {
     let mut one = One::new(&[A]);
     one.ask(1, with_streams(&[Way::Up, Way::Up]));
     one.sent();
@@ -215,9 +215,9 @@ fn a_stream_that_ends_before_it_begins_tells_its_reader() {
     assert_eq!(one.effects(), []);
 }
 
-/// A handler that writes nothing would else keep its end for as long as the connection lasts.
+/// Otherwise a handler that writes nothing would keep its end open as long as the connection lasts.
 #[test]
-fn a_stream_that_is_given_up_before_its_request_leaves_tells_its_writer() {
+fn a_stream_cancelled_before_its_request_is_sent_notifies_its_writer() {
     let mut one = One::new(&[A]);
     one.machine.request(one.now, RequestId(1), with_streams(&[Way::Down, Way::Down])).unwrap();
     one.machine.stream_give_up(caller(1), Half::Read);
@@ -299,7 +299,7 @@ fn streams_are_bounded_in_number() {
     assert_eq!(one.sent(), [(ConnId(2), fault(1, Fault::Busy))]);
 }
 
-/// A reader that promises more than a window makes nobody hold more.
+/// A reader that grants more than a window does not make the writer buffer more.
 #[test]
 fn credit_is_bounded_by_the_writer() {
     let (mut one, handle) = handling(&[Way::Down]);

@@ -1,4 +1,5 @@
-//! Placements that never change, in any language. Whoever changes one on purpose changes `PARAMETERS` too.
+//! Golden placements, which are the same in every language. A deliberate change must also change
+//! `PARAMETERS`.
 
 use alloc::string::String;
 
@@ -21,7 +22,7 @@ fn assert_slots(set: Set, owners: u64, nexts: u64, first: [u64; 16], order: &[u6
 }
 
 #[test]
-fn slots_fall_to_the_same_members_for_ever() {
+fn slots_have_their_golden_placement() {
     assert_slots(equal(1), 0x4901_0c2b_53e2_f17d, 0x091a_b0b4_b605_c552, [1; 16], &[1]);
     assert_slots(
         equal(3),
@@ -61,7 +62,7 @@ fn assert_shards(set: Set, shards: u32, replicas: u32, expected: &str) {
 }
 
 #[test]
-fn shards_fall_to_the_same_members_for_ever() {
+fn shards_have_their_golden_placement() {
     assert_shards(
         equal(3),
         64,

@@ -33,7 +33,7 @@ fn few_members_lead_evenly() {
     }
 }
 
-/// The table in `docs/clusters.md`.
+/// The table in `docs/guide/clusters.md`.
 #[test]
 fn the_default_serves_three_to_nine_members() {
     let mut rng = Rng::new(1);
@@ -50,7 +50,7 @@ fn the_default_serves_three_to_nine_members() {
 }
 
 #[test]
-fn those_behind_one_leader_are_many() {
+fn the_successors_of_one_leader_are_spread_evenly() {
     let mut rng = Rng::new(1);
     for (count, most) in [(2, 32), (3, 11), (4, 6), (5, 5), (10, 2)] {
         for _ in 0..20 {
@@ -88,7 +88,7 @@ fn a_join_or_leave_copies_little_more_than_it_must() {
 }
 
 #[test]
-fn nobody_holds_what_nobody_can() {
+fn degenerate_inputs_give_empty_or_short_replica_lists() {
     let placement = place(&vec![(MemberId(1), 0), (MemberId::client(1), 9)], 4, 3);
     assert_eq!(placement.iter().len(), 4);
     assert_eq!(placement.leader(GroupId(1)), None);
@@ -130,7 +130,7 @@ proptest! {
             prop_assert!(line.len() == count && distinct.len() == count);
             prop_assert!(line.iter().all(|member| members.contains_key(member)));
         }
-        // The shares of those that need not hold every shard, by asking again and again who must.
+        // Compute the shares by repeatedly removing the members that must hold every shard.
         let all = u64::from(shards);
         let mut light = members.clone();
         let mut left = all * u64::try_from(count).unwrap();
@@ -157,7 +157,7 @@ proptest! {
     }
 
     #[test]
-    fn where_all_hold_all_everyone_leads_its_share(set in sets(5), shards in 1..100_u32) {
+    fn with_full_replication_each_member_leads_its_share(set in sets(5), shards in 1..100_u32) {
         let placement = place(&set, shards, 5);
         let total: u64 = set.iter().map(|m| u64::from(m.1)).sum();
         for (member, weight) in set.iter().filter(|m| m.1 > 0) {

@@ -10,7 +10,8 @@ fn moved(a: &Placement, b: &Placement) -> usize {
     owners(a).iter().zip(owners(b)).filter(|(a, b)| **a != *b).count()
 }
 
-/// The obvious twin of the matching: all pairs, the nearest first, then each slot's order by its definition.
+/// A slow reference for the matching: matches all pairs, nearest first, then derives each slot's
+/// order from its definition.
 struct Twin {
     owners: Vec<Option<usize>>,
     /// The furthest slot of a full member.
@@ -87,7 +88,7 @@ fn distances_rise_with_the_rank_whatever_the_weight() {
         let ranking = Ranking::new(MemberId(5), weight);
         let distance = |rank| ranking.distance(rank, ranking.slot(rank), 7);
         let distances: Vec<_> = (0..=u16::MAX).map(distance).collect();
-        // Also without the member's place, which is the same in all.
+        // This holds even without the member's index, which is the same in all distances.
         assert!(distances.is_sorted_by(|a, b| a.0 >> 16 < b.0 >> 16), "weight {weight}");
         assert!(distances.iter().all(|distance| distance.member() == 7));
     }
@@ -103,7 +104,7 @@ fn loads_follow_the_weights() {
 }
 
 #[test]
-fn nobody_owns_what_nobody_can() {
+fn clients_and_members_of_weight_zero_own_nothing() {
     let client = MemberId::client(1);
     for set in [vec![], vec![(MemberId(1), 0)], vec![(client, 10)]] {
         let placement = place(&set);
@@ -128,7 +129,8 @@ fn more_members_than_can_be_placed_are_left_out() {
     assert_eq!(placed.last().map(|member| member.id), Some(MemberId(65_535)));
 }
 
-/// H8: members that are equally far from every slot. The lower id comes first, in whatever order they joined.
+/// Among members that are equally far from every slot, the lower id comes first, regardless of join
+/// order.
 #[test]
 fn equal_distances_go_to_the_lower_id() {
     let mut twins = members(equal(2), SLOTS);
@@ -144,7 +146,7 @@ fn equal_distances_go_to_the_lower_id() {
     assert_same(&placement, &Twin::of(twins));
 }
 
-/// H7: the placement is that of the set that is left, down to the last member and none.
+/// The placement depends only on the remaining set, down to one member and none.
 #[test]
 fn a_leave_of_the_last_but_one_is_a_new_placement() {
     let (two, one, none) = (place(&equal(2)), place(&equal(1)), place(&vec![]));
@@ -165,7 +167,7 @@ fn a_join_or_leave_moves_little_more_than_it_must() {
             let (with, without) = (place(&set), place(&set[1..].to_vec()));
             let leaver = set[0].0;
             let load = usize::try_from(with.load(leaver)).unwrap();
-            // To and fro is the same pair of sets: what a join moves is what the leave moves.
+            // A join and the matching leave compare the same two sets, so they move the same slots.
             let count = moved(&with, &without);
             moves = [moves[0] + count, moves[1] + count];
             least = [least[0] + 65_536 / set.len(), least[1] + load];
@@ -211,7 +213,7 @@ proptest! {
     }
 
     #[test]
-    fn nobody_owns_more_than_a_tenth_above_its_share(set in sets(20)) {
+    fn no_member_owns_more_than_a_tenth_above_its_share(set in sets(20)) {
         let placement = place(&set);
         let total: u64 = placement.members().map(|(_, weight)| u64::from(weight)).sum();
         let mut loads = 0;
@@ -242,7 +244,7 @@ proptest! {
     }
 }
 
-/// A placement knows its set, however it is told, and no other.
+/// `is_of` recognizes the placement's set in any equivalent form, and no other set.
 #[test]
 fn a_placement_knows_its_set() {
     let set = [(MemberId(1), 1), (MemberId(2), 3)];

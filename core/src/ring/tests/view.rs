@@ -8,7 +8,7 @@ fn view(me: MemberId, set: &Set) -> RingView {
     view
 }
 
-/// A name that the placement gives to `owner`, with `next` behind it.
+/// A name that the placement gives to `owner`, with `next` as its successor.
 fn name_of(set: &Set, owner: u64, next: Option<u64>) -> Vec<u8> {
     let placement = place(set);
     let wanted = |name: &Vec<u8>| {
@@ -27,7 +27,7 @@ fn tracks(events: Vec<RingEvent>) -> Vec<RingEvent> {
 type Moves = BTreeSet<(MemberId, Option<MemberId>, u32)>;
 type Steals = BTreeSet<(Option<MemberId>, MemberId, u32)>;
 
-/// Slot by slot: who gave it to whom, as the two say it.
+/// Expands a member's events into one (old owner, new owner, slot) tuple per slot.
 fn reported(me: MemberId, events: &[RingEvent]) -> (Moves, Steals) {
     let (mut moves, mut steals) = (BTreeSet::new(), BTreeSet::new());
     let each = |slots: &[Range<u32>]| slots.iter().cloned().flatten().collect::<Vec<_>>();
@@ -46,7 +46,7 @@ fn reported(me: MemberId, events: &[RingEvent]) -> (Moves, Steals) {
 }
 
 #[test]
-fn the_first_members_and_the_last_ones_are_told_of() {
+fn changes_from_and_to_an_empty_ring_are_reported() {
     let mut view = RingView::new(ME, 1);
     assert_eq!((view.owner(b"a"), view.is_mine(b"a")), (None, false));
     assert_eq!((view.owners(b"a", 2), view.next(b"a", &[])), (vec![], None));
@@ -66,7 +66,7 @@ fn the_first_members_and_the_last_ones_are_told_of() {
     assert_eq!(view.set_members([(ME, 0), (MemberId(2), 1)]), [moved]);
 }
 
-/// H7: of two members one leaves; the other steals exactly what that one had.
+/// When one of two members leaves, the other steals exactly its slots.
 #[test]
 fn the_last_member_steals_what_the_last_but_one_had() {
     let mut view = view(ME, &equal(2));
@@ -91,7 +91,7 @@ fn ranges_are_merged_and_end_exclusive() {
 }
 
 #[test]
-fn a_track_tells_once() {
+fn a_track_fires_once() {
     let two = equal(2);
     let three = equal(3);
     let (before, after) = (place(&two), place(&three));
@@ -116,7 +116,7 @@ fn a_track_tells_once() {
 }
 
 #[test]
-fn a_replica_is_told_of_at_once_and_whenever_it_is_another() {
+fn a_successor_is_reported_at_once_and_on_each_change() {
     let three = equal(3);
     let name = name_of(&three, 1, Some(2));
     let next = |track, new, old: Option<u64>| RingEvent::NextChanged {
@@ -133,7 +133,7 @@ fn a_replica_is_told_of_at_once_and_whenever_it_is_another() {
     assert_eq!(tracks(view.set_members(without(2))), [next(track, 3, Some(2))]);
     assert_eq!(tracks(view.set_members(three.clone())), [next(track, 2, Some(3))]);
     assert_eq!(tracks(view.set_members(without(3))), []);
-    // Alone there is no next; the one that comes then has no one before it.
+    // A lone member has no successor, so the next successor has no predecessor.
     assert_eq!(tracks(view.set_members([(ME, 1)])), []);
     assert_eq!(tracks(view.set_members(without(3))), [next(track, 2, None)]);
 
@@ -179,7 +179,8 @@ fn close_ends_every_track() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// What a member says it loses to another, that one says it steals from it, and the other way round.
+    /// The slots that one member reports as moved to another are exactly those that the other
+    /// reports as stolen from it.
     #[test]
     fn members_agree_on_what_moves(old in sets(6), new in sets(6)) {
         let everyone: BTreeSet<MemberId> = old.iter().chain(&new).map(|m| m.0).collect();
@@ -210,7 +211,7 @@ proptest! {
         prop_assert_eq!(moves, steals.iter().filter_map(slots).collect::<BTreeSet<_>>());
     }
 
-    /// Every track tells when and only when it has to, through any changes.
+    /// Every track fires exactly when it should, for any sequence of changes.
     #[test]
     fn tracks_follow_the_owner(history in prop::collection::vec(sets(5), 1..6), seed: u64) {
         let mut view = RingView::new(ME, 1000);

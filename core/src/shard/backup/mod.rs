@@ -1,8 +1,10 @@
-//! A shard's side of backups. `docs/design/backups.md` describes the protocol.
+//! A shard's side of backups. `docs/internals/backups.md` describes the protocol.
 //!
-//! 1. No part is prepared and nothing is decided from a `Hold` to the end of its `Pin`'s entry.
-//! 2. All snapshots of one backup show the same entry, so any replica can go on for another.
-//! 3. A replica keeps a snapshot no longer than the shard keeps its record.
+//! 1. No participant is prepared and no transaction is decided between a `Hold` and the end of the
+//!    entry that holds its `Pin`.
+//! 2. All snapshots of one backup are taken at the same entry, so any replica can continue a read
+//!    that another began.
+//! 3. A replica keeps a snapshot no longer than the shard keeps the backup's record.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -39,24 +41,24 @@ use super::records::{Records, decode};
 use super::transaction::command::TransactionOutcome;
 use crate::time::nanos;
 
-/// The backups that are under way in one group.
+/// The backups in progress in one group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backups {
     pub(super) all: Records<BACKUP, 0, u64, Backup>,
-    /// For the worker to take: those that the last entry has pinned.
+    /// The backups that the last entry pinned. The worker takes their snapshots.
     pub(super) pinning: Vec<u64>,
 }
 
-/// One of them.
+/// The record of one backup in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Backup {
-    /// It is not pinned yet.
+    /// Whether the backup is still in its hold, and not yet pinned.
     holds: bool,
     until: u64,
 }
 
 impl Backup {
-    /// A stored record with its id. None when it is damaged.
+    /// Decodes a stored record and its id. Returns `None` if it is damaged.
     pub(super) fn decode(suffix: &[u8], value: &[u8]) -> Option<(u64, Self)> {
         Some((decode(suffix.strip_prefix(&[BACKUP, 0])?)?, decode(value)?))
     }
@@ -94,7 +96,7 @@ impl Backups {
         TransactionOutcome::Done
     }
 
-    /// Whether transactions over several shards have to wait.
+    /// Whether multi-shard transactions must wait.
     pub(super) fn hold(&self) -> bool {
         !self.pinning.is_empty() || self.all.values().any(|backup| backup.holds)
     }
@@ -103,7 +105,7 @@ impl Backups {
         self.all.remove_if(|backup| backup.until <= now);
     }
 
-    /// The shard time at which the next one ends.
+    /// The shard time at which the next backup expires.
     pub(super) fn due(&self) -> Option<u64> {
         self.all.values().map(|backup| backup.until).min()
     }

@@ -1,6 +1,6 @@
-//! A shard's keys outside of a cluster: how they are read and checked, and what they mean.
+//! Reads, validates and interprets a shard's keys outside a cluster.
 //!
-//! They are pairs of suffix and value, as in the chunks of a snapshot, with the shard's state
+//! The keys are encoded as pairs of suffix and value, as in snapshot chunks, with the shard's state
 //! first.
 
 use alloc::borrow::ToOwned;
@@ -24,7 +24,7 @@ use crate::store::{StoreError, StoreState, View};
 /// The epoch of all shards of a new cluster.
 pub(super) const EPOCH: Epoch = Epoch(1);
 
-/// Some neighbouring keys of one shard. They were checked.
+/// A validated run of consecutive keys of one shard.
 #[derive(Clone, Debug)]
 pub struct Piece {
     pub(super) shard: GroupId,
@@ -33,7 +33,7 @@ pub struct Piece {
     pub(super) pairs: Bytes,
 }
 
-/// What a key means to a user.
+/// The user-visible meaning of a stored key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found<'a> {
     /// A key of a partition.
@@ -42,73 +42,73 @@ pub enum Found<'a> {
         partition: &'a [u8],
         /// The key.
         key: &'a [u8],
-        /// Its value.
+        /// The value.
         value: &'a [u8],
-        /// When that was written.
+        /// The revision at which the value was written.
         revision: Revision,
     },
-    /// A key ends. This comes after all keys of the shard.
+    /// The expiry of a key. These items follow all keys of the shard.
     End {
         /// The partition.
         partition: &'a [u8],
         /// The key.
         key: &'a [u8],
-        /// The time that it had left; zero if it lived with a lease.
+        /// The remaining TTL; zero for an ephemeral key.
         left: Duration,
     },
     /// A semaphore.
     Semaphore {
-        /// Its name.
+        /// The name.
         name: &'a [u8],
-        /// Its permits.
+        /// The number of permits.
         permits: u32,
     },
-    /// A topic that has had logs.
+    /// A topic that has had records.
     Topic {
-        /// Its name.
+        /// The name.
         name: Bytes,
-        /// How many it keeps.
+        /// The number of retained records.
         logs: u64,
-        /// The bytes of their bodies.
+        /// The total size of the record bodies in bytes.
         bytes: u64,
     },
-    /// A proc.
+    /// A proc (durable consumer).
     Proc {
-        /// Its name.
+        /// The name.
         name: Bytes,
-        /// Its topic.
+        /// The topic that it consumes.
         topic: Bytes,
     },
 }
 
-/// How much a backup holds.
+/// The number of objects of each kind in a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contents {
     /// Partitions.
     pub partitions: u64,
-    /// Keys in all of them.
+    /// Keys in all partitions.
     pub keys: u64,
     /// Semaphores.
     pub semaphores: u64,
     /// Topics.
     pub topics: u64,
-    /// Logs in all of them.
+    /// Records in all topics.
     pub logs: u64,
     /// Procs.
     pub procs: u64,
 }
 
-/// Checks the keys of one shard as they come.
+/// Validates the keys of one shard incrementally.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
     checker: Option<Checker>,
-    /// That of the last key.
+    /// The partition of the last key.
     partition: Vec<u8>,
 }
 
 impl Intake {
-    /// Takes the next pairs and counts them. An error says what is wrong with them.
+    /// Validates and counts the next pairs. An error describes the corruption.
     pub(crate) fn accept(
         &mut self,
         shard: GroupId,
@@ -146,25 +146,25 @@ impl Intake {
 }
 
 impl Piece {
-    /// Its shard.
+    /// Returns the shard.
     #[must_use]
     pub fn shard(&self) -> GroupId {
         self.shard
     }
 
-    /// Its encoded form.
+    /// Returns the encoded pairs.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.pairs
     }
 
-    /// What it holds for users.
+    /// Iterates over the user-visible contents.
     pub fn found(&self) -> impl Iterator<Item = Found<'_>> {
         self.pairs().filter_map(|(suffix, value)| Found::of(suffix, value, self.stamp))
     }
 
-    /// Its keys and values for the store of a new cluster. Keys rise through all pieces of a shard,
-    /// and no key of another shard lies between them.
+    /// Returns the keys and values to write to the store of a new cluster. Keys ascend across all
+    /// pieces of a shard, and no key of another shard lies between them.
     pub fn writes(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
         let (prefix, mut keys) = (key::epoch(self.shard, EPOCH), BytesMut::with_capacity(4096));
         self.pairs().map(move |(suffix, value)| {
@@ -206,7 +206,7 @@ impl<'a> Found<'a> {
     }
 }
 
-/// About `bytes` of the pairs that follow the suffix `after`, and whether there are more.
+/// Reads about `bytes` of the pairs after the suffix `after`, and returns whether more follow.
 pub(crate) fn read_pairs(
     view: &impl View,
     (group, epoch): (GroupId, Epoch),
@@ -218,7 +218,7 @@ pub(crate) fn read_pairs(
     Ok((pairs.data.into(), filled != transfer::Filled::End))
 }
 
-/// Begins to gather about `bytes` of the pairs that follow the suffix `after`.
+/// Starts an incremental read of about `bytes` of the pairs after the suffix `after`.
 pub(super) fn pairs_after(
     (group, epoch): (GroupId, Epoch),
     after: &[u8],
@@ -228,7 +228,7 @@ pub(super) fn pairs_after(
     transfer::Filling::new(Vec::with_capacity(if after.is_empty() { 0 } else { bytes }), from)
 }
 
-/// Where a store has a group, if it has it.
+/// Returns the applied state of a group, or `None` if the store does not have the group.
 pub(crate) fn stored_state(
     view: &impl View,
     group: GroupId,

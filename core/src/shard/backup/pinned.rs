@@ -1,4 +1,4 @@
-//! The snapshots that the replicas of one store keep for backups. They end with the process.
+//! The snapshots that the replicas of one store keep for backups. They do not survive a restart.
 
 use alloc::collections::BTreeMap;
 
@@ -11,10 +11,11 @@ use crate::shard::transfer::{Filled, Filling};
 use crate::store::{StoreError, View};
 use crate::time::nanos;
 
-/// By group and backup.
+/// The pinned snapshots, by group and backup id.
 pub(in crate::shard) struct Pinned<V> {
     all: BTreeMap<(GroupId, u64), (V, Epoch)>,
-    /// The groups that have applied something since the last sweep, with their time when they did.
+    /// The groups that have applied an entry since the last sweep, with the shard time of the
+    /// first.
     active: BTreeMap<GroupId, u64>,
     chunk_bytes: usize,
 }
@@ -24,12 +25,12 @@ impl<V: View> Pinned<V> {
         Self { all: BTreeMap::new(), active: BTreeMap::new(), chunk_bytes }
     }
 
-    /// Keeps a snapshot that has all of `state`.
+    /// Keeps a snapshot, which must include all of `state`.
     pub(in crate::shard) fn pin(&mut self, id: u64, state: &State, snapshot: V) {
         self.all.insert((state.meta.group, id), (snapshot, state.epoch));
     }
 
-    /// Drops the snapshots of a group for which it has no record.
+    /// Drops a group's snapshots whose backup records no longer exist.
     pub(in crate::shard) fn follow(&mut self, group: GroupId, state: Option<&State>) {
         if self.all.is_empty() {
             return self.active.clear();
@@ -38,7 +39,8 @@ impl<V: View> Pinned<V> {
             state.is_none_or(|state| !state.backups.all.contains_key(id))
         };
         self.all.extract_if((group, 0)..=(group, u64::MAX), is_over).for_each(drop);
-        // A group without a majority ends no record, so the time of the others counts for it.
+        // A group without a majority cannot expire its records, so the time of the other groups is
+        // used to drop its snapshots.
         if let Some(now) = state.map(|state| state.meta.stamp)
             && now.saturating_sub(*self.active.entry(group).or_insert(now)) > nanos(PIN_TIME)
         {
@@ -53,7 +55,7 @@ impl<V: View> Pinned<V> {
         Some(pairs_after((of.0, *epoch), after, self.chunk_bytes))
     }
 
-    /// Continues that read. Returns the answer when it is complete.
+    /// Continues a read started by `begin`. Returns the response when it is complete.
     pub(in crate::shard) fn step(
         &self,
         of: (GroupId, u64),

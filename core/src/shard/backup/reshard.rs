@@ -1,13 +1,13 @@
 //! Moves the contents of a backup to another number of shards, one piece at a time.
 //!
-//! | what a shard stores | where it goes |
+//! | stored data | destination |
 //! |---|---|
 //! | keys, and the rows that say when they expire | the shard of their partition |
 //! | semaphores, topics, names of procs | the shard of their name |
 //! | records and procs | the shard of their topic |
 //! | the last revision and the last token | all shards get the greatest of the backup |
-//! | shard time | all shards begin at [`STAMP`], and every stored time moves with its shard's |
-//! | sessions, holders, decisions, backups under way | nowhere: every restore drops them |
+//! | shard time | all shards begin at [`STAMP`]; stored times shift by the same amount |
+//! | sessions, holders, decisions, backups in progress | none: every restore drops them |
 //!
 //! The result depends on the backup and the number of shards alone, not on the order in which the
 //! pieces of different shards arrive.
@@ -44,18 +44,18 @@ pub struct Resharder {
 struct Placer {
     old_shards: u32,
     shards: u32,
-    /// The greatest of the old shards so far.
+    /// The greatest revision of the old shards so far.
     revision: Revision,
     token: Token,
-    /// By new shard and kind, the records that a shard holds in memory.
+    /// The number of records that a shard holds in memory, by new shard and kind.
     counts: BTreeMap<(GroupId, &'static str), usize>,
 }
 
 impl Resharder {
-    /// For a backup of `old_shards` shards and a new cluster of `shards`.
+    /// Creates a resharder from a backup with `old_shards` shards to a cluster with `shards`.
     ///
     /// # Errors
-    /// No cluster can have that number of shards.
+    /// `shards` is out of range.
     pub fn new(old_shards: u32, shards: u32) -> Result<Self, ConfigError> {
         if !(1..=GROUPS_MAX).contains(&len_usize(shards.into())) {
             let problem = format!("{shards}; 1 to {GROUPS_MAX} are allowed");
@@ -66,14 +66,14 @@ impl Resharder {
         Ok(Self { placer, pending: Pending::default() })
     }
 
-    /// Whether each new shard is a part of one old shard. Only then do keys rise through all the
+    /// Whether each new shard is a subset of one old shard. Only then do keys ascend across all the
     /// pieces that [`split`](Self::split) returns for a shard.
     #[must_use]
     pub fn keeps_order(&self) -> bool {
         self.placer.shards.is_multiple_of(self.placer.old_shards)
     }
 
-    /// The contents of a piece as writes to the new store.
+    /// Converts a piece into writes to the new store.
     ///
     /// # Errors
     /// A new shard would exceed a limit, or the piece holds something that cannot move.
@@ -84,7 +84,7 @@ impl Resharder {
         Ok(self.pending.take(true))
     }
 
-    /// The contents of a piece as pieces of the new shards.
+    /// Splits a piece into pieces of the new shards.
     ///
     /// # Errors
     /// As [`batch`](Self::batch).
@@ -101,7 +101,7 @@ impl Resharder {
         Ok(all.into_iter().map(piece).collect())
     }
 
-    /// The state of every new shard, once all pieces have passed.
+    /// Returns the writes that hold the state of every new shard. Call it after the last piece.
     #[must_use]
     pub fn finish(mut self) -> WriteBatch {
         let Placer { shards, revision, token, .. } = self.placer;
@@ -116,7 +116,7 @@ impl Resharder {
 }
 
 impl Placer {
-    /// Shows `put` the new shard, suffix and value of each pair that stays.
+    /// Calls `put` with the new shard, suffix and value of each pair that is kept.
     fn place(
         &mut self,
         piece: &Piece,
@@ -145,7 +145,7 @@ impl Placer {
         Ok(())
     }
 
-    /// None: no backup has such a pair, and dropping it could lose data.
+    /// Returns `None` for a pair that no backup should contain. Dropping it could lose data.
     fn place_other(
         &mut self,
         stamp: u64,
@@ -163,12 +163,13 @@ impl Placer {
             }
             [key::END | key::BOUND, ..] => {
                 let (end, both) = key::split_end(suffix)?;
-                // A key with a lease keeps its row, so that the founding removes it.
+                // An ephemeral key keeps its expiry row, so that the restore removes the key.
                 let end = if let End::At(at) = end { End::At(moved(at, stamp)?) } else { end };
                 let suffix = [&key::end_begin(end)[..], both].concat();
                 put(shard_of(key::split_name(both)?.0, self.shards), &suffix, value);
             }
-            // A shard is pinned only while it has no prepared part, so no decision is needed.
+            // A shard is pinned only while it has no prepared participant, so no decision is
+            // needed.
             [key::TRANSACTION, ..]
                 if !matches!(Record::decode(suffix, value)?, Record::Part(..)) => {}
             [key::SESSION | key::HOLDER | key::BACKUP, ..] => {}
@@ -191,7 +192,7 @@ impl Placer {
     }
 }
 
-/// The time that is as far from [`STAMP`] as `time` is from `stamp`, if there is one.
+/// Shifts `time` by the distance from `stamp` to [`STAMP`]. Returns `None` on overflow.
 fn moved(time: u64, stamp: u64) -> Option<u64> {
     STAMP.checked_add_signed(time.checked_signed_diff(stamp)?)
 }

@@ -1,4 +1,5 @@
-//! Makes shards of an old cluster the shards of a new one. No member runs on the store meanwhile.
+//! Restore: turns the shards of an old cluster into those of a new one. No member may run on the
+//! store meanwhile.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -18,17 +19,17 @@ use crate::shard::state::{COUNTER_MAX, State};
 use crate::shard::transaction::command::TxnId;
 use crate::store::{Store, StoreError, StoreState};
 
-/// What has become of a shard.
+/// The result of restoring one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settled {
-    /// Where it stands in the new cluster.
+    /// The shard's applied state in the new cluster.
     pub state: StoreState,
-    /// Its prepared parts that were dropped, because no decision was found.
+    /// The prepared participants that were aborted because no decision was found.
     pub dropped: Vec<TxnId>,
 }
 
-/// The store has the pieces of the shards. Applies the entries that follow them, and ends all that
-/// was under way. A shard without pieces begins empty.
+/// Restores the shards whose pieces are in `store`: applies the entries that follow the pieces, and
+/// ends all operations in progress. A shard without pieces starts empty.
 pub(crate) fn restore_shards<S: Store>(
     store: &mut S,
     genesis: &Genesis,
@@ -48,7 +49,7 @@ pub(crate) fn restore_shards<S: Store>(
         raise(&mut shard.state.meta.revision.0, wall_ms);
         let dropped = shard.resolve(&decided)?;
         shard.forget_callers()?;
-        // Loading works out what follows from that, such as the keys whose lease has ended.
+        // Reloading recomputes derived state, such as the set of keys whose lease has ended.
         let mut shard = Shard::load(store, group)?;
         shard.state.meta.membership = layout.membership(group);
         shard.begin_anew(wall_ms)?;
@@ -87,7 +88,7 @@ impl<'a, S: Store> Shard<'a, S> {
         self.write()
     }
 
-    /// Ends all parts, and answers those that had no decision.
+    /// Resolves all prepared participants, and returns those that had no decision.
     fn resolve(&mut self, decided: &BTreeSet<TxnId>) -> Result<Vec<TxnId>, StoreError> {
         let mut parts: Vec<TxnId> = self.state.transactions.prepared().collect();
         let mut applier = Applier::new(&mut self.state, self.store, &mut self.pending);
@@ -98,7 +99,7 @@ impl<'a, S: Store> Shard<'a, S> {
         self.write().map(|()| parts)
     }
 
-    /// Removes the records of all who called the old cluster.
+    /// Removes the sessions, transactions, holders and backups of the old cluster.
     fn forget_callers(mut self) -> Result<(), StoreError> {
         for kind in [key::SESSION, key::TRANSACTION, key::HOLDER, key::BACKUP] {
             let from = key::join(&self.state.prefix, &[kind]);
@@ -115,7 +116,7 @@ impl<'a, S: Store> Shard<'a, S> {
         let State { meta, semaphores, topics, .. } = &mut self.state;
         semaphores.raise_tokens(raise);
         topics.end_claims(raise);
-        // An index above 0 makes every new replica ask for a snapshot.
+        // An index above 0 forces every new replica to start from a snapshot.
         (meta.version, meta.index, meta.term) = (PAYLOAD_VERSION, LogIndex(1), Term(1));
         let pointer = Pointer { current: EPOCH, next: EPOCH.next() }.encode();
         self.pending.push(key::pointer(meta.group).into(), Some(Bytes::copy_from_slice(&pointer)));
@@ -132,18 +133,21 @@ impl<'a, S: Store> Shard<'a, S> {
     }
 }
 
-/// Moves a counter past all numbers that callers may know. The old cluster went on counting, and so
-/// did any that was founded from it before, but none faster than the microseconds.
+/// Raises a counter above every value that callers may have seen. The old cluster kept counting
+/// after the backup, as did any cluster restored from it earlier, but none by more than one per
+/// microsecond.
 fn raise(counter: &mut u64, wall_ms: u64) {
     let micros = wall_ms.saturating_mul(1000).min(COUNTER_MAX / 2);
     *counter = if micros > *counter { micros.max(GAP) } else { *counter + GAP };
 }
 
-/// Where a new counter of a shard at this revision begins. An old cluster may have had one like it.
+/// Returns the initial value of a new counter in a shard at this revision. After a restore, the old
+/// cluster may have used the same counter.
 pub(in crate::shard) fn first_number(revision: Revision) -> u64 {
     if revision.0 >= GAP { revision.0 } else { 0 }
 }
 
-/// No cluster counts so far by itself. A counter skips as much if the clock is behind.
+/// A value that no counter reaches without a restore. A restore also adds it to a counter if the
+/// clock is behind.
 const GAP: u64 = 1 << 40;
 const BATCH_BYTES: usize = 4 << 20;

@@ -1,4 +1,4 @@
-//! What the commands of semaphores do to a group.
+//! Applies semaphore commands.
 
 use alloc::vec::Vec;
 
@@ -15,7 +15,7 @@ use crate::shard::key::{self, NAME_MAX};
 use crate::shard::pending::Pending;
 use crate::store::{StoreError, View};
 
-/// How many permits a semaphore has; none: there is no such semaphore.
+/// Returns the number of permits of a semaphore, or `None` if it does not exist.
 pub(in crate::shard) fn permits(
     prefix: &[u8; key::PREFIX],
     view: &impl View,
@@ -31,7 +31,7 @@ pub(in crate::shard) fn decode_permits(stored: &[u8]) -> Option<u32> {
     stored.try_into().ok().map(u32::from_be_bytes).filter(|&permits| permits > 0)
 }
 
-/// Whether all replicas take a command.
+/// Whether a command is within the limits that all replicas share.
 pub(in crate::shard) fn is_within_limits(command: &SemaphoreCommand<&[u8]>) -> bool {
     let is_name = |name: &[u8]| (1..=NAME_MAX).contains(&name.len());
     let is_holder = |holder: &[u8]| (1..=HOLDER_BYTES_MAX).contains(&holder.len());
@@ -61,7 +61,7 @@ pub(in crate::shard) fn is_within_limits(command: &SemaphoreCommand<&[u8]>) -> b
 }
 
 impl<V: View> Applier<'_, V> {
-    /// Ends the leases and places that are over, and gives free places to who is next.
+    /// Removes expired holders and waiters, and grants the freed permits to the next waiters.
     pub(in crate::shard) fn expire_semaphores(&mut self) {
         let now = self.state.meta.stamp;
         if self.state.semaphores.due().is_none_or(|due| due > now) {
@@ -215,15 +215,15 @@ impl<V: View> Applier<'_, V> {
         SemaphoreOutcome::Released
     }
 
-    /// What to say of a token that is over: whether somebody has had its turn since.
+    /// Returns the outcome for a token that is not held: `Fenced` if the name has a later holder.
     fn gone(&self, name: &[u8], token: Token) -> SemaphoreOutcome {
         let queue = self.state.semaphores.queues.get(name);
         let later = queue.and_then(|queue| queue.held.last()).is_some_and(|&last| last > token);
         if later { SemaphoreOutcome::Fenced } else { SemaphoreOutcome::NotHeld }
     }
 
-    /// Whether a prepared part gives back what a holder has. Its transaction may have committed, so
-    /// the holder must not be promised that lease again.
+    /// Whether a prepared participant releases the holder's lease. The transaction may already have
+    /// committed, so the lease must not be granted or renewed.
     fn is_being_released(&self, name: &[u8], holder: &[u8]) -> bool {
         let (queues, transactions) = (&self.state.semaphores.queues, &self.state.transactions);
         let has = || queues.get(name)?.holders.get(holder);
@@ -235,7 +235,7 @@ impl<V: View> Applier<'_, V> {
     }
 
     fn permits(&mut self, name: &[u8]) -> Result<Option<u32>, Stop> {
-        // What somebody holds or awaits has its number in memory.
+        // A semaphore with holders or waiters has its permit count in memory.
         if let Some(queue) = self.state.semaphores.queues.get(name)
             && queue.kind == Kind::Semaphore
         {

@@ -1,9 +1,9 @@
-//! What callers ask of semaphores, locks and elections, as it stands in the log and on the wire.
-//! Frozen with version 2 of entries: golden-byte tests beside the types.
+//! The commands and queries of semaphores, locks and elections, as encoded in the Raft log and on
+//! the wire. Frozen since entry version 2, and covered by golden-byte tests.
 //!
-//! Times are nanoseconds of shard time. An answer that grants something carries two stamps: `at`,
-//! when this very command applied, and `ends`. Its sender may count on `ends - at`, less what
-//! clocks drift, from the moment at which it sent the command ([`countable`]).
+//! Times are nanoseconds of shard time. A grant carries two of them: `at`, when the command was
+//! applied, and `ends`. The sender may rely on the lease for `ends - at`, less an allowance for
+//! clock drift, counted from when it sent the command ([`countable`]).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,47 +15,47 @@ use serde::{Deserialize, Serialize};
 use crate::bounded::{self, TOKENS_MAX};
 use crate::ids::Token;
 
-/// A change to one semaphore, lock or election. Variants are only added, at the end.
+/// A change to one semaphore, lock or election. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SemaphoreCommand<B> {
-    /// Makes a semaphore. Answered with `Created` or `Exists`.
+    /// Creates a semaphore. Answered with `Created` or `Exists`.
     Create {
-        /// Its name.
+        /// The name.
         name: B,
-        /// How many may hold it at once.
+        /// The maximum number of concurrent holders.
         permits: u32,
     },
-    /// Asks for a place. Answered with `Held`, `Queued` or `Taken`.
+    /// Requests a lease. Answered with `Held`, `Queued` or `Taken`.
     Acquire(Acquire<B>),
-    /// Makes a lease last from now on, if it would end earlier. Answered with `Held` or `Fenced`.
+    /// Extends a lease from now, but never shortens it. Answered with `Held` or `Fenced`.
     Renew {
         /// The semaphore.
         name: B,
-        /// Who holds it.
+        /// The holder.
         holder: B,
-        /// As `Held` said.
+        /// The token from `Held`.
         token: Token,
-        /// How long it shall last from now on, if it did not last longer before.
+        /// The new duration of the lease, unless the current one is longer.
         lease: u64,
     },
-    /// Renews leases, each for as long as it was asked for, and keeps places in queues. Answered
+    /// Renews leases, each for its requested duration, and keeps waiters in their queues. Answered
     /// with `Kept`.
     Keep {
-        /// All that a node keeps in this group.
+        /// All tokens that a node renews in this group.
         #[serde(deserialize_with = "bounded::list::<TOKENS_MAX, _, _>")]
         tokens: Vec<Token>,
     },
-    /// Gives back what a holder has, or its place in the queue. Answered with `Released`, `NotHeld`
-    /// or `Fenced`.
+    /// Releases a holder's lease or its place in the queue. Answered with `Released`, `NotHeld` or
+    /// `Fenced`.
     Release {
         /// The semaphore.
         name: B,
-        /// Who holds it.
+        /// The holder.
         holder: B,
-        /// As `Held` or `Queued` said; none: whatever this holder has.
+        /// The token from `Held` or `Queued`; `None` matches any token of this holder.
         token: Option<Token>,
     },
-    /// Removes a semaphore: nobody waits any more, and who holds a permit does so until it ends.
+    /// Removes a semaphore and its waiters. Holders keep their permits until their leases end.
     /// Answered with `Destroyed`.
     Destroy {
         /// The semaphore.
@@ -80,45 +80,46 @@ pub enum SemaphoreCommand<B> {
     },
 }
 
-/// Who asks for a place, and for how long.
+/// A request for a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acquire<B> {
     /// The semaphore, lock or election.
     pub name: B,
-    /// Who asks. A holder that asks again gets what it has.
+    /// The requesting holder. A repeated request returns its existing lease or place in the queue.
     pub holder: B,
-    /// What for.
+    /// The kind of access.
     pub want: Want,
-    /// How long it may be held without being renewed.
+    /// The duration of the lease without renewal.
     pub lease: u64,
-    /// Whether it takes a place in the queue when nothing is free.
+    /// Whether to join the queue if no permit is free.
     pub waits: bool,
-    /// What others can read about it: a leader's address, say.
+    /// A value that others can read, such as a leader's address.
     pub value: B,
 }
 
-/// What is asked for.
+/// The kind of access that is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Want {
     /// One of a semaphore's permits.
     Permit {
-        /// Makes the semaphore with as many permits if there is none.
+        /// Creates the semaphore with this number of permits if it does not exist.
         create: Option<u32>,
     },
-    /// A lock, beside others that want it shared.
+    /// A shared lock.
     Shared,
-    /// A lock, alone.
+    /// An exclusive lock.
     Exclusive,
-    /// To be the only leader.
+    /// Leadership in an election.
     Lead,
-    /// A lease to which keys can be bound. Nobody has to wait for one.
+    /// A lease to which ephemeral keys can be bound. It is granted without waiting.
     Life,
 }
 
-/// What a name stands for. A lock or an election exists while somebody holds or awaits it.
+/// The kind of object that a name refers to. A lock or an election exists only while it has holders
+/// or waiters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// Some permits.
+    /// A counting semaphore.
     Semaphore,
     /// A read/write lock.
     Lock,
@@ -129,7 +130,7 @@ pub enum Kind {
 }
 
 impl Want {
-    /// The kind of thing that it is asked of.
+    /// Returns the kind of object that this request applies to.
     #[must_use]
     pub fn kind(self) -> Kind {
         match self {
@@ -140,162 +141,165 @@ impl Want {
         }
     }
 
-    /// The same, for a retry that must not recreate a destroyed semaphore.
+    /// Clears `create`, for a retry that must not recreate a destroyed semaphore.
     pub(crate) fn without_creating(self) -> Self {
         if matches!(self, Self::Permit { .. }) { Self::Permit { create: None } } else { self }
     }
 }
 
-/// What became of a command.
+/// The result of a semaphore command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SemaphoreOutcome {
-    /// The semaphore is there, with as many permits as asked for.
+    /// The semaphore exists with the requested number of permits.
     Created,
-    /// It is there with another number of permits.
+    /// The semaphore exists with a different number of permits.
     Exists {
-        /// That number.
+        /// The actual number of permits.
         permits: u32,
     },
-    /// The holder has it.
+    /// The lease is held.
     Held {
-        /// Names this holding. Rises with each one, also after a semaphore was destroyed and made
-        /// again.
+        /// The fencing token. It increases with each grant, even across destroying and recreating
+        /// the semaphore.
         token: Token,
         /// When the command applied.
         at: u64,
         /// When the lease ends.
         ends: u64,
     },
-    /// The holder has a place in the queue, for as long as it keeps it ([`PLACE`]).
+    /// The holder is queued, and stays so while it renews its place ([`PLACE`]).
     Queued {
-        /// Names the place, and what it becomes.
+        /// Identifies the waiter, and becomes its fencing token when the lease is granted.
         token: Token,
         /// When the command applied.
         at: u64,
     },
-    /// Nothing is free, and the holder does not wait. Or a transaction is giving its lease back.
+    /// No permit is free and the holder does not wait, or a transaction is releasing the holder's
+    /// lease.
     Taken,
-    /// Leases and places last on.
+    /// The leases and places in queues were renewed.
     Kept {
         /// When the command applied.
         at: u64,
-        /// Those that had ended before.
+        /// The tokens that had already ended.
         #[serde(deserialize_with = "bounded::list::<TOKENS_MAX, _, _>")]
         lost: Vec<Token>,
     },
-    /// It was given back.
+    /// The lease or the place in the queue was released.
     Released,
-    /// The holder has nothing there.
+    /// The holder neither holds nor awaits this name.
     NotHeld,
-    /// The lease had ended, and somebody else has had its turn since.
+    /// The lease has ended, and a later one has been granted.
     Fenced,
     /// There is no such semaphore.
     NotFound,
     /// The semaphore is removed.
     Destroyed,
-    /// The name stands for something else.
+    /// The name refers to another kind of object.
     OtherKind(Kind),
-    /// The holder has the lock shared: it must release that before it can have it alone.
+    /// The holder has a shared lock, and must release it before it can acquire the exclusive lock.
     Upgrade,
-    /// There are too many holders and waiters, here or in the shard.
+    /// The name or the shard has too many holders and waiters.
     Full,
 }
 
-/// A question about semaphores.
+/// A query about semaphores.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SemaphoreQuery {
-    /// Whether a place has become a holding. Answered when it has, or with `Waiting` after a while.
+    /// Waits until a waiter is granted its lease. Answered with `Waiting` if the long poll times
+    /// out.
     Await {
-        /// As `Queued` said.
+        /// The token from `Queued`.
         token: Token,
     },
-    /// Numbers and holders. Answered with `Info`.
+    /// Reads the counts and the holders. Answered with `Info`.
     Read {
         /// The semaphore, lock or election.
         name: Bytes,
     },
-    /// Who leads. Answered with `Leader`, as soon as that is another than is known, or after a
-    /// while.
+    /// Reads the leader. Answered with `Leader` once it differs from `known`, or when the long poll
+    /// times out.
     Leader {
         /// The election.
         name: Bytes,
-        /// The asker knows this leader, or that there is none; none: it knows nothing yet.
+        /// The leader that the caller last saw. `Some(None)`: it saw no leader. `None`: this is its
+        /// first query.
         known: Option<Option<Token>>,
     },
-    /// The names in this shard for which most wait. Answered with `Busiest`.
+    /// Lists the names in this shard with the most waiters. Answered with `Busiest`.
     Busiest,
 }
 
-/// What a question found.
+/// The response to a semaphore query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SemaphoreAnswer {
-    /// The place is a holding now.
+    /// The lease has been granted.
     Held {
         /// When the lease ends.
         ends: u64,
     },
-    /// It is a place still.
+    /// The waiter is still queued.
     Waiting,
-    /// It is neither: the place was not kept, or the semaphore was removed.
+    /// The waiter is gone: its place was not renewed, or the semaphore was removed.
     Over,
-    /// Numbers; none: there is no such thing.
+    /// The counts and holders; `None` if the name does not exist.
     Info(Option<SemaphoreInfo>),
-    /// Who leads; none: nobody.
+    /// The leader, if there is one.
     Leader(Option<Holder>),
     /// The busiest names, those with the most waiters first.
     Busiest(#[serde(deserialize_with = "bounded::list::<HOLDERS_MAX, _, _>")] Vec<SemaphoreInfo>),
 }
 
-/// What there is to know of a semaphore, a lock or an election.
+/// The state of a semaphore, a lock or an election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SemaphoreInfo {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// What it is.
+    /// The kind of object.
     pub kind: Kind,
-    /// How many may hold it at once; 0 for one that was destroyed and is still held.
+    /// The maximum number of concurrent holders; 0 for a destroyed semaphore that is still held.
     pub permits: u32,
-    /// How many do.
+    /// The number of holders.
     pub active: u32,
-    /// How many wait.
+    /// The number of waiters.
     pub waiting: u32,
-    /// Who holds it, the first [`HOLDERS_MAX`].
+    /// The first [`HOLDERS_MAX`] holders.
     #[serde(deserialize_with = "bounded::list::<HOLDERS_MAX, _, _>")]
     pub holders: Vec<Holder>,
 }
 
-/// Who holds something.
+/// The holder of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holder {
     /// The holder's name.
     pub holder: Bytes,
-    /// Its token.
+    /// The fencing token.
     pub token: Token,
-    /// How much longer the lease lasts if it is not renewed, in nanoseconds, as of the shard's last
-    /// entry. That is up to a tenth of it ago, or a second.
+    /// The remaining duration of the lease in nanoseconds, as of the shard's last entry. That entry
+    /// may be a tenth of the lease, or 1 s, old.
     pub left: u64,
-    /// What it lets others read.
+    /// The value that the holder published.
     pub value: Bytes,
 }
 
-/// A place in a queue ends when it was not kept for this long. So the places of a dead process end
-/// together.
+/// A waiter is removed if its place is not renewed for this duration. All waiters of a dead process
+/// therefore expire together.
 pub const PLACE: Duration = Duration::from_secs(10);
-/// The shortest lease...
+/// The minimum lease duration.
 pub const LEASE_MIN: Duration = Duration::from_millis(100);
-/// ... and the longest. It can be renewed for ever.
+/// The maximum lease duration. A lease can be renewed indefinitely.
 pub const LEASE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Most bytes of a holder's name.
+/// The maximum length of a holder's name in bytes.
 pub const HOLDER_BYTES_MAX: usize = 255;
-/// Most bytes that a holder lets others read.
+/// The maximum length of a holder's value in bytes.
 pub const HOLDER_VALUE_MAX: usize = 4096;
-/// Most holders that are told of.
+/// The maximum number of holders in a response.
 pub const HOLDERS_MAX: usize = 256;
-/// Clocks run by one part in this many too fast or too slow, at most.
+/// The assumed bound on clock drift: one part in `DRIFT`, in either direction.
 const DRIFT: u64 = 100;
 
-/// How much of a lease its holder may count on, on its own clock, from the moment at which it sent
-/// the command: that clock may be slow, and the shard's fast.
+/// Returns how long a holder may rely on a lease, on its own clock, from when it sent the command.
+/// It allows for that clock being slow and the shard's being fast.
 #[must_use]
 pub fn countable(lease: u64) -> Duration {
     Duration::from_nanos(lease / (DRIFT + 1) * (DRIFT - 1))

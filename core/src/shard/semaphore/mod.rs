@@ -1,16 +1,16 @@
-//! Semaphores, locks and elections: who holds what until when, and who is next.
+//! The replicated state of semaphores, locks and elections: holders, leases and wait queues.
 //!
-//! One machine serves all. A name has *holders* and a queue of *waiters*; each has a row under its
-//! token. Tokens come from one counter of the group, so they rise for each name, whatever was
-//! destroyed in between.
+//! One state machine serves all three. A name has *holders* and a queue of *waiters*, each with a
+//! row keyed by its token. Tokens come from one counter per group, so they increase for each name
+//! even if it is destroyed and recreated.
 //!
-//! 1. A place is given to the front of the queue only, and only if it fits beside the holders. So a
-//!    stream of readers starves no writer.
-//! 2. Nobody holds a place beyond its end in shard time, and nobody loses it earlier.
-//! 3. What ends and who is next is decided while an entry applies: each replica comes to the same.
-//! 4. Everything is in memory, and goes to the store with whole batches, as sessions do. Only how
-//!    many permits a semaphore has is written at once, and read when it is asked for: there may be
-//!    many that nobody uses.
+//! 1. Only the front of the queue is granted a lease, and only if it is compatible with the
+//!    holders. A stream of readers therefore cannot starve a writer.
+//! 2. A row expires exactly at its end in shard time, neither later nor earlier.
+//! 3. Expiries and grants are decided while an entry is applied, so all replicas agree on them.
+//! 4. The state is in memory and is written to the store with whole batches, as sessions are. The
+//!    exception is a semaphore's permit count, which is written at once and read on demand, because
+//!    there may be many unused semaphores.
 
 pub mod command;
 
@@ -30,63 +30,62 @@ use self::command::{HOLDERS_MAX, Holder, Kind, PLACE, SemaphoreAnswer, Semaphore
 use super::key::NAME_MAX;
 use crate::ids::{Token, len_u64};
 
-/// Most holders and waiters of one name.
+/// The maximum number of holders and waiters of one name.
 const QUEUE_MAX: usize = 65_536;
-/// Most of a group.
+/// The maximum number of holders and waiters in a group.
 const ROWS_MAX: usize = 262_144;
-/// Most calls that a row records.
+/// The maximum number of calls that a row records.
 const CALLS_MAX: usize = 16;
 
-/// All semaphores of a group that somebody holds or awaits.
+/// All semaphores of a group that have holders or waiters.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Semaphores {
-    /// The last token given.
+    /// The last token issued.
     last: Token,
     rows: BTreeMap<Token, Row>,
     queues: BTreeMap<Bytes, Queue>,
-    /// Of some semaphores how many permits they have; of other names that they are none. Spares
-    /// reading the store.
+    /// A cache of permit counts, which saves store reads. `None`: the name is not a semaphore.
     known: BTreeMap<Bytes, Option<u32>>,
-    /// When each row ends.
+    /// The rows, ordered by expiry.
     ends: BTreeSet<(u64, Token)>,
-    /// Rows that the store does not have as they are here.
+    /// Rows that changed since they were last written to the store.
     touched: BTreeSet<Token>,
-    /// The last token that it knows of. It has no row of a later one.
+    /// The last token written to the store. The store has no row with a later token.
     last_written: Token,
-    /// What the entries applied since the last look decided.
+    /// Changes since the last `take_news`.
     news: News,
 }
 
-/// What those who wait want to know.
+/// The changes that can complete long polls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct News {
-    /// Places that became holdings or ended.
+    /// Tokens that were granted or removed.
     pub(super) decided: Vec<Token>,
-    /// Elections with another leader, or none.
+    /// Elections whose leader changed.
     pub(super) elections: BTreeSet<Bytes>,
 }
 
-/// A holder or a waiter, as it stands in the store too.
+/// A holder or a waiter. This is also the stored form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Row {
     name: Bytes,
     holder: Bytes,
     value: Bytes,
     want: Want,
-    /// How long it lasts from each renewal. Never falls: its holder counts on what it was told
-    /// last, and an answer that says otherwise can be lost.
+    /// The lease duration from each renewal. It never decreases: the holder relies on the last
+    /// duration that it received, and a response with a shorter one could be lost.
     lease: u64,
     ends: u64,
     is_held: bool,
-    /// The acquires that have entered this row and were not withdrawn. Empty: the row cannot be
-    /// withdrawn, because a command without a call id, or too many calls, may rely on it. Stored
-    /// behind the other fields unless it is empty, so rows of formats 2 to 5 keep their bytes.
+    /// The ids of the acquires that entered this row and were not withdrawn. If empty, the row
+    /// cannot be withdrawn, because a command without a call id, or too many calls, may rely on it.
+    /// The ids are stored after the other fields, so rows of formats 2 to 5 keep their encoding.
     #[serde(skip)]
     calls: Vec<u64>,
 }
 
 impl Row {
-    /// Reads the stored form. None when it is damaged.
+    /// Decodes the stored form. Returns `None` if it is damaged.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (row, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         let (calls, rest) = rest.as_chunks();
@@ -101,7 +100,7 @@ impl Row {
         bytes
     }
 
-    /// Records a repeated acquire; none: it has no call id.
+    /// Records a repeated acquire. `call` is `None` if it has no call id.
     fn add_call(&mut self, call: Option<u64>) {
         match call {
             Some(call) if self.calls.contains(&call) => {}
@@ -119,16 +118,16 @@ impl Row {
     }
 }
 
-/// A name that somebody holds or awaits.
+/// The holders and waiters of one name.
 #[derive(Clone, Debug)]
 struct Queue {
     kind: Kind,
-    /// Of a semaphore; 0: it was destroyed.
+    /// The permit count of a semaphore; 0 if it was destroyed.
     permits: u32,
     held: BTreeSet<Token>,
     waiting: BTreeSet<Token>,
     holders: BTreeMap<Bytes, Token>,
-    /// True while the lock is held by one who wants it alone.
+    /// Whether the lock is held exclusively.
     is_exclusive: bool,
 }
 
@@ -144,7 +143,7 @@ impl Queue {
         }
     }
 
-    /// Whether one more fits beside the holders.
+    /// Whether a request is compatible with the current holders.
     fn fits(&self, want: Want) -> bool {
         match want {
             Want::Permit { .. } => len_u64(self.held.len()) < u64::from(self.permits),
@@ -159,7 +158,7 @@ impl Queue {
     }
 }
 
-/// Whether somebody found a place.
+/// The result of an acquire.
 enum Entered {
     Held { token: Token, ends: u64 },
     Queued(Token),
@@ -169,7 +168,7 @@ enum Entered {
 }
 
 impl Semaphores {
-    /// Takes up a row from the store. `permits` are those of its semaphore, 0 for anything else.
+    /// Loads a row from the store. `permits` is its semaphore's permit count, or 0 for other kinds.
     pub(super) fn restore(&mut self, token: Token, row: Row, permits: u32) {
         let kind = row.want.kind();
         let queue =
@@ -185,7 +184,7 @@ impl Semaphores {
         self.rows.insert(token, row);
     }
 
-    /// Remembers how many permits a semaphore has, if it is one.
+    /// Caches the permit count of a name; `None` if it is not a semaphore.
     fn know(&mut self, name: Bytes, permits: Option<u32>) {
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
@@ -197,7 +196,7 @@ impl Semaphores {
         (self.last, self.last_written) = (last, last);
     }
 
-    /// Lets the next token skip some numbers.
+    /// Advances the token counter with `raise`.
     pub(super) fn raise_tokens(&mut self, raise: impl Fn(&mut u64)) {
         raise(&mut self.last.0);
     }
@@ -206,19 +205,19 @@ impl Semaphores {
         self.last
     }
 
-    /// Whether somebody holds this. Only then do keys live with it: a place in a queue may go
-    /// without a trace.
+    /// Whether this token holds a lease. Ephemeral keys can be bound only to a held lease, because
+    /// a waiter may be removed without expiring any keys.
     pub(super) fn is_held(&self, token: Token) -> bool {
         self.rows.get(&token).is_some_and(|row| row.is_held)
     }
 
-    /// Whether this holder has this name under this token.
+    /// Whether this holder holds this name under this token.
     pub(super) fn is_held_by(&self, name: &[u8], holder: &[u8], token: Token) -> bool {
         let row = self.rows.get(&token);
         row.is_some_and(|row| row.is_held && row.name == name && row.holder == holder)
     }
 
-    /// When the first row ends.
+    /// The shard time at which the next row expires.
     pub(super) fn due(&self) -> Option<u64> {
         self.ends.first().map(|&(at, _)| at)
     }
@@ -227,7 +226,7 @@ impl Semaphores {
         mem::take(&mut self.news)
     }
 
-    /// Puts every touched row among the writes; without a token it is the last one given.
+    /// Calls `put` for every changed row, and without a token for the token counter.
     pub(super) fn write(&mut self, mut put: impl FnMut(Option<Token>, Option<Vec<u8>>)) {
         for token in mem::take(&mut self.touched) {
             put(Some(token), self.rows.get(&token).map(Row::encode));
@@ -237,8 +236,8 @@ impl Semaphores {
         }
     }
 
-    /// Ends what is over at `now`, and gives the places to who is next. Says what ended and who got
-    /// a place.
+    /// Removes the rows that have expired at `now` and grants the freed permits. Appends the
+    /// affected tokens to `ended` and `granted`.
     fn expire(&mut self, now: u64, ended: &mut Vec<Token>, granted: &mut Vec<Token>) {
         let mut names = BTreeSet::new();
         while let Some(&(ends, token)) = self.ends.first()
@@ -252,7 +251,7 @@ impl Semaphores {
         }
     }
 
-    /// Gives free places to the front of the queue; says to whom.
+    /// Grants free permits to the front of the queue, and appends the tokens to `granted`.
     fn grant(&mut self, name: &Bytes, now: u64, granted: &mut Vec<Token>) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         while let Some(&token) = queue.waiting.first() {
@@ -279,7 +278,7 @@ impl Semaphores {
         }
     }
 
-    /// Removes a row; says of which name. The name's queue stays until `grant`.
+    /// Removes a row and returns its name. The name's queue stays until `grant`.
     fn remove(&mut self, token: Token) -> Bytes {
         let row = self.rows.remove(&token).expect("only rows are removed");
         self.ends.remove(&(row.ends, token));
@@ -303,8 +302,8 @@ impl Semaphores {
         row.name
     }
 
-    /// Makes a row last: one that is held for its lease, another for as long as a place does. Never
-    /// brings an end forward: a late command would otherwise leave two holders.
+    /// Extends a holder by its lease duration, or a waiter by `PLACE`. It never shortens a row,
+    /// because a delayed command could then leave two holders.
     fn renew(&mut self, token: Token, now: u64) -> Option<&Row> {
         let row = self.rows.get_mut(&token)?;
         let ends = now.saturating_add(if row.is_held { row.lease } else { PLACE_NANOS });
@@ -317,7 +316,7 @@ impl Semaphores {
         Some(row)
     }
 
-    /// Somebody asks for a place. `permits` are those of the semaphore, if it is one.
+    /// Handles an acquire. `permits` is the permit count if the name is a semaphore.
     fn enter(&mut self, row: Row, waits: bool, permits: u32, now: u64) -> Entered {
         let name = row.name.clone();
         let known = self.queues.get(&name).and_then(|queue| queue.holders.get(&row.holder));
@@ -353,7 +352,8 @@ impl Semaphores {
         if is_free { Entered::Held { token, ends } } else { Entered::Queued(token) }
     }
 
-    /// A holder that asks again has what it has: its answer was lost, or it is impatient.
+    /// Handles a repeated acquire, as after a lost or slow response, with the holder's existing
+    /// row.
     fn enter_again(&mut self, token: Token, asked: &Row, waits: bool, now: u64) -> Entered {
         let row = self.rows.get_mut(&token).expect("a queue names rows");
         if row.want == Want::Shared && asked.want == Want::Exclusive {
@@ -374,7 +374,8 @@ impl Semaphores {
         }
     }
 
-    /// Removes a call from its holder's row. True if it was the last: the row is to be released.
+    /// Removes a call from its holder's row. Returns true if it was the last, in which case the row
+    /// must be released.
     fn withdraw(&mut self, name: &[u8], holder: &[u8], call: u64) -> bool {
         let token = self.queues.get(name).and_then(|queue| queue.holders.get(holder));
         let Some(&token) = token else { return false };
@@ -385,8 +386,8 @@ impl Semaphores {
         calls.is_empty()
     }
 
-    /// A semaphore has as many permits from now on; 0: it was destroyed, and nobody waits for it
-    /// any more.
+    /// Sets the permit count of a semaphore. 0 means that it was destroyed, and removes all
+    /// waiters.
     fn set_permits(&mut self, name: &Bytes, permits: u32, now: u64, granted: &mut Vec<Token>) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         queue.permits = permits;
@@ -398,8 +399,8 @@ impl Semaphores {
         self.grant(name, now, granted);
     }
 
-    /// What has become of a place. A replica that has not applied yet what gave it says that it
-    /// waits.
+    /// Returns the state of a waiter. A replica that has not yet applied the entry that issued the
+    /// token reports `Waiting`.
     pub(super) fn awaited(&self, token: Token) -> SemaphoreAnswer {
         match self.rows.get(&token) {
             Some(row) if row.is_held => SemaphoreAnswer::Held { ends: row.ends },
@@ -409,7 +410,7 @@ impl Semaphores {
         }
     }
 
-    /// Who leads.
+    /// Returns the leader of an election.
     pub(super) fn leader(&self, name: &Bytes, now: u64) -> Option<Holder> {
         let queue = self.queues.get(name).filter(|queue| queue.kind == Kind::Election)?;
         queue.held.first().map(|&token| self.holder(token, now))
@@ -425,8 +426,8 @@ impl Semaphores {
         }
     }
 
-    /// Numbers and holders of a name. `permits` are those of the semaphore of this name, if there
-    /// is one.
+    /// Returns the counts and holders of a name. `permits` is the permit count if the name is a
+    /// semaphore.
     pub(super) fn info(
         &self,
         name: &Bytes,
@@ -454,7 +455,7 @@ impl Semaphores {
         })
     }
 
-    /// The names for which most wait, without their holders.
+    /// Returns the names with the most waiters, without their holders.
     pub(super) fn busiest(&self) -> Vec<SemaphoreInfo> {
         let mut busy: Vec<(usize, &Bytes)> = self
             .queues
@@ -472,7 +473,7 @@ impl Semaphores {
         busy.into_iter().map(info).collect()
     }
 
-    /// Asserts what the module says.
+    /// Asserts the invariants in the module documentation.
     #[cfg(test)]
     pub(super) fn check(&self, now: u64) {
         let mut rows = 0;
@@ -492,9 +493,9 @@ impl Semaphores {
     }
 }
 
-/// Most names whose permits are remembered.
+/// The maximum number of cached permit counts.
 const KNOWN_MAX: usize = 16_384;
-/// Most names that are told of as the busiest.
+/// The maximum number of names that `busiest` returns.
 const BUSIEST: usize = 16;
-/// [`PLACE`] as shard time counts.
+/// [`PLACE`] in nanoseconds.
 const PLACE_NANOS: u64 = PLACE.as_secs() * 1_000_000_000;

@@ -1,4 +1,4 @@
-//! Responses stay within the budget of their peer, and small reads pass large ones.
+//! Responses stay within the budget of their peer, and small reads overtake large ones.
 
 use super::*;
 
@@ -102,7 +102,7 @@ fn deferred_reads_are_cancelled_on_request_and_with_their_group() {
     assert_eq!(run(worker, [StoreTask::Sent { peer: PEER }]), []);
 }
 
-/// The change has left the history long before the last watch has its turn.
+/// The history evicts the change long before the last watch is resumed.
 #[test]
 fn a_change_reaches_many_watches_within_the_budget() {
     let limits = Limits { response_bytes: BUDGET, history_bytes: 0, ..Limits::default() };

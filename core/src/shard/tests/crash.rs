@@ -10,15 +10,14 @@ use super::*;
 use crate::ids::len_u64;
 use crate::store::{StoreError, SyncNumber, View, WriteBatch};
 
-/// A store that remembers its batches and syncs, so that it can be opened as a power cut would have
-/// left it.
+/// A store that journals its batches and syncs, so that it can be reopened as after a power cut.
 #[derive(Clone, Default)]
 struct Disk {
     now: MemoryStore,
     journal: Rc<RefCell<Vec<Step>>>,
     /// How many more writes and syncs succeed.
     good_for: Option<usize>,
-    /// Not every batch is asked to be whole.
+    /// Whether the store accepts batches that are not whole.
     lazy: bool,
 }
 
@@ -83,7 +82,8 @@ fn is_whole(step: &Step) -> bool {
     matches!(step, Step::Write(WriteBatch { whole: true, .. }))
 }
 
-/// The store as it is when nothing after the first `len` steps survives: it ends with a whole batch.
+/// Returns the store as it is when only the first `len` steps survive, rolled back to a whole
+/// batch.
 fn after_power_cut(journal: &[Step], len: usize) -> MemoryStore {
     let mut store = MemoryStore::new();
     let len = journal[..len].iter().rposition(is_whole).map_or(0, |last| last + 1);
@@ -102,9 +102,9 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Whatever prefix of the batches survives: each group is at some applied index, whole, not
-    /// before the last one that was said to be durable; and going on from there ends where all
-    /// replicas end.
+    /// After any prefix of the batches, each group is consistent at some applied index, no lower
+    /// than the last one reported as durable. Applying the remaining entries gives the same state
+    /// as on other replicas.
     #[test]
     fn a_power_cut_leaves_some_applied_index_and_nothing_else(
         history in any_history(60),
@@ -122,7 +122,7 @@ proptest! {
             apply_in_portions(&mut sender.worker, core::slice::from_ref(one), &[2]);
             digests.push(sender.state().digest);
         }
-        // All chunks of what the sender was at `at`.
+        // All chunks of the sender's state at `at`.
         let mut from = Shard::new();
         apply_in_portions(&mut from.worker, &history.entries[..at], &[2]);
         let chunks = chunks(&mut from.worker, 1);
@@ -173,7 +173,7 @@ proptest! {
 fn after_the_first_failure_nothing_is_done() {
     let put = |index, seq| apply(&[entry(index, data(0, vec![item(1, seq, 1, &put("k", "v"))]))]);
     for good_for in 0..4 {
-        // The first sync, when the worker begins, is good.
+        // The worker's initial sync succeeds.
         let disk = Disk { good_for: Some(good_for + 1), ..Disk::default() };
         let (mut worker, _) = Worker::new(disk, &small_limits()).unwrap();
         let mut done = run(&mut worker, [create(), apply(&[entry(1, data(0, vec![open()]))])]);
@@ -196,7 +196,7 @@ fn after_the_first_failure_nothing_is_done() {
     }
 }
 
-/// A store whose syncs are done when the test says so.
+/// A store whose syncs complete under the test's control.
 #[derive(Clone, Default)]
 struct Late {
     now: MemoryStore,
@@ -251,7 +251,7 @@ impl Store for Late {
 }
 
 #[test]
-fn a_sync_that_takes_its_time_holds_up_nothing_and_tells_of_what_it_covers() {
+fn a_slow_sync_blocks_nothing_and_reports_the_state_at_its_start() {
     let put = |index, seq| apply(&[entry(index, data(0, vec![item(1, seq, 1, &put("k", "v"))]))]);
     let store = Late::default();
     let (mut worker, _) = Worker::new(store.clone(), &small_limits()).unwrap();
@@ -311,9 +311,9 @@ fn many_groups_and_tasks_are_one_batch() {
     assert_eq!(batch.writes.len(), 2 + 1 + 2 * 2);
 }
 
-/// A dropped epoch goes bit by bit.
+/// A dropped epoch is deleted incrementally.
 #[test]
-fn tidying_is_bounded_and_comes_to_an_end() {
+fn garbage_collection_is_bounded_and_terminates() {
     let mut from = Shard::with_session();
     for n in 0..3_u64 {
         let items = (1..=200).map(|seq| {
@@ -344,9 +344,10 @@ fn tidying_is_bounded_and_comes_to_an_end() {
     assert_eq!(model::contents(&mut worker).len(), 600);
 }
 
-/// While a complete snapshot becomes durable other groups go on, and its own shows what it was; then it counts.
+/// While a complete snapshot is being synced, other groups proceed and its own group serves the old
+/// state. The snapshot then becomes current.
 #[test]
-fn an_installation_ends_beside_other_work() {
+fn an_installation_completes_concurrently_with_other_work() {
     let mut from = Shard::with_session();
     from.apply(0, vec![item(1, 1, 1, &put("k", "new"))]);
     let new = chunks(&mut from.worker, 1);
@@ -382,7 +383,7 @@ fn an_installation_ends_beside_other_work() {
     assert_eq!(get(&mut worker, "k").unwrap().0, bytes("new"));
 }
 
-/// One that is forgotten before it is durable leaves nothing behind.
+/// A snapshot whose group is dropped before the sync completes leaves no keys behind.
 #[test]
 fn a_group_is_dropped_while_its_installation_ends() {
     let mut from = Shard::with_session();

@@ -1,4 +1,4 @@
-//! One test a rule: sessions, commands, and what makes the worker stop.
+//! One test per rule for sessions, commands and fatal errors of the worker.
 
 use super::*;
 use alloc::boxed::Box;
@@ -31,7 +31,7 @@ fn seq_zero_never_applies() {
 }
 
 #[test]
-fn a_reply_declared_answered_is_forgotten_and_its_command_still_never_applies_again() {
+fn an_acknowledged_reply_is_dropped_and_its_command_never_applies_again() {
     let mut shard = Shard::with_session();
     shard.command(1, &put("k", "a"));
     shard.command(2, &put("k", "b"));
@@ -43,7 +43,7 @@ fn a_reply_declared_answered_is_forgotten_and_its_command_still_never_applies_ag
 }
 
 #[test]
-fn a_command_cannot_declare_itself_answered() {
+fn a_command_cannot_acknowledge_its_own_reply() {
     let mut shard = Shard::with_session();
     shard.apply(0, vec![item(1, 1, u64::MAX, &put("k", "a"))]);
     assert_eq!(shard.command(1, &put("k", "a")), written(1));
@@ -91,7 +91,7 @@ fn an_entry_without_items_lets_time_pass() {
 }
 
 #[test]
-fn the_session_idle_for_longest_gives_way() {
+fn the_longest_idle_session_is_evicted() {
     let mut shard = Shard::new();
     shard.apply(1, (0..4096).map(|_| open()).collect());
     shard.apply(2, vec![item(1, 1, 1, &Command::Skip)]);
@@ -149,7 +149,7 @@ fn sessions_and_replies_survive_a_restart() {
 }
 
 #[test]
-fn a_delete_of_nothing_takes_no_revision() {
+fn deleting_an_absent_key_takes_no_revision() {
     let mut shard = Shard::with_session();
     let deleted = |existed, revision| {
         ItemOutcome::Done(Outcome::Deleted { existed, revision: Revision(revision) })
@@ -209,7 +209,7 @@ fn a_batch_has_one_revision_and_its_later_changes_win() {
 }
 
 #[test]
-fn malformed_commands_take_their_place_and_change_nothing() {
+fn malformed_commands_consume_their_seq_and_change_nothing() {
     let mut shard = Shard::with_session();
     let long = |len| Bytes::from(vec![b'x'; len]);
     let put = |name: usize, key, value| Command::Put {
@@ -245,7 +245,7 @@ fn malformed_commands_take_their_place_and_change_nothing() {
 }
 
 #[test]
-fn names_of_partitions_do_not_run_into_keys() {
+fn partition_names_and_keys_do_not_collide() {
     let mut shard = Shard::with_session();
     let put = |partition, key| Command::Put {
         partition: bytes(partition),
@@ -263,7 +263,7 @@ fn names_of_partitions_do_not_run_into_keys() {
 }
 
 #[test]
-fn membership_is_kept_with_what_is_applied() {
+fn membership_is_stored_with_the_applied_state() {
     let mut shard = Shard::new();
     let body = EntryBody::Membership(Box::new(membership(5)));
     run(&mut shard.worker, [apply(&[entry(1, EntryBody::Noop), entry(2, body)])]);
@@ -274,7 +274,7 @@ fn membership_is_kept_with_what_is_applied() {
 }
 
 #[test]
-fn a_newer_payload_stops_the_worker_for_good() {
+fn a_newer_payload_stops_the_worker_permanently() {
     for payload in
         [&[crate::shard::PAYLOAD_VERSION + 1, 0, 0][..], &[], &[1, 0, 1, 9], &[1, 0, 0, 0]]
     {
@@ -326,7 +326,7 @@ fn answers_come_in_the_order_of_the_tasks() {
 }
 
 #[test]
-fn outcomes_are_left_out_when_nobody_wants_them() {
+fn outcomes_are_omitted_unless_requested() {
     let mut shard = Shard::with_session();
     let task = StoreTask::Apply {
         group: GROUP,

@@ -1,4 +1,4 @@
-//! More keys expire at once than an entry removes: none of them is read meanwhile.
+//! When more keys expire at once than one entry removes, no read returns any of them.
 
 use alloc::format;
 
@@ -103,7 +103,7 @@ fn before_format_6_a_get_waits_for_the_removal() {
 }
 
 #[test]
-fn a_restarted_and_a_new_replica_continue_alike() {
+fn a_restarted_and_a_new_replica_continue_identically() {
     let mut shard = expiring(6);
     let limits = Limits::default();
     let (worker, _) = Worker::new(shard.worker.store().clone(), &limits).unwrap();

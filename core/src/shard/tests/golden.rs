@@ -1,4 +1,4 @@
-//! Frozen bytes. A change here means that members of two versions cannot live in one cluster.
+//! Golden bytes. A change here means that members of two releases cannot share a cluster.
 
 use super::*;
 use crate::ids::Epoch;
@@ -102,7 +102,7 @@ fn sessions_are_frozen() {
     assert_eq!(Session::decode(&[1, 0, 0, 0]), None, "something behind it");
 }
 
-/// The digest of a fixed history: replicas of all versions must come to it.
+/// The digest of a fixed history, which replicas of all releases must compute.
 #[test]
 fn digests_are_frozen() {
     let mut shard = Shard::with_session();
@@ -111,7 +111,7 @@ fn digests_are_frozen() {
     assert_eq!(shard.state().digest, 16_013_814_664_777_777_678);
 }
 
-/// What came with version 2 of entries.
+/// The encodings that entry version 2 added.
 #[test]
 fn version_2_is_frozen() {
     use crate::ids::Token;

@@ -1,4 +1,4 @@
-//! Snapshots between replicas, among them hostile ones.
+//! Snapshot transfer between replicas, including malicious snapshots.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -54,7 +54,7 @@ fn chunks_keep_to_their_size_and_one_pair_may_exceed_it() {
 }
 
 #[test]
-fn the_last_chunk_can_be_asked_again_and_others_begin_anew() {
+fn the_last_chunk_can_be_requested_again_and_others_restart() {
     let mut shard = sender();
     let worker = &mut shard.worker;
     let first = load(worker, 1, 0);
@@ -84,7 +84,7 @@ fn snapshots_are_bounded() {
 }
 
 #[test]
-fn an_installation_tells_which_chunk_it_wants() {
+fn an_installation_reports_the_next_expected_chunk() {
     let chunks = chunks(&mut sender().worker, 1);
     let mut shard = Shard::new();
     let worker = &mut shard.worker;
@@ -106,7 +106,7 @@ fn an_installation_tells_which_chunk_it_wants() {
 }
 
 #[test]
-fn what_is_written_aside_is_not_visible_and_the_group_goes_on() {
+fn staged_chunks_are_invisible_and_the_group_keeps_applying() {
     let chunks = chunks(&mut sender().worker, 1);
     let mut shard = Shard::with_session();
     shard.command(1, &put("k1", "mine"));
@@ -128,7 +128,7 @@ fn what_is_written_aside_is_not_visible_and_the_group_goes_on() {
 }
 
 #[test]
-fn a_snapshot_never_takes_back_what_is_applied() {
+fn a_snapshot_never_rolls_back_applied_entries() {
     let chunks = chunks(&mut sender().worker, 1);
     let last = u64::try_from(chunks.len()).unwrap() - 1;
     let mut shard = Shard::with_session();
@@ -177,7 +177,7 @@ fn chunks_of_two_snapshots_are_never_mixed() {
 }
 
 #[test]
-fn two_cuts_of_one_state_are_never_mixed() {
+fn two_chunkings_of_one_state_are_never_mixed() {
     let from = sender();
     let fine = chunks(&mut sender().worker, 1);
     let limits = Limits { chunk_bytes: 200, ..Limits::default() };
@@ -191,7 +191,7 @@ fn two_cuts_of_one_state_are_never_mixed() {
 }
 
 #[test]
-fn a_chunk_that_comes_again_after_the_end_is_told_so() {
+fn a_duplicate_chunk_after_the_end_is_answered_with_installed() {
     let mut from = sender();
     let many = chunks(&mut from.worker, 1);
     let last = u64::try_from(many.len()).unwrap() - 1;
@@ -228,8 +228,8 @@ fn a_later_state_can_be_installed_under_the_same_id() {
     assert_eq!((state.index, state.digest), (LogIndex(11), from.state().digest));
 }
 
-/// Every single flipped bit and every shortening of every chunk is refused, or makes a value of its
-/// own that hurts nobody; nothing panics, and what was there stays.
+/// Every bit flip and every truncation of every chunk is either refused or yields a harmless
+/// different value. Nothing panics, and the existing state is preserved.
 #[test]
 fn hostile_chunks_do_no_harm() {
     let chunks = chunks(&mut sender().worker, 1);
@@ -259,12 +259,12 @@ fn try_hostile(shard: &mut Shard, good: &[Bytes], bad: Bytes) {
         [StoreDone::InstallRefused { .. } | StoreDone::Staged { .. }] => {}
         other => panic!("{other:?}"),
     }
-    // Ends the installation, whatever became of it, and drops what it wrote.
+    // Abort the installation in whatever state it is, and drop its keys.
     run(&mut shard.worker, [install(9, 0, &Bytes::new(), false)]);
 }
 
 #[test]
-fn what_a_hostile_snapshot_says_is_checked() {
+fn the_contents_of_a_hostile_snapshot_are_validated() {
     let good = chunks(&mut sender().worker, 1);
     let (mut big, _) = Worker::new(sender().worker.store().clone(), &Limits::default()).unwrap();
     let whole = &chunks(&mut big, 1)[0];

@@ -1,4 +1,5 @@
-//! The shard machine against its rules, an obvious slow twin, crashes and hostile peers.
+//! Tests of the shard state machine against its rules, a reference model, crashes and malicious
+//! peers.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "a test may panic at what it does not expect")]
 
@@ -173,7 +174,7 @@ fn small_limits() -> Limits {
 struct Shard {
     worker: Worker<MemoryStore>,
     last: u64,
-    /// Of its entries.
+    /// The version of its entries.
     version: u8,
 }
 
@@ -189,7 +190,7 @@ impl Shard {
         Self { worker, last: 0, version: 2 }
     }
 
-    /// With one open session.
+    /// Creates a shard with one open session.
     fn with_session() -> Self {
         Self::with_limits(&small_limits())
     }

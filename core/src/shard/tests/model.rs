@@ -1,4 +1,4 @@
-//! Random histories against an obvious slow twin, applied in any portions, by any replica.
+//! Random histories, checked against a reference model with any batching and on any replica.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// The slow twin: remembers everything, forgets by looking at all of it.
+/// The reference model: a simple, slow implementation that evicts by linear search.
 #[derive(Default)]
 pub(super) struct Twin {
     pub(super) data: BTreeMap<Bytes, (Bytes, Revision)>,
@@ -124,14 +124,14 @@ impl Twin {
     }
 }
 
-/// What a client might send, told relative to what its session expects.
+/// An input from a client, relative to the state of its session.
 #[derive(Clone, Debug)]
 enum Op {
     Open,
-    /// Session, how far before (negative) or behind the expected seq, how many replies it still
-    /// wants, what.
+    /// The session, the offset from the expected seq, the number of replies still wanted, and the
+    /// command.
     Command(u64, i64, u64, Command<Bytes>),
-    /// The entry ends here; so much shard time passes.
+    /// Ends the entry, and advances shard time by this amount.
     Cut(u64),
 }
 
@@ -160,14 +160,14 @@ fn any_op() -> impl Strategy<Value = Op> {
         1 => Just(Op::Open),
         12 => (1..5_u64, -3..4_i64, 0..4_u64, any_command())
             .prop_map(|(session, off, wanted, c)| {
-                // Mostly the right one.
+                // Mostly use the expected seq.
                 Op::Command(session, if off > 1 { 0 } else { off }, wanted, c)
             }),
         4 => prop_oneof![3 => Just(0), 1 => Just(25 * SECOND)].prop_map(Op::Cut),
     ]
 }
 
-/// A history, what the twin answered to it, and where the twin's data stood after each entry.
+/// A history, with the model's outcomes and its data after each entry.
 pub(super) struct History {
     pub(super) entries: Vec<Entry>,
     pub(super) outcomes: Vec<Vec<ItemOutcome>>,
@@ -237,7 +237,7 @@ pub(super) fn contents<S: Store>(worker: &mut Worker<S>) -> Vec<(Bytes, Bytes, R
     }
 }
 
-/// Applies entries in portions: a task ends where `cuts` says 1 or 2, a run where it says 2.
+/// Applies entries in batches. A task ends where `cuts` has 1 or 2, and a run where it has 2.
 pub(super) fn apply_in_portions<S: Store>(
     worker: &mut Worker<S>,
     entries: &[Entry],
@@ -268,9 +268,9 @@ pub(super) fn apply_in_portions<S: Store>(
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Outcomes and data are the twin's, in whatever portions the entries come.
+    /// Outcomes and data match the model, however the entries are batched.
     #[test]
-    fn the_machine_is_its_slow_twin(
+    fn the_state_machine_matches_the_reference_model(
         history in any_history(120),
         cuts in proptest::collection::vec(0..3_u8, 1..10),
     ) {
@@ -288,8 +288,8 @@ proptest! {
         prop_assert_eq!(&contents(&mut reopened.worker), &contents(&mut other.worker));
     }
 
-    /// A replica that got a snapshot on its way is the same as one that applied everything, and
-    /// sends the same snapshot on.
+    /// A replica that installed a snapshot equals one that applied every entry, and produces the
+    /// same snapshot.
     #[test]
     fn a_replica_from_a_snapshot_is_like_any_other(
         history in any_history(120),
@@ -320,7 +320,7 @@ proptest! {
 }
 
 #[test]
-fn the_digest_tells_histories_apart() {
+fn the_digest_distinguishes_histories() {
     let digest = |items: Vec<Item<Bytes>>| {
         let mut shard = Shard::with_session();
         shard.apply(0, items);

@@ -1,4 +1,4 @@
-//! Scans against a sorted list, page by page, while writes go on.
+//! Paged scans with concurrent writes, checked against a sorted list.
 
 use alloc::format;
 
@@ -31,7 +31,7 @@ fn shard_with(count: u64) -> Shard {
 }
 
 #[test]
-fn a_range_begins_with_its_start_and_ends_before_its_end() {
+fn a_range_includes_its_start_and_excludes_its_end() {
     let mut shard = shard_with(5);
     let worker = &mut shard.worker;
     let mut scan = |from, to, reverse| {
@@ -137,7 +137,7 @@ fn info_counts_one_partition() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// All pages together are the sorted list, cut to the range, in the order asked for.
+    /// The concatenated pages equal the range of the sorted list, in the requested order.
     #[test]
     fn pages_together_are_the_range(
         present in proptest::collection::btree_set(0..40_u32, 0..30),

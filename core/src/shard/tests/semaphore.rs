@@ -1,5 +1,5 @@
-//! Semaphores, locks, elections and keys that end: the rules, against an obvious slow twin, over
-//! restarts and snapshots.
+//! Semaphores, locks, elections and key expiry: their rules, and a reference model across restarts
+//! and snapshots.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -54,7 +54,7 @@ impl Shard {
         let item = item(self.session, self.seq, self.seq, command);
         match self.entry(vec![item]).remove(0) {
             ItemOutcome::Done(outcome) => outcome,
-            // It was idle for a minute.
+            // The session was idle for a minute.
             ItemOutcome::Expired => {
                 let [ItemOutcome::Opened(session)] = self.entry(vec![open()])[..] else {
                     panic!("no session")
@@ -73,7 +73,7 @@ impl Shard {
         }
     }
 
-    /// Lets time pass, and tells the shard.
+    /// Advances shard time with an entry.
     fn wait(&mut self, seconds: u64) {
         self.now += seconds * SECOND;
         self.entry(vec![]);
@@ -96,7 +96,7 @@ impl Shard {
     }
 
     fn awaited(&mut self, token: u64) -> SemaphoreAnswer {
-        // One that would have to wait is answered only when it is closed.
+        // A query that has to wait is answered only when it is closed.
         let query = Query::Semaphore(SemaphoreQuery::Await { token: Token(token) });
         let read = ReadId(77);
         let tasks = [
@@ -109,7 +109,7 @@ impl Shard {
         }
     }
 
-    /// The same from what the store holds.
+    /// Reloads the shard from its store.
     fn restart(&mut self) {
         let mut done = Vec::new();
         self.worker.run([StoreTask::Persist], &mut done);
@@ -130,7 +130,7 @@ fn queued(token: u64, at: u64) -> SemaphoreOutcome {
 }
 
 #[test]
-fn permits_go_to_who_waits_longest() {
+fn permits_go_to_the_oldest_waiter() {
     let mut shard = Shard::new();
 
     assert_eq!(shard.acquire("s", "a", PERMIT, 30), held(1, 0, 30));
@@ -147,7 +147,7 @@ fn permits_go_to_who_waits_longest() {
 }
 
 #[test]
-fn the_release_answers_who_waits() {
+fn a_release_answers_the_next_waiter() {
     let mut shard = Shard::new();
     shard.acquire("s", "a", Want::Exclusive, 30);
     shard.acquire("s", "b", Want::Exclusive, 30);
@@ -162,7 +162,7 @@ fn the_release_answers_who_waits() {
 }
 
 #[test]
-fn a_lease_ends_in_its_time_and_never_earlier() {
+fn a_lease_expires_on_time_and_never_earlier() {
     let mut shard = Shard::new();
     shard.acquire("s", "a", Want::Exclusive, 9);
     shard.acquire("s", "b", Want::Exclusive, 9);
@@ -178,7 +178,7 @@ fn a_lease_ends_in_its_time_and_never_earlier() {
 }
 
 #[test]
-fn a_place_that_nobody_keeps_is_given_up() {
+fn a_waiter_that_is_not_renewed_expires() {
     let mut shard = Shard::new();
     shard.acquire("s", "a", Want::Exclusive, 60);
     shard.acquire("s", "dead", Want::Exclusive, 60);
@@ -217,7 +217,7 @@ fn readers_share_and_starve_no_writer() {
 }
 
 #[test]
-fn who_asks_again_has_what_it_has() {
+fn a_repeated_acquire_returns_the_existing_row() {
     let mut shard = Shard::new();
     shard.acquire("s", "a", Want::Exclusive, 30);
     shard.acquire("s", "b", Want::Exclusive, 30);
@@ -231,7 +231,7 @@ fn who_asks_again_has_what_it_has() {
 }
 
 #[test]
-fn a_destroyed_semaphore_is_told_to_who_waits_and_counts_its_holders_on() {
+fn destroying_a_semaphore_ends_its_waiters_and_keeps_its_holders() {
     let mut shard = Shard::new();
     let one = Want::Permit { create: Some(1) };
     shard.acquire("s", "a", one, 30);
@@ -250,7 +250,7 @@ fn a_destroyed_semaphore_is_told_to_who_waits_and_counts_its_holders_on() {
 }
 
 #[test]
-fn a_name_is_one_thing() {
+fn a_name_has_one_kind() {
     let mut shard = Shard::new();
     let create = |permits| SemaphoreCommand::Create { name: bytes("s"), permits };
     assert_eq!(shard.ask(create(2)), SemaphoreOutcome::Created);
@@ -269,7 +269,7 @@ fn a_name_is_one_thing() {
 }
 
 #[test]
-fn an_older_entry_knows_no_semaphores() {
+fn semaphore_commands_in_an_older_entry_are_malformed() {
     let (mut worker, _) = Worker::new(MemoryStore::new(), &Limits::default()).unwrap();
     let create = Command::Semaphore(SemaphoreCommand::Create { name: bytes("s"), permits: 1 });
     let payload = Payload { version: 1, stamp: 0, items: vec![open(), item(1, 1, 1, &create)] };
@@ -287,7 +287,7 @@ fn put_living(key: &str, life: Life) -> Command<Bytes> {
 }
 
 #[test]
-fn keys_end_in_their_time_unless_they_are_written_again() {
+fn keys_expire_after_their_ttl_unless_they_are_written_again() {
     let mut shard = Shard::new();
     for key in ["a", "b", "c"] {
         shard.command(&put_living(key, Life::For(5 * SECOND)));
@@ -308,7 +308,7 @@ fn keys_end_in_their_time_unless_they_are_written_again() {
 }
 
 #[test]
-fn keys_end_with_their_lease() {
+fn ephemeral_keys_expire_with_their_lease() {
     let mut shard = Shard::new();
     assert_eq!(shard.acquire("", "node", Want::Life, 10), held(1, 0, 10));
     for key in ["a", "b"] {
@@ -329,7 +329,7 @@ fn keys_end_with_their_lease() {
     assert!(get(&mut shard.worker, "b").is_some());
 }
 
-/// What a shard must do, in the most obvious way: one list.
+/// The reference model of a shard, as a single list.
 #[derive(Clone, Debug, Default)]
 struct Twin {
     last: u64,
@@ -392,9 +392,9 @@ fn any_step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 300, ..ProptestConfig::default() })]
 
-    /// Locks do what one list does, whatever comes, also after restarts.
+    /// Locks match the reference model for any steps, including restarts.
     #[test]
-    fn locks_are_one_list(steps in proptest::collection::vec(any_step(), 1..60)) {
+    fn locks_match_the_reference_model(steps in proptest::collection::vec(any_step(), 1..60)) {
         let (mut shard, mut twin) = (Shard::new(), Twin::default());
         for step in steps {
             match step {

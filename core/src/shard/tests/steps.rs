@@ -1,4 +1,5 @@
-//! No run of the worker examines more than a step of entries, whatever a read has to cross.
+//! No run of the worker examines more than one step's worth of store entries, however long a read
+//! is.
 
 use alloc::format;
 use alloc::rc::Rc;
@@ -10,7 +11,7 @@ use crate::store::{Map, StoreError, View, WriteBatch};
 
 const STEP: usize = 10;
 
-/// Keeps tombstones for ever, and counts the entries that scans examine.
+/// A store that never drops tombstones, and counts the entries that scans examine.
 #[derive(Clone, Default)]
 struct Tombstones {
     map: Map<Option<Bytes>>,
@@ -78,7 +79,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Keys 000 to 299, of which those that `is_live` refuses are deleted.
+    /// Writes keys 000 to 299, and deletes those for which `is_live` is false.
     fn new(is_live: impl Fn(usize) -> bool) -> Self {
         let limits = Limits { scan_keys: 4 * STEP, ..Limits::default() };
         let (mut worker, _) = Worker::new(Tombstones::default(), &limits).unwrap();
@@ -97,7 +98,7 @@ impl Bench {
         run(&mut self.worker, [apply(&[entry(self.last, body)])])
     }
 
-    /// Runs a task and all its steps; its result, and the number of runs.
+    /// Runs a task and all its steps. Returns its result and the number of runs.
     fn finish(&mut self, mut task: StoreTask) -> (StoreDone, usize) {
         for runs in 1.. {
             let before = self.worker.store().examined.get();
@@ -121,7 +122,7 @@ impl Bench {
 }
 
 #[test]
-fn a_count_takes_steps_and_shows_one_moment() {
+fn a_count_takes_steps_and_reads_one_snapshot() {
     let mut bench = Bench::new(|n| !(100..200).contains(&n));
     let done = run(&mut bench.worker, [read(1, Query::Info { partition: bytes("p") })]);
     assert_eq!(done, [StoreDone::Deferred { read: ReadId(1) }, StoreDone::Unfinished]);

@@ -1,5 +1,5 @@
-//! The steps of transactions in one shard. Each entry is also applied by a replica that is built
-//! from a snapshot just before, which must answer the same.
+//! The steps of transactions in one shard. Each entry is also applied by a replica freshly built
+//! from a snapshot, which must give the same results.
 
 use super::install::install_all;
 use super::*;
@@ -15,7 +15,7 @@ struct Bench {
     shard: Shard,
     now: u64,
     next: [u64; 2],
-    /// Of the last entry.
+    /// The resolver tasks of the last entry.
     chores: Vec<Chore>,
     reads: Vec<StoreDone>,
 }
@@ -163,7 +163,7 @@ fn each_change_of_a_range_is_a_conflict() {
 }
 
 #[test]
-fn a_write_that_waits_comes_before_the_next_part() {
+fn a_blocked_write_precedes_the_next_participant() {
     let mut bench = Bench::new();
     bench.step(prepare(1, set("k", "first")));
     assert!(bench.waits(put("k", "plain")));
@@ -196,7 +196,7 @@ fn readers_that_overlap_starve_no_transaction() {
 }
 
 #[test]
-fn a_get_waits_for_one_part_only() {
+fn a_get_waits_for_one_participant_only() {
     let mut bench = Bench::new();
     bench.step(prepare(1, set("k", "first")));
     bench.begin_locked(Query::Get { partition: bytes("p"), key: bytes("k") });
@@ -229,7 +229,7 @@ fn a_scan_waits_for_a_moment_without_locks_and_reserves_one() {
 }
 
 #[test]
-fn a_locked_key_ends_when_it_is_freed() {
+fn a_locked_key_expires_when_its_lock_is_released() {
     let mut bench = Bench::new();
     for key in ["read", "written", "yet free"] {
         let (partition, key, value) = (bytes("p"), bytes(key), bytes("v"));
@@ -248,7 +248,7 @@ fn a_locked_key_ends_when_it_is_freed() {
 }
 
 #[test]
-fn a_part_inquires_until_it_is_resolved_and_is_resolved_once() {
+fn a_participant_inquires_until_it_is_resolved_and_is_resolved_once() {
     let mut bench = Bench::new();
     bench.step(prepare(1, set("k", "v")));
     for is_late in [None, Some(false), Some(false), Some(true)] {

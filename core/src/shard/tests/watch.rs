@@ -1,4 +1,4 @@
-//! Who watches sees every change once, in order, or is told that some are forgotten.
+//! A watch receives every change once and in order, or learns that some were compacted.
 
 use super::*;
 use crate::shard::command::{Changed, Watch};
@@ -25,7 +25,7 @@ fn changes(of: &[(u64, &str, Option<&str>)], upto: u64) -> Answer {
 }
 
 #[test]
-fn changes_are_told_in_order_with_their_values() {
+fn changes_are_reported_in_order_with_their_values() {
     let mut shard = Shard::with_session();
     shard.command(1, &put("k1", "a"));
     shard.command(2, &put("another", "x"));
@@ -40,9 +40,9 @@ fn changes_are_told_in_order_with_their_values() {
     assert_eq!(ask(worker, watch(None, true)), changes(&[], 4), "from now on");
 }
 
-/// A question waits for a change of its range, is answered once, and gives up when it is told to.
+/// A query waits for a change of its range, is answered once, and stops waiting when it is closed.
 #[test]
-fn a_question_waits_for_its_change() {
+fn a_query_waits_for_its_change() {
     let mut shard = Shard::with_session();
     shard.command(1, &put("k1", "a"));
     assert_eq!(run(&mut shard.worker, [read(7, watch(Some(1), true))]), []);
@@ -65,9 +65,9 @@ fn a_question_waits_for_its_change() {
     assert_eq!(reported(&apply_at(&mut shard, 4, &put("k3", "c"))), []);
 }
 
-/// A replica that is started anew, or gets a snapshot, does not remember what was before.
+/// A replica that restarts or installs a snapshot has no history of earlier changes.
 #[test]
-fn what_is_not_remembered_is_said() {
+fn missing_history_is_reported_as_compacted() {
     let mut shard = Shard::with_session();
     for seq in 1..=3 {
         shard.command(seq, &put("k1", "a"));
@@ -90,16 +90,17 @@ fn what_is_not_remembered_is_said() {
     assert_eq!(reported(&done), [(7, forgotten)], "it has jumped over what was waited for");
 }
 
-/// Who waits for a group that is dropped is answered, and asks elsewhere.
+/// The waiting queries of a dropped group are answered, so that their callers can retry elsewhere.
 #[test]
-fn a_dropped_group_lets_nobody_wait() {
+fn dropping_a_group_answers_its_waiting_queries() {
     let mut shard = Shard::with_session();
     run(&mut shard.worker, [read(7, watch(Some(0), true))]);
     let done = run(&mut shard.worker, [StoreTask::Drop { group: GROUP }]);
     assert_eq!(reported(&done), [(7, changes(&[], 0))]);
 }
 
-/// The changes after a revision, or the first revision of the history if some are forgotten.
+/// The revisions of the changes after `after`, or the first retained revision if some were
+/// compacted.
 fn revisions(shard: &mut Shard, id: u64, after: Option<u64>) -> Result<Vec<u64>, u64> {
     match reported(&run(&mut shard.worker, [read(id, watch(after, false))])).remove(0).1 {
         Answer::Changes { changes, .. } => Ok(changes.iter().map(|c| c.revision.0).collect()),
@@ -134,7 +135,7 @@ fn acknowledged_changes_are_not_kept() {
 }
 
 #[test]
-fn the_watch_that_is_furthest_behind_gives_way() {
+fn the_watch_that_is_furthest_behind_is_evicted() {
     let limits = Limits { history_bytes: 0, watch_bytes: 10 << 10, ..Limits::default() };
     let mut shard = Shard::with_limits(&limits);
     let (partition, from, to) = (bytes("p"), bytes("a"), Some(bytes("b")));
@@ -169,7 +170,8 @@ fn a_closed_watch_is_forgotten_and_a_waiting_one_is_not() {
     assert_eq!(reported(&done), [(2, changes(&[(2, "k", Some("2"))], 2))]);
 }
 
-/// Neither the first query of a watch nor one of another node continues the watch that reads late.
+/// Neither the first query of a new watch nor a query from another node takes over the position of
+/// a lagging watch.
 #[test]
 fn a_watch_keeps_its_position_when_others_begin_there() {
     for (peer, limit) in [(None, 0), (Some(MemberId(7)), 100)] {

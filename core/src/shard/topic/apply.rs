@@ -1,4 +1,4 @@
-//! What commits and the removal of logs do to a group.
+//! Applies appends and the removal of records.
 
 use alloc::vec::Vec;
 
@@ -14,7 +14,7 @@ use crate::shard::key;
 use crate::shard::partition::VALUE_BYTES_MAX;
 use crate::store::View;
 
-/// Whether all replicas take a command.
+/// Whether a command is within the limits that all replicas share.
 pub(in crate::shard) fn is_within_limits(topic: &[u8], command: &TopicCommand<&[u8]>) -> bool {
     is_topic(topic)
         && match command {
@@ -62,7 +62,8 @@ impl<V: View> Applier<'_, V> {
         })
     }
 
-    /// Adds logs at the time `ms`, unless the topic is ahead. Answers the id of the first.
+    /// Appends records with the timestamp `ms`, or the topic's last timestamp if that is later.
+    /// Returns the id of the first record.
     pub(super) fn append(&mut self, topic: &[u8], ms: u64, bodies: &[&[u8]]) -> LogId {
         let (mut head, stamp) = (self.state.topics.head(topic), self.state.meta.stamp);
         let id = LogId { ms: head.ms.max(ms), seq: head.next };
@@ -84,7 +85,7 @@ impl<V: View> Applier<'_, V> {
         id
     }
 
-    /// Applies the retentions whose time has come. A topic at rest needs no more entries.
+    /// Applies the retention policies that are due. An idle topic needs no further entries.
     pub(in crate::shard) fn collect_due(&mut self) -> Result<(), Stop> {
         let now = self.state.meta.stamp;
         for _ in 0..COLLECTIONS_MAX {
@@ -102,7 +103,8 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Removes logs. Answers when the next one will be old enough, if only its age keeps it.
+    /// Removes excess records. If only its age keeps the oldest remaining record, returns when that
+    /// record can be removed.
     fn collect(&mut self, topic: &[u8], excess: Excess) -> Result<Option<u64>, Stop> {
         let (head, now) = (self.state.topics.head(topic), self.state.meta.stamp);
         let needed = self.state.topics.procs_of(topic).map(|proc| proc.next).min();
@@ -133,7 +135,7 @@ impl<V: View> Applier<'_, V> {
 }
 
 impl Topics {
-    /// The logs `first..end` have come.
+    /// Advances the topic's early procs after the records `first..end` were appended.
     fn move_early_procs(&mut self, topic: &[u8], first: LogId, end: u64) {
         let begin = Bytes::from(key::name(topic, &[]));
         let early = self.early.range(begin.clone()..).take_while(|both| both.starts_with(&begin));
@@ -145,9 +147,10 @@ impl Topics {
     }
 }
 
-/// Most topics whose retention one entry applies: each takes a search in the store.
+/// The maximum number of topics whose retention one entry applies. Each needs a search in the
+/// store.
 const COLLECTIONS_MAX: usize = 64;
-/// A topic that is this many milliseconds ahead of its leader's clock is worth an event.
+/// An event is emitted if a topic is this number of milliseconds ahead of its leader's clock.
 const AHEAD_MS: u64 = 60_000;
 /// Nanoseconds between two such events of a shard.
 const AHEAD_EVENT_INTERVAL: u64 = 600_000_000_000;

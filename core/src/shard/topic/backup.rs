@@ -1,4 +1,4 @@
-//! Topics and procs in a backup, and in the cluster that is founded from it.
+//! Backup and restore of topics and procs.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,8 @@ use crate::shard::key;
 use crate::shard::records::encode;
 
 impl Topics {
-    /// Ends all claims and subscriptions. `raise` moves a counter past all that callers may know.
+    /// Ends all claims and subscriptions. `raise` moves a counter above every value that callers
+    /// may have seen.
     pub(in crate::shard) fn end_claims(&mut self, raise: impl Fn(&mut u64)) {
         for both in self.procs.keys().cloned().collect::<Vec<Bytes>>() {
             if let Some(proc) = self.take_proc(&both).and_then(|proc| proc.end_claims(&raise)) {
@@ -19,14 +20,14 @@ impl Topics {
             }
         }
         for (topic, mut head) in (*self.heads).clone() {
-            head.arm(0); // A subscription may have kept its logs.
+            head.arm(0); // A subscription may have retained its records.
             self.set_head(&topic, head);
         }
     }
 }
 
 impl TopicRecord {
-    /// The name that decides its shard, and the word for records of its kind.
+    /// Returns the name that determines the record's shard, and a label for its kind.
     pub(in crate::shard) fn home(&self) -> (&[u8], &'static str) {
         match self {
             Self::Head(topic, _) => (topic, "topics"),
@@ -35,8 +36,8 @@ impl TopicRecord {
         }
     }
 
-    /// Its value after its shard times have passed through `moved`. Those of a proc stay:
-    /// [`Topics::end_claims`] removes them.
+    /// Returns the encoded value with its shard times mapped through `moved`. A proc's times are
+    /// unchanged, because [`Topics::end_claims`] removes them.
     pub(in crate::shard) fn moved(&self, moved: impl Fn(u64) -> u64) -> Vec<u8> {
         match self {
             Self::Head(_, head) => encode(&Head { due: head.due.map(moved), ..*head }),

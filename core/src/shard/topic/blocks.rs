@@ -1,9 +1,9 @@
-//! How logs stand in the store. The logs of one commit share a key, in blocks of up to 32 KiB.
+//! The storage layout of topic records. The records of one append are packed into blocks of up to
+//! 32 KiB, with one key per block.
 //!
-//! A block stands under the `seq` of its last log, so a scan from any `seq` begins with the block
-//! that holds it. `seq`, `ms`, shard time and the sum of bytes all rise along a topic,
-//! so one binary
-//! search finds a log by any of them.
+//! A block is keyed by the `seq` of its last record, so a scan from any `seq` starts at the block
+//! that holds it. `seq`, `ms`, shard time and the byte offset are all monotonic within a topic, so
+//! one binary search finds a record by any of them.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -24,17 +24,17 @@ use crate::shard::records::encode;
 use crate::shard::state::COUNTER_MAX;
 use crate::store::{StoreError, View};
 
-/// Where a log stands, by every measure.
+/// The position of a record by id, shard time and byte offset.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Mark {
     pub(super) id: LogId,
-    /// The shard time of its commit.
+    /// The shard time at which the record was appended.
     pub(super) stamp: u64,
-    /// Bytes of all bodies before it, kept or not.
+    /// The total size of all earlier bodies, including removed ones.
     pub(super) before: u64,
 }
 
-/// What a block begins with. The bodies follow it.
+/// The start of a block. The bodies follow it.
 #[derive(Serialize, Deserialize)]
 struct Header {
     first: Mark,
@@ -51,7 +51,7 @@ pub(super) struct Blocks<'a, V> {
 }
 
 impl<V: View> Blocks<'_, V> {
-    /// Writes logs, the first of them at `first`.
+    /// Writes records, starting at the position `first`.
     pub(super) fn write(&mut self, mut first: Mark, mut bodies: &[&[u8]]) {
         while !bodies.is_empty() {
             let mut size = 0;
@@ -71,14 +71,15 @@ impl<V: View> Blocks<'_, V> {
         }
     }
 
-    /// The first log of `within` that `is_late` holds for. It must hold for all later ones, too.
+    /// Finds the first record in `within` that satisfies `is_late`. All later records must satisfy
+    /// it too.
     pub(super) fn search(
         &mut self,
         mut within: Range<u64>,
         is_late: impl Fn(&Mark) -> bool,
     ) -> Result<Option<Mark>, StoreError> {
         let mut found = None;
-        let mut middle = within.start; // A retention often finds that the oldest log stays.
+        let mut middle = within.start; // Retention often keeps even the oldest record.
         while !within.is_empty() {
             for (mark, _) in self.header_at(middle)?.logs() {
                 if !within.contains(&mark.id.seq) {
@@ -95,7 +96,8 @@ impl<V: View> Blocks<'_, V> {
         Ok(found)
     }
 
-    /// The `seq` of the first log of `kept` at or after a place, or `behind` it; else `kept.end`.
+    /// Returns the `seq` of the first record in `kept` at or after `position`, or strictly after it
+    /// if `behind` is set. Returns `kept.end` if there is none.
     pub(super) fn seek(
         &mut self,
         kept: Range<u64>,
@@ -113,8 +115,8 @@ impl<V: View> Blocks<'_, V> {
         Ok(found.map_or(kept.end, |mark| mark.id.seq))
     }
 
-    /// Logs from one end of `wanted`: the first, and as many more as fit `bytes_max`. None of them
-    /// may be pending.
+    /// Reads records from one end of `wanted`: at least one, and as many as fit in `bytes_max`.
+    /// None of them may be a pending write.
     pub(super) fn read(
         &mut self,
         mut wanted: Range<u64>,
@@ -147,7 +149,7 @@ impl<V: View> Blocks<'_, V> {
         if logs.is_empty() { Err(self.damaged(wanted.start)) } else { Ok(logs) }
     }
 
-    /// The header of the block that holds a log.
+    /// Returns the header of the block that holds a record.
     fn header_at(&mut self, seq: u64) -> Result<Header, StoreError> {
         let (from, to) = (self.key(seq), self.key(u64::MAX));
         let decode = |stored: &[u8]| Header::decode(stored).map(|(header, _)| header);
@@ -166,12 +168,12 @@ impl<V: View> Blocks<'_, V> {
     }
 
     fn damaged(&self, seq: u64) -> StoreError {
-        StoreError(format!("log {seq} of topic {} is missing or damaged", show_name(self.topic)))
+        StoreError(format!("record {seq} of topic {} is missing or damaged", show_name(self.topic)))
     }
 }
 
 impl Header {
-    /// Splits a block into header and bodies. None when it is damaged.
+    /// Splits a block into header and bodies. Returns `None` if it is damaged.
     fn decode(stored: &[u8]) -> Option<(Self, &[u8])> {
         let (header, bodies) = postcard::take_from_bytes::<Self>(stored).ok()?;
         let bytes = header.lengths.iter().try_fold(0, |sum: usize, &len| sum.checked_add(len))?;
@@ -185,7 +187,7 @@ impl Header {
         self.first.id.seq..self.first.id.seq + len_u64(self.lengths.len())
     }
 
-    /// Each log, with the place of its body.
+    /// Iterates over the records, each with the byte range of its body.
     fn logs(&self) -> impl Iterator<Item = (Mark, Range<usize>)> {
         let (first, mut end) = (self.first, 0);
         (0..).zip(&self.lengths).map(move |(place, len)| {
@@ -197,19 +199,19 @@ impl Header {
     }
 }
 
-/// Whether a pair of a snapshot can be a block.
+/// Whether a pair from a snapshot is a valid block.
 pub(in crate::shard) fn is_block(suffix: &[u8], value: &[u8]) -> bool {
     let last = suffix.get(1..).and_then(key::split_name).map(|(_, last)| last);
     Header::decode(value)
         .is_some_and(|(header, _)| last == Some(&(header.seqs().end - 1).to_be_bytes()))
 }
 
-/// A block whose shard time has passed through `moved`. None when it is damaged.
+/// Returns a block with its shard time mapped through `moved`, or `None` if it is damaged.
 pub(in crate::shard) fn moved_block(stored: &[u8], moved: impl Fn(u64) -> u64) -> Option<Vec<u8>> {
     let (mut header, bodies) = Header::decode(stored)?;
     header.first.stamp = moved(header.first.stamp);
     Some([&encode(&header)[..], bodies].concat())
 }
 
-/// A read of one small log copies this much at most.
+/// The size of a block, which bounds the bytes copied to read one small record.
 const BLOCK_BYTES: usize = 32 << 10;

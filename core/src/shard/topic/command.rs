@@ -1,5 +1,5 @@
-//! What changes topics and procs, as it stands in the log and on the wire. Frozen with version 4 of
-//! entries; variants are only added, at the end. Times are nanoseconds of shard time.
+//! The commands of topics and procs, as encoded in the Raft log and on the wire. Frozen since entry
+//! version 4; add variants only at the end. Times are nanoseconds of shard time.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -9,54 +9,57 @@ use serde::{Deserialize, Serialize};
 use super::id::{ClaimId, LogId, Offset};
 use crate::bounded;
 
-/// A plain write to one topic. It waits while a prepared part has locked the topic's end.
+/// A write to one topic outside a transaction. It waits while a prepared participant has locked the
+/// topic's end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "B: Deserialize<'de>"))]
 pub enum TopicCommand<B> {
-    /// Adds logs. Answered with `Appended`.
+    /// Appends records. Answered with `Appended`.
     Commit {
-        /// One at least.
+        /// The record bodies; at least one.
         #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
         bodies: Vec<B>,
     },
-    /// Removes logs once. Answered with `Collected`.
+    /// Removes records once. Answered with `Collected`.
     Collect(Excess),
-    /// Sets the rule by which the shard removes logs, or takes it away. Answered with `Done`.
+    /// Sets or clears the retention policy. Answered with `Done`.
     Retain(Option<Retention>),
 }
 
-/// Which logs go: those that pass any of these limits, unless a proc still needs them.
+/// Selects the records to remove: those that exceed any of these limits, unless a proc still needs
+/// them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Excess {
-    /// Logs that are at least this old.
+    /// Removes records of at least this age.
     pub age: Option<u64>,
-    /// The oldest logs, until the bodies of the others have this many bytes at most.
+    /// Removes the oldest records until the remaining bodies total at most this number of bytes.
     pub bytes: Option<u64>,
-    /// All but so many of the newest logs.
+    /// Keeps only this number of the newest records.
     pub count: Option<u64>,
 }
 
-/// A topic's standing rule for the removal of logs.
+/// The retention policy of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Retention {
-    /// Which logs go.
+    /// The records to remove.
     pub excess: Excess,
-    /// How long such a log may stay.
+    /// How long an excess record may remain before it is removed.
     pub interval: u64,
 }
 
 /// An operation of a transaction on a topic. An application may use `Append` and [`ProcOp::Ack`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicOp<B> {
-    /// Adds logs.
+    /// Appends records.
     Append {
-        /// Their time; none: that of the entry. The coordinator sets it, so that all shards agree.
+        /// The records' timestamp; `None` uses the entry's wall clock. The coordinator sets it, so
+        /// that all shards agree.
         ms: Option<u64>,
-        /// One at least.
+        /// The record bodies; at least one.
         #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
         bodies: Vec<B>,
     },
-    /// Changes nothing, and needs the topic's end to be free of prepared logs.
+    /// Changes nothing, but requires that no prepared append holds the topic's end.
     ReadEnd,
     /// Changes a proc of the topic.
     Proc {
@@ -65,50 +68,51 @@ pub enum TopicOp<B> {
         /// The change.
         op: ProcOp<B>,
     },
-    /// Lets the name of a proc lead to the topic. It goes to the name's shard.
+    /// Maps the name of a proc to the topic. This operation goes to the name's shard.
     Register(B),
-    /// Undoes that.
+    /// Removes the mapping that `Register` added.
     Unregister(B),
 }
 
-/// A change of a proc. All but `Create` need the proc to exist.
+/// A change to a proc. Every variant except `Create` requires the proc to exist.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ProcOp<B> {
-    /// Makes the proc. One that exists keeps its place in the topic.
+    /// Creates the proc. An existing proc keeps its position in the topic.
     Create {
-        /// Where it begins.
+        /// The starting position.
         offset: Offset,
-        /// How it treats its claims.
+        /// The rules for its claims.
         rules: ProcRules<B>,
-        /// Whether a proc that exists takes these rules.
+        /// Whether an existing proc adopts these rules.
         updates: bool,
     },
-    /// Removes the proc, and its claim.
+    /// Removes the proc and its open claim.
     Destroy,
-    /// No more logs are handed out. The open claim can still be acked.
+    /// Stops delivering records. The open claim can still be acked.
     Disable,
-    /// Logs are handed out again, and failures are forgotten.
+    /// Resumes delivery and resets the failure count.
     Resume,
     /// Renews the lease of a subscription.
     Keep,
-    /// Takes what was offered. It needs an active proc whose next claim has this id.
+    /// Claims offered records. The proc must be enabled, and its next claim must have this id.
     Claim {
-        /// As the offer said.
+        /// The id from the offer.
         id: ClaimId,
-        /// How many logs.
+        /// The number of records.
         count: u32,
-        /// Drawn by the caller, for `Return`.
+        /// A random id that the caller generates, for use in `Return`.
         holder: u64,
-        /// As the offer said: the holder counts on it.
+        /// The timeout from the offer, on which the holder relies.
         timeout: Option<u64>,
     },
-    /// Claims one log and acks it at once. The same transaction adds it to the dead-letter topic.
+    /// Claims one record and acks it at once. The same transaction appends it to the dead-letter
+    /// topic.
     Bury(ClaimId),
-    /// The claim's logs are done. It needs the claim to be open.
+    /// Marks the claim's records as processed. The claim must be open.
     Ack(ClaimId),
-    /// The claim has failed, and its logs are handed out again. It needs the claim to be open.
+    /// Fails the claim, so that its records are delivered again. The claim must be open.
     Reclaim(ClaimId),
-    /// As `Reclaim`, for logs that nobody has tried: it counts as no failure.
+    /// As `Reclaim`, but for records whose processing never began. It does not count as a failure.
     Return {
         /// The claim.
         id: ClaimId,
@@ -117,45 +121,46 @@ pub enum ProcOp<B> {
     },
 }
 
-/// How a proc treats its claims.
+/// The rules for a proc's claims.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ProcRules<B> {
-    /// After how many failed claims in a row `on_max_reclaims` applies. One at least.
+    /// The number of consecutive failed claims after which `on_max_reclaims` applies. At least 1.
     pub max_reclaims: u32,
-    /// When a claim fails by itself; none: never.
+    /// The time after which an open claim fails; `None`: never.
     pub reclaim_timeout: Option<u64>,
-    /// What happens to logs that always fail.
+    /// The policy for records that fail repeatedly.
     pub on_max_reclaims: OnMaxReclaims<B>,
 }
 
-/// What happens to logs that always fail.
+/// The policy for records that fail repeatedly.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum OnMaxReclaims<B> {
-    /// The proc is disabled until somebody resumes it.
+    /// The proc is disabled until it is resumed.
     Disable,
-    /// They are handed out again, without end.
+    /// The records are redelivered indefinitely.
     Continue,
-    /// The log moves to this topic. To find it, the logs of a failed claim come one by one.
+    /// The failing record moves to this dead-letter topic. To identify it, the records of a failed
+    /// claim are redelivered one at a time.
     DeadLetter(B),
 }
 
-/// What became of a plain write to a topic.
+/// The result of a topic write outside a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicOutcome {
-    /// The id of the first log. The others follow it.
+    /// The id of the first record. The others have consecutive ids.
     Appended(LogId),
-    /// How many logs were removed.
+    /// The number of records removed.
     Collected(u64),
-    /// The rule is set.
+    /// The retention policy was updated.
     Done,
     /// Nothing changed.
     Refused(TopicError),
 }
 
-/// Why a topic or a proc says no. Nothing changed.
+/// Why an operation on a topic or a proc was refused. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicError {
-    /// No log was ever committed to the topic.
+    /// No record was ever appended to the topic.
     NoTopic,
     /// There is no such proc, or the subscription's lease has ended.
     NoProc,
@@ -165,14 +170,14 @@ pub enum TopicError {
     Disabled,
     /// The claim has ended.
     Fenced,
-    /// The claim was acked before. A proc remembers that until a later claim has failed and 64
-    /// more were given. Then it says `Fenced`.
+    /// The claim was already acked. A proc remembers this until a later claim has failed and 64
+    /// more have been issued. After that the error is `Fenced`.
     Acked,
-    /// The proc has never given this claim.
+    /// The proc never issued this claim.
     NoClaim,
-    /// The shard has as many topics or procs as it may.
+    /// The shard has reached its limit of topics or procs.
     Full,
-    /// Logs were removed before a reader got to them.
+    /// Records were removed before the reader reached them.
     Collected,
 }
 
@@ -186,7 +191,7 @@ impl<B> Default for ProcRules<B> {
 impl fmt::Display for TopicError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoTopic => "there is no such topic: it begins with its first log",
+            Self::NoTopic => "there is no such topic: a topic is created by its first record",
             Self::NoProc => "there is no such proc: it was destroyed, has ended, or was never made",
             Self::NameTaken => {
                 "a proc of another topic has this name: choose another, or destroy that proc"
@@ -194,10 +199,10 @@ impl fmt::Display for TopicError {
             Self::Disabled => "the proc is disabled: resume it",
             Self::Fenced => "the claim has ended, and this call changed nothing: claim again",
             Self::Acked => "the claim was acked before, and this call changed nothing",
-            Self::NoClaim => "the proc has given no such claim: pass the token of a claim",
+            Self::NoClaim => "the proc has issued no such claim: pass the token of a claim",
             Self::Full => "the shard has 65,536 topics or procs: use fewer",
             Self::Collected => {
-                "logs were removed before they were read: read with a proc, which keeps them"
+                "records were removed before they were read: read with a proc, which keeps them"
             }
         })
     }
@@ -205,11 +210,11 @@ impl fmt::Display for TopicError {
 
 impl core::error::Error for TopicError {}
 
-/// Most logs in one commit, one claim and one page.
+/// The maximum number of records in one append, claim or page.
 pub const LOGS_MAX: usize = 65_536;
-/// Most `Append`s in one transaction: its outcome has an id for each.
+/// The maximum number of `Append`s in one transaction, whose outcome has an id for each.
 pub const APPENDS_MAX: usize = 256;
-/// The shortest time-out of a claim, and the shortest interval of a retention.
+/// The minimum claim timeout and the minimum retention interval.
 pub const PERIOD_MIN: u64 = 100_000_000;
 /// How long a subscription lasts without `Keep`.
 pub const SUBSCRIPTION_LEASE: u64 = 60_000_000_000;

@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::Topics;
 
-/// Numbers about some procs. Subscriptions count as procs.
+/// Statistics of a set of procs. Subscriptions count as procs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ProcCounts {
-    /// How many there are.
+    /// The number of procs.
     pub procs: u32,
-    /// How many of them are disabled.
+    /// The number of disabled procs.
     pub disabled: u32,
     /// The records that are not acked, summed over the procs.
     pub lag: u64,
@@ -32,7 +32,7 @@ pub(super) struct Tally {
 }
 
 impl ProcCounts {
-    /// The counts of both sets of procs together.
+    /// Combines the counts of two sets of procs.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! Names of topics, logs and claims, with the text that people and bindings use for them.
+//! Identifiers of topics, records and claims, with their text forms for users and bindings.
 
 use alloc::string::String;
 use core::fmt;
@@ -10,51 +10,51 @@ use serde::{Deserialize, Serialize};
 use crate::error::Refused;
 use crate::shard::transaction::is_name;
 
-/// Names a log within its topic. Its text is `{ms}-{seq}`.
+/// Identifies a record within its topic. Its text form is `{ms}-{seq}`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[doc(alias = "RecordId")]
 pub struct LogId {
-    /// Milliseconds since 1970, by the clock of a shard's leader. Never falls along a topic.
+    /// Milliseconds since 1970, by the shard leader's clock. It never decreases within a topic.
     pub ms: u64,
-    /// Counts the logs of the topic from 0, without a gap.
+    /// The sequence number of the record in its topic, from 0 and without gaps.
     pub seq: u64,
 }
 
-/// A place in a topic. No log has to stand there.
+/// A position in a topic. It need not match an existing record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Position {
     /// `{ms}-{seq}`.
     Id(LogId),
-    /// `{ms}`: all logs of that millisecond.
+    /// `{ms}`: all records of that millisecond.
     Ms(u64),
     /// `:{seq}`.
     Seq(u64),
 }
 
-/// Where a new proc begins.
+/// The starting position of a new proc.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Offset {
-    /// `>`: at the first log that is kept.
+    /// `>`: the first retained record.
     #[default]
     All,
-    /// `$>`: at the first log that is committed after the proc was made.
+    /// `$>`: the first record appended after the proc was created.
     Live,
-    /// At the first log after this place, which may lie in the future.
+    /// The first record after this position, which may be in the future.
     After(Position),
 }
 
-/// Names one claim of a proc. No other claim has it, not even one of a later proc of that name.
+/// Identifies one claim of a proc. It is unique even across later procs of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClaimId {
-    /// Counts the procs that were made for the topic.
+    /// The proc's number among those created for the topic.
     pub proc: u64,
-    /// Counts the claims of the proc, from 1.
+    /// The claim's number within the proc, from 1.
     pub number: u64,
 }
 
-/// All that is needed to end a claim, from any node. Its text is `{proc}.{number}.{name}@{topic}`.
+/// A token with which any node can end a claim. Its text form is `{proc}.{number}.{name}@{topic}`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClaimToken {
     /// The topic.
@@ -66,7 +66,7 @@ pub struct ClaimToken {
 }
 
 impl LogId {
-    /// The id of the log that stands so many places later in the same commit.
+    /// Returns the id of the record `places` positions later in the same append.
     #[must_use]
     pub fn plus(self, places: u64) -> Self {
         Self { seq: self.seq.saturating_add(places), ..self }
@@ -74,7 +74,7 @@ impl LogId {
 }
 
 impl Offset {
-    /// Whether a new log with this id comes after it.
+    /// Whether a new record with this id is after the offset.
     #[must_use]
     pub fn takes(self, id: LogId) -> bool {
         match self {
@@ -86,7 +86,7 @@ impl Offset {
     }
 }
 
-/// Whether a topic may have this name: `[a-zA-Z0-9_-]+`, perhaps after `{partition}`.
+/// Whether this is a valid topic name: `[a-zA-Z0-9_-]+`, optionally preceded by `{partition}`.
 #[must_use]
 pub fn is_topic(name: &[u8]) -> bool {
     let own = match (name.first(), name.iter().position(|&byte| byte == b'}')) {
@@ -97,13 +97,14 @@ pub fn is_topic(name: &[u8]) -> bool {
     is_name(name) && !own.is_empty() && own.iter().all(is_plain)
 }
 
-/// Whether a proc or a subscription may have this name.
+/// Whether this is a valid name for a proc or a subscription.
 #[must_use]
 pub fn is_proc(name: &[u8]) -> bool {
     is_name(name) && !name.iter().any(|byte| *byte == b'@' || byte.is_ascii_control())
 }
 
-/// Whether a proc is a subscription: its name is registered nowhere, and it has a lease.
+/// Whether this is the name of a subscription: a proc that has a lease and whose name is not
+/// registered.
 #[must_use]
 pub fn is_subscription(name: &[u8]) -> bool {
     name.starts_with(b"~")
@@ -191,7 +192,7 @@ impl FromStr for ClaimToken {
     }
 }
 
-/// Digits only: `parse` would take a sign, too.
+/// Parses digits only; `parse` alone would also accept a sign.
 fn number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| !text.starts_with('+'))
 }
@@ -203,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_and_tokens_are_read_as_they_are_shown() {
+    fn offsets_and_tokens_round_trip_as_text() {
         for text in [">", "$>", "17-0", "17", ":0", ":18446744073709551615"] {
             assert_eq!(text.parse::<Offset>().unwrap().to_string(), text);
         }

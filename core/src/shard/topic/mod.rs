@@ -1,10 +1,11 @@
-//! Topics and their procs in one shard. `docs/design/topics.md` describes the protocol.
+//! The replicated state of topics and their procs (durable consumers) in one shard.
+//! `docs/internals/topics.md` describes the protocol.
 //!
-//! 1. The store has every log from a head's `first` up to its `next`. Earlier ones are garbage.
+//! 1. The store has every record from a head's `first` up to its `next`. Earlier ones are garbage.
 //! 2. No proc's `next` is below its topic's `first`.
-//! 3. A proc's `next` moves only with an ack, or past logs that its offset leaves out.
-//! 4. A proc that a prepared part has locked keeps its claim, whatever the time.
-//! 5. Only ids and times for people come from the wall clock. All ages are shard time.
+//! 3. A proc's `next` advances only on an ack, or past records that its offset excludes.
+//! 4. The claim of a proc does not time out while a prepared participant has the proc locked.
+//! 5. Only record ids and informational timestamps use the wall clock. All ages use shard time.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -50,48 +51,49 @@ use super::key::{self, TOPIC};
 use super::records::{Records, decode};
 use super::state::COUNTER_MAX;
 
-/// All topics and procs of one group, and the names of procs that fall to it.
+/// All topics and procs of one group, and the proc names that hash to it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topics {
     heads: Records<TOPIC, HEAD, Bytes, Head>,
-    /// By topic and name, as [`key::name`] joins them.
+    /// Keyed by topic and name, joined by [`key::name`].
     procs: Records<TOPIC, PROC, Bytes, Proc>,
-    /// The topic of each name.
+    /// The topic of each registered proc name.
     names: Records<TOPIC, NAME, Bytes, Bytes>,
-    /// Topics by the time of their next collection, and procs by that of their next time-out.
+    /// Topics ordered by their next retention run, and procs by their next timeout.
     heads_due: BTreeSet<(u64, Bytes)>,
     procs_due: BTreeSet<(u64, Bytes)>,
     /// Procs whose offset is a time that their topic has not reached.
     early: BTreeSet<Bytes>,
-    /// For the worker to take: topics whose logs or procs have changed, and logs that can go.
+    /// Taken by the worker: topics whose records or procs changed, and ranges of records to delete.
     pub(super) changed: BTreeSet<Bytes>,
     pub(super) garbage: Vec<(Bytes, Range<u64>)>,
-    /// For the worker to take: a topic whose `ms` is ahead of the leader's clock, and by how much.
+    /// Taken by the worker: a topic whose `ms` is ahead of the leader's clock, and by how much.
     pub(super) ahead: Option<(Bytes, u64)>,
-    /// The shard time before which that is not told again.
+    /// The shard time before which `ahead` is not reported again.
     quiet_until: u64,
-    /// None until the first apply after a start or a snapshot.
+    /// `None` until the first apply after a start or a snapshot.
     tally: Option<Tally>,
 }
 
-/// One topic. Before its first log it exists only for the sake of procs and of a retention.
+/// The metadata of one topic. Before the first record, it exists only while the topic has procs or
+/// a retention policy.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Head {
-    /// The `seq` of the first log that is kept, and of the log to come.
+    /// The `seq` of the first retained record; `next` is that of the next record to be appended.
     first: u64,
     next: u64,
-    /// Bytes of all bodies before each of those two.
+    /// The total size of the bodies before `first`; `bytes` is that before `next`.
     removed_bytes: u64,
     bytes: u64,
-    /// The `ms` of the last log.
+    /// The `ms` of the last record.
     ms: u64,
     procs_made: u64,
     retention: Option<Retention>,
-    /// When the retention is applied next.
+    /// When the retention policy is next applied.
     due: Option<u64>,
 }
 
-/// A record of any kind, as it was read from the store or from a snapshot.
+/// A metadata record of any kind, decoded from the store or from a snapshot.
 pub(super) enum TopicRecord {
     Head(Bytes, Head),
     Proc(Bytes, Proc),
@@ -99,7 +101,7 @@ pub(super) enum TopicRecord {
 }
 
 impl Topics {
-    /// Takes up a record from the store.
+    /// Loads a metadata record from the store.
     pub(super) fn restore(&mut self, record: TopicRecord) {
         match record {
             TopicRecord::Head(topic, head) => {
@@ -117,14 +119,15 @@ impl Topics {
         }
     }
 
-    /// Hands over suffix and value of each record that the store lacks.
+    /// Calls `put` with the suffix and value of each metadata record that changed since the last
+    /// call.
     pub(super) fn write(&mut self, mut put: impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         self.heads.write(&mut put);
         self.procs.write(&mut put);
         self.names.write(&mut put);
     }
 
-    /// The shard time of the next collection or time-out.
+    /// The shard time of the next retention run or timeout.
     pub(super) fn due(&self) -> Option<u64> {
         self.heads_due.first().into_iter().chain(self.procs_due.first()).map(|&(at, _)| at).min()
     }
@@ -137,7 +140,8 @@ impl Topics {
         self.heads.len() < RECORDS_MAX || self.heads.contains_key(topic)
     }
 
-    /// Keeps a head, unless nothing needs it.
+    /// Stores a head, or removes it if the topic never had records and has no procs or retention
+    /// policy.
     fn set_head(&mut self, topic: &[u8], head: Head) {
         let (topic, due) = match self.heads.get_key_value(topic) {
             Some((topic, before)) => (topic.clone(), before.due),
@@ -167,7 +171,7 @@ impl Topics {
         from.take_while(move |(both, _)| both.starts_with(&begin)).map(|(_, proc)| proc)
     }
 
-    /// Takes a proc out of all tables. `put_proc` brings it back.
+    /// Removes a proc from all tables. `put_proc` reinserts it.
     fn take_proc(&mut self, both: &Bytes) -> Option<Proc> {
         let proc = self.procs.remove(both)?;
         self.early.remove(both);
@@ -195,7 +199,8 @@ impl Head {
         self.first..self.next
     }
 
-    /// More logs may be free to go: the retention is applied within its interval.
+    /// Schedules a retention run within the interval, because more records may have become
+    /// removable.
     fn arm(&mut self, now: u64) {
         if let Some(retention) = self.retention {
             let due = now.saturating_add(retention.interval);
@@ -212,7 +217,7 @@ impl Head {
 }
 
 impl TopicRecord {
-    /// None when it is damaged.
+    /// Returns `None` if the pair is damaged.
     pub(super) fn decode(suffix: &[u8], value: &[u8]) -> Option<Self> {
         let [TOPIC, kind, name @ ..] = suffix else { return None };
         let name: Bytes = decode(name)?;
@@ -231,5 +236,6 @@ impl TopicRecord {
 const HEAD: u8 = 0;
 const PROC: u8 = 1;
 const NAME: u8 = 2;
-/// Most topics of a group, most procs, and most names: all are in memory.
+/// The maximum number of topics in a group, and likewise of procs and of proc names. All are kept
+/// in memory.
 pub(super) const RECORDS_MAX: usize = 65_536;

@@ -17,8 +17,8 @@ use crate::shard::key;
 use crate::shard::transaction::command::Op;
 use crate::store::View;
 
-/// The name under which an operation locks. It begins with the empty name of a partition, as that
-/// of a lease does, and goes on with a letter, as no token does.
+/// Returns the lock name of an operation. Like that of a lease, it starts with an empty partition
+/// name. The next byte is a letter, which no token starts with.
 pub(in crate::shard) fn lock_of(topic: &[u8], op: &TopicOp<&[u8]>) -> Vec<u8> {
     match op {
         TopicOp::Append { .. } | TopicOp::ReadEnd => end_lock(topic),
@@ -39,7 +39,7 @@ pub(super) fn name_lock(name: &[u8]) -> Vec<u8> {
     [b"\0n", name].concat()
 }
 
-/// Whether all replicas take an operation.
+/// Whether an operation is within the limits that all replicas share.
 pub(in crate::shard) fn fits(topic: &[u8], op: &TopicOp<&[u8]>) -> bool {
     is_topic(topic)
         && match op {
@@ -57,7 +57,7 @@ pub(in crate::shard) fn fits(topic: &[u8], op: &TopicOp<&[u8]>) -> bool {
 }
 
 impl Topics {
-    /// Why the first operation on a topic is refused that is.
+    /// Returns the error of the first topic operation that is refused.
     pub(in crate::shard) fn first_refusal(&self, ops: &[Op<&[u8]>]) -> Option<TopicError> {
         ops.iter().find_map(|op| {
             let Op::Topic { topic, op } = op else { return None };
@@ -65,7 +65,8 @@ impl Topics {
         })
     }
 
-    /// Gives each `Append` of a part its time, and answers the ids that their first logs will have.
+    /// Assigns a timestamp to each `Append` of a participant, and returns the id that the first
+    /// record of each will have.
     pub(in crate::shard) fn place(&self, ops: &mut [Op<&[u8]>], wall_ms: u64) -> Vec<LogId> {
         let (mut ends, mut ids) = (BTreeMap::new(), Vec::new());
         for op in ops {
@@ -100,7 +101,7 @@ impl Topics {
 }
 
 impl<V: View> Applier<'_, V> {
-    /// Carries out an operation of a transaction that commits.
+    /// Applies an operation of a committed transaction.
     pub(in crate::shard) fn change_topic(
         &mut self,
         topic: &[u8],
@@ -121,7 +122,7 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Ends the claims and subscriptions whose time has come.
+    /// Ends the claims and subscriptions that have timed out.
     pub(in crate::shard) fn expire_procs(&mut self) {
         let now = self.state.meta.stamp;
         let due = self.state.topics.procs_due.iter().take_while(|&&(at, _)| at <= now);
@@ -174,7 +175,7 @@ impl<V: View> Applier<'_, V> {
         Ok(proc)
     }
 
-    /// Keeps what has become of a proc that was taken out.
+    /// Stores the new state of a proc that `take_proc` removed. `None` deletes the proc.
     fn keep_proc(&mut self, topic: &[u8], mut head: Head, both: Bytes, proc: Option<Proc>) {
         note(&mut self.trail, &proc);
         if let Some(proc) = proc {
@@ -189,5 +190,5 @@ impl<V: View> Applier<'_, V> {
     }
 }
 
-/// Nanoseconds after which the time-out of a locked proc is tried again.
+/// Nanoseconds by which the timeout of a locked proc is postponed.
 const POSTPONED: u64 = 1_000_000_000;

@@ -1,4 +1,4 @@
-//! The state of one proc, and how it changes.
+//! The state of one proc and its transitions.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,29 +8,29 @@ use super::id::{ClaimId, LogId, Offset};
 use super::query::{Idle, ProcInfo};
 use crate::shard::state::COUNTER_MAX;
 
-/// A named reader of a topic, as it is stored.
+/// The stored state of a proc, a named durable consumer of a topic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::shard) struct Proc {
-    /// Its number among the procs that were made for the topic.
+    /// The proc's number among those created for the topic.
     number: u64,
     offset: Offset,
     pub(super) rules: ProcRules<Bytes>,
     pub(super) is_disabled: bool,
-    /// The first log that is not acked.
+    /// The `seq` of the first record that is not acked.
     pub(super) next: u64,
-    /// Its offset is a time, and no log after it has come yet.
+    /// Whether the offset is a time after which no record has been appended yet.
     pub(super) is_early: bool,
     /// The number of the last claim.
     claims: u64,
-    /// Bit n says that the claim n before the last was acked.
+    /// Bit n is set if claim `claims - n` was acked.
     acked: u64,
-    /// The last claim before those 64 that was not acked.
+    /// The last unacked claim before the 64 that `acked` covers.
     unacked: u64,
     claim: Option<Claim>,
     pub(super) reclaims: u32,
-    /// Logs before this one are handed out one by one, to find the one that fails.
+    /// Records before this `seq` are delivered one at a time, to identify the one that fails.
     suspect_until: u64,
-    /// When a subscription ends.
+    /// When a subscription expires.
     lease: Option<u64>,
     created_ms: u64,
     claimed_ms: Option<u64>,
@@ -52,7 +52,7 @@ pub(super) struct Clocks {
 }
 
 impl Proc {
-    /// A proc at the beginning of its topic.
+    /// Creates a proc at the start of its topic.
     pub(super) fn new(
         number: u64,
         offset: Offset,
@@ -65,7 +65,7 @@ impl Proc {
         Self { number, offset, rules, lease, created_ms, ..Self::default() }
     }
 
-    /// Why it offers nothing, in a topic whose next log will be `end`.
+    /// Returns why the proc has nothing to offer, if so. `end` is the topic's next `seq`.
     pub(super) fn idle(&self, end: u64) -> Option<Idle> {
         if self.is_disabled {
             return Some(Idle::Disabled);
@@ -81,13 +81,13 @@ impl Proc {
         self.next < self.suspect_until
     }
 
-    /// The topic to which its next log has to go.
+    /// Returns the dead-letter topic if the next record must move there.
     pub(super) fn dead_letter(&self) -> Option<&Bytes> {
         let OnMaxReclaims::DeadLetter(topic) = &self.rules.on_max_reclaims else { return None };
         (self.is_suspect() && self.reclaims >= self.rules.max_reclaims).then_some(topic)
     }
 
-    /// Whether a change is allowed, in a topic whose next log will be `end`.
+    /// Checks that a change is allowed. `end` is the topic's next `seq`.
     pub(super) fn allows(&self, op: &ProcOp<&[u8]>, end: u64) -> Result<(), TopicError> {
         let is_offered = |id| id == self.next_claim() && self.idle(end).is_none();
         let holds = match *op {
@@ -112,7 +112,7 @@ impl Proc {
         if holds { Ok(()) } else { Err(TopicError::Fenced) }
     }
 
-    /// Makes a change that is allowed. None: the proc is gone.
+    /// Applies an allowed change. Returns `None` if the proc is destroyed.
     pub(super) fn change(mut self, op: &ProcOp<&[u8]>, now: Clocks) -> Option<Self> {
         let after = |time: u64| now.stamp.saturating_add(time);
         match *op {
@@ -136,18 +136,18 @@ impl Proc {
         Some(self)
     }
 
-    /// When its claim or its lease ends.
+    /// Returns when the claim or the subscription's lease expires.
     pub(super) fn due(&self) -> Option<u64> {
         self.claim.and_then(|claim| claim.ends).into_iter().chain(self.lease).min()
     }
 
-    /// That time has come. None: the proc is gone.
+    /// Handles the expiry that `due` announced. Returns `None` if the subscription has ended.
     pub(super) fn time_out(mut self, now: u64) -> Option<Self> {
         self.fail();
         self.lease.is_none_or(|ends| ends > now).then_some(self)
     }
 
-    /// Nothing of it ends before this time.
+    /// Delays the expiry of the claim and of the lease to at least `until`.
     pub(super) fn postpone(mut self, until: u64) -> Self {
         let claim = self.claim.iter_mut().flat_map(|claim| &mut claim.ends);
         for ends in claim.chain(&mut self.lease) {
@@ -156,14 +156,14 @@ impl Proc {
         self
     }
 
-    /// No claim so far counts, and none has failed. None: it was a subscription.
+    /// Fences all earlier claims, without counting a failure. Returns `None` for a subscription.
     pub(super) fn end_claims(mut self, raise: impl Fn(&mut u64)) -> Option<Self> {
         raise(&mut self.claims);
         (self.claim, self.acked, self.unacked) = (None, 0, self.claims);
         self.lease.is_none().then_some(self)
     }
 
-    /// An early proc leaves out those of the new logs `first..end` that are not after its offset.
+    /// Advances an early proc past the new records in `first..end` that are not after its offset.
     pub(super) fn pass_over(&mut self, first: LogId, end: u64) {
         self.next =
             (first.seq..end).find(|&seq| self.offset.takes(LogId { seq, ..first })).unwrap_or(end);
@@ -232,7 +232,7 @@ impl Proc {
             OnMaxReclaims::DeadLetter(_) => {
                 self.suspect_until = self.suspect_until.max(self.next + u64::from(claim.count));
                 if claim.count > 1 {
-                    self.reclaims = 0; // Nobody knows which of the logs has failed.
+                    self.reclaims = 0; // It is unknown which record failed.
                 }
             }
         }

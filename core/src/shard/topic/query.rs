@@ -1,5 +1,5 @@
-//! Questions about topics and procs, and their answers, as they stand on the wire. Frozen with
-//! version 4; variants are only added, at the end.
+//! Queries about topics and procs and their responses, as encoded on the wire. Frozen since version
+//! 4; add variants only at the end.
 
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};
@@ -11,10 +11,10 @@ use super::command::{LOGS_MAX, ProcRules, Retention, TopicError};
 use super::id::{ClaimId, LogId, Offset, Position};
 use crate::bounded;
 
-/// A question about the topic that [`Query::Topic`](crate::shard::command::Query::Topic) names.
+/// A query about the topic that [`Query::Topic`](crate::shard::command::Query::Topic) names.
 ///
-/// One that waits is answered by the apply that decides it, or with `Again` after some seconds.
-/// It does not wait for transactions, so it may miss what one has committed a moment ago.
+/// A long poll is answered when an applied entry satisfies it, or with `Again` after a few seconds.
+/// It does not wait for prepared transactions, so it may miss a very recent commit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicQuery {
     /// One page of a range. Answered with `Logs`.
@@ -23,63 +23,66 @@ pub enum TopicQuery {
         from: Bound<Position>,
         /// The newer end.
         to: Bound<Position>,
-        /// The newest first.
+        /// Whether to return the newest record first.
         reverse: bool,
-        /// Most logs on the page. A replica may answer fewer.
+        /// The maximum number of records on the page. A replica may return fewer.
         limit: u32,
     },
-    /// Waits for the log `from`, also on a topic that is not born. Answered with `Logs`.
+    /// Waits for the record `from`, even if the topic does not exist yet. Answered with `Logs`.
     Tail {
-        /// Its `seq`.
+        /// The `seq` of the first record to return.
         from: u64,
-        /// Most logs on the page.
+        /// The maximum number of records on the page.
         limit: u32,
     },
-    /// Answered with `Topic`.
+    /// The statistics of the topic. Answered with `Topic`.
     Info,
-    /// The next logs of a proc. Answered with `Offer` or `Idle`.
+    /// The next records of a proc. Answered with `Offer` or `Idle`.
     Next {
         /// The proc.
         name: Bytes,
-        /// Most logs wanted.
+        /// The maximum number of records.
         count: u32,
-        /// The answer waits for as long as it would be this.
+        /// If set, the query waits while the response would be this value.
         known: Option<Idle>,
     },
-    /// Answered with `Proc`.
+    /// The state of a proc. Answered with `Proc`.
     Proc {
         /// The proc.
         name: Bytes,
-        /// Whether the answer waits until [`ProcInfo::is_done`].
+        /// Whether the query waits until [`ProcInfo::is_done`].
         waits: bool,
     },
-    /// Asked with the name of a proc in place of a topic. Answered with `Found`.
+    /// Finds the topic of a proc, whose name is passed in place of the topic. Answered with
+    /// `Found`.
     Find,
-    /// The shard's topics that follow the one named, which may be empty. Answered with `Topics`.
+    /// Lists the shard's topics after the named one, whose name may be empty. Answered with
+    /// `Topics`.
     Topics,
-    /// The shard's procs that follow this one of the topic named. Answered with `Procs`.
+    /// Lists the shard's procs that follow the proc `after` of the named topic. Answered with
+    /// `Procs`.
     Procs {
-        /// Empty: from the topic's first proc on.
+        /// The last proc received; empty to start at the topic's first proc.
         after: Bytes,
     },
 }
 
-/// What was found about a topic or a proc.
+/// The response to a query about a topic or a proc.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TopicAnswer {
-    /// Part of a range.
+    /// One page of records.
     Logs {
-        /// In the order asked for.
+        /// The records, in the requested order.
         #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
         logs: Vec<Log>,
         /// The `seq`s of the range that are still to be read.
         rest: Range<u64>,
     },
-    /// Numbers about a topic.
+    /// Statistics of a topic.
     Topic(TopicInfo),
-    /// Logs that can be claimed.
+    /// Records that can be claimed.
     Offer(Offer),
-    /// Why there are none.
+    /// Why no records can be claimed.
     Idle(Idle),
     /// The state of a proc.
     Proc(ProcInfo),
@@ -87,100 +90,101 @@ pub enum TopicAnswer {
     Found(Bytes),
     /// Up to [`LISTED_MAX`] topics.
     Topics(#[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")] Vec<TopicInfo>),
-    /// Up to [`LISTED_MAX`] procs. Those of one topic stand together.
+    /// Up to [`LISTED_MAX`] procs, grouped by topic.
     Procs(#[serde(deserialize_with = "bounded::list::<LISTED_MAX, _, _>")] Vec<ProcInfo>),
-    /// Nothing has happened for some seconds.
+    /// The long poll timed out.
     Again,
     /// There is no such topic or proc.
     Refused(TopicError),
 }
 
-/// One entry of a topic.
+/// One record of a topic.
 #[doc(alias = "Record")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Log {
-    /// Its place.
+    /// The record's id.
     pub id: LogId,
-    /// What was committed.
+    /// The record's payload.
     pub body: Bytes,
 }
 
-/// The next logs of a proc. Of all callers that were offered them, the first to claim gets them.
+/// The next records of a proc. If several callers receive the offer, the first to claim it gets
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Offer {
     /// The id that the claim will have.
     pub id: ClaimId,
-    /// One at least.
+    /// The records; at least one.
     #[serde(deserialize_with = "bounded::list::<LOGS_MAX, _, _>")]
     pub logs: Vec<Log>,
-    /// How many claims in a row have failed.
+    /// The number of consecutive failed claims.
     pub reclaims: u32,
-    /// Nanoseconds for which the claim will last.
+    /// The claim's timeout in nanoseconds.
     pub timeout: Option<u64>,
-    /// Set if the log has failed too often, and is to be moved to this topic.
+    /// Set if the record has failed too often and must move to this dead-letter topic.
     pub dead_letter: Option<Bytes>,
 }
 
 /// Why a proc offers nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Idle {
-    /// All logs are acked, or a claim is open.
+    /// All records are acked, or a claim is open.
     Nothing,
-    /// It is disabled.
+    /// The proc is disabled.
     Disabled,
 }
 
-/// Numbers about a topic.
+/// Statistics of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TopicInfo {
     /// The topic.
     pub topic: Bytes,
-    /// How many logs it keeps: the newest ones.
+    /// The number of retained records, which are the newest ones.
     pub length: u64,
-    /// Bytes of their bodies.
+    /// The total size of their bodies in bytes.
     pub bytes: u64,
-    /// The last log that was committed, kept or not.
+    /// The id of the last appended record, even if it was removed.
     pub last: LogId,
-    /// The rule by which logs are removed.
+    /// The retention policy.
     pub retention: Option<Retention>,
 }
 
 /// The state of a proc.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ProcInfo {
-    /// Its topic.
+    /// The topic that the proc consumes.
     pub topic: Bytes,
-    /// Its name. That of a subscription begins with `~`.
+    /// The proc's name. A subscription's name begins with `~`.
     pub name: Bytes,
-    /// Where it began.
+    /// The starting position.
     pub offset: Offset,
-    /// How it treats its claims.
+    /// The rules for its claims.
     pub rules: ProcRules<Bytes>,
-    /// Whether it hands out nothing.
+    /// Whether delivery is disabled.
     pub is_disabled: bool,
-    /// The `seq` of the first log that is not acked.
+    /// The `seq` of the first record that is not acked.
     pub next: u64,
-    /// How many logs are not acked.
+    /// The number of records that are not acked.
     pub lag: u64,
-    /// The open claim, and how many logs it has from `next` on.
+    /// The open claim and its number of records, which start at `next`.
     pub claim: Option<(ClaimId, u32)>,
-    /// How many claims in a row have failed.
+    /// The number of consecutive failed claims.
     pub reclaims: u32,
-    /// When it was made, in milliseconds since 1970.
+    /// When the proc was created, in milliseconds since 1970.
     pub created_ms: u64,
-    /// When logs were last claimed.
+    /// When records were last claimed.
     pub claimed_ms: Option<u64>,
-    /// When logs were last acked.
+    /// When records were last acked.
     pub acked_ms: Option<u64>,
 }
 
 impl TopicQuery {
-    /// Whether its answer may carry records.
+    /// Whether the response may carry records.
     pub(crate) fn reads_logs(&self) -> bool {
         matches!(self, Self::Range { .. } | Self::Tail { .. } | Self::Next { .. })
     }
 
-    /// Whether its answer may wait for what is yet to happen.
+    /// Whether this is a long poll, whose response may wait for a future change.
     #[must_use]
     pub fn may_wait(&self) -> bool {
         matches!(
@@ -189,7 +193,7 @@ impl TopicQuery {
         )
     }
 
-    /// The proc that it names, or nothing.
+    /// Returns the name of the queried proc, or an empty slice.
     #[must_use]
     pub fn proc(&self) -> &[u8] {
         match self {
@@ -200,12 +204,12 @@ impl TopicQuery {
 }
 
 impl ProcInfo {
-    /// Whether it has acked the last log of its topic, or is disabled.
+    /// Whether the proc has acked the last record of its topic, or is disabled.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.lag == 0 || self.is_disabled
     }
 }
 
-/// Most topics or procs in one answer.
+/// The maximum number of topics or procs in one response.
 pub const LISTED_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! Answers to questions about topics and procs, and what such questions wait for.
+//! Answers queries about topics and procs, and decides when they must wait.
 
 use alloc::vec::Vec;
 use core::ops::{Bound, Range};
@@ -18,7 +18,8 @@ use crate::shard::pending::Pending;
 use crate::shard::state::State;
 use crate::store::{StoreError, View};
 
-/// Answers a question with up to `logs_max` logs of about `bytes_max`. Nothing may be pending.
+/// Answers a query with up to `logs_max` records and about `bytes_max` bytes. The group must have
+/// no pending writes.
 pub(in crate::shard) fn answer(
     state: &State,
     view: &impl View,
@@ -65,7 +66,7 @@ pub(in crate::shard) fn answer(
     })
 }
 
-/// The locks behind which a committed change may stand that the answer has to show.
+/// Returns the locks that may hide a committed change which the response must include.
 pub(in crate::shard) fn locks_of(
     topics: &Topics,
     topic: &[u8],
@@ -92,7 +93,7 @@ pub(in crate::shard) fn locks_of(
 }
 
 impl Topics {
-    /// Whether a question that may wait has nothing to tell yet.
+    /// Whether a long poll has nothing to report yet.
     pub(in crate::shard) fn must_wait(&self, topic: &[u8], query: &TopicQuery) -> bool {
         let end = self.head(topic).next;
         match (query, self.asked_proc(topic, query)) {
@@ -107,7 +108,7 @@ impl Topics {
         }
     }
 
-    /// The names in a question are a peer's, and may be of any length.
+    /// Looks up the queried proc. The names come from a peer and may have any length.
     fn asked_proc(&self, topic: &[u8], query: &TopicQuery) -> Option<&Proc> {
         self.heads.get(topic).and_then(|_| self.proc(topic, query.proc()))
     }

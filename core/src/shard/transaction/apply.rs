@@ -1,4 +1,4 @@
-//! What the steps of transactions do to a group, and what locks do to plain writes.
+//! Applies the steps of transactions, and checks plain writes against their locks.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -20,18 +20,19 @@ use crate::shard::ttl::End;
 use crate::shard::{key, records, topic};
 use crate::store::View;
 
-/// What locks do to a plain write.
+/// The result of checking a plain write against the locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::shard) enum LockCheck {
-    /// None is in its way.
+    /// No lock blocks the write.
     Free,
-    /// It keeps its number, and comes again when the lock is freed.
+    /// The write keeps its sequence number, and is resent when the lock is released.
     Waits,
-    /// The part is stuck. The write fails, so that its session's other writes go on.
+    /// The participant that holds the lock is stuck. The write fails, so that later writes of its
+    /// session can proceed.
     Fails,
 }
 
-/// Whether all replicas take a command.
+/// Whether a command is within the limits that all replicas share.
 pub(in crate::shard) fn is_within_limits(command: &TransactionCommand<&[u8]>) -> bool {
     match command {
         TransactionCommand::Transact { ops } | TransactionCommand::Decide { ops, .. } => fit(ops),
@@ -58,7 +59,7 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
         let rest_fits = match op {
             Op::ExpectRange { to, keys, .. } => {
                 range_keys += u64::from(*keys);
-                // The end behind the longest key is one byte longer.
+                // An exclusive end just after the longest key is one byte longer than that key.
                 range_keys <= len_u64(RANGE_KEYS_MAX)
                     && to.is_none_or(|to| to.len() <= KEY_BYTES_MAX + 1)
             }
@@ -71,7 +72,7 @@ fn fit(ops: &[Op<&[u8]>]) -> bool {
 }
 
 impl<V: View> Applier<'_, V> {
-    /// One step, which came in `session` as the bytes `encoded`.
+    /// Applies one step, which arrived in `session` as the bytes `encoded`.
     pub(in crate::shard) fn apply_transaction(
         &mut self,
         mut command: TransactionCommand<&[u8]>,
@@ -85,7 +86,8 @@ impl<V: View> Applier<'_, V> {
         {
             ids = self.state.topics.place(ops, self.wall_ms);
         }
-        // A part is kept with the time of its logs, so that they get the ids that are told now.
+        // Store the participant with its records' timestamps, so that they later get the ids
+        // returned now.
         let is_placed = !ids.is_empty() && matches!(command, TransactionCommand::Prepare { .. });
         let placed = is_placed.then(|| records::encode(&Command::Transaction(command.clone())));
         let outcome = self.step(command, session, placed.as_deref().unwrap_or(encoded))?;
@@ -145,7 +147,8 @@ impl<V: View> Applier<'_, V> {
                 return Ok(TransactionOutcome::Locked);
             }
         }
-        // Refusals come first: a repeated ack conflicts with what its first try has changed.
+        // Check refusals first: a repeated ack would conflict with the changes of its first
+        // attempt.
         if let Some(error) = self.state.topics.first_refusal(ops) {
             return Ok(TransactionOutcome::Refused(error));
         }
@@ -168,7 +171,7 @@ impl<V: View> Applier<'_, V> {
             return Ok(TransactionOutcome::Aborted); // No caller of this library sends these.
         }
         let claims: Vec<Claim> = ops.iter().map(Claim::of).collect();
-        // Locks come first: behind one the key may have a committed value that is not here yet.
+        // Check locks first: a locked key may have a committed value that is not yet applied here.
         if transactions.parts.len() >= OPEN_MAX
             || transactions.bytes >= PARTS_BYTES_MAX
             || transactions.meet_locks(&claims, self.state.meta.stamp)
@@ -206,14 +209,15 @@ impl<V: View> Applier<'_, V> {
     ) -> Result<TransactionOutcome, Stop> {
         let transactions = &self.state.transactions;
         let is_barred = transactions.aborted.get(&session).is_some_and(|&upto| txn.number <= upto);
-        // In another session it could come after an inquiry that found its own session gone.
+        // In another session, a `Decide` could follow an inquiry that found the original session
+        // expired and so barred nothing.
         if is_barred || txn.session != session || txn.group != self.state.meta.group {
             return Ok(TransactionOutcome::Aborted);
         }
         if transactions.decisions.len() >= OPEN_MAX {
             return Ok(TransactionOutcome::Locked);
         }
-        // An abort needs no record: a try has one `Decide`, and its session applies that once.
+        // An abort needs no record: an attempt has one `Decide`, and its session applies it once.
         let outcome = self.transact(ops)?;
         if outcome == TransactionOutcome::Committed {
             self.state.transactions.decisions.insert(txn, decision);
@@ -245,8 +249,8 @@ impl<V: View> Applier<'_, V> {
         Ok(())
     }
 
-    /// Whether a claim reads a key that is over and only waits for its locks. Readers that overlap
-    /// could keep such a key alive for ever.
+    /// Whether a claim reads an expired key whose removal waits for locks. Overlapping readers
+    /// could otherwise keep such a key alive forever.
     fn reads_ended_key(&self, claim: &Claim) -> bool {
         let names = match claim {
             Claim::Write(_) => return false,
@@ -261,7 +265,7 @@ impl<V: View> Applier<'_, V> {
         })
     }
 
-    /// The place of the first condition that does not hold.
+    /// Returns the index of the first condition that does not hold.
     fn first_conflict(&mut self, ops: &[Op<&[u8]>]) -> Result<Option<u32>, Stop> {
         for (place, op) in (0..).zip(ops) {
             let holds = match *op {
@@ -292,7 +296,7 @@ impl<V: View> Applier<'_, V> {
                 Some((revision, _)) => is_old &= revision <= latest,
                 None => problem = Some(damaged(full)),
             }
-            // A get may have shown it as absent.
+            // A get may have reported the key as absent.
             is_old &= !(self.has_hidden_keys && self.state.is_expired(&full[key::PREFIX + 1..]));
             found += 1;
             is_old && found <= keys
@@ -300,7 +304,7 @@ impl<V: View> Applier<'_, V> {
         problem.map_or(Ok(is_old && found == keys), |problem| Err(problem.into()))
     }
 
-    /// Makes the changes of a part, all at one revision.
+    /// Applies the changes of a participant, all at one revision.
     fn change(&mut self, ops: &[Op<&[u8]>]) -> Result<(), Stop> {
         let mut revision = None;
         for op in ops {
@@ -308,7 +312,7 @@ impl<V: View> Applier<'_, V> {
                 Op::Put { partition, key, value } => (partition, key, Some(value)),
                 Op::Delete { partition, key } => (partition, key, None),
                 Op::Release { name, holder, token } => {
-                    // It does nothing if the lease has ended since the prepare.
+                    // This is a no-op if the lease has ended since the prepare.
                     self.release(name, holder, Some(token));
                     continue;
                 }
@@ -326,8 +330,8 @@ impl<V: View> Applier<'_, V> {
 }
 
 impl Transactions {
-    /// Whether a command may be applied now. A write that waits reserves the keys that are in its
-    /// way, or each of its tries could meet the next transaction's lock.
+    /// Checks whether a command may be applied now. A blocked write reserves the locked keys,
+    /// because each retry could otherwise meet the next transaction's lock.
     pub(in crate::shard) fn pass(&mut self, command: &Command<&[u8]>, now: u64) -> LockCheck {
         if self.parts.is_empty() && self.reserved_keys.is_empty() {
             return LockCheck::Free;
@@ -356,8 +360,9 @@ impl Transactions {
         lock_check
     }
 
-    /// Whether a lock stands against any claim of a part. Keys that it would write and that only
-    /// readers hold take no new readers for a while: they could overlap for ever.
+    /// Whether a lock conflicts with any claim of a participant. A key that it would write and that
+    /// has only read locks rejects new readers for a while, because overlapping readers could
+    /// starve the writer.
     fn meet_locks(&mut self, claims: &[Claim], now: u64) -> bool {
         let is_locked = claims.iter().any(|claim| self.meets_lock(claim));
         if !is_locked && self.wanted_keys.is_empty() {
@@ -377,14 +382,14 @@ impl Transactions {
         is_locked
     }
 
-    /// Whether a lock stands against a claim; counts it if so.
+    /// Whether a lock conflicts with a claim. Counts the conflict if so.
     fn meets_lock(&mut self, claim: &Claim) -> bool {
         let Some((name, txn)) = self.locks.against(claim) else { return false };
         self.turn_away(txn, name.clone());
         true
     }
 
-    /// Whether this lock would stand against a write or a scan that has waited.
+    /// Whether taking this lock would block a write or a scan that holds a reservation.
     fn is_reserved(&self, claim: &Claim) -> bool {
         let mut against_readers = [&*self.reserved_keys, &*self.wanted_keys].into_iter();
         match claim {
@@ -420,16 +425,16 @@ fn written_by(command: &Command<&[u8]>) -> Vec<Name> {
     }
 }
 
-/// The name under which a key is reserved.
+/// Truncates a key's name to the prefix under which it is reserved.
 fn cut(name: &[u8]) -> &[u8] {
     name.get(..RESERVED_BYTES).unwrap_or(name)
 }
 
-/// Nanoseconds for which a wanted key refuses readers: longer than a caller's pause.
+/// Nanoseconds for which a wanted key rejects readers. It is longer than a caller's backoff.
 const WANTED: u64 = 250_000_000;
-/// Most parts of a group, and most decisions.
+/// The maximum number of prepared participants in a group, and likewise of decisions.
 const OPEN_MAX: usize = 65_536;
-/// No part is prepared while those of the group have this many bytes.
+/// A group rejects prepares while its prepared participants total at least this number of bytes.
 const PARTS_BYTES_MAX: usize = 64 << 20;
-/// Most reserved keys of a group, and most reserved partitions.
+/// The maximum number of reserved keys in a group, and likewise of reserved partitions.
 const RESERVATIONS_MAX: usize = 4096;

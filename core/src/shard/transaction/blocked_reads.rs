@@ -1,13 +1,14 @@
-//! Reads that have met a key which a prepared part writes. Its transaction may have committed
-//! already, so the value in the store may be stale.
+//! Reads blocked by a key that a prepared participant writes. The transaction may already have
+//! committed, so the value in the store may be stale.
 //!
-//! 1. A get waits for that one part. A later part was prepared after the get began, so the value
-//!    behind its lock was the newest at some moment of the call.
-//! 2. A scan waits for a moment without such a lock in its whole range. Keys of different moments
-//!    could show a transaction and miss an earlier one.
-//! 3. A question about a topic or a proc waits for the parts that were prepared before it came.
+//! 1. A get waits only for that participant. Any later one was prepared after the get began, so the
+//!    value under its lock was current at some point during the call.
+//! 2. A scan waits until its whole range is free of such locks. Keys read at different times could
+//!    show one transaction and miss an earlier one.
+//! 3. A query about a topic or a proc waits for the participants that were prepared before it
+//!    arrived.
 //!
-//! Reads also wait here while they would show keys that have expired and are not removed yet.
+//! Reads also wait here if they would return expired keys that are not yet removed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -33,13 +34,13 @@ pub(in crate::shard) struct LockedReads {
 struct Locked {
     query: Query,
     peer: Peer,
-    /// The part that it met first, and at which shard time.
+    /// The participant that first blocked the read. `since` is the shard time of that moment.
     txn: TxnId,
     since: u64,
 }
 
 impl LockedReads {
-    /// Keeps a read if it has to wait.
+    /// Parks a read if a lock blocks it. Returns whether it did.
     pub(in crate::shard) fn keep(&mut self, read: &Read, state: &State) -> bool {
         let Some(txn) = writer(&read.query, state) else { return false };
         let (query, peer) = (read.query.clone(), read.peer);
@@ -48,7 +49,7 @@ impl LockedReads {
         true
     }
 
-    /// Keeps a read if it may show an expired key.
+    /// Parks a read if it could return an expired key. Returns whether it did.
     pub(in crate::shard) fn keep_for_expiry(&mut self, read: &Read, state: &State) -> bool {
         let waits = may_show_expired(&read.query, state);
         if waits {
@@ -57,15 +58,15 @@ impl LockedReads {
         waits
     }
 
-    /// Takes out the reads of a group whose expired keys are removed.
+    /// Takes the reads of a group that no longer wait for the removal of expired keys.
     pub(in crate::shard) fn take_expired(&mut self, state: &State) -> Vec<Read> {
         let all = (state.meta.group, ReadId(0))..=(state.meta.group, ReadId(u64::MAX));
         let free = self.expiring.extract_if(all, |_, read| !may_show_expired(&read.query, state));
         free.map(|(_, read)| read).collect()
     }
 
-    /// Takes out the reads of a group that can be answered now. Scans that have waited for long
-    /// ask for a reservation.
+    /// Takes the reads of a group that are no longer blocked. Scans that have waited long request a
+    /// reservation.
     pub(in crate::shard) fn take_free(&mut self, state: &mut State) -> Vec<Read> {
         let (group, now) = (state.meta.group, state.meta.stamp);
         let is_free = |_: &(GroupId, ReadId), locked: &mut Locked| {
@@ -84,7 +85,7 @@ impl LockedReads {
         free.map(|((_, id), locked)| locked.into_read(id, group)).collect()
     }
 
-    /// Takes out a read that waits for a lock.
+    /// Takes a read that waits for a lock.
     pub(in crate::shard) fn take(&mut self, group: GroupId, read: ReadId) -> Option<Read> {
         self.all.remove(&(group, read)).map(|locked| locked.into_read(read, group))
     }
@@ -110,8 +111,8 @@ impl Locked {
     }
 }
 
-/// A scan or a count reads a snapshot, which does not say which of its keys have expired. So it
-/// waits if its range has any key with a TTL. A get waits only where it may not hide the key.
+/// A scan or a count reads a snapshot, which does not mark expired keys, so it waits if its range
+/// has any key with a TTL. A get waits only in formats that do not let it hide the key.
 fn may_show_expired(query: &Query, state: &State) -> bool {
     if !state.is_expiring() {
         return false;
@@ -130,7 +131,7 @@ fn may_show_expired(query: &Query, state: &State) -> bool {
     }
 }
 
-/// A part that writes what a question reads.
+/// Returns a prepared participant that writes data which the query reads.
 fn writer(query: &Query, state: &State) -> Option<TxnId> {
     if !state.transactions.has_parts() {
         return None;
@@ -151,7 +152,8 @@ fn writer(query: &Query, state: &State) -> Option<TxnId> {
     locks.writers(&span(scan)?).next().map(|(_, txn)| txn)
 }
 
-/// Whether a stuck part is in a scan's way. A reservation would then hold up others for nothing.
+/// Whether a stuck participant blocks a scan. A reservation would then delay other callers without
+/// helping the scan.
 fn is_stuck(scan: &Scan, state: &State) -> bool {
     let (transactions, now) = (&state.transactions, state.meta.stamp);
     span(scan).is_some_and(|span| {

@@ -1,5 +1,5 @@
-//! The steps of transactions, as they stand in the log and on the wire. Frozen with version 3 of
-//! entries. Times are nanoseconds of shard time.
+//! The steps of transactions, as encoded in the Raft log and on the wire. Frozen since entry
+//! version 3. Times are nanoseconds of shard time.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,8 +12,8 @@ use crate::ids::{GroupId, Revision, SessionId, Token};
 use crate::shard::command::Expect;
 use crate::shard::topic::command::{TopicError, TopicOp};
 
-/// One operation of a transaction. All conditions are checked before any change is made, and
-/// changes are made in order. Variants are only added, at the end.
+/// One operation of a transaction. All conditions are checked before any change is applied, and
+/// changes are applied in order. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Op<B> {
     /// A condition on a key.
@@ -22,19 +22,19 @@ pub enum Op<B> {
         partition: B,
         /// The key.
         key: B,
-        /// What it must be.
+        /// The expected state of the key.
         expect: Expect<B>,
     },
-    /// A condition on a range: it is as a scan has shown it. A put since then has left a later
-    /// revision, and a delete has left fewer keys.
+    /// A condition that a range is unchanged since a scan. A later put shows as a greater revision,
+    /// and a later delete as fewer keys.
     ExpectRange {
         /// The partition.
         partition: B,
         /// First key (inclusive).
         from: B,
-        /// End (exclusive); none: to the end.
+        /// End (exclusive); `None`: unbounded.
         to: Option<B>,
-        /// How many keys the scan showed.
+        /// The number of keys that the scan returned.
         keys: u32,
         /// The greatest revision among them.
         revision: Revision,
@@ -55,7 +55,7 @@ pub enum Op<B> {
         /// The key.
         key: B,
     },
-    /// Gives back a permit, a lock or a leadership. It is a condition too: the holder must have it.
+    /// Releases a permit, a lock or leadership. It is also a condition: the holder must hold it.
     Release {
         /// The semaphore, lock or election.
         name: B,
@@ -64,17 +64,17 @@ pub enum Op<B> {
         /// The holder's token.
         token: Token,
     },
-    /// Adds logs, or changes a proc. Since version 4.
+    /// Appends records or changes a proc. Since version 4.
     Topic {
         /// The topic.
         topic: B,
-        /// What happens to it.
+        /// The operation on the topic.
         op: TopicOp<B>,
     },
 }
 
 impl<B> Op<B> {
-    /// How many logs it adds.
+    /// Returns the number of records that the operation appends.
     #[must_use]
     pub fn logs(&self) -> usize {
         if let Self::Topic { op: TopicOp::Append { bodies, .. }, .. } = self {
@@ -84,7 +84,7 @@ impl<B> Op<B> {
         }
     }
 
-    /// Whether it adds logs.
+    /// Whether the operation appends records.
     #[must_use]
     pub fn is_append(&self) -> bool {
         matches!(self, Self::Topic { op: TopicOp::Append { .. }, .. })
@@ -92,8 +92,8 @@ impl<B> Op<B> {
 }
 
 impl<B: AsRef<[u8]>> Op<B> {
-    /// What it is about: partition and key, partition and first key, or semaphore and holder. Of
-    /// a topic both are the name by which its shard is found.
+    /// Returns the operation's target: partition and key, partition and first key, or semaphore and
+    /// holder. For a topic operation, both are the name that determines its shard.
     #[must_use]
     pub fn subject(&self) -> (&B, &B) {
         match self {
@@ -107,7 +107,7 @@ impl<B: AsRef<[u8]>> Op<B> {
         }
     }
 
-    /// Bytes of names, keys and values in it.
+    /// Returns the total size of its names, keys and values in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
         let (name, key) = self.subject();
@@ -128,16 +128,16 @@ impl<B: AsRef<[u8]>> Op<B> {
     }
 }
 
-/// Names one try of a transaction over several shards. No two tries share one.
+/// Uniquely identifies one attempt of a multi-shard transaction.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct TxnId {
-    /// The shard that decides.
+    /// The deciding shard.
     pub group: GroupId,
     /// The caller's session in that shard.
     pub session: SessionId,
-    /// Rises with each try that the caller begins.
+    /// Increases with each attempt that the caller starts.
     pub number: u64,
 }
 
@@ -147,7 +147,7 @@ impl fmt::Display for TxnId {
     }
 }
 
-/// One step of a transaction in one shard. Variants are only added, at the end.
+/// One step of a transaction in one shard. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TransactionCommand<B> {
     /// A whole transaction within one shard. Answered with `Committed`, `Conflict` or `Locked`.
@@ -156,20 +156,21 @@ pub enum TransactionCommand<B> {
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
         ops: Vec<Op<B>>,
     },
-    /// Shows that the shard commits entries. Answered with `Here`.
+    /// Proves that the shard can commit entries. Answered with `Here`.
     Probe,
-    /// Checks a part and locks its keys. Answered with `Prepared`, `Conflict` or `Locked`.
+    /// Checks a participant's conditions and locks its keys. Answered with `Prepared`, `Conflict`
+    /// or `Locked`.
     Prepare {
         /// The transaction.
         txn: TxnId,
-        /// How long the shard waits before it inquires.
+        /// How long the shard waits for the decision before it inquires.
         patience: u64,
         /// The operations in this shard.
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
         ops: Vec<Op<B>>,
     },
-    /// Carries out the deciding shard's own part, and thereby commits the transaction. Answered
-    /// with `Committed`. After `Conflict`, `Locked` or `Aborted` this try never commits.
+    /// Applies the deciding shard's own operations, and thereby commits the transaction. Answered
+    /// with `Committed`. After `Conflict`, `Locked` or `Aborted`, this attempt never commits.
     Decide {
         /// The transaction.
         txn: TxnId,
@@ -180,60 +181,60 @@ pub enum TransactionCommand<B> {
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
         ops: Vec<Op<B>>,
     },
-    /// Carries out a prepared part or drops it, and frees its locks. Answered with `Done`, also
-    /// when nothing is prepared.
+    /// Commits or aborts a prepared participant, and releases its locks. Answered with `Done`, even
+    /// if nothing is prepared.
     Resolve {
         /// The transaction.
         txn: TxnId,
-        /// Whether it has committed.
+        /// Whether the transaction committed.
         commits: bool,
     },
-    /// Asks the deciding shard, and aborts a transaction that has not committed. Answered with
-    /// `Committed` or `Aborted`.
+    /// Asks the deciding shard for the decision, and aborts the transaction if it has not
+    /// committed. Answered with `Committed` or `Aborted`.
     Inquire {
         /// The transaction.
         txn: TxnId,
     },
-    /// Removes decisions that all their shards have carried out. Answered with `Done`.
+    /// Removes decisions that all their participants have applied. Answered with `Done`.
     Forget {
         /// The transactions.
         #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
         txns: Vec<TxnId>,
     },
-    /// Lets a scan have its turn: no part that changes the partition is prepared for a while.
+    /// Lets a blocked scan proceed by temporarily rejecting prepares that write to the partition.
     /// Answered with `Done`.
     Reserve {
         /// The partition.
         partition: B,
-        /// For how long, [`RESERVED_MAX`] at most.
+        /// The duration of the reservation, at most [`RESERVED_MAX`].
         time: u64,
     },
 }
 
-/// What became of a step.
+/// The result of a transaction step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TransactionOutcome {
     /// The transaction has committed.
     Committed,
-    /// The part is prepared.
+    /// The participant is prepared.
     Prepared,
     /// A condition does not hold. Nothing changed.
     Conflict {
-        /// The place of the first such operation in the part.
+        /// The index of the first such operation in the participant.
         op: u32,
     },
-    /// A lock or a reservation is in the way, or the shard has no room. Nothing changed.
+    /// A lock or a reservation conflicts, or the shard has reached a limit. Nothing changed.
     Locked,
-    /// This try has not committed and never will.
+    /// This attempt has not committed and never will.
     Aborted,
-    /// The shard commits entries.
+    /// The shard can commit entries.
     Here {
-        /// The session in which it was asked.
+        /// The session that carried the probe.
         session: SessionId,
     },
-    /// The step was carried out.
+    /// The step was applied.
     Done,
-    /// A topic or a proc says no. Nothing changed. Since version 4.
+    /// An operation on a topic or a proc was refused. Nothing changed. Since version 4.
     Refused(TopicError),
 }
 
@@ -242,19 +243,19 @@ pub enum TransactionOutcome {
 pub struct OpenTransactions {
     /// The shard.
     pub shard: GroupId,
-    /// Parts that wait for their decision.
+    /// The number of participants that wait for their decision.
     pub prepared: u32,
-    /// Decisions that the shard keeps for other shards.
+    /// The number of decisions that the shard keeps for other shards.
     pub decided: u32,
-    /// The oldest prepared parts, the oldest first.
+    /// The oldest prepared participants, oldest first.
     #[serde(deserialize_with = "bounded::list::<SHOWN_MAX, _, _>")]
     pub in_doubt: Vec<InDoubt>,
-    /// The locked keys that have turned most commands away, the busiest first.
+    /// The locked keys that have blocked the most commands, in descending order.
     #[serde(deserialize_with = "bounded::list::<SHOWN_MAX, _, _>")]
     pub locked: Vec<LockedKey>,
 }
 
-/// A part that waits for its decision.
+/// A prepared participant that waits for its decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct InDoubt {
     /// The transaction. Its id names the shard that decides.
@@ -263,7 +264,7 @@ pub struct InDoubt {
     pub age: u64,
 }
 
-/// A key that a prepared part has locked, or the first key of such a range.
+/// A key that a prepared participant has locked, or the first key of a locked range.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LockedKey {
     /// The partition.
@@ -272,19 +273,20 @@ pub struct LockedKey {
     pub key: Bytes,
     /// The transaction.
     pub txn: TxnId,
-    /// How many commands the lock has turned away.
+    /// The number of commands that the lock has blocked.
     pub turned_away: u32,
 }
 
-/// Most operations of a transaction.
+/// The maximum number of operations in a transaction.
 pub const OPS_MAX: usize = 4096;
-/// Most keys in all ranges that a transaction has read.
+/// The maximum total number of keys in the ranges that a transaction reads.
 pub const RANGE_KEYS_MAX: usize = 4096;
-/// Most parts and most keys that one shard shows.
+/// The maximum number of participants, and of keys, that one shard reports.
 pub const SHOWN_MAX: usize = 16;
-/// The longest patience.
+/// The maximum `patience` of a `Prepare`.
 pub const PATIENCE_MAX: u64 = 10_000_000_000;
-/// A part of this age is stuck: plain writes of its keys fail at once.
+/// The age at which a prepared participant counts as stuck: plain writes to its keys then fail at
+/// once.
 pub const STUCK: u64 = 4_000_000_000;
-/// The longest reservation of a partition, and the length of a key's.
+/// The maximum duration of a partition's reservation, and the duration of a key's.
 pub const RESERVED_MAX: u64 = 1_000_000_000;

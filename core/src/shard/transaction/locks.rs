@@ -1,4 +1,4 @@
-//! Which prepared part has locked which keys. Built from the parts, and never stored.
+//! The lock table. It is derived from the prepared participants, and never stored.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -8,10 +8,10 @@ use crate::ids::Token;
 use crate::shard::topic::command::TopicOp;
 use crate::shard::{key, topic};
 
-/// Partition and key in one, as [`key::name`] joins them.
+/// A partition name and a key, joined by [`key::name`].
 pub(in crate::shard) type Name = Vec<u8>;
 
-/// The locks of one group. A key has one part that writes it, or any number that have read it.
+/// The locks of one group. A key has either one writer or any number of readers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::shard) struct Locks {
     written: BTreeMap<Name, TxnId>,
@@ -57,7 +57,7 @@ impl Locks {
         }
     }
 
-    /// A lock that stands against a claim, with its key.
+    /// Returns the key and holder of a lock that conflicts with a claim.
     pub(super) fn against<'a>(&'a self, claim: &'a Claim) -> Option<(&'a Name, TxnId)> {
         match claim {
             Claim::Write(name) => self.holders(name).next().map(|txn| (name, txn)),
@@ -66,17 +66,17 @@ impl Locks {
         }
     }
 
-    /// The part that writes a key.
+    /// Returns the holder of a key's write lock.
     pub(in crate::shard) fn writer(&self, name: &[u8]) -> Option<TxnId> {
         self.written.get(name).copied()
     }
 
-    /// The keys of a range that parts write.
+    /// Iterates over the write locks in a range.
     pub(in crate::shard) fn writers(&self, span: &Span) -> impl Iterator<Item = (&Name, TxnId)> {
         self.written.range::<Name, _>(&span.from..&span.to).map(|(name, &txn)| (name, txn))
     }
 
-    /// All parts that need a key to stay as it is.
+    /// Iterates over the holders of all write, read and range locks on a key.
     pub(in crate::shard) fn holders(&self, name: &[u8]) -> impl Iterator<Item = TxnId> {
         let readers = self.read.get(name).into_iter().flatten().copied();
         let begun = self.ranges.iter().take_while(move |(span, _)| span.from[..] <= *name);
@@ -86,7 +86,8 @@ impl Locks {
 }
 
 impl Span {
-    /// A range of a partition that passes [`is_name`]. It is empty if it ends before it begins.
+    /// Creates a range of a partition, whose name must pass [`is_name`]. The range is empty if it
+    /// ends before it begins.
     pub(in crate::shard) fn new(partition: &[u8], from: &[u8], to: Option<&[u8]>) -> Self {
         let to = match to {
             Some(to) => key::name(partition, to.max(from)),
@@ -96,12 +97,14 @@ impl Span {
     }
 }
 
-/// The name under which a release locks its lease. No partition has the empty name.
+/// The lock name of a lease that a transaction releases. It cannot collide with a key, because no
+/// partition name is empty.
 pub(super) fn lease(token: Token) -> Name {
     key::name(&[], &token.0.to_be_bytes())
 }
 
-/// Whether a transaction may name this partition. Names follow each one, as UTF-8 has no byte 0xff.
+/// Whether a transaction may use this partition name. Every such name has an upper bound in key
+/// order, because UTF-8 has no byte 0xff.
 pub(in crate::shard) fn is_name(name: &[u8]) -> bool {
     (1..=key::NAME_MAX).contains(&name.len()) && str::from_utf8(name).is_ok()
 }
@@ -122,7 +125,7 @@ impl Claim {
         }
     }
 
-    /// Its key, or the first one of its range.
+    /// Returns the locked key, or the first key of the range.
     pub(super) fn into_name(self) -> Name {
         match self {
             Self::Write(name) | Self::Read(name) | Self::Range(Span { from: name, .. }) => name,

@@ -1,13 +1,16 @@
-//! A shard's side of transactions: prepared parts with their locks, and decisions.
-//! `docs/design/transactions.md` describes the protocol.
+//! A shard's side of two-phase commit: prepared participants with their locks, and decisions. A
+//! *participant* is the part of a transaction that falls in one shard.
+//! `docs/internals/transactions.md` describes the protocol.
 //!
-//! 1. A key that a prepared part has read or writes stays as it is until the part is resolved.
-//! 2. Only `Resolve` ends a part. The shard's own clock only makes it ask.
-//! 3. A transaction has committed exactly if its decision was recorded. The record stays until all
-//!    its parts are resolved, so a part that finds no record has not committed.
-//! 4. After an inquiry without a record the transaction never commits: its number, or its whole
-//!    session, is barred.
-//! 5. Outcomes depend on stored records alone. Reminders and counts are each replica's own.
+//! 1. A key that a prepared participant reads or writes is unchanged until the participant is
+//!    resolved.
+//! 2. Only `Resolve` ends a participant. A timeout only makes the shard inquire about the decision.
+//! 3. A transaction has committed if and only if its decision was recorded. The record stays until
+//!    all participants are resolved, so an inquiry that finds no record proves that it has not
+//!    committed.
+//! 4. After such an inquiry the transaction can never commit: its number, or its whole session, is
+//!    barred.
+//! 5. Outcomes depend only on stored records. Reminders and counters are local to each replica.
 
 pub(super) mod blocked_reads;
 pub mod command;
@@ -35,85 +38,90 @@ use self::records::{
 use super::key;
 use crate::ids::{GroupId, SessionId, Token};
 
-/// All that is open in one group.
+/// The open transactions of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Transactions {
     parts: Records<PART, TxnId, Part>,
     decisions: Records<DECISION, TxnId, Decision>,
-    /// By session the greatest number that an inquiry has aborted. No number up to it commits.
+    /// For each session, the greatest number that an inquiry has aborted. No attempt up to that
+    /// number can commit.
     aborted: Records<ABORTED, SessionId, u64>,
-    /// Keys for which a plain write waits, and until when they refuse prepares.
+    /// Keys that a plain write waits for, with the time until which they reject prepares.
     reserved_keys: Records<RESERVED_KEY, Name, u64>,
-    /// The same for partitions and scans.
+    /// Partitions that a scan waits for, with the time until which they reject prepares.
     reserved_partitions: Records<RESERVED_PARTITION, Vec<u8>, u64>,
-    /// Keys whose readers have turned a transaction away, and until when they refuse new readers.
+    /// Keys whose read locks have blocked a writing transaction, with the time until which they
+    /// reject new readers.
     wanted_keys: Records<WANTED_KEY, Name, u64>,
     pub(super) locks: Locks,
-    /// Bytes of all parts.
+    /// The total size of all prepared participants in bytes.
     bytes: usize,
-    /// The parts by the time at which they were prepared.
+    /// The participants, ordered by the time at which they were prepared.
     ages: BTreeSet<(u64, TxnId)>,
-    /// When each part and each decision becomes a chore next, by transaction and by time.
+    /// When the next resolver task is due for each participant and decision. `due` holds the same
+    /// pairs ordered by time.
     pub(super) reminders: BTreeMap<TxnId, u64>,
     due: BTreeSet<(u64, TxnId)>,
-    /// How many commands each part has turned away, by key.
+    /// The number of commands that each participant has blocked, by key.
     turned_away: BTreeMap<TxnId, BTreeMap<Name, u32>>,
     news: TransactionNews,
 }
 
-/// What the entries of one apply task mean for the member that holds the replica.
+/// The effects of one apply task on transactions, reported to the member that hosts the replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TransactionNews {
-    /// What is to be done.
+    /// The resolver tasks that are due.
     pub chores: Vec<Chore>,
-    /// Whether a lock was freed that had turned a command away.
+    /// Whether a lock that had blocked a command was released.
     pub freed: bool,
-    /// Numbers for metrics.
+    /// Statistics for metrics.
     pub counts: TransactionCounts,
 }
 
-/// Numbers about the transactions of one replica, or of several.
+/// Transaction statistics of one or more replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TransactionCounts {
-    /// Parts that wait for their decision.
+    /// The number of participants that wait for their decision.
     pub prepared: u32,
     /// Nanoseconds for which the oldest of them has waited, as of the shard's last entry.
     pub oldest: u64,
-    /// Decisions that are kept for other shards.
+    /// The number of decisions kept for other shards.
     pub decided: u32,
-    /// Commands that locks have turned away since the replica's state was loaded.
+    /// The number of commands that locks have blocked since the replica's state was loaded.
     pub turned_away: u64,
 }
 
-/// A step that no caller takes. It is repeated for as long as it is needed, so one may be dropped.
+/// A resolver task: a step that a member takes without a caller. It is reissued for as long as it
+/// is needed, so it is safe to drop.
 #[doc(alias = "ResolverTask")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Chore {
-    /// The leader brings a decision to the other shards.
+    /// The leader delivers a decision to the other shards.
     Deliver {
         /// The transaction, which has committed.
         txn: TxnId,
         /// Its other shards.
         others: Vec<GroupId>,
     },
-    /// The leader asks for the decision on a part whose patience is over.
+    /// The leader asks for the decision on a participant whose `patience` has elapsed.
     Inquire {
         /// The transaction.
         txn: TxnId,
-        /// Twice the patience is over, and followers ask too: the leader's link may be broken.
+        /// Whether twice the `patience` has elapsed. Followers then inquire too, since the leader's
+        /// link may be broken.
         is_late: bool,
     },
-    /// A replica at which a scan waits in vain reserves the partition.
+    /// A replica with a starved scan reserves the partition.
     Reserve {
         /// The partition.
         partition: Bytes,
-        /// For how many nanoseconds.
+        /// The duration in nanoseconds.
         time: u64,
     },
 }
 
 impl Transactions {
-    /// Takes up a record from the store.
+    /// Loads a record from the store.
     pub(super) fn restore(&mut self, record: Record) {
         match record {
             Record::Part(txn, part) => {
@@ -132,7 +140,7 @@ impl Transactions {
         }
     }
 
-    /// Hands over suffix and value of each record that the store lacks.
+    /// Calls `put` with the suffix and value of each record that changed since the last call.
     pub(super) fn write(&mut self, mut put: impl FnMut(Vec<u8>, Option<Vec<u8>>)) {
         self.parts.write(&mut put);
         self.decisions.write(&mut put);
@@ -142,7 +150,7 @@ impl Transactions {
         self.reserved_partitions.write(&mut put);
     }
 
-    /// The shard time of the next chore.
+    /// The shard time of the next resolver task.
     pub(super) fn due(&self) -> Option<u64> {
         self.due.first().map(|&(at, _)| at)
     }
@@ -160,12 +168,12 @@ impl Transactions {
         self.decisions.keys().copied()
     }
 
-    /// Whether a prepared part gives this lease back.
+    /// Whether a prepared participant releases this lease.
     pub(super) fn releases(&self, token: Token) -> bool {
         self.has_parts() && self.locks.writer(&locks::lease(token)).is_some()
     }
 
-    /// When a part that holds a lock was prepared.
+    /// Returns when a participant was prepared. The participant must exist.
     pub(super) fn since(&self, txn: TxnId) -> u64 {
         self.parts[&txn].since
     }
@@ -174,28 +182,30 @@ impl Transactions {
         self.parts.get(&txn).is_some_and(|part| now.saturating_sub(part.since) >= STUCK)
     }
 
-    /// Ends the reservations that are over.
+    /// Removes expired reservations.
     pub(super) fn expire(&mut self, now: u64) {
         self.wanted_keys.remove_if(|&until| until <= now);
         self.reserved_keys.remove_if(|&until| until <= now);
         self.reserved_partitions.remove_if(|&until| until <= now);
     }
 
-    /// A session that is gone decides nothing, so none of its numbers has to be barred.
+    /// Drops the barred numbers of expired sessions, which can no longer commit anything.
     pub(super) fn on_sessions_gone(&mut self, sessions: &[SessionId]) {
         for session in sessions {
             self.aborted.remove(session);
         }
     }
 
-    /// A new leader does not know which decisions the last one has delivered.
+    /// Schedules all decisions for delivery. A new leader does not know which ones its predecessor
+    /// delivered.
     pub(super) fn on_new_leader(&mut self) {
         for txn in self.decisions.keys().copied().collect::<Vec<_>>() {
             self.remind(txn, Some(0));
         }
     }
 
-    /// A scan has waited for `waited` nanoseconds. A slow cluster gets a longer reservation.
+    /// Requests a reservation for a scan that has waited `waited` nanoseconds. The reservation
+    /// grows with the wait, to suit slow clusters.
     pub(super) fn want_reserved(&mut self, partition: &Bytes, waited: u64) {
         if !self.reserved_partitions.contains_key(&partition[..]) {
             let time = waited.saturating_mul(2).min(command::RESERVED_MAX);
@@ -203,7 +213,7 @@ impl Transactions {
         }
     }
 
-    /// The news since the last call, with the chores whose time has come.
+    /// Takes the news since the last call, including the resolver tasks that are due.
     pub(super) fn take_news(&mut self, now: u64) -> TransactionNews {
         while let Some(&(at, txn)) = self.due.first()
             && at <= now
@@ -222,7 +232,7 @@ impl Transactions {
         TransactionNews { chores, freed, counts }
     }
 
-    /// What an operator is shown.
+    /// Summarizes the open transactions for an operator.
     pub(super) fn show(&self, shard: GroupId, now: u64) -> OpenTransactions {
         let oldest = self.ages.iter().take(SHOWN_MAX);
         let in_doubt: Vec<InDoubt> =
@@ -257,7 +267,7 @@ impl Transactions {
         }
     }
 
-    /// Enters a part in all tables that are built from the parts.
+    /// Adds a participant to all derived tables.
     fn lock(
         &mut self,
         txn: TxnId,
@@ -284,7 +294,7 @@ impl Transactions {
         self.news.freed |= self.turned_away.remove(&txn).is_some();
     }
 
-    /// Counts a command that has met a lock.
+    /// Counts a command that a lock has blocked.
     fn turn_away(&mut self, txn: TxnId, name: Name) {
         self.news.counts.turned_away += 1;
         let counts = self.turned_away.entry(txn).or_default();
@@ -305,5 +315,5 @@ impl Transactions {
     }
 }
 
-/// Nanoseconds after which a chore is repeated.
+/// Nanoseconds after which a resolver task is reissued.
 const REMIND_EVERY: u64 = 1_000_000_000;

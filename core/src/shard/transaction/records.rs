@@ -1,4 +1,4 @@
-//! What a group stores of transactions.
+//! The stored records of transactions.
 
 use alloc::vec::Vec;
 
@@ -17,24 +17,24 @@ use crate::shard::records::{self, decode};
 /// All records of one kind.
 pub(super) type Records<const KIND: u8, K, V> = records::Records<{ key::TRANSACTION }, KIND, K, V>;
 
-/// A prepared part.
+/// A prepared participant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::shard) struct Part {
     /// When it was prepared.
     pub(super) since: u64,
-    /// Its `Prepare`, as it stood in the log.
+    /// Its `Prepare` command, encoded as in the Raft log.
     pub(super) command: Bytes,
 }
 
 /// A transaction that has committed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::shard) struct Decision {
-    /// The shards that must hear of it.
+    /// The shards to which the decision must be delivered.
     #[serde(deserialize_with = "bounded::list::<OPS_MAX, _, _>")]
     pub(super) others: Vec<GroupId>,
 }
 
-/// A record of any kind, as it was read from the store or from a snapshot.
+/// A record of any kind, decoded from the store or from a snapshot.
 pub(in crate::shard) enum Record {
     Part(TxnId, Part),
     Decision(TxnId, Decision),
@@ -45,7 +45,7 @@ pub(in crate::shard) enum Record {
 }
 
 impl Part {
-    /// Its patience and its operations.
+    /// Decodes the `patience` and the operations of the `Prepare`.
     pub(super) fn open(&self) -> (u64, Vec<Op<&[u8]>>) {
         let Ok(Command::Transaction(TransactionCommand::Prepare { patience, ops, .. })) =
             postcard::from_bytes(&self.command)
@@ -65,7 +65,7 @@ impl Part {
 }
 
 impl Record {
-    /// None when it is damaged.
+    /// Returns `None` if the pair is damaged.
     pub(in crate::shard) fn decode(suffix: &[u8], value: &[u8]) -> Option<Self> {
         let [key::TRANSACTION, kind, key @ ..] = suffix else { return None };
         let name = || decode::<Bytes>(key).filter(|name| name.len() <= RESERVED_BYTES);
@@ -87,5 +87,6 @@ pub(super) const ABORTED: u8 = 2;
 pub(super) const RESERVED_KEY: u8 = 3;
 pub(super) const RESERVED_PARTITION: u8 = 4;
 pub(super) const WANTED_KEY: u8 = 5;
-/// A key is reserved under this many bytes of its name, together with all that begin alike.
+/// The length of the name prefix under which a key is reserved. Keys with the same prefix share the
+/// reservation.
 pub(super) const RESERVED_BYTES: usize = 1024;

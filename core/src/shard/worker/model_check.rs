@@ -1,4 +1,4 @@
-//! What the exhaustive search (`crate::model_check`) needs of a worker: a copy, a hash, a look inside.
+//! Cloning, hashing and inspection of a worker, for the model checker.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -16,7 +16,8 @@ use crate::shard::topic;
 use crate::shard::topic::query::{TopicAnswer, TopicQuery};
 use crate::store::{MemoryStore, View};
 
-/// A copy between two runs, with the default limits. It has no open scans or snapshots.
+/// Copies a worker between two runs, with the default limits. The copy has no open scans or
+/// snapshots.
 impl Clone for Worker<MemoryStore> {
     fn clone(&self) -> Self {
         assert!(self.touched.is_empty() && !self.is_syncing(), "the store has everything");
@@ -46,8 +47,9 @@ impl Clone for Worker<MemoryStore> {
     }
 }
 
-/// The store's contents stand for the memory too (invariant 1). Index and digest are left out: no
-/// command reads them, and with them no two orders of events would lead to one state.
+/// The store's contents also represent the in-memory state (invariant 1). The index and digest are
+/// excluded: no command reads them, and they would keep different event orders from reaching the
+/// same state.
 impl Hash for Worker<MemoryStore> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.locked.hash(hasher);
@@ -66,7 +68,7 @@ impl Hash for Worker<MemoryStore> {
 }
 
 impl Worker<MemoryStore> {
-    /// What a get would find now; none if it would wait for a lock.
+    /// Returns the result of a get now, or `None` if it would wait for a lock.
     pub(crate) fn peek(
         &self,
         group: GroupId,
@@ -84,7 +86,7 @@ impl Worker<MemoryStore> {
         Some(self.store.get(&full).unwrap().map(split))
     }
 
-    /// What the store says about a topic now, and whether the question would wait for a lock.
+    /// Returns the response to a topic query now, and whether the query would wait for a lock.
     pub(crate) fn peek_topic(
         &self,
         group: GroupId,
@@ -112,7 +114,7 @@ impl Worker<MemoryStore> {
         tokens.filter(|&token| semaphores.awaited(token) == SemaphoreAnswer::Waiting).collect()
     }
 
-    /// Asserts the invariants of a group's machines.
+    /// Asserts the invariants of a group's state machines.
     pub(crate) fn check(&self, group: GroupId) {
         let state = self.state(group).expect("the group was created");
         state.semaphores.check(state.meta.stamp);

@@ -1,10 +1,10 @@
-//! The worker's part in reads. A read passes these checks in order, and may wait at each:
+//! The worker's read path. A read passes these checks in order, and may wait at each:
 //!
 //! | check | it waits for | kept in |
 //! |---|---|---|
 //! | a topic has nothing to report | records, or a change of its proc | `waits.rs` |
-//! | a prepared transaction writes what it reads | the lock | `locked.rs` |
-//! | it would show keys whose TTL has ended | their removal | `locked.rs` |
+//! | a prepared transaction writes the data | the lock | `shard/transaction/blocked_reads.rs` |
+//! | it would return expired keys | their removal | `shard/transaction/blocked_reads.rs` |
 //! | the response budget of its peer is used up | the connection | `admission.rs` |
 //! | it is too long for one step | the next step | `read.rs` |
 //! | a watch or a semaphore has nothing to report | a change | `watches.rs`, `waits.rs` |
@@ -100,7 +100,8 @@ impl<S: Store> Worker<S> {
     }
 
     fn answer(&mut self, read: Read, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
-        // These see through the pending writes, so that one between two puts does not part them.
+        // Gets and watches see pending writes, so a read between two puts need not split their
+        // batch.
         if !matches!(read.query, Query::Get { .. } | Query::Watch(_)) {
             self.flush(done)?;
         }
@@ -142,7 +143,7 @@ impl<S: Store> Worker<S> {
         self.answers.push(StoreDone::Read { read, answer });
     }
 
-    /// Runs the deferred reads that have room now.
+    /// Runs the deferred reads whose budgets now have room.
     pub(super) fn resume_reads(&mut self, done: &mut Vec<StoreDone>) -> Result<(), Stop> {
         while let Some(deferred) = self.admission.resume() {
             let (read, group) = (deferred.read.id, deferred.read.group);
@@ -163,8 +164,8 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
-    /// Continues the reads that wait for what a group has just done. `as_whole`: its state was
-    /// replaced by a snapshot.
+    /// Resumes the reads that wait for a group's latest changes. `as_whole` is set if a snapshot
+    /// replaced the state.
     pub(super) fn wake_reads(
         &mut self,
         group: GroupId,
@@ -228,8 +229,9 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// Trims a group's history. Its newest revision stays even if it is too large, so that a watch
-    /// can begin just before it; but only in the last few groups that had such a revision.
+    /// Trims a group's history. The newest revision is kept even if it is too large, so that a
+    /// watch can start just before it. Only the last `OVERSIZED_MAX` groups with such a revision
+    /// get this exception.
     fn bound_history(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         state.history.forget(&self.memory, state.meta.stamp, Some(state.meta.revision));
@@ -246,7 +248,7 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// A read has waited for a change for long enough.
+    /// Ends a long poll that has timed out.
     pub(super) fn close_wait(&mut self, read: ReadId, group: GroupId) {
         let state = self.groups.get(&group).and_then(|group| group.state.as_ref());
         let answer = self.watches.get_mut(&group).and_then(|watches| watches.close(read));
@@ -263,7 +265,7 @@ impl<S: Store> Worker<S> {
         }
     }
 
-    /// A group is dropped. Long reads go on, as each has its own snapshot.
+    /// Ends the reads of a dropped group. Long reads continue, since each has its own snapshot.
     pub(super) fn end_reads(&mut self, group: GroupId) {
         self.locked.remove_group(group);
         self.reader.pinned.follow(group, None);
@@ -279,5 +281,6 @@ impl<S: Store> Worker<S> {
     }
 }
 
-/// Most groups whose history exceeds `history_bytes` by its newest revision.
+/// The maximum number of groups whose history may exceed `history_bytes` because of its newest
+/// revision.
 const OVERSIZED_MAX: usize = 4;

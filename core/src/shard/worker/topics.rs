@@ -1,4 +1,4 @@
-//! What the worker does after topics have changed.
+//! Wakes long polls and schedules garbage collection after topics change.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -9,7 +9,8 @@ use crate::shard::task::StoreDone;
 use crate::store::Store;
 
 impl<S: Store> Worker<S> {
-    /// Answers those who waited for logs or procs; `as_whole`: the group's state came as a whole.
+    /// Answers the long polls that wait for records or procs. `as_whole` is set if a snapshot
+    /// replaced the state.
     pub(super) fn follow_topics(
         &mut self,
         group: GroupId,
@@ -29,8 +30,9 @@ impl<S: Store> Worker<S> {
         Ok(())
     }
 
-    /// Blocks whose last log was removed become garbage. They are dropped in a later batch than
-    /// the apply's, and a crash leaves a whole batch, so no head ever names a dropped block.
+    /// Marks blocks whose last record was removed as garbage. They are deleted in a later batch
+    /// than the apply, and a crash rolls back to a whole batch, so no head ever refers to a deleted
+    /// block.
     pub(super) fn take_removed_logs(&mut self, group: GroupId) {
         let state = state_of(&mut self.groups, group);
         for (topic, seqs) in state.topics.garbage.drain(..) {

@@ -1,7 +1,7 @@
-//! Applies the options that a claim gives to a proc that exists.
+//! Applies a claim's options to an existing proc.
 //!
-//! Before its first claim with some options, the node reads the proc and stores those that differ.
-//! It remembers that, so later claims with the same options cost no extra round trip.
+//! Before its first claim with given options, the node reads the proc and stores those that differ.
+//! It caches the result, so later claims with the same options need no extra round trip.
 //!
 //! # Limits
 //!
@@ -21,7 +21,7 @@ use crate::time::Instant;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Given {
     pub(super) options: GivenOptions,
-    /// Whether this node has seen the proc with them.
+    /// Whether this node has seen the proc with these options.
     pub(super) is_applied: bool,
 }
 
@@ -41,7 +41,7 @@ impl Consumer {
         given.map(entry).collect()
     }
 
-    /// Stores the given options if the proc lacks them. Either way the call then looks again.
+    /// Stores the given options if the proc lacks them. In either case the call then polls again.
     pub(super) fn on_inspected(&mut self, now: Instant, place: Place, info: &ProcInfo) {
         let call = self.all.get_mut(&place.0).expect("it is under way");
         let proc = key(&call.wish.procs[place.1]);

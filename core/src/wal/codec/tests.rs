@@ -85,7 +85,7 @@ fn entries() -> Vec<Entry> {
         .collect()
 }
 
-/// One of each kind, with the bytes that it has on every disk for ever.
+/// One WAL record of each kind, with its frozen on-disk bytes.
 fn golden() -> Vec<(Record, &'static str)> {
     let (group, replica) = (GroupId(1), ReplicaId(2));
     vec![
@@ -138,7 +138,7 @@ fn encode(batch: &Batch) -> Vec<u8> {
     bytes
 }
 
-/// Gives bytes the checksum that fits them.
+/// Recomputes the checksum of an encoded batch.
 fn seal(bytes: &mut [u8]) {
     bytes[4..8].fill(0);
     let crc = crc32fast::hash(bytes);
@@ -225,7 +225,7 @@ fn a_batch_is_valid_only_in_its_place() {
 type Change = fn(&mut Vec<u8>);
 
 #[test]
-fn intact_nonsense_is_told_apart() {
+fn intact_but_malformed_batches_are_classified() {
     let batch = batch(0, Some(Opening::default()), vec![Record::Founded]);
     let good = encode(&batch);
     let with = |change: &dyn Fn(&mut Vec<u8>)| {
@@ -255,8 +255,8 @@ fn intact_nonsense_is_told_apart() {
 }
 
 #[test]
-fn lengths_that_lie_allocate_nothing() {
-    // Four billion entries, four billion bytes: the record ends long before.
+fn false_lengths_allocate_nothing() {
+    // Lengths of four billion entries or bytes, in WAL records that end long before.
     for record in ["060102ffffffff0f", "060102010603 02ffffffff0f", "01 07 ffffffff0f"] {
         let digits = record.replace(' ', "");
         let body: Vec<u8> = (0..digits.len() / 2)

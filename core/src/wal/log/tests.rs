@@ -55,7 +55,7 @@ fn store(log: &mut Log) -> Batch {
     batch
 }
 
-/// An empty log whose first segment is open and durable.
+/// An empty WAL whose first segment is open and durable.
 fn opened() -> Log {
     let mut log = Log::new(&Tail::default(), 100);
     log.open_segment(Checkpoint::default());
@@ -161,7 +161,8 @@ fn a_checkpoint_that_disagrees_with_the_log_is_never_written() {
     log.open_segment(checkpoint(&[(G, 1, 0, 0, 2)]));
 }
 
-/// A later opening, durable, and nothing needed: then, and not before, and once.
+/// A segment is discardable only once a later opening is durable and its entries are not needed,
+/// and is reported once.
 #[test]
 fn a_segment_goes_when_a_later_opening_is_durable() {
     let mut log = opened();
@@ -235,10 +236,10 @@ fn another_replica_and_a_vanished_group_need_nothing() {
     assert_eq!(log.discardable(), Some(SegmentId(3)));
 }
 
-/// A snapshot of another history makes entries void that it does not cover. Only the entry at the
-/// cut tells so in a replay, until a later checkpoint says where the log ends.
+/// A snapshot of another history invalidates entries past its index. During replay only the entry
+/// at the compaction point reveals this, until a later checkpoint records where the Raft log ends.
 #[test]
-fn what_shows_that_a_cut_voids_stays_until_a_later_checkpoint() {
+fn an_ambiguous_compaction_keeps_segments_until_a_later_checkpoint() {
     let mut log = opened();
     log.push(entries(G, 1..=4, 1));
     store(&mut log);
@@ -253,7 +254,7 @@ fn what_shows_that_a_cut_voids_stays_until_a_later_checkpoint() {
     rotate(&mut log, &[(G, 1, 4, 2, 5)]);
     assert_eq!(log.discardable(), Some(SegmentId(2)), "entry 5 is in segment 2");
 
-    // A snapshot that covers everything leaves no question open.
+    // A snapshot that covers all entries is not ambiguous.
     log.push(cut(G, 8, 5));
     store(&mut log);
     assert_eq!(log.discardable(), Some(SegmentId(3)));

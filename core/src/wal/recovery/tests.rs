@@ -11,7 +11,7 @@ use crate::wal::{Extent, Log, RecoveredGroup, encode_batch, inspect};
 
 const G: GroupId = GroupId(1);
 
-/// A log and the files that a world without faults makes of it.
+/// A WAL and the files that a fault-free world writes for it.
 struct Writer {
     log: Log,
     files: BTreeMap<SegmentId, Vec<u8>>,
@@ -23,7 +23,7 @@ impl Writer {
         Self { log: Log::new(tail, 1 << 20), files: BTreeMap::new(), batches: Vec::new() }
     }
 
-    /// Opens a segment: group 1 is at this term and has this log.
+    /// Opens a segment in which group 1 has this compaction point and last index.
     fn open(&mut self, cut: u64, last: u64) -> &mut Self {
         self.log.open_segment(checkpoint(cut, last));
         self.write()
@@ -34,7 +34,7 @@ impl Writer {
         self.write()
     }
 
-    /// Writes what is staged; it becomes durable at once.
+    /// Writes the staged batch and makes it durable immediately.
     fn write(&mut self) -> &mut Self {
         let batch = self.unsynced();
         self.log.on_stored(batch.seq);
@@ -111,7 +111,7 @@ fn indexes(recovered: &Recovered) -> Vec<(u64, u64)> {
     entries.iter().map(|entry| (entry.index.0, entry.term.0)).collect()
 }
 
-/// Three segments; each batch knew the one before it to be durable.
+/// Three segments in which each batch records its predecessor as durable.
 fn small() -> Writer {
     let mut writer = Writer::new(&Tail::default());
     writer.open(0, 0).push(entries(1..=3, 1)).push(entries(4..=4, 1));
@@ -183,7 +183,7 @@ fn everything_durable_is_found() {
     assert_eq!(writer.recover(), Ok(expected));
 }
 
-/// W4: the last batch cut at each byte, or with zeros from there on: the state before it.
+/// If the last batch is truncated or zeroed from any byte on, recovery returns the state before it.
 #[test]
 fn a_last_batch_torn_at_any_byte_never_happened() {
     let writer = small();
@@ -214,7 +214,7 @@ fn a_last_batch_torn_at_any_byte_never_happened() {
     }
 }
 
-/// W3: a changed bit in anything but the last batch is told, with file and place.
+/// A flipped bit in any batch but the last is reported, with file and offset.
 #[test]
 fn a_changed_bit_in_a_durable_batch_is_always_an_error() {
     let writer = small();
@@ -247,9 +247,9 @@ fn damage_says_where_and_what_to_do() {
     let error = recover(&mut source).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "log file 0000000000000001.log is damaged at byte 96, before its durable end: the \
-         checksum is wrong; this member cannot trust its log any more: bring the file back from a \
-         backup of this very state, or replace this member by a new one on an empty directory"
+        "WAL file 0000000000000001.log is damaged at byte 96, before its durable end: the \
+         checksum is wrong; this member cannot trust its WAL any more: bring the file back from a \
+         backup of exactly this state, or replace this member by a new one on an empty directory"
     );
     assert_eq!(batch.offset, 96);
 }
@@ -313,7 +313,7 @@ fn a_hole_in_what_was_not_synced_is_a_torn_tail() {
     assert_eq!(recovered.tail.next_seq, tail[0].seq);
     assert_eq!(recovered.tail.last_len, tail[0].offset);
 
-    // W11: the next run goes on elsewhere, and what stands behind the hole never comes back.
+    // The next run continues in a new segment, and the batches after the hole never reappear.
     let mut next = Writer::new(&recovered.tail);
     next.log.open_segment(Checkpoint {
         groups: vec![GroupCheckpoint {
@@ -329,14 +329,14 @@ fn a_hole_in_what_was_not_synced_is_a_torn_tail() {
     assert_eq!(indexes(&recovered), [(3, 1), (4, 2), (5, 2), (6, 2)]);
     assert_eq!(recovered.tail.next_seq, tail[0].seq.next());
 
-    // Mended by chance, the hole would make both runs true.
+    // If the hole were repaired by chance, both runs would be valid.
     bytes[hole..hole + 8].copy_from_slice(&writer.files[&SegmentId(3)][hole..hole + 8]);
     source.insert(SegmentId(3), bytes.into());
     let error = recover(&mut source).unwrap_err().to_string();
     assert!(error.contains("was begun before this one ended"), "{error}");
 }
 
-/// The same hole when a batch behind it knew better.
+/// The same hole is damage if a later batch records the missing one as durable.
 #[test]
 fn a_hole_that_a_later_batch_knew_to_be_durable_is_damage() {
     let mut writer = small();
@@ -356,9 +356,9 @@ fn a_hole_that_a_later_batch_knew_to_be_durable_is_damage() {
     assert_eq!(recover(&mut source), Err(damaged));
 }
 
-/// Crash, recover, open a segment, crash before it is durable, again and again.
+/// Repeatedly recovers, opens a segment, and crashes before it is durable.
 #[test]
-fn segments_that_never_opened_do_not_count_and_lend_their_ids_to_nobody() {
+fn unopened_segments_are_ignored_and_their_ids_are_not_reused() {
     let writer = small();
     let whole = writer.recover().unwrap();
     let mut source = writer.source();
@@ -384,7 +384,7 @@ fn segments_that_never_opened_do_not_count_and_lend_their_ids_to_nobody() {
         assert_eq!(recovered.tail.segments.last(), Some(&(SegmentId(orphan), 0)));
     }
 
-    // At last one opens; the orphans before it are passed over.
+    // Finally a segment opens, and the orphans before it are skipped.
     let mut run = Writer::new(&recover(&mut source).unwrap().tail);
     run.log.open_segment(Checkpoint::default());
     run.write();
@@ -427,7 +427,7 @@ fn a_bad_opening_is_damage_when_a_batch_behind_it_knew_it_to_be_durable() {
     }
 }
 
-/// Deleted files come back in any choice when the directory was not synced.
+/// Any subset of the deleted files may reappear if the directory was not synced.
 #[test]
 fn discarded_segments_that_come_back_change_nothing() {
     let mut writer = Writer::new(&Tail::default());
@@ -451,10 +451,10 @@ fn discarded_segments_that_come_back_change_nothing() {
     }
 }
 
-/// Entries whose beginning was discarded, before the cut that allowed it: what follows the cut
-/// stays.
+/// The segment with a group's first entries is discarded after a compaction. The entries after the
+/// compaction point are kept.
 #[test]
-fn a_cut_below_which_entries_are_gone_keeps_what_follows() {
+fn a_compaction_of_discarded_entries_keeps_later_ones() {
     let mut writer = Writer::new(&Tail::default());
     writer.open(0, 0).push(entries(1..=4, 1));
     writer.open(0, 4).push(entries(5..=6, 1)).push(cut(4, 1));
@@ -464,7 +464,7 @@ fn a_cut_below_which_entries_are_gone_keeps_what_follows() {
 }
 
 #[test]
-fn a_cut_with_another_term_makes_what_follows_void() {
+fn a_compaction_with_another_term_discards_later_entries() {
     let mut writer = Writer::new(&Tail::default());
     writer.open(0, 0).push(entries(1..=4, 1)).push(cut(3, 2));
     let recovered = writer.recover().unwrap();
@@ -498,9 +498,9 @@ fn another_replica_begins_anew() {
     assert_eq!(recovered.groups, [(G, group)].into());
 }
 
-/// Batches that our own log never writes: what recovery says to them.
+/// Recovery's errors for batches that the WAL itself never writes.
 #[test]
-fn intact_batches_that_contradict_one_another_are_told() {
+fn intact_batches_that_contradict_one_another_are_reported() {
     let mut writer = Writer::new(&Tail::default());
     writer.open(0, 0).push(entries(1..=3, 1));
     let place = len_u64(writer.files[&SegmentId(1)].len());
@@ -575,7 +575,7 @@ fn a_read_that_fails_is_an_error() {
     }
     assert_eq!(
         recover(&mut Failing).unwrap_err().to_string(),
-        "log file 0000000000000001.log cannot be read: the disk is on fire; mend the disk and start \
+        "WAL file 0000000000000001.log cannot be read: the disk is on fire; fix the disk and start \
          this member again"
     );
 }

@@ -1,4 +1,4 @@
-//! Any message, for proptest.
+//! Proptest strategies for all messages.
 
 mod semaphore;
 mod topic;
@@ -527,7 +527,7 @@ pub(super) fn message() -> impl Strategy<Value = Message> {
     prop_oneof![handshake(), raft(), sessions(), questions(), comparisons(), requests()]
 }
 
-/// Any message, now and then one that goes in chunks.
+/// Any message, occasionally one large enough to be chunked.
 pub(super) fn message_of_any_size() -> impl Strategy<Value = Message> {
     prop_oneof![
         8 => message(),

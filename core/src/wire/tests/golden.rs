@@ -551,7 +551,7 @@ fn all() -> Vec<Golden> {
 }
 
 #[test]
-fn every_message_has_its_bytes_and_the_bytes_their_message() {
+fn every_message_round_trips_through_its_golden_bytes() {
     for (name, message, golden) in all() {
         let bytes = postcard::to_allocvec(&message).unwrap();
         assert_eq!(hex(&bytes), golden, "{name}");
@@ -559,7 +559,7 @@ fn every_message_has_its_bytes_and_the_bytes_their_message() {
     }
 }
 
-/// A new variant shows here: its tag is known, and not among the golden ones.
+/// Fails for a new variant, whose tag is valid but has no golden bytes.
 #[test]
 fn every_variant_has_golden_bytes() {
     let unknown = Err(postcard::Error::SerdeDeCustom);

@@ -1,4 +1,4 @@
-//! Whatever comes: an error at worst, and no more memory than the bytes that came.
+//! Arbitrary input causes at worst an error, and memory use is bounded by the bytes received.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -31,7 +31,7 @@ const MESSAGES: u8 = 0;
 const CHUNK: u8 = 1;
 const LAST: u16 = 1;
 
-/// The frame is refused, by a stream and alone.
+/// Asserts that the frame is refused, both in a stream and standalone.
 #[track_caller]
 fn refused(frame: &[u8], error: &WireError) {
     assert_eq!(decode(trusting(), frame).as_ref(), Err(error));
@@ -45,7 +45,8 @@ fn malformed(error: postcard::Error) -> WireError {
     WireError::Malformed { error }
 }
 
-/// Every length of feeds: memory stays below twice what came plus what a buffer may keep.
+/// Feeds the bytes in pieces of the given lengths. Memory must stay below twice the bytes received
+/// plus the buffer's spare capacity.
 fn feed_and_bound(mut decoder: Decoder, bytes: &[u8], cuts: &[usize]) {
     let mut rest = bytes;
     let mut came = 0;
@@ -80,7 +81,7 @@ proptest! {
         let _ = decode_frame(&bytes, &mut Assembler::new(), &mut out);
     }
 
-    /// Past the CRC: any body of either kind.
+    /// Any body of either kind, with a valid CRC.
     #[test]
     fn any_body_with_a_good_checksum_is_harmless(
         bodies in any_vec((0..2_u8, 0..4_u16, any_vec(any::<u8>(), 0..600)), 1..6),
@@ -117,7 +118,7 @@ proptest! {
                 let crc = crc32fast::hash(&changed[8..]);
                 changed[4..8].copy_from_slice(&crc.to_le_bytes());
             } else if changed[4..] != at.get(&good)[4..] {
-                // Two changes may also make good what the first did.
+                // A second change may undo the first.
                 let mut out = Vec::new();
                 prop_assert!(decode_frame(&changed, &mut Assembler::new(), &mut out).is_err());
                 prop_assert!(out.is_empty());
@@ -128,8 +129,8 @@ proptest! {
         feed_and_bound(trusting(), &frames.concat(), &[1000, 1, 70_000]);
     }
 
-    /// Frames lost, repeated and reordered at will: what comes out is what went in, no message is
-    /// invented.
+    /// With arbitrary loss, duplication and reordering of frames, every decoded message is one that
+    /// was sent.
     #[test]
     fn a_lossy_transport_invents_nothing(
         sizes in any_vec(1..200_000_usize, 1..6),
@@ -146,7 +147,7 @@ proptest! {
     }
 }
 
-/// X1: four bytes that claim 4 GiB.
+/// Four bytes declare a length of 4 GiB.
 #[test]
 fn a_length_of_4_gib_is_refused_at_the_header() {
     let mut head = forge(VERSION, MESSAGES, 0, &[]);
@@ -161,7 +162,7 @@ fn a_length_of_4_gib_is_refused_at_the_header() {
     }
 }
 
-/// X2: a thousand of them cost a thousand headers.
+/// A thousand such connections cost only a thousand headers.
 #[test]
 fn a_header_and_then_silence_costs_a_header() {
     let frame = forge(VERSION, MESSAGES, 0, &[0; STRANGER_BYTES_MAX - HEADER_BYTES]);
@@ -174,7 +175,7 @@ fn a_header_and_then_silence_costs_a_header() {
     assert!(decoder.held_bytes() <= 2 * STRANGER_BYTES_MAX);
 }
 
-/// X1: a first chunk that claims the most, or more.
+/// A first chunk declares the maximum length, or more.
 #[test]
 fn a_chunk_is_held_at_its_own_size() {
     let claim = |total: usize| {
@@ -196,7 +197,7 @@ fn a_chunk_is_held_at_its_own_size() {
     assert_eq!(dialled, too_long(WELCOME_BYTES_MAX));
 }
 
-/// X3: a list of entries that say nothing, in the least bytes.
+/// A list of no-op entries, in the shortest encoding.
 #[test]
 fn lists_over_their_bound_are_refused() {
     let append = |count: usize| {
@@ -228,7 +229,7 @@ fn lists_over_their_bound_are_refused() {
     assert_eq!(whole(&append(ENTRIES_MAX)), Ok(1));
     assert_eq!(whole(&append(ENTRIES_MAX + 1)), Err(malformed(postcard::Error::SerdeDeCustom)));
 
-    // Beats that claim more elements than the frame has bytes.
+    // Heartbeats that declare more elements than the frame has bytes.
     let mut body = vec![5];
     body.extend(postcard::to_allocvec(&GROUPS_MAX).unwrap());
     body.resize(1000, 0);
@@ -236,7 +237,8 @@ fn lists_over_their_bound_are_refused() {
     refused(&frame, &malformed(postcard::Error::SerdeDeCustom));
 }
 
-/// Each list is followed by zeros, which make its least elements and the rest of its message.
+/// Each list is followed by zeros, which decode as minimal elements and the remainder of the
+/// message.
 #[test]
 fn lists_about_topics_over_their_bound_are_refused() {
     let lists: [(&[u8], usize); 5] = [
@@ -256,7 +258,8 @@ fn lists_about_topics_over_their_bound_are_refused() {
     }
 }
 
-/// The numbers in the manual of this module: memory of an element, and against its least encoding.
+/// Checks the figures in the module documentation: the size of an element in memory, and its ratio
+/// to the shortest encoding.
 #[test]
 fn elements_are_small_against_their_encoding() {
     fn check<T>(least: usize) {
@@ -280,14 +283,14 @@ fn elements_are_small_against_their_encoding() {
     check::<Log>(3);
     check::<LogId>(2);
     check::<TopicInfo>(6);
-    // The larger ones have longer least encodings.
+    // The larger types also have longer minimal encodings.
     assert!(size_of::<ProcInfo>() <= 256 && size_of::<ProcInfo>() <= 32 * 14);
     assert!(size_of::<Update>() <= 144 && size_of::<Update>() <= 32 * 10);
     assert!(size_of::<Message>() * FRAME_MESSAGES_MAX <= 4 * FRAME_BYTES_MAX);
 }
 
 #[test]
-fn what_is_not_a_frame_is_refused() {
+fn invalid_frames_are_refused() {
     refused(&forge(2, MESSAGES, 0, &[17]), &WireError::Version { found: 2 });
     let kind = |kind, flags| WireError::Kind { kind, flags };
     refused(&forge(VERSION, 2, 0, &[17]), &kind(2, 0));
@@ -307,7 +310,7 @@ fn what_is_not_a_frame_is_refused() {
 }
 
 #[test]
-fn what_follows_a_message_must_be_one() {
+fn bytes_after_a_message_must_be_another_message() {
     let mut out = Vec::new();
     let frame = forge(VERSION, MESSAGES, 0, &[17, 18, 99]);
     let unknown = malformed(postcard::Error::SerdeDeCustom);
@@ -327,7 +330,7 @@ fn what_follows_a_message_must_be_one() {
 }
 
 #[test]
-fn a_frame_alone_has_the_length_it_says() {
+fn a_standalone_frame_must_have_its_declared_length() {
     let frame = forge(VERSION, MESSAGES, 0, &[17]);
     let mut longer = frame.clone();
     longer.push(17);
@@ -367,7 +370,7 @@ fn a_stranger_may_send_small_whole_messages_only() {
     let chunk = forge(VERSION, CHUNK, LAST, &[0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 17]);
     assert_eq!(decode(Decoder::accepted(), &chunk), Err(WireError::ChunkTooEarly));
 
-    // The limits are lifted between two messages, though both came at once.
+    // The limits are lifted between two messages, although both arrived at once.
     let mut decoder = Decoder::accepted();
     decoder.feed(&[small, larger].concat());
     assert!(decoder.next().unwrap().is_some());
@@ -375,7 +378,7 @@ fn a_stranger_may_send_small_whole_messages_only() {
     assert!(decoder.next().unwrap().is_some());
 }
 
-/// A member's introduction is let in, also when its names and the list of its starts are as long as they can be.
+/// A `Hello` is accepted even with the longest names and the longest list of earlier boots.
 #[test]
 fn the_largest_hello_fits_before_the_handshake_is_done() {
     let name = "n".repeat(255);
@@ -400,7 +403,7 @@ fn the_largest_hello_fits_before_the_handshake_is_done() {
     assert_eq!(decoder.next().unwrap(), Some(hello));
 }
 
-/// Who dials takes the largest genesis there can be before it trusts the other side.
+/// The dialling side accepts the largest possible genesis before it trusts the peer.
 #[test]
 fn the_largest_welcome_fits_before_the_handshake_is_done() {
     let name = "n".repeat(255);

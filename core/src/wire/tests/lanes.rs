@@ -1,4 +1,4 @@
-//! What overtakes what, and what shares a frame.
+//! The priority of lanes, and the coalescing of messages into frames.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ fn kind(frame: &[u8]) -> u8 {
     frame[9]
 }
 
-/// A beat does not wait for the rest of a large value.
+/// A heartbeat does not wait for the remaining chunks of a large value.
 #[test]
 fn an_urgent_message_goes_between_two_chunks() {
     let mut encoder = Encoder::new();
@@ -68,7 +68,7 @@ fn a_frame_has_a_largest_number_of_messages() {
     assert_eq!(decode(trusting(), &frames.concat()).unwrap(), messages);
 }
 
-/// A lossy transport: without one of its chunks a large message is gone, and nothing else is.
+/// On a lossy transport, a lost chunk drops its own message and no other.
 #[test]
 fn a_lost_chunk_costs_its_message_only() {
     let large = bulk(1, 4 * BODY_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! Tests of the whole codec. Those of one part stand beside it.
+//! Tests of the whole codec. Unit tests are in their own modules.
 
 mod any;
 mod golden;
@@ -15,7 +15,7 @@ use super::frame::HEADER_BYTES;
 use super::{Decoder, Encoder, Message, WireError};
 use crate::ids::{GroupId, Seq, SessionId};
 
-/// All that is queued, frame by frame.
+/// Drains the encoder, frame by frame.
 fn frames(encoder: &mut Encoder) -> Vec<Vec<u8>> {
     let mut frames = Vec::new();
     loop {
@@ -50,7 +50,7 @@ fn drain(decoder: &mut Decoder) -> Result<Vec<Message>, WireError> {
     Ok(messages)
 }
 
-/// What a decoder says of one feed.
+/// Feeds the bytes at once, and returns the decoded messages.
 fn decode(mut decoder: Decoder, bytes: &[u8]) -> Result<Vec<Message>, WireError> {
     decoder.feed(bytes);
     drain(&mut decoder)
@@ -70,7 +70,7 @@ fn forge(version: u8, kind: u8, flags: u16, body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// A bulk message with a number and a body of about this many bytes.
+/// A numbered bulk message with a body of about `bytes` bytes.
 fn bulk(number: u64, bytes: usize) -> Message {
     let filling = u8::try_from(number % 251).unwrap();
     Message::Propose {

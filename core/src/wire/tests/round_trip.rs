@@ -1,4 +1,4 @@
-//! What goes in comes out.
+//! Encoding followed by decoding preserves messages.
 
 use alloc::vec::Vec;
 
@@ -10,7 +10,7 @@ use super::{bulk, drain, frames, frames_of, trusting};
 use crate::wire::frame::{BODY_BYTES_MAX, FRAME_BYTES_MAX, HEADER_BYTES};
 use crate::wire::{Assembler, Encoder, MESSAGE_BYTES_MAX, Message, WireError, decode_frame};
 
-/// The messages of each lane, in order: what a connection preserves.
+/// Splits messages by lane. A connection preserves only the order within a lane.
 fn by_lane(messages: &[Message]) -> (Vec<&Message>, Vec<&Message>) {
     messages.iter().partition(|message| message.urgent())
 }
@@ -18,7 +18,7 @@ fn by_lane(messages: &[Message]) -> (Vec<&Message>, Vec<&Message>) {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// However the stream is cut, the same messages come out, in order within each lane.
+    /// However the stream is split, the same messages are decoded, in order within each lane.
     #[test]
     fn any_messages_survive_any_cuts(
         messages in vec(message_of_any_size(), 1..20),
@@ -51,7 +51,7 @@ proptest! {
         prop_assert_eq!(by_lane(&back), by_lane(&messages));
     }
 
-    /// Frames that are asked for while more messages are pushed.
+    /// Frames are taken while more messages are pushed.
     #[test]
     fn any_interleaving_of_pushes_and_frames_keeps_the_order_of_each_lane(
         messages in vec((message_of_any_size(), 0..3_usize), 1..20),
@@ -73,7 +73,7 @@ proptest! {
         prop_assert_eq!(by_lane(&back), by_lane(&messages));
     }
 
-    /// Frame by frame, with repeats but without loss, every message comes.
+    /// With standalone frames that are duplicated but not lost, every message arrives.
     #[test]
     fn any_messages_survive_as_single_frames(
         messages in vec(message_of_any_size(), 1..10),

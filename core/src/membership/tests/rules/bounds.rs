@@ -1,4 +1,4 @@
-//! What is refused, and what datagrams look like.
+//! Tests of input validation and of the datagram format.
 
 use super::*;
 
@@ -42,9 +42,9 @@ fn profiles_out_of_bounds_are_refused() {
     assert!(matches!(large, Err(ProfileError::TooLarge { len }) if len > PROFILE_BYTES_MAX));
 }
 
-/// Golden bytes: a protocol version is these bytes.
+/// Golden bytes that define this protocol version.
 #[test]
-fn datagrams_look_the_same_for_ever() {
+fn datagrams_have_their_golden_bytes() {
     let bytes =
         datagram(ClusterId(2), 3, Incarnation(4), 5, Body::Ping { to: MemberId(6).into() }, &[]);
     let mut expected = [0; 38];

@@ -1,8 +1,8 @@
-//! Whose directory it is, and what a member is called whose name another one took.
+//! The ownership of data directories, and the renaming of replaced members.
 
 use super::*;
 
-/// What a start under this configuration on this log is refused with: the field, and why.
+/// The field and reason with which a start from this configuration and WAL state is refused.
 fn refusal(cluster: &Cluster, config: Config, log: Recovered) -> Option<(&'static str, String)> {
     let (_, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();
     match Node::new(config, Restored { log, store, ..Restored::default() }, 77, cluster.now) {
@@ -12,7 +12,8 @@ fn refusal(cluster: &Cluster, config: Config, log: Recovered) -> Option<(&'stati
     }
 }
 
-/// The directory of a member that joined is no other member's, until it has left; and a member that joined is given no list.
+/// A joined member's data directory cannot be used under another name until the member has left,
+/// and never with a `members` list.
 #[test]
 fn a_joined_members_directory_has_one_name() {
     let mut cluster = Cluster::alone();
@@ -42,9 +43,10 @@ fn a_joined_members_directory_has_one_name() {
     assert_eq!(refusal(&cluster, joining(second, "other"), left), None, "it is nobody's now");
 }
 
-/// Founders that found each other are known by the genesis, also before they know a directory.
+/// Initial members that used peer discovery are identified by the genesis, even before they have a
+/// registry table.
 #[test]
-fn a_founders_directory_has_one_name() {
+fn an_initial_members_directory_has_one_name() {
     let mut cluster = Cluster::start(3);
     cluster.run(Duration::from_secs(5));
     let log = cluster.log_of(1);
@@ -62,7 +64,8 @@ fn a_founders_directory_has_one_name() {
     }
 }
 
-/// The member whose name another one took is called by that name, and lost; its old directory is still known as its own.
+/// A member whose name was taken over is marked as lost under that name. Its old data directory is
+/// still recognised as its own.
 #[test]
 fn a_name_that_was_taken_says_so() {
     let mut cluster = Cluster::alone();
@@ -87,8 +90,9 @@ fn a_name_that_was_taken_says_so() {
     assert_eq!(refusal(&cluster, joining(1, "m1"), log), None);
 }
 
-/// A member is away, and another one takes its name, though there is no majority without the first. When that is back what it
-/// holds moves to the others, with its help, and it is told that its name is another's.
+/// A member is down, and another takes its name, although there is no majority without the first.
+/// When the first returns, it helps to move its replicas to the others, and learns that its name is
+/// taken.
 #[test]
 fn a_replaced_member_returns_what_it_holds() {
     let mut cluster = Cluster::alone();

@@ -1,4 +1,4 @@
-//! The number of replicas changes in a running cluster.
+//! Changes of the replication factor in a running cluster.
 
 use super::*;
 use crate::error::Refused;
@@ -30,7 +30,7 @@ impl Cluster {
         }
     }
 
-    /// The numbers that a node's application has heard of.
+    /// The replication factors that a node has reported to its application.
     fn heard(&self, node: usize) -> Vec<u32> {
         let number = |event: &Event| match event {
             Event::ReplicationChanged { replicas } => Some(*replicas),
@@ -43,7 +43,7 @@ impl Cluster {
         self.leaders(GroupId::DIRECTORY)[0]
     }
 
-    /// A wish that was on its way for long reaches the director.
+    /// Delivers a long-delayed request to the registry controller.
     fn wish_late(&mut self, serial: u64, replicas: u32) {
         let (controller, from) = (self.controller(), self.id(1));
         let wish = Message::SetReplication(Replication { serial, replicas });
@@ -78,12 +78,12 @@ fn three_become_five_and_three_again() {
 }
 
 #[test]
-fn the_next_director_and_later_members_go_by_the_number() {
+fn the_next_controller_and_later_members_use_the_factor() {
     let mut cluster = Cluster::of_five();
     cluster.set_replicas(0, 6);
     cluster.assert_replicas(5);
 
-    // It can only have the number from the store.
+    // The next controller can get the factor only from the store.
     cluster.members.iter_mut().for_each(|member| member.node.replicating = Replicating::default());
     cluster.cut_off(cluster.controller());
     cluster.run(SECOND * 5);
@@ -95,14 +95,14 @@ fn the_next_director_and_later_members_go_by_the_number() {
 }
 
 #[test]
-fn a_late_or_repeated_wish_undoes_nothing() {
+fn a_late_or_repeated_request_undoes_nothing() {
     let mut cluster = Cluster::of_five();
     let caller = (cluster.controller() + 1) % 5;
     cluster.net.loses = Some(is_wish);
     assert_eq!(cluster.call(caller, set(1)), Err(Failure::OutcomeUnknown));
     cluster.net.loses = None;
 
-    // The number that is in force already shuts the lost wish out, too.
+    // Setting the current factor again also invalidates the lost request.
     cluster.set_replicas(caller, 3);
     cluster.wish_late(1, 1);
     cluster.set_replicas(caller, 5);
@@ -111,7 +111,7 @@ fn a_late_or_repeated_wish_undoes_nothing() {
 }
 
 #[test]
-fn a_call_that_a_late_wish_overtakes_has_the_last_word() {
+fn a_call_that_a_late_request_overtakes_still_applies_last() {
     let mut cluster = Cluster::of_five();
     let caller = (cluster.controller() + 1) % 5;
     cluster.net.loses = Some(is_wish);
@@ -140,7 +140,7 @@ fn a_call_that_has_missed_its_outcome_is_not_applied_twice() {
     assert_eq!(cluster.heard(cluster.controller()), [5, 4]);
 }
 
-/// Two of the three members that are to keep a shard die in the moment before the call.
+/// Two of the three members that are to keep a shard die just before the call.
 #[test]
 fn lowering_waits_for_members_that_are_away_until_they_are_back_or_lost() {
     for comes_back in [true, false] {

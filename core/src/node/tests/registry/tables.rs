@@ -1,12 +1,12 @@
-//! What is believed of tables and of those who are not registered, and what is remembered of them.
+//! The validation of registry tables, and the tracking of unregistered members.
 
 use super::*;
 use crate::wire::message::Refusal;
 
-/// A director that was deposed and leads again must not take the answer to what it wrote before for the answer to
-/// what it writes now: the table that it would go by was never written.
+/// A controller that was deposed and leads again must not take the reply to an earlier write for
+/// that of its current write. It would adopt a table that was never written.
 #[test]
-fn an_answer_belongs_to_its_question() {
+fn a_stale_reply_is_not_taken_for_the_current_write() {
     let mut cluster = Cluster::start(4);
     cluster.run(Duration::from_secs(30));
     let leader = cluster.leaders(GroupId::DIRECTORY)[0];
@@ -44,10 +44,9 @@ fn an_answer_belongs_to_its_question() {
     assert!(seen, "what was written first was read, not replaced by what was not written");
 }
 
-/// A member that was registered and lost the genesis in a crash hears of the directory before it hears of the
-/// cluster.
+/// A registered member that lost its genesis in a crash receives a table before the genesis.
 #[test]
-fn a_table_before_the_genesis_is_put_off() {
+fn a_table_before_the_genesis_is_ignored() {
     let mut cluster = Cluster::alone();
     let place = cluster.join("m1");
     cluster.net.isolated.insert(place);
@@ -70,13 +69,13 @@ fn a_table_before_the_genesis_is_put_off() {
     assert_eq!(cluster.table(place), cluster.table(0));
 }
 
-/// What a member says of itself is bounded.
+/// The name and address that a member presents are limited.
 #[test]
 fn names_and_addresses_are_bounded() {
     let mut cluster = Cluster::alone();
     let well = cluster.join("m1");
     let bad = cluster.join("m2");
-    // No configuration allows it: another program's member may call itself so.
+    // No configuration allows this name, but another implementation could present it.
     cluster.members[bad].node.config.name = "\u{0}1".to_string();
     cluster.run(Duration::from_secs(10));
     assert!(cluster.table(0).member(cluster.id(well)).is_some());
@@ -90,9 +89,9 @@ fn names_and_addresses_are_bounded() {
     assert!(cluster.members[0].node.view().peer_faults() > 0);
 }
 
-/// Of a member that is not registered yet the latest start counts: it is what it will be judged by.
+/// An unregistered member's latest start is the one that later handshakes are checked against.
 #[test]
-fn the_latest_start_of_a_guest_counts() {
+fn the_latest_start_of_an_unregistered_member_counts() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
     let connected_peer = cluster.join("m1");
@@ -106,8 +105,8 @@ fn the_latest_start_of_a_guest_counts() {
     assert_eq!(cluster.members[0].node.boots.get(&id), Some(&boot));
 }
 
-/// Who has left and comes back on a copy of its directory is refused by those who have seen a start that the copy lacks,
-/// also after a restart of theirs; on the directory that it left it is let in.
+/// A former member that returns on a copy of its data directory is refused by peers that saw a
+/// later start, even after they restart. On its original directory it is admitted.
 #[test]
 fn a_former_member_does_not_come_back_on_a_copy() {
     for is_rolled_back in [true, false] {
@@ -131,10 +130,10 @@ fn a_former_member_does_not_come_back_on_a_copy() {
     }
 }
 
-/// A founder's start that a member saw before it knew the cluster is remembered like any other: on a copy that lacks it
-/// the founder is refused.
+/// A member also tracks an initial member's start that it saw before it knew the cluster, and
+/// refuses a copy that lacks that start.
 #[test]
-fn a_newcomer_remembers_the_start_of_who_let_it_in() {
+fn a_new_member_tracks_the_start_of_the_peer_that_admitted_it() {
     let mut cluster = Cluster::alone();
     let founder = &cluster.members[0].node;
     let (id, boot, config) = (founder.me, founder.boot, founder.config.clone());
@@ -162,7 +161,8 @@ fn a_newcomer_remembers_the_start_of_who_let_it_in() {
     assert_eq!(cluster.members[0].halt, Some(Halt::RolledBack { seen: boot }));
 }
 
-/// What another directory counted says nothing about a founder's: its id may have been somebody else's there.
+/// Starts on another data directory do not count against an initial member, because that directory
+/// may have used the same id.
 #[test]
 fn starts_on_another_directory_do_not_count() {
     for (birth, counts) in [(0, true), (1, false)] {
@@ -181,8 +181,9 @@ fn starts_on_another_directory_do_not_count() {
     }
 }
 
-/// One list of addresses may serve all members: a member that finds itself at one of them tells nobody. Another one that
-/// runs on a copy of its directory meanwhile is told of on both sides, and its address is dialled on.
+/// All members may share one address list, so a member that dials itself reports nothing. A
+/// duplicate that runs on a copy of its data directory is reported on both sides, and its address
+/// is still dialled.
 #[test]
 fn a_member_that_dials_itself_is_no_twin() {
     let mut cluster = Cluster::alone();
@@ -212,9 +213,10 @@ fn a_member_that_dials_itself_is_no_twin() {
     assert!(cluster.net.dials["m1"] > dialled + 2);
 }
 
-/// A table is taken from who is registered in it or was before, and only if it can be this cluster's.
+/// A table is accepted only from a member that is registered in it or in the previous one, and only
+/// if it can belong to this cluster.
 #[test]
-fn a_table_is_believed_from_members() {
+fn a_table_is_accepted_only_from_members() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
     let connected_peer = cluster.join("m1");
@@ -266,9 +268,10 @@ fn a_table_is_believed_from_members() {
     assert!(table.member(me).is_some());
 }
 
-/// Who asks a member that does not lead the directory hears which table it has, not all of the table.
+/// A member that does not lead the registry responds to a request with its table version, not the
+/// whole table.
 #[test]
-fn who_asks_the_wrong_one_hears_of_the_version() {
+fn a_follower_responds_to_a_change_with_its_table_version() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
     cluster.join("m2");
@@ -288,7 +291,7 @@ fn who_asks_the_wrong_one_hears_of_the_version() {
     assert_eq!(out.outputs().iter().filter(is_table).count(), 0);
 }
 
-/// Tables that come in one turn are one record, and what follows from them stands behind it.
+/// Tables that arrive in one turn share one WAL record, which precedes their consequences.
 #[test]
 fn a_batch_holds_one_table() {
     let mut cluster = Cluster::start(3);
@@ -327,7 +330,7 @@ fn a_batch_holds_one_table() {
     assert!(at(tables[0]) < dropped && dropped < made);
 }
 
-/// A snapshot that waited for others to be sent begins when those end with their group.
+/// A queued snapshot starts when the snapshots ahead of it end with their group.
 #[test]
 fn a_dropped_replica_makes_room_for_other_snapshots() {
     use crate::ids::SnapshotId;
@@ -350,9 +353,9 @@ fn a_dropped_replica_makes_room_for_other_snapshots() {
     assert_eq!(node.transfers.deadline(), None, "nothing else waits");
 }
 
-/// A member that joins through a list with its own address finds out and dials that no more.
+/// A member whose `join` list contains its own address detects that and stops dialling it.
 #[test]
-fn an_own_address_is_not_dialled_for_ever() {
+fn a_member_stops_dialling_its_own_address() {
     let mut cluster = Cluster::alone();
     let place = cluster.join("m1");
     cluster.run(Duration::from_secs(20));
@@ -363,9 +366,9 @@ fn an_own_address_is_not_dialled_for_ever() {
     assert!(cluster.net.dials["nobody"] > 20, "an address where nobody is may be somebody's later");
 }
 
-/// There is no room for ever more members that nobody registers; members and clients are not kept out by them.
+/// The number of unregistered members is limited, and they do not lock out members or clients.
 #[test]
-fn guests_are_bounded() {
+fn unregistered_members_are_bounded() {
     let mut config = settings();
     config.limits.strangers = 2;
     let mut cluster = Cluster::alone_with(config);
@@ -387,14 +390,14 @@ fn guests_are_bounded() {
     assert!(cluster.members[5].events.iter().any(is_refused));
     assert!(connected(&cluster, 1));
 
-    // One of them goes: there is room for another one.
+    // When one disconnects, there is room for another.
     cluster.net.isolated.insert(2);
     cluster.run(Duration::from_secs(20));
     assert_eq!((2..6).filter(|&connected_peer| connected(&cluster, connected_peer)).count(), 2);
 }
 
-/// Planted bug R22: a replica that was removed and comes back with what it knew before gets no vote and deposes nobody, and a
-/// new one is listened to before the table is there that names it.
+/// A removed replica that returns with its old state gets no vote and deposes no leader. A new
+/// replica is accepted before the table that lists it arrives. Covers mutation R22.
 #[test]
 fn a_removed_replica_is_not_listened_to() {
     use crate::ids::ReplicaId;
@@ -419,7 +422,7 @@ fn a_removed_replica_is_not_listened_to() {
     let to = node.groups[&group].raft.id();
     let term = node.groups[&group].raft.term();
     let mut stands = |from: Replica, term| {
-        // Nobody has heard of the leader for long: nothing else keeps it from a vote.
+        // The leader has been silent for long, so nothing else prevents a vote.
         let later = now + Duration::from_secs(60);
         let (last_index, last_term) = (crate::ids::LogIndex(1 << 40), term);
         let body = Body::Vote { last_index, last_term, transfer: true };
@@ -432,9 +435,9 @@ fn a_removed_replica_is_not_listened_to() {
     assert!(stands(next, term.next()));
 }
 
-/// A member that is forgotten while it is connected asks to be registered again over the link that it has.
+/// A member that is removed while connected registers again over its existing link.
 #[test]
-fn what_a_registered_member_called_itself_is_known_when_it_is_forgotten() {
+fn a_removed_member_registers_again_over_its_link() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
     cluster.run(Duration::from_secs(5));
@@ -446,9 +449,9 @@ fn what_a_registered_member_called_itself_is_known_when_it_is_forgotten() {
     assert_eq!((registration.id, &*registration.name), (id, "m1"));
 }
 
-/// Members on ever new directories that are never registered are forgotten when they go.
+/// Members that never register are forgotten when they disconnect.
 #[test]
-fn guests_are_forgotten() {
+fn unregistered_members_are_forgotten() {
     let mut cluster = Cluster::alone();
     cluster.join("m1");
     cluster.run(Duration::from_secs(5));
@@ -463,7 +466,7 @@ fn guests_are_forgotten() {
 }
 
 impl Cluster {
-    /// A member that joins is started again on this log; its connections break.
+    /// Restarts a joining member from this WAL state. Its connections break.
     fn rejoin(&mut self, place: usize, name: &str, log: Recovered) {
         let config = joining(place, name);
         let (worker, store) = Worker::new(MemoryStore::new(), &config.limits).unwrap();

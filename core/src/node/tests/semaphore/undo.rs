@@ -4,7 +4,7 @@ use super::*;
 use crate::call::Reply::Semaphore;
 
 const TAKEN: Result<Reply, Failure> = Ok(Semaphore(SemaphoreOutcome::Taken));
-/// As the runtime generates it, for the client.
+/// A holder name like those that the runtime generates for the client.
 const GENERATED: &str = "client/0123abcd/7";
 const CLIENT: usize = 3;
 
@@ -43,8 +43,8 @@ impl Cluster {
         token
     }
 
-    /// An acquire of the client that is applied, and whose answer is lost. The client then is
-    /// cut off.
+    /// Runs a client's acquire that is applied but whose response is lost, and then isolates the
+    /// client.
     fn unanswered(&mut self, holder: &'static str, keep: bool) -> Result<Reply, Failure> {
         self.net.loses = Some(|message| matches!(message, Message::Proposed { .. }));
         let request = self.enter(CLIENT, holder, keep);
@@ -75,7 +75,7 @@ impl Cluster {
     }
 }
 
-/// What a holder that names itself is told when its answer is lost.
+/// The error that an explicitly named holder gets when its response is lost.
 fn failure_in(format: u8) -> Result<Reply, Failure> {
     Err(if format < 6 { Failure::OutcomeUnknown } else { Failure::Deadline })
 }
@@ -152,7 +152,7 @@ fn a_waiter_that_misses_its_grant_does_not_keep_it() {
         cluster.release(1, "l", "first");
         let outcome = cluster.outcome(CLIENT, request);
         cluster.heal();
-        // Without call ids the grant stays, and the caller is told that it may.
+        // Without call ids the grant stays, and the caller gets an unknown outcome.
         let expected = if format < 6 { (Err(Failure::OutcomeUnknown), 1) } else { (TAKEN, 0) };
         assert_eq!((outcome, cluster.rows().0.len()), expected);
     }

@@ -1,4 +1,5 @@
-//! Pieces made by hand. The simulator compares whole resharded clusters with its reference model.
+//! Resharding of constructed pieces. The simulator compares whole resharded clusters with its
+//! reference model.
 
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -44,7 +45,7 @@ fn backup() -> Vec<Piece> {
         }
         piece(shard, stamp, pairs)
     };
-    // The clock of the last one is that of a shard that was resharded before.
+    // The last shard has the clock of one that was resharded before.
     [(1, 0, 5, 2), (2, 9_000, 90, 1), (3, 50, 3, 40), (4, 2_000_000_000, 1, 0)].map(shard).into()
 }
 
@@ -79,7 +80,7 @@ fn every_key_moves_to_its_shard_and_keeps_its_remaining_ttl() {
 }
 
 #[test]
-fn every_shard_counts_on_from_the_greatest_revision_and_token() {
+fn every_shard_continues_from_the_greatest_revision_and_token() {
     let (mut store, all) = (MemoryStore::default(), contents(backup().iter(), 9));
     let writes = all.into_iter().map(|(key, value)| (key, Some(value))).collect();
     store.write(WriteBatch { writes, whole: true }).unwrap();
@@ -99,7 +100,7 @@ fn the_order_of_the_old_shards_does_not_matter() {
 }
 
 #[test]
-fn keys_rise_in_each_new_shard_exactly_if_the_order_is_said_to_be_kept() {
+fn keys_ascend_in_each_new_shard_exactly_if_keeps_order_is_true() {
     for shards in [1, 2, 6, 8, 12] {
         let (mut resharder, mut keys) = (Resharder::new(4, shards).unwrap(), BTreeMap::new());
         for piece in backup().iter().flat_map(|piece| resharder.split(piece).unwrap()) {
@@ -125,7 +126,7 @@ fn a_shard_is_filled_to_its_limit_and_no_further() {
 }
 
 #[test]
-fn what_cannot_move_is_refused_and_not_dropped() {
+fn a_pair_that_cannot_move_is_refused_and_not_dropped() {
     let txn = TxnId::default();
     let put = Op::Put { partition: Bytes::from("p"), key: "k".into(), value: "v".into() };
     let prepare = TransactionCommand::Prepare { txn, patience: SECOND, ops: vec![put] };

@@ -1,4 +1,4 @@
-//! Frozen bytes of version 4, in the log and in the store. The wire's tests have the questions.
+//! Golden bytes of version 4, in the Raft log and in the store. The wire tests cover the queries.
 
 use super::*;
 use crate::shard::command::version_of;
@@ -126,7 +126,7 @@ fn heads_procs_names_blocks_and_parts_are_frozen() {
     let retention = [1, 0, 0, 1, 1, 0x80, 0x80, 0x80, 0x80, 1];
     let due = [1, 0x89, 0x80, 0x80, 0x80, 1];
     let lease = [1, 0x89, 0xb0, 0x9d, 0xc2, 0xdf, 1];
-    // Of a proc: number, offset and rules; its place and claims; its lease; its times.
+    // The fields of a proc: number, offset and rules; position and claims; lease; timestamps.
     let frozen: [(&[u8], &[&[u8]]); 6] = [
         (b"\x03\0\x02\x09\x01", &[&[9, 16, 7, 2, 2, 9, 1, 5], b"\x01\x05\x01t\0\x01\x68\x01\x01e"]),
         (b"\x06\0\x01t", &[&[2, 5, 5, 8, 101, 2], &retention, &due]),
@@ -150,7 +150,7 @@ fn heads_procs_names_blocks_and_parts_are_frozen() {
     assert_eq!(found.concat(), frozen.map(|(key, value)| (key.to_vec(), value.concat())));
 }
 
-/// Replicas of all later versions must come to it.
+/// Replicas of all later releases must compute this digest.
 #[test]
 fn the_digest_is_frozen() {
     let mut bench = history();

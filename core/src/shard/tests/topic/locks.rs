@@ -1,4 +1,4 @@
-//! Prepared parts that ack a claim or add logs.
+//! Prepared participants that ack a claim or append records.
 
 use super::*;
 use crate::shard::topic::command::ProcOp::*;
@@ -32,7 +32,7 @@ fn a_prepared_ack_pins_its_claim_until_the_decision() {
 }
 
 #[test]
-fn an_ack_after_the_time_out_is_not_prepared() {
+fn an_ack_after_the_timeout_is_not_prepared() {
     let mut bench = Bench::with_proc(rules(OnMaxReclaims::Disable));
     let id = bench.claim(1).id;
     bench.now = SECOND;
@@ -41,9 +41,9 @@ fn an_ack_after_the_time_out_is_not_prepared() {
     assert_eq!(bodies(&bench.claim(1).logs), ["a"]);
 }
 
-/// The transaction may be acknowledged already, so a later commit must stand behind its logs.
+/// The transaction may already be acknowledged, so a later append must follow its records.
 #[test]
-fn prepared_logs_lock_the_end_of_their_topic_and_keep_their_ids() {
+fn prepared_records_lock_the_end_of_their_topic_and_keep_their_ids() {
     for commits in [true, false] {
         let mut bench = Bench::new();
         let placed = Outcome::Placed { wall_ms: 100, ids: vec![id(100, 0)] };
@@ -65,7 +65,7 @@ fn prepared_logs_lock_the_end_of_their_topic_and_keep_their_ids() {
 }
 
 #[test]
-fn questions_about_the_end_wait_for_earlier_parts_only() {
+fn queries_about_the_end_wait_for_earlier_participants_only() {
     let (from, to) = (Bound::Unbounded, Bound::Unbounded);
     let range = TopicQuery::Range { from, to, reverse: true, limit: 1 };
     for query in [range, TopicQuery::Info, next("p", 1, None), inspect("p", false)] {
@@ -84,7 +84,7 @@ fn questions_about_the_end_wait_for_earlier_parts_only() {
 }
 
 #[test]
-fn logs_before_a_locked_end_are_read_and_claimed() {
+fn records_before_a_locked_end_are_read_and_claimed() {
     let mut bench = Bench::with_proc(ProcRules::default());
     bench.one(prepare(vec![append("t", &["d"])]));
     let bounds = (Bound::Unbounded, Bound::Included(Position::Seq(2)));

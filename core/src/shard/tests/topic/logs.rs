@@ -1,4 +1,4 @@
-//! Commits, clocks, retention, and what is refused.
+//! Appends, clocks, retention and refused commands.
 
 use alloc::format;
 
@@ -13,7 +13,7 @@ fn retain_for(age: u64) -> TopicCommand<Bytes> {
 }
 
 #[test]
-fn a_topic_is_born_with_its_first_log_and_never_uses_a_seq_twice() {
+fn a_topic_is_created_by_its_first_record_and_never_reuses_a_seq() {
     let mut bench = Bench::new();
     bench.change(make(Offset::All)).unwrap();
     assert_eq!(bench.ask(TopicQuery::Info), TopicAnswer::Refused(NoTopic));
@@ -29,7 +29,7 @@ fn a_topic_is_born_with_its_first_log_and_never_uses_a_seq_twice() {
 }
 
 #[test]
-fn logs_of_one_transaction_share_their_time_unless_a_topic_is_ahead() {
+fn records_of_one_transaction_share_their_time_unless_a_topic_is_ahead() {
     let mut bench = Bench::new();
     bench.commit(&["a"]);
     bench.wall_ms = 50;
@@ -67,7 +67,7 @@ fn a_wall_clock_years_ahead_ends_nothing_and_is_reported_every_ten_minutes() {
 }
 
 #[test]
-fn a_retention_removes_logs_at_their_age_and_needs_no_tick_at_rest() {
+fn a_retention_removes_records_at_their_age_and_needs_no_tick_when_idle() {
     let mut bench = Bench::new();
     bench.commit(&["a"]);
     assert_eq!(bench.news.due, None);
@@ -105,7 +105,7 @@ fn a_retention_waits_without_ticks_for_a_disabled_proc() {
 }
 
 #[test]
-fn a_tail_waits_for_its_log_also_when_that_comes_in_a_snapshot() {
+fn a_tail_waits_for_its_record_even_if_it_arrives_in_a_snapshot() {
     let (mut bench, mut behind) = (Bench::new(), Bench::new());
     for replica in [&mut bench, &mut behind] {
         assert!(!replica.begin(TopicQuery::Tail { from: 1, limit: 1 }));
@@ -144,7 +144,7 @@ fn lists_of_topics_and_procs_come_in_pages() {
 }
 
 #[test]
-fn questions_with_impossible_names_find_nothing() {
+fn queries_with_invalid_names_find_nothing() {
     let mut bench = Bench::with_proc(ProcRules::default());
     bench.one(prepare(vec![append("u", &["a"])]));
     let long = "n".repeat(300);

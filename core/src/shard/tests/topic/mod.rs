@@ -20,16 +20,17 @@ use crate::shard::topic::query::*;
 use crate::shard::transaction::command::{Op, TransactionCommand, TransactionOutcome, TxnId};
 use crate::store::View;
 
-/// A shard with its log. Each entry opens a session of its own.
+/// A shard with its Raft log. Each entry opens its own session.
 struct Bench {
     worker: Worker<MemoryStore>,
     entries: Vec<Entry>,
     version: u8,
     now: u64,
     wall_ms: u64,
-    /// Whether each entry is also applied to a snapshot, which must come to the same digest.
+    /// Whether each entry is also applied to a copy built from a snapshot, which must reach the
+    /// same digest.
     has_twin: bool,
-    /// Of the last entry.
+    /// The news of the last entry.
     news: News,
     woken: Vec<TopicAnswer>,
 }
@@ -40,7 +41,7 @@ impl Bench {
         Self { worker, entries, version: 4, now: 0, wall_ms: 100, has_twin: true, news, woken }
     }
 
-    /// The logs `a`, `b` and `c`, and a proc that has acked none.
+    /// A shard with the records `a`, `b` and `c`, and a proc that has acked none.
     fn with_proc(rules: ProcRules<Bytes>) -> Self {
         let mut bench = Self::new();
         bench.commit(&["a", "b", "c"]);
@@ -59,7 +60,7 @@ impl Bench {
         let twin = (self.has_twin && index > 1).then(|| copy_of(&mut self.worker));
         let mut done = run(&mut self.worker, [task.clone()]);
         if let Some(mut twin) = twin {
-            // The twin counts all procs, and the worker only those of topics that have changed.
+            // The copy counts all procs, and the worker only those of changed topics.
             assert_eq!(counts_in(&run(&mut twin, [task])), counts_in(&done));
             assert_eq!(standing(&twin), standing(&self.worker));
         }
@@ -111,7 +112,7 @@ impl Bench {
         ask_topic(&mut self.worker, "t", query)
     }
 
-    /// Asks a question that is not answered yet. True if it waits for a lock.
+    /// Starts a query that is not answered at once. Returns whether it waits for a lock.
     fn begin(&mut self, query: TopicQuery) -> bool {
         match &run(&mut self.worker, [question("t", query)])[..] {
             [] => false,
@@ -169,7 +170,7 @@ fn standing(worker: &Worker<MemoryStore>) -> (u64, Option<u64>) {
     (worker.states()[0].digest, worker.state(GROUP).unwrap().due())
 }
 
-/// All pairs of one kind, with the keys from the kind on.
+/// All stored pairs of one kind, with keys that start at the kind byte.
 fn stored(worker: &Worker<MemoryStore>, kind: u8) -> Vec<(Vec<u8>, Vec<u8>)> {
     let from = key::join(&worker.state(GROUP).unwrap().prefix, &[kind]);
     let mut pairs = Vec::new();
@@ -203,7 +204,7 @@ fn ask_topic<S: Store>(worker: &mut Worker<S>, topic: &str, query: TopicQuery) -
 
 type Bounds = (Bound<Position>, Bound<Position>);
 
-/// All pages of a range. A topic that is not born has no logs.
+/// All pages of a range. A topic that does not exist has no records.
 fn range_of(
     worker: &mut Worker<MemoryStore>,
     topic: &str,
@@ -287,7 +288,7 @@ fn take(offer: &Offer) -> ProcOp<Bytes> {
     ProcOp::Claim { id: offer.id, count, holder: HOLDER, timeout: offer.timeout }
 }
 
-/// Two tries of one second each.
+/// Rules that allow two attempts of 1 s each.
 fn rules(on_max_reclaims: OnMaxReclaims<Bytes>) -> ProcRules<Bytes> {
     ProcRules { max_reclaims: 2, reclaim_timeout: Some(SECOND), on_max_reclaims }
 }

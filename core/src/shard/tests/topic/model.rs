@@ -1,4 +1,5 @@
-//! Random histories against a plain list of logs, and against replicas that get them otherwise.
+//! Random histories, checked against a plain list of records and against replicas with other
+//! batching, restarts and snapshots.
 
 use alloc::collections::BTreeMap;
 use core::cmp::Ordering;
@@ -21,16 +22,16 @@ enum Act {
     /// A claim of this count, and whether it is acked or times out.
     Consume(&'static str, u32, bool),
     Destroy(&'static str),
-    /// The neighbouring topic gets a log, and a retention of this age.
+    /// Gives the neighbouring topic a record, and a retention policy with this age.
     Neighbour(u64),
 }
 
 #[derive(Default)]
 struct Model {
-    /// All logs, also the removed ones, each with its shard time.
+    /// All records, including removed ones, each with its shard time.
     logs: Vec<(Log, u64)>,
     first: usize,
-    /// Of each proc: the first log that it can still get, and its offset.
+    /// For each proc, the first record that it can still receive, and its offset.
     procs: BTreeMap<&'static str, (usize, Offset)>,
 }
 
@@ -139,14 +140,14 @@ impl Model {
         logs
     }
 
-    /// The number of kept logs, and their bytes.
+    /// The number of retained records, and their size in bytes.
     fn size(&self) -> (u64, u64) {
         let kept = &self.logs[self.first..];
         (kept.len() as u64, kept.iter().map(|(log, _)| log.body.len() as u64).sum())
     }
 }
 
-/// Whether a log is on this side of a bound.
+/// Whether a record is on this side of a bound.
 fn lies(log: &Log, side: Ordering, bound: Bound<Position>) -> bool {
     let order = |position| match position {
         Position::Id(id) => (log.id.ms, log.id.seq).cmp(&(id.ms, id.seq)),

@@ -4,7 +4,7 @@ use super::*;
 use crate::shard::topic::command::ProcOp::*;
 
 #[test]
-fn of_two_callers_with_one_offer_the_first_gets_the_logs() {
+fn of_two_callers_with_one_offer_the_first_gets_the_records() {
     let mut bench = Bench::with_proc(ProcRules::default());
     let offer = bench.offer(2);
     assert_eq!(bodies(&offer.logs), ["a", "b"]);
@@ -114,7 +114,7 @@ fn failures_in_a_row_disable_a_proc_until_it_is_resumed() {
 }
 
 #[test]
-fn a_proc_that_continues_hands_out_the_same_logs_beyond_its_limit() {
+fn a_proc_that_continues_redelivers_records_beyond_its_limit() {
     let mut bench = Bench::with_proc(rules(OnMaxReclaims::Continue));
     for reclaims in 0..5 {
         let claim = bench.claim(3);
@@ -133,7 +133,7 @@ fn a_return_is_no_failure_and_ends_no_other_holders_claim() {
 }
 
 #[test]
-fn only_the_log_that_always_fails_becomes_a_dead_letter() {
+fn only_the_record_that_always_fails_becomes_a_dead_letter() {
     let mut bench = Bench::with_proc(rules(OnMaxReclaims::DeadLetter(bytes("dead"))));
     bench.commit(&["d", "e"]);
     let bury = |id| vec![change("p", Bury(id)), append("dead", &["b"])];
@@ -173,7 +173,7 @@ fn a_token_of_a_destroyed_proc_fits_no_later_one() {
 }
 
 #[test]
-fn a_second_create_keeps_place_and_claim_and_changes_the_rules_if_asked() {
+fn a_second_create_keeps_position_and_claim_and_may_update_the_rules() {
     let mut bench = Bench::with_proc(ProcRules::default());
     bench.claim(1);
     let (before, other) = (bench.proc(), rules(OnMaxReclaims::Continue));
@@ -195,7 +195,7 @@ fn a_wait_for_a_proc_ends_with_its_last_ack() {
 }
 
 #[test]
-fn a_name_leads_to_one_topic() {
+fn a_proc_name_maps_to_one_topic() {
     let mut bench = Bench::new();
     let register = |topic| vec![on(topic, TopicOp::Register(bytes("p")))];
     let outcomes = ["t", "t", "u"].map(|topic| bench.transact(register(topic)));
@@ -209,7 +209,7 @@ fn a_name_leads_to_one_topic() {
 }
 
 #[test]
-fn a_subscription_ends_one_lease_after_its_last_renewal_and_frees_its_logs() {
+fn a_subscription_expires_after_its_lease_and_frees_its_records() {
     let mut bench = Bench::new();
     bench.transact(vec![change("~s", make(Offset::Live))]).unwrap();
     bench.commit(&["a"]);

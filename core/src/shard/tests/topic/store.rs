@@ -1,4 +1,4 @@
-//! What topics ask of the store, and what happens when it is full or damaged.
+//! The store accesses of topics, and their behaviour when the store is full or damaged.
 
 use core::cell::Cell;
 
@@ -9,13 +9,13 @@ use crate::store::{StoreError, WriteBatch};
 #[derive(Default)]
 struct Disk {
     now: MemoryStore,
-    /// What a restart finds: the state after the last whole batch.
+    /// The state after the last whole batch, which a restart recovers.
     whole: MemoryStore,
     batches: usize,
     batches_max: Option<usize>,
-    /// Only each third batch is asked to be whole.
+    /// Whether the store wants only every third batch to be whole.
     is_lazy: bool,
-    /// Gets, scans, and the keys that scans have shown.
+    /// The number of gets, scans and scanned keys.
     reads: Cell<usize>,
 }
 
@@ -69,7 +69,7 @@ impl Store for Disk {
     }
 }
 
-/// A topic with this many blocks of two logs.
+/// A topic with `count` blocks of two records each.
 fn with_blocks(count: usize) -> Bench {
     let mut bench = Bench { has_twin: false, ..Bench::new() };
     bench.all(&vec![plain(commit(&["a", "b"])); count]);
@@ -96,7 +96,7 @@ fn the_reads_of_a_claim_an_ack_and_a_commit_do_not_grow_with_the_topic() {
 }
 
 #[test]
-fn small_logs_of_a_commit_share_a_key() {
+fn small_records_of_a_commit_share_a_key() {
     for (length, count, keys) in [(100, 100, 1), (16_383, 4, 2), (16_384, 4, 4), (40_000, 2, 2)] {
         let mut bench = Bench::new();
         bench.commit(&vec![&*"x".repeat(length); count]);
@@ -105,7 +105,7 @@ fn small_logs_of_a_commit_share_a_key() {
 }
 
 #[test]
-fn removed_logs_are_dropped_bit_by_bit_also_after_a_restart_or_a_snapshot() {
+fn removed_records_are_deleted_in_steps_even_after_a_restart_or_snapshot() {
     let mut bench = with_blocks(2000);
     assert_eq!(bench.write(keep_last(3)), TopicOutcome::Collected(3997));
 
@@ -149,7 +149,7 @@ fn a_full_store_leaves_all_of_a_commit_or_nothing() {
 }
 
 #[test]
-fn a_missing_block_halts_the_member_and_is_never_passed_over() {
+fn a_missing_block_halts_the_member_and_is_never_skipped() {
     let bench = with_blocks(3);
     let mut store = bench.worker.store().clone();
     let lost = key::block(&bench.worker.state(GROUP).unwrap().prefix, b"t", 3);
@@ -163,8 +163,8 @@ fn a_missing_block_halts_the_member_and_is_never_passed_over() {
     assert!(problem.contains("missing or damaged"), "{problem}");
 }
 
-/// Each flipped bit and each cut of the topics in a snapshot is refused, or makes a state that can
-/// be loaded. That state may halt its member later, but nothing panics.
+/// Every bit flip and every truncation of the topics in a snapshot is either refused or yields a
+/// state that can be loaded. That state may halt its member later, but nothing panics.
 #[test]
 fn a_damaged_snapshot_is_refused_or_harmless() {
     let mut bench = Bench::with_proc(rules(OnMaxReclaims::DeadLetter(bytes("dead"))));

@@ -1,4 +1,4 @@
-//! What is said about semaphores.
+//! Strategies for semaphore messages.
 
 use alloc::boxed::Box;
 
@@ -21,7 +21,7 @@ fn kind() -> impl Strategy<Value = Kind> {
     prop_oneof![Just(Kind::Semaphore), Just(Kind::Lock), Just(Kind::Election), Just(Kind::Life)]
 }
 
-/// Boxed, as are the others: all by value do not fit on a test's stack.
+/// The strategies are boxed, because together they would not fit on a test's stack.
 pub(super) fn outcome() -> BoxedStrategy<Outcome> {
     let outcome = prop_oneof![
         Just(SemaphoreOutcome::Created),

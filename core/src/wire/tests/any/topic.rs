@@ -1,4 +1,4 @@
-//! What is said about topics and procs. Each strategy builds all variants and picks one.
+//! Strategies for topic and proc messages. Each builds all variants and picks one.
 
 use alloc::vec::Vec;
 use core::ops::Bound;

@@ -1,4 +1,4 @@
-//! What is said about backups, since version 5 of the protocol.
+//! Golden bytes of backup messages, since protocol version 5.
 
 use alloc::vec;
 use alloc::vec::Vec;

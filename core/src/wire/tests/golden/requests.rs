@@ -1,4 +1,4 @@
-//! The talk about requests.
+//! Golden bytes of the request protocol.
 
 use alloc::boxed::Box;
 use alloc::vec;

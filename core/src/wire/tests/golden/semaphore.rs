@@ -1,4 +1,4 @@
-//! What is said about semaphores, since version 2 of the protocol.
+//! Golden bytes of semaphore messages, since protocol version 2.
 
 use alloc::boxed::Box;
 use alloc::vec;

@@ -1,4 +1,4 @@
-//! What is said about topics and procs, since version 4 of the protocol.
+//! Golden bytes of topic and proc messages, since protocol version 4.
 
 use alloc::vec;
 use alloc::vec::Vec;

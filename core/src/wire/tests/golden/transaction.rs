@@ -1,4 +1,4 @@
-//! What is said about transactions, since version 3 of the protocol.
+//! Golden bytes of transaction messages, since protocol version 3.
 
 use alloc::vec;
 use alloc::vec::Vec;
