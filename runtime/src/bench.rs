@@ -1,5 +1,5 @@
-//! Parts of the library for its own benchmarks, which cannot reach them otherwise. Nobody else's: not in the
-//! documentation, without any promise.
+//! Internals exposed for the library's own benchmarks. They are not public API and have no
+//! stability guarantee.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::sys::fd_retry::FdRetry;
 use crate::sys::mailbox::{Mailbox, Taken};
 use crate::wal::{self, Files, WalTask, Writer};
 
-/// The log thread of a node without the node. Dropped, it ends.
+/// A standalone WAL thread. Dropping it stops the thread.
 pub struct LogThread {
     shared: Arc<Shared>,
     tasks: Arc<Mailbox<WalTask>>,
@@ -28,7 +28,7 @@ pub struct LogThread {
 }
 
 impl LogThread {
-    /// Starts it on a directory without a log.
+    /// Starts the thread on a directory that has no WAL.
     #[must_use]
     pub fn start(dir: &Path) -> Self {
         let shared = Arc::new(Shared::new(Options::default()));
@@ -41,26 +41,26 @@ impl LogThread {
         Self { shared, tasks, thread: Some(thread), taken: Vec::new() }
     }
 
-    /// Hands it a batch, as the core thread does.
+    /// Submits a batch, as the core thread does.
     pub fn append(&self, batch: Batch) {
         self.tasks.push_all(&mut vec![WalTask::Append(batch)]);
     }
 
-    /// Waits until it says how far the log is durable.
+    /// Waits until the thread reports the sequence number up to which the WAL is durable.
     ///
     /// # Errors
-    /// The log has failed; says why.
+    /// The WAL has failed. The error gives the cause.
     pub fn stored(&mut self) -> Result<LogSeq, String> {
         let mut stored = None;
         while stored.is_none() {
             if self.shared.inbox.take(&mut self.taken, None) == Taken::Closed {
-                return Err(String::from("the log thread has ended"));
+                return Err(String::from("the WAL thread has ended"));
             }
             for item in self.taken.drain(..) {
                 match item {
                     Item::Stored { upto } => stored = Some(upto),
                     Item::Input(Input::LogFailed { problem }) => return Err(problem),
-                    // Nothing else reaches a node that is only its log.
+                    // A standalone WAL thread sends no other item.
                     Item::Connected { .. }
                     | Item::Messages { .. }
                     | Item::Disconnected { .. }
@@ -88,16 +88,16 @@ impl Drop for LogThread {
     fn drop(&mut self) {
         self.tasks.close();
         if let Some(thread) = self.thread.take() {
-            // It catches its own panics.
+            // The thread catches its own panics.
             drop(thread.join());
         }
     }
 }
 
-/// Reads a log, as a node that opens does first: what comes of it is all that Raft needs.
+/// Recovers a WAL, as a node does at startup. The result has all the state that Raft needs.
 ///
 /// # Errors
-/// It cannot be read or trusted.
+/// The WAL is unreadable or damaged.
 pub fn recover(log: &Path) -> Result<Recovered, OpenError> {
     Segments::of(log)?.recover()
 }

@@ -1,8 +1,9 @@
-//! One library that makes a program a member of a cluster.
+//! An embeddable clustering library: SWIM membership, a hash ring, Raft-replicated key-value
+//! partitions, two-phase-commit transactions, semaphores with fencing tokens, and topics.
 //!
-//! A program that opens a [`Node`] is a member: no server to install, no coordinator. Alone it is
-//! its own majority, and everything works, on disk, without a network. With two more it is a
-//! cluster that survives the loss of any one of them, and no call changes.
+//! A program that opens a [`Node`] is a cluster member. There is no server or coordinator to
+//! install. A single member is its own majority, so every feature works on disk without a network.
+//! Three members form a cluster that survives the loss of any one of them, with the same API.
 //!
 //! ```
 //! use libring::{Data, Node, Options, Range};
@@ -30,35 +31,38 @@
 //! # }
 //! ```
 //!
-//! Three members are the same with `members` set to the same three names and addresses on all of
-//! them, each with its own name and directory. A program that only wants to call is a client:
+//! For a cluster of three, set `members` to the same three names and addresses on every member, and
+//! give each its own name and data directory. A program that only makes calls is a client: set
 //! `client: true` and `join`.
 //!
-//! # Promises
+//! # Guarantees
 //!
-//! - Calls on a [`Partition`] are linearizable unless they say otherwise. An acknowledged write
-//!   survives power loss of any minority and, after restart, of all members (with [`Data::Dir`]).
-//! - Every call ends within its deadline. After an error the caller knows whether the call
-//!   certainly did not happen or may have: [`Error::is_outcome_unknown`].
-//! - Memory is bounded: calls in flight, messages from peers, queues to peers. Past a limit a call
-//!   is refused with [`Refused::Full`], a peer waits in its socket, or its connection is closed.
-//! - A member that cannot keep its promises (its disk failed, its directory was rolled back) halts:
-//!   it writes nothing more, answers every call, and says why: [`Node::halted`].
+//! - Calls on a [`Partition`] are linearizable unless documented otherwise. An acknowledged write
+//!   survives power loss on any minority and, after a restart, on all members (with [`Data::Dir`]).
+//! - Every call ends within its deadline. After an error, [`Error::is_outcome_unknown`] reports
+//!   whether the call may have taken effect or certainly did not.
+//! - Memory use is bounded for calls in flight, incoming messages and send queues. At a limit, a
+//!   call is rejected with [`Refused::Full`], a peer's socket is no longer read, or its connection
+//!   is closed.
+//! - A member that cannot keep these guarantees (its disk failed, or its data directory was rolled
+//!   back) halts. It stops writing, fails every call, and reports the cause through
+//!   [`Node::halted`].
 //!
 //! # Threads
 //!
-//! A node has its own threads, so that calls may come from any executor: one decides (the core
-//! thread), one writes the log, one works on the store and one helps it, and few serve sockets. All
-//! of them end with the node.
+//! A node has its own threads, so calls may come from any executor. The core thread runs the
+//! protocols, one thread writes the WAL, one runs the store, two flush and merge the store's
+//! tables, and a few serve sockets. All of them end with the node.
 //!
-//! A node logs by `tracing`: to the subscriber of the process, or to its own ([`Options::logger`]).
+//! A node logs through `tracing`, to the global subscriber or to its own ([`Options::logger`]).
 //!
 //! # Limits
 //!
-//! - Without [`Options::keys`] or [`Options::secret`] connections are neither encrypted nor
-//!   authenticated, and nodes listen on loopback addresses only, unless [`Options::insecure`] is
+//! - Without [`Options::keys`] or [`Options::secret`], connections are neither encrypted nor
+//!   authenticated, and nodes listen only on loopback addresses unless [`Options::insecure`] is
 //!   set.
-//! - The store holds open scans' snapshots; what they see is not reclaimed before they end.
+//! - An open scan pins a snapshot of the store. The snapshot's disk space is not reclaimed until
+//!   the scan ends.
 //!
 //! # Source
 //!

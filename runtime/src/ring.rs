@@ -1,4 +1,4 @@
-//! The hash ring: who owns a key, and word of when that changes.
+//! The hash ring: key ownership, and notifications when it changes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,72 +16,77 @@ pub use crate::shared::tracks::Tracked;
 use crate::shared::tracks::{Queue, Tracking};
 use crate::sys::coop::on_any_executor;
 
-/// The ring of the members that are alive, as far as this node knows. Two nodes that know the same members alive give
-/// the same answers; while news of a change is under way they may differ. Nothing here needs a majority.
+/// The hash ring of the members that this node considers alive. Nodes that agree on the live
+/// members agree on ownership; they may disagree while a change propagates. None of these calls
+/// needs a majority.
 impl Node {
-    /// The ring at this moment. It does not change any more: look many keys up in it.
+    /// Returns an immutable snapshot of the ring, for consistent lookups of many keys.
     #[must_use]
     pub fn ring(&self) -> Arc<Placement> {
         self.inner.shared().events.placement()
     }
 
-    /// The slot of a key, in `0..`[`SLOTS`](crate::SLOTS): the same on every member and in every language.
+    /// The slot of a key, in `0..`[`SLOTS`](crate::SLOTS): the same on every member and in every
+    /// language.
     #[must_use]
     pub fn slot(&self, key: impl AsRef<[u8]>) -> u32 {
         u32::from(slot_of(key.as_ref()))
     }
 
-    /// The owner of a key; none when no member is alive that may own one.
+    /// The owner of a key, or `None` if no eligible member is alive.
     #[must_use]
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<MemberId> {
         self.ring().owner_of(key.as_ref())
     }
 
-    /// The first `count` members in line for a key, its owner first; all if there are fewer.
+    /// The first `count` members in line for a key, starting with its owner. Returns all of them if
+    /// there are fewer.
     #[must_use]
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<MemberId> {
         self.ring().owners(slot_of(key.as_ref()), count)
     }
 
-    /// The first `count` members in line for the keys of a slot, its owner first.
+    /// The first `count` members in line for a slot, starting with its owner.
     #[must_use]
     pub fn slot_owners(&self, slot: u16, count: usize) -> Vec<MemberId> {
         self.ring().owners(slot, count)
     }
 
-    /// The first in line for a key that is neither its owner nor in `skip`.
+    /// The first member in line for a key that is neither its owner nor in `skip`.
     #[must_use]
     pub fn next(&self, key: impl AsRef<[u8]>, skip: &[MemberId]) -> Option<MemberId> {
         self.ring().next(slot_of(key.as_ref()), skip)
     }
 
-    /// True when this member owns a key.
+    /// Whether this member owns the key.
     #[must_use]
     pub fn is_mine(&self, key: impl AsRef<[u8]>) -> bool {
         self.owner(key) == Some(self.whoami())
     }
 
-    /// Waits for the moment when a key leaves this member.
+    /// Tracks a key that this member owns, to report when it moves to another member.
     ///
     /// # Errors
-    /// [`Error::Track`]: this member does not own the key, or too many are tracked. The node has ended.
+    /// [`Error::Track`] if this member does not own the key or too many keys are tracked. Also
+    /// fails if the node has stopped.
     pub async fn track(&self, key: impl AsRef<[u8]>) -> Result<Track, Error> {
         self.await_change(key.as_ref(), Awaited::Leaving).await
     }
 
-    /// As [`Node::track`], and also tells who is the next in line: the present one at once, if there is one, then each
-    /// other that becomes it.
+    /// Like [`Node::track`], but also reports the next member in line: the current one immediately,
+    /// if there is one, and then each change.
     ///
     /// # Errors
-    /// As [`Node::track`].
+    /// The same as [`Node::track`].
     pub async fn track_with_replica(&self, key: impl AsRef<[u8]>) -> Result<Track, Error> {
         self.await_change(key.as_ref(), Awaited::LeavingOrNext).await
     }
 
-    /// Waits for the moment when this member becomes owner of a key.
+    /// Tracks a key that this member does not own, to report when it becomes the owner.
     ///
     /// # Errors
-    /// [`Error::Track`]: this member owns the key already, or too many are tracked. The node has ended.
+    /// [`Error::Track`] if this member already owns the key or too many keys are tracked. Also
+    /// fails if the node has stopped.
     pub async fn replica(&self, key: impl AsRef<[u8]>) -> Result<Track, Error> {
         self.await_change(key.as_ref(), Awaited::Coming).await
     }
@@ -106,7 +111,7 @@ fn closed() -> Error {
     Error::Failed(ring_core::call::Failure::Closed { maybe: false })
 }
 
-/// A key that is tracked. Dropped, it is tracked no more.
+/// A tracked key. Dropping it stops the tracking.
 pub struct Track {
     id: TrackId,
     awaited: Awaited,
@@ -116,10 +121,10 @@ pub struct Track {
 }
 
 impl Track {
-    /// What happens next; none when nothing follows any more. To drop the future loses nothing.
+    /// Waits for the next notification. Returns `None` when no more can follow. Cancel safe.
     pub async fn next(&mut self) -> Option<Tracked> {
         while !self.over {
-            // Before the look: a word in between is not lost.
+            // Register before checking the queue, so that no notification is lost in between.
             let more = self.queue.more();
             let (tracked, ended) = self.queue.take();
             if let Some(tracked) = tracked {
@@ -148,7 +153,7 @@ impl fmt::Debug for Track {
 impl Drop for Track {
     fn drop(&mut self) {
         if !self.over {
-            // A node that has ended tracks nothing.
+            // This fails only if the node has stopped, which ends all tracking.
             let _ = self.inner.shared().inbox.put(Item::Untrack(self.id), 0);
         }
     }

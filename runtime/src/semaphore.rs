@@ -22,28 +22,29 @@ use crate::shared::calls::wrong;
 use crate::shared::leases::Held;
 use crate::sys::coop::on_any_executor;
 
-/// A semaphore: so many may hold it at once, and others wait for their turn, first come, first
-/// served. Cheap to clone.
+/// A distributed counting semaphore. It has a fixed number of permits and serves waiters in FIFO
+/// order. Cheap to clone.
 ///
-/// What is held is a [`Lease`]: this node renews it, and when the process dies or is cut off it
-/// ends by itself after [`Semaphore::with_lease`] (10 s). Errors are those of [`Error`]; what the
-/// semaphore itself says is [`Error::Semaphore`].
+/// A permit is held as a [`Lease`], which this node renews. If the process dies or is disconnected,
+/// the lease expires after the duration set by [`Semaphore::with_lease`] (default: 10 s). Calls
+/// fail with an [`Error`]; errors specific to semaphores are [`Error::Semaphore`].
 #[derive(Clone, Debug)]
 pub struct Semaphore {
     place: Place,
     permits: Option<u32>,
 }
 
-/// A read/write lock: one holder alone, or several that share it. Cheap to clone.
+/// A distributed read/write lock, with one exclusive holder or several shared holders. Cheap to
+/// clone.
 ///
-/// Waiters are served in the order in which they came, so that nobody starves. See [`Semaphore`]
-/// for leases and errors.
+/// Waiters are served in FIFO order, so none starves. See [`Semaphore`] for leases and errors.
 #[derive(Clone, Debug)]
 pub struct Lock {
     place: Place,
 }
 
-/// An election: at most one of those who stand leads, and everybody can see who. Cheap to clone.
+/// A leader election. At most one candidate leads at a time, and any node can observe the leader.
+/// Cheap to clone.
 ///
 /// See [`Semaphore`] for leases and errors.
 #[derive(Clone, Debug)]
@@ -51,7 +52,7 @@ pub struct Election {
     place: Place,
 }
 
-/// What is common to all of them.
+/// The state common to semaphore, lock and election handles.
 #[derive(Clone, Debug)]
 struct Place {
     node: Arc<Inner>,
@@ -60,11 +61,11 @@ struct Place {
     wait: Duration,
 }
 
-/// A permit, a lock or a leadership that this node holds and renews. To drop it gives it back.
+/// A permit, lock or leadership that this node holds and renews. Dropping the lease releases it.
 ///
-/// A holder that was stopped for longer than its lease may go on before it notices. A resource that
-/// must not be touched by two holders takes the [token](Lease::token) with each access and refuses
-/// one that is lower than the last it saw.
+/// A holder that is paused for longer than its lease may resume work before it notices the loss. To
+/// protect a resource, pass the [fencing token](Lease::token) with each access, and have the
+/// resource reject any token lower than the last one it saw.
 pub struct Lease {
     shared: Arc<Shared>,
     name: Arc<str>,
@@ -73,27 +74,27 @@ pub struct Lease {
     released: bool,
 }
 
-/// What a holder has that names itself and renews by itself.
+/// A lease of a named holder, which the application must renew itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Holding {
-    /// A fencing token: greater than that of any holder before.
+    /// The fencing token, which is greater than that of any earlier holder.
     pub token: Token,
-    /// How much longer it may be relied on, from the moment of the answer.
+    /// The remaining validity of the lease, measured from the response.
     pub left: Duration,
 }
 
-/// Who leads.
+/// The leader of an election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
-    /// What it lets others read: an address, say.
+    /// The value that the leader published, such as its address.
     pub value: Bytes,
-    /// Its token: greater than that of any leader before.
+    /// The fencing token, which is greater than that of any earlier leader.
     pub token: Token,
     /// The holder's name.
     pub holder: Bytes,
 }
 
-/// Follows who leads.
+/// A stream of the leader changes of an election.
 #[derive(Debug)]
 pub struct Observer {
     place: Place,
@@ -101,33 +102,32 @@ pub struct Observer {
 }
 
 impl Node {
-    /// A semaphore. With a number of permits it is made when it is first used; without, it must
-    /// exist.
+    /// Returns a handle to a semaphore. With `permits`, the first use creates the semaphore;
+    /// without, it must already exist.
     ///
-    /// A name that begins with `{partition}` lives in the shard of that partition.
+    /// A name that begins with `{partition}` is stored in the shard of that partition.
     #[must_use]
     pub fn semaphore(&self, name: &str, permits: impl Into<Option<u32>>) -> Semaphore {
         Semaphore { place: Place::new(self, name), permits: permits.into() }
     }
 
-    /// A read/write lock. It need not be made.
+    /// Returns a handle to a read/write lock. A lock does not need to be created.
     #[must_use]
     pub fn lock(&self, name: &str) -> Lock {
         Lock { place: Place::new(self, name) }
     }
 
-    /// An election. It need not be made.
+    /// Returns a handle to an election. An election does not need to be created.
     #[must_use]
     pub fn election(&self, name: &str) -> Election {
         let place = Place { wait: A_YEAR, ..Place::new(self, name) };
         Election { place }
     }
 
-    /// The semaphores, locks and elections for which most wait now, those with the most waiters
-    /// first.
+    /// Lists the most contended semaphores, locks and elections, in descending order of waiters.
     ///
     /// # Errors
-    /// A shard did not answer within the default deadline, or this node has ended.
+    /// Fails if a shard does not respond within the default deadline, or if this node has stopped.
     pub async fn contended(&self) -> Result<Vec<SemaphoreInfo>, Error> {
         let shared = &self.inner.shared;
         let mut asked = Vec::new();
@@ -150,27 +150,27 @@ impl Node {
 }
 
 impl Semaphore {
-    /// The same semaphore, whose leases last this long without being renewed: 100 ms to 24 hours.
+    /// Sets how long a lease lasts without renewal, from 100 ms to 24 hours.
     #[must_use]
     pub fn with_lease(mut self, lease: Duration) -> Self {
         self.place.lease = lease;
         self
     }
 
-    /// The same semaphore, whose callers wait this long for their turn.
+    /// Sets how long a call waits for a permit.
     #[must_use]
     pub fn with_wait(mut self, wait: Duration) -> Self {
         self.place.wait = wait;
         self
     }
 
-    /// Makes it, unless it exists with as many permits.
+    /// Creates the semaphore. Also succeeds if it exists with the same number of permits.
     ///
     /// # Errors
-    /// [`SemaphoreError::Exists`] when it has another number; see [`Semaphore`].
+    /// [`SemaphoreError::Exists`] if it has a different number of permits. See also [`Semaphore`].
     pub async fn create(&self) -> Result<(), Error> {
         let Some(permits) = self.permits else {
-            let what = "a semaphore that is to be made without a number of permits";
+            let what = "creating a semaphore without a number of permits";
             return Err(Refused::Invalid { what }.into());
         };
         let reply = self.place.call(SemaphoreAction::Create { permits }).await?;
@@ -180,12 +180,12 @@ impl Semaphore {
     /// Waits for a permit.
     ///
     /// # Errors
-    /// [`SemaphoreError::Taken`] when its turn did not come in time; see [`Semaphore`].
+    /// [`SemaphoreError::Taken`] if the wait times out. See also [`Semaphore`].
     pub async fn acquire(&self) -> Result<Lease, Error> {
         self.place.acquire(self.want(), self.place.wait, Bytes::new()).await
     }
 
-    /// A permit if one is free.
+    /// Acquires a permit if one is free, without waiting.
     ///
     /// # Errors
     /// See [`Semaphore`].
@@ -193,21 +193,23 @@ impl Semaphore {
         self.place.try_acquire(self.want()).await
     }
 
-    /// Runs something while it holds a permit. When the lease is lost it is cancelled, that is
-    /// dropped where it waits.
+    /// Runs `work` while holding a permit. If the lease is lost, `work` is cancelled by dropping
+    /// its future.
     ///
     /// # Errors
-    /// [`SemaphoreError::Lost`] when it was cancelled; see [`Semaphore::acquire`].
+    /// [`SemaphoreError::Lost`] if `work` was cancelled. See also [`Semaphore::acquire`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease) -> T) -> Result<T, Error> {
         self.acquire().await?.run(work).await
     }
 
-    /// Takes a permit for a holder that names itself, and renews by itself. One that asks again
-    /// gets what it has, also from another process. Two tasks must not share a name. A call that
-    /// fails or is dropped never ends a lease that another call has returned.
+    /// Acquires a permit for a named holder. The application must renew the lease itself.
+    ///
+    /// The call is idempotent: repeating it with the same name, even from another process, returns
+    /// the existing permit. Two tasks must therefore not share a name. A call that fails or is
+    /// dropped never ends a lease that another call has returned.
     ///
     /// # Errors
-    /// [`SemaphoreError::Taken`] when its turn did not come in time; see [`Semaphore`].
+    /// [`SemaphoreError::Taken`] if the wait times out. See also [`Semaphore`].
     pub async fn acquire_as(&self, holder: impl Into<Bytes>) -> Result<Holding, Error> {
         let action = SemaphoreAction::Acquire {
             holder: holder.into(),
@@ -223,10 +225,10 @@ impl Semaphore {
         self.place.holding(&reply)
     }
 
-    /// Makes a lease last from now on. It never shortens one.
+    /// Renews a lease for its full duration, starting now. Renewal never shortens a lease.
     ///
     /// # Errors
-    /// [`SemaphoreError::NotHeld`] or [`SemaphoreError::Fenced`] when it is over; see
+    /// [`SemaphoreError::NotHeld`] or [`SemaphoreError::Fenced`] if the lease has ended. See also
     /// [`Semaphore`].
     pub async fn renew(&self, holder: impl Into<Bytes>, token: Token) -> Result<Holding, Error> {
         let (holder, lease) = (holder.into(), self.place.lease);
@@ -235,11 +237,11 @@ impl Semaphore {
         self.place.holding(&self.place.call_within(action, deadline).await?)
     }
 
-    /// Gives a permit back. False: the holder had none any more.
+    /// Releases a permit. Returns false if the holder no longer had one.
     ///
     /// # Errors
-    /// [`SemaphoreError::Fenced`] when its lease had ended and somebody else has had its turn; see
-    /// [`Semaphore`].
+    /// [`SemaphoreError::Fenced`] if the lease expired and another holder has been granted one
+    /// since. See also [`Semaphore`].
     pub async fn release(&self, holder: impl Into<Bytes>, token: Token) -> Result<bool, Error> {
         let action = SemaphoreAction::Release { holder: holder.into(), token: Some(token) };
         let reply = self.place.call(action).await?;
@@ -249,19 +251,19 @@ impl Semaphore {
         is(&reply, &SemaphoreOutcome::Released).map(|()| true)
     }
 
-    /// Who holds it and how many wait.
+    /// Returns the holders and the number of waiters.
     ///
     /// # Errors
-    /// [`SemaphoreError::NotFound`]; see [`Semaphore`].
+    /// [`SemaphoreError::NotFound`] if the semaphore does not exist. See also [`Semaphore`].
     pub async fn read(&self) -> Result<SemaphoreInfo, Error> {
         self.place.read().await
     }
 
-    /// Removes it. Waiters are told; permits that are out count until they end, also for a new
-    /// semaphore of this name.
+    /// Removes the semaphore and fails its waiters. Outstanding permits still count until their
+    /// leases end, even against a new semaphore of the same name.
     ///
     /// # Errors
-    /// [`SemaphoreError::NotFound`]; see [`Semaphore`].
+    /// [`SemaphoreError::NotFound`] if the semaphore does not exist. See also [`Semaphore`].
     pub async fn destroy(&self) -> Result<(), Error> {
         let reply = self.place.call(SemaphoreAction::Destroy).await?;
         is(&reply, &SemaphoreOutcome::Destroyed)
@@ -273,37 +275,37 @@ impl Semaphore {
 }
 
 impl Lock {
-    /// The same lock, whose leases last this long without being renewed: 100 ms to 24 hours.
+    /// Sets how long a lease lasts without renewal, from 100 ms to 24 hours.
     #[must_use]
     pub fn with_lease(mut self, lease: Duration) -> Self {
         self.place.lease = lease;
         self
     }
 
-    /// The same lock, whose callers wait this long for their turn.
+    /// Sets how long a call waits for the lock.
     #[must_use]
     pub fn with_wait(mut self, wait: Duration) -> Self {
         self.place.wait = wait;
         self
     }
 
-    /// Waits until it holds the lock alone.
+    /// Waits for the lock in exclusive mode.
     ///
     /// # Errors
-    /// [`SemaphoreError::Taken`] when its turn did not come in time; see [`Semaphore`].
+    /// [`SemaphoreError::Taken`] if the wait times out. See also [`Semaphore`].
     pub async fn exclusive(&self) -> Result<Lease, Error> {
         self.place.acquire(Want::Exclusive, self.place.wait, Bytes::new()).await
     }
 
-    /// Waits until it holds the lock beside others that share it.
+    /// Waits for the lock in shared mode.
     ///
     /// # Errors
-    /// As [`Lock::exclusive`].
+    /// The same as [`Lock::exclusive`].
     pub async fn shared(&self) -> Result<Lease, Error> {
         self.place.acquire(Want::Shared, self.place.wait, Bytes::new()).await
     }
 
-    /// The lock alone, if it is free.
+    /// Acquires the lock in exclusive mode if it is free, without waiting.
     ///
     /// # Errors
     /// See [`Semaphore`].
@@ -311,7 +313,8 @@ impl Lock {
         self.place.try_acquire(Want::Exclusive).await
     }
 
-    /// The lock beside others that share it, if nobody has it alone or waits for it.
+    /// Acquires the lock in shared mode if it has no exclusive holder and no waiter, without
+    /// waiting.
     ///
     /// # Errors
     /// See [`Semaphore`].
@@ -319,43 +322,42 @@ impl Lock {
         self.place.try_acquire(Want::Shared).await
     }
 
-    /// Runs something while it holds the lock alone. When the lease is lost it is cancelled, that
-    /// is dropped where it waits.
+    /// Runs `work` while holding the lock in exclusive mode. If the lease is lost, `work` is
+    /// cancelled by dropping its future.
     ///
     /// # Errors
-    /// [`SemaphoreError::Lost`] when it was cancelled; see [`Lock::exclusive`].
+    /// [`SemaphoreError::Lost`] if `work` was cancelled. See also [`Lock::exclusive`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease) -> T) -> Result<T, Error> {
         self.exclusive().await?.run(work).await
     }
 
-    /// Who holds it and how many wait.
+    /// Returns the holders and the number of waiters.
     ///
     /// # Errors
-    /// [`SemaphoreError::NotFound`] when nobody holds it; see [`Semaphore`].
+    /// [`SemaphoreError::NotFound`] if the lock has no holder. See also [`Semaphore`].
     pub async fn read(&self) -> Result<SemaphoreInfo, Error> {
         self.place.read().await
     }
 }
 
 impl Election {
-    /// The same election, whose leader is given up this long after it was heard last: 100 ms to 24
-    /// hours.
+    /// Sets how long a leadership lasts without renewal, from 100 ms to 24 hours.
     #[must_use]
     pub fn with_lease(mut self, lease: Duration) -> Self {
         self.place.lease = lease;
         self
     }
 
-    /// The same election, in which who stands gives up after this time. Without, it stands until it
-    /// leads or is dropped.
+    /// Sets how long a candidate waits to become leader. By default it waits until it leads or its
+    /// future is dropped.
     #[must_use]
     pub fn with_wait(mut self, wait: Duration) -> Self {
         self.place.wait = wait;
         self
     }
 
-    /// Stands for election, and resolves when it leads. Everybody can read its value. To resign,
-    /// release or drop the lease.
+    /// Stands for election and resolves once this candidate is the leader. Any node can then read
+    /// `value`. To resign, release or drop the lease.
     ///
     /// # Errors
     /// See [`Semaphore`].
@@ -363,27 +365,28 @@ impl Election {
         self.place.acquire(Want::Lead, self.place.wait, value.into()).await
     }
 
-    /// Follows who leads: the first answer says who does now.
+    /// Observes leader changes. The first result is the current leader.
     #[must_use]
     pub fn observe(&self) -> Observer {
         Observer { place: self.place.clone(), known: None }
     }
 
-    /// Who leads and how many stand for election.
+    /// Returns the leader and the number of candidates.
     ///
     /// # Errors
-    /// [`SemaphoreError::NotFound`] when nobody does; see [`Semaphore`].
+    /// [`SemaphoreError::NotFound`] if there is no leader or candidate. See also [`Semaphore`].
     pub async fn read(&self) -> Result<SemaphoreInfo, Error> {
         self.place.read().await
     }
 }
 
 impl Observer {
-    /// Who leads, or none, as soon as that is another than the last answer said. Leaders in between
-    /// may be left out. It waits through an outage of any length, and the future may be dropped.
+    /// Waits until the leader differs from the previous result, and returns it (`None` for no
+    /// leader). Intermediate leaders may be skipped. The call waits through an outage of any length
+    /// and is cancel safe.
     ///
     /// # Errors
-    /// The node has ended, the call is not allowed, or the cluster was replaced by another.
+    /// The node has stopped, the call is not permitted, or the cluster was replaced by another.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         loop {
             let action = SemaphoreAction::Leader { known: self.known };
@@ -417,40 +420,41 @@ impl Lease {
         &self.name
     }
 
-    /// A fencing token: greater than that of any holder before.
+    /// The fencing token, which is greater than that of any earlier holder.
     #[must_use]
     pub fn token(&self) -> Token {
         self.held.token
     }
 
-    /// The name that this node gave to its holder.
+    /// The holder name that this node generated for the lease.
     #[must_use]
     pub fn holder(&self) -> &Bytes {
         &self.holder
     }
 
-    /// How much longer it may be relied on, if it is not renewed; zero: it is lost.
+    /// The remaining validity of the lease without renewal. Zero means that it is lost.
     #[must_use]
     pub fn left(&self) -> Duration {
         self.held.until().since(self.shared.clock.instant())
     }
 
-    /// Whether it may still be relied on.
+    /// Whether the lease is still valid.
     #[must_use]
     pub fn is_held(&self) -> bool {
         !self.left().is_zero()
     }
 
-    /// Resolves when the lease is lost, a moment before somebody else can have it: a tenth of the
-    /// lease, a second at most.
+    /// Resolves when the lease is lost. This precedes any grant to another holder by a tenth of the
+    /// lease duration, at most 1 s.
     pub async fn lost(&self) {
         self.held.lost().await;
     }
 
-    /// Gives it back, and resolves when the next holder can have it.
+    /// Releases the lease, and resolves once it can be granted to the next holder.
     ///
     /// # Errors
-    /// It was lost before, or that is not known; it ends with its lease then.
+    /// Fails if the lease was already lost or the outcome is unknown. The lease then ends by
+    /// expiry.
     pub async fn release(mut self) -> Result<(), Error> {
         let (answer, answered) = oneshot::channel();
         self.submit_release(move |result| drop(answer.send(result)))?;
@@ -458,18 +462,18 @@ impl Lease {
         is(&reply, &SemaphoreOutcome::Released)
     }
 
-    /// Runs something under it, and gives it back. When the lease is lost the work is cancelled,
-    /// that is dropped where it waits.
+    /// Runs `work` under the lease, then releases the lease. If the lease is lost, `work` is
+    /// cancelled by dropping its future.
     ///
     /// # Errors
-    /// [`SemaphoreError::Lost`] when it was cancelled.
+    /// [`SemaphoreError::Lost`] if `work` was cancelled.
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Error> {
         let done = tokio::select! {
             biased;
             () = self.lost() => return Err(SemaphoreError::Lost.into()),
             done = work(&self) => done,
         };
-        // What the work came to counts; a lease that was not given back ends by itself.
+        // Return the work's result even if the release fails: the lease then expires.
         let _: Result<(), Error> = self.release().await;
         Ok(done)
     }
@@ -491,7 +495,7 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         if !self.released {
-            // The node has ended otherwise, and with it what it held.
+            // This fails only if the node has stopped, which also ends its leases.
             let _: Result<(), Error> = self.submit_release(drop);
         }
     }
@@ -558,7 +562,7 @@ impl Place {
                     let held = shared.events.held.add(holder.clone(), token, until);
                     Ok(Lease { shared, name, holder, held, released: false })
                 });
-                // If nobody waits any more the lease is dropped here, and given back.
+                // If the caller is gone, the lease is dropped here and thereby released.
                 let _: Result<(), Result<Lease, Error>> = answer.send(result);
             }
         };
@@ -588,7 +592,8 @@ impl Place {
     }
 }
 
-/// A name that no other holder has: it says who it is, so that people can see who holds something.
+/// Generates a unique holder name. It includes the node's name, so that operators can identify the
+/// holder.
 pub(crate) fn new_holder(shared: &Shared) -> Bytes {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let number = LAST.fetch_add(1, Ordering::Relaxed);
@@ -615,21 +620,21 @@ impl Drop for Leaver<'_> {
     }
 }
 
-/// Whether the reply is the one that was hoped for.
+/// Succeeds if the reply is the expected outcome.
 fn is(reply: &Reply, hoped: &SemaphoreOutcome) -> Result<(), Error> {
     let is_so = matches!(reply, Reply::Semaphore(outcome) if outcome == hoped);
     if is_so { Ok(()) } else { refused(reply) }
 }
 
-/// What a semaphore says no with.
+/// Converts a semaphore's rejection into an error.
 fn refused<T>(reply: &Reply) -> Result<T, Error> {
     let Reply::Semaphore(outcome) = reply else { return wrong(reply) };
     SemaphoreError::of(outcome).map_or_else(|| wrong(reply), |error| Err(error.into()))
 }
 
-/// How long a lease lasts when nothing else is said.
+/// The default lease duration.
 const LEASE: Duration = Duration::from_secs(10);
-/// How long one stands for election who does not say it.
+/// The default wait of a candidate in an election.
 const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Bytes of the node's name in that of its holders.
+/// The maximum number of bytes of the node's name in a holder name.
 const NAME_SHOWN: usize = 200;

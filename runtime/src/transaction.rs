@@ -1,4 +1,4 @@
-//! Transactions: changes of partitions, semaphores and topics that happen together or not at all.
+//! Transactions: atomic changes across partitions, semaphores and topics.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -25,10 +25,12 @@ use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::topic::{Appends, accepted};
 
-/// Reads and changes of any partitions. [`Transaction::commit`] makes all changes at one moment, if
-/// all that was read is unchanged then. Before that it holds no lock; to drop it is to abort it.
+/// An optimistic transaction over any partitions. [`Transaction::commit`] applies all writes
+/// atomically if everything that was read is still unchanged. The transaction holds no lock before
+/// the commit, and dropping it aborts it.
 ///
-/// Its reads see its own changes. Two reads may be of different moments; then it does not commit.
+/// Reads see the transaction's own writes. Two reads may see inconsistent states, in which case the
+/// commit fails.
 #[derive(Debug)]
 #[must_use = "nothing changes before it is committed"]
 pub struct Transaction {
@@ -39,32 +41,32 @@ pub struct Transaction {
 
 #[derive(Debug, Default)]
 struct Gathered {
-    /// By partition and key, what was found first.
+    /// The first value read, by partition and key.
     reads: BTreeMap<(Bytes, Bytes), Option<Value>>,
     scans: Vec<Op<Bytes>>,
     /// Expectations, releases and acks.
     stated: Vec<Op<Bytes>>,
-    /// By partition and key, the last change.
+    /// The last write, by partition and key.
     changes: BTreeMap<(Bytes, Bytes), Option<Bytes>>,
     logs: Appends,
 }
 
 /// Why a commit failed.
 enum NotCommitted {
-    /// Something that was read has changed, so another try may succeed.
+    /// A read is stale, so a retry may succeed.
     Stale(Box<Conflict>),
     Failed(Error),
 }
 
 impl Node {
-    /// Begins a transaction that the caller commits. [`Node::transact`] also repeats one.
+    /// Begins a transaction that the caller must commit. [`Node::transact`] adds automatic retries.
     pub fn transaction(&self) -> Transaction {
         let deadline = self.inner.shared.options.deadline;
         Transaction { node: self.clone(), deadline, gathered: Mutex::default() }
     }
 
-    /// Runs `work` in a transaction and commits it. If something that it read has changed, `work`
-    /// runs again after a random pause, so it must have no other effects.
+    /// Runs `work` in a transaction and commits it. If a read has become stale, `work` runs again
+    /// after a random backoff, so it must have no other side effects.
     ///
     /// ```
     /// # async fn rename(node: &libring::Node) -> Result<(), libring::Error> {
@@ -80,9 +82,10 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// The error of `work`, unless its reads were stale; nothing changed. [`Error::Conflict`] when
-    /// an expectation fails, or conflicts last until the node's deadline. Those of
-    /// [`Transaction::commit`]: after an unknown outcome `work` never runs again.
+    /// Returns the error of `work`, unless its reads were stale; nothing has changed then.
+    /// [`Error::Conflict`] if an expectation fails, or if conflicts persist until the node's
+    /// deadline. Also the errors of [`Transaction::commit`]. `work` never runs again after an
+    /// unknown outcome.
     pub async fn transact<T, E: From<Error>>(
         &self,
         work: impl AsyncFnOnce(&Transaction) -> Result<T, E> + Clone,
@@ -90,10 +93,11 @@ impl Node {
         self.transact_within(self.inner.shared.options.deadline, work).await
     }
 
-    /// As [`Node::transact`]. No try begins after `deadline`, and each call may take that long.
+    /// Like [`Node::transact`], but no attempt starts after `deadline` has elapsed. Each call
+    /// within an attempt may also take up to `deadline`.
     ///
     /// # Errors
-    /// As [`Node::transact`].
+    /// The same as [`Node::transact`].
     pub async fn transact_within<T, E: From<Error>>(
         &self,
         deadline: Duration,
@@ -105,7 +109,7 @@ impl Node {
         loop {
             let transaction = self.transaction().with_deadline(deadline);
             let done = work.clone()(&transaction).await;
-            // An error may come of reads that show a state which never was.
+            // The error may result from inconsistent reads, so validate them before returning it.
             if done.is_err() && !transaction.gathered.lock().keep_reads_only() {
                 return done;
             }
@@ -124,12 +128,13 @@ impl Node {
         }
     }
 
-    /// The shards in which transactions are open, with the parts in doubt and the locked keys. A
-    /// shard that does not answer within `deadline` is left out: its outage is the usual reason why
-    /// parts in the others are in doubt.
+    /// Lists the shards that have open transactions, with their in-doubt participants and locked
+    /// keys. A shard that does not respond within `deadline` is omitted, because its outage is the
+    /// usual reason why participants in other shards are in doubt.
     ///
     /// # Errors
-    /// [`Failure::Older`] in a cluster without transactions; the node has ended.
+    /// [`Failure::Older`] if the cluster does not support transactions. Also fails if the node has
+    /// stopped.
     pub async fn open_transactions(
         &self,
         deadline: Duration,
@@ -154,15 +159,15 @@ impl Node {
 }
 
 impl Transaction {
-    /// The same with another deadline for each read and for the commit.
+    /// Sets the deadline of each read and of the commit.
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { deadline, ..self }
     }
 
-    /// The value of a key. The transaction commits only if nobody else has changed the key since.
+    /// Reads a key. The transaction commits only if no other writer has changed the key since.
     ///
     /// # Errors
-    /// As [`Partition::get`].
+    /// The same as [`Partition::get`].
     pub async fn get(
         &self,
         partition: &str,
@@ -177,12 +182,12 @@ impl Transaction {
         Ok(gathered.reads.entry(place).or_insert(found).as_ref().map(|found| found.value.clone()))
     }
 
-    /// The keys of a range with their values. The transaction commits only if nobody else has
-    /// changed, added or removed a key since, as far as the range was read.
+    /// Reads the keys and values of a range. The transaction commits only if no other writer has
+    /// since changed, added or deleted a key in the part of the range that was read.
     ///
     /// # Errors
-    /// [`Refused::TooLarge`] for more than 4,096 keys; [`Failure::Interrupted`] when the replica
-    /// was lost between two pages; those of [`Partition::get`].
+    /// [`Refused::TooLarge`] for more than 4,096 keys, [`Failure::Interrupted`] if the replica was
+    /// lost between two pages, and the errors of [`Partition::get`].
     pub async fn scan(&self, partition: &str, range: Range) -> Result<Vec<(Bytes, Bytes)>, Error> {
         if range.limit == Some(0) {
             return Ok(Vec::new());
@@ -210,63 +215,64 @@ impl Transaction {
         })
     }
 
-    /// Sets a key. Of several changes of one key the last counts.
+    /// Sets a key. The last write to a key wins.
     pub fn put(&self, partition: &str, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.gathered.lock().changes.insert((name(partition), key.into()), Some(value.into()));
     }
 
-    /// Removes a key.
+    /// Deletes a key.
     pub fn delete(&self, partition: &str, key: impl Into<Bytes>) {
         self.gathered.lock().changes.insert((name(partition), key.into()), None);
     }
 
-    /// The transaction commits only if the key is as expected, before the transaction's own
-    /// changes. With a `put` this is a compare-and-set.
+    /// Makes the commit conditional on the key matching `expect`, ignoring the transaction's own
+    /// writes. Combined with `put`, this is a compare-and-set.
     pub fn expect(&self, partition: &str, key: impl Into<Bytes>, expect: Expect<Bytes>) {
         let op = Op::Expect { partition: name(partition), key: key.into(), expect };
         self.gathered.lock().stated.push(op);
     }
 
-    /// Gives a lease back with the commit. The transaction commits only if the lease is still held.
-    /// While the commit is under way [`Lease::is_held`] is false.
+    /// Releases a lease as part of the commit. The transaction commits only if the lease is still
+    /// held. [`Lease::is_held`] is false while the commit is in flight.
     pub fn release(&self, lease: &Lease) {
         self.release_as(lease.name(), lease.holder().clone(), lease.token());
     }
 
-    /// As [`Transaction::release`], for a holder of [`crate::Semaphore::acquire_as`].
+    /// Like [`Transaction::release`], for a named holder from [`crate::Semaphore::acquire_as`].
     pub fn release_as(&self, semaphore: &str, holder: impl Into<Bytes>, token: Token) {
         let op = Op::Release { name: name(semaphore), holder: holder.into(), token };
         self.gathered.lock().stated.push(op);
     }
 
-    /// Adds a log to a topic with the commit.
+    /// Appends a record to a topic as part of the commit.
     pub fn append(&self, topic: &str, body: impl Into<Bytes>) {
         self.gathered.lock().logs.push(topic.as_bytes(), body.into());
     }
 
-    /// Acks a claim with the commit. If the claim has ended the commit fails with [`Error::Topic`],
-    /// unless another of its conditions fails first. So all changes happen once for the
-    /// claim's logs.
+    /// Acks a claim as part of the commit. If the claim has ended, the commit fails with
+    /// [`Error::Topic`], unless another condition fails first. The transaction's writes therefore
+    /// apply exactly once for the claimed records.
     pub fn ack(&self, token: &ClaimToken) {
         let op = TopicOp::Proc { name: token.name.clone(), op: ProcOp::Ack(token.id) };
         self.gathered.lock().stated.push(Op::Topic { topic: token.topic.clone(), op });
     }
 
-    /// Makes all changes or none. Without changes it confirms that all reads are of one moment.
+    /// Applies all writes atomically. A read-only commit verifies that all reads are consistent.
     ///
     /// # Errors
-    /// [`Error::Conflict`] names a key that is not as it was read or expected.
-    /// [`SemaphoreError::NotHeld`] says that a lease had ended, [`Failure::Locked`] that other
-    /// transactions were in the way until the deadline, [`Refused::TooLarge`] which limit was
-    /// passed. Nothing changed, unless [`Error::is_outcome_unknown`].
+    /// [`Error::Conflict`] names a key that differs from the state that was read or expected.
+    /// [`SemaphoreError::NotHeld`] means that a lease had ended. [`Failure::Locked`] means that
+    /// other transactions held conflicting locks until the deadline. [`Refused::TooLarge`] names
+    /// the exceeded limit. Nothing changed, unless [`Error::is_outcome_unknown`] is true.
     pub async fn commit(self) -> Result<(), Error> {
         self.commit_with_ids().await.map(|_| ())
     }
 
-    /// As [`Transaction::commit`]. Answers the ids of its logs, in the order of `append`.
+    /// Like [`Transaction::commit`], but returns the ids of the appended records, in `append`
+    /// order.
     ///
     /// # Errors
-    /// As [`Transaction::commit`].
+    /// The same as [`Transaction::commit`].
     pub async fn commit_with_ids(self) -> Result<Vec<LogId>, Error> {
         self.send().await.map_err(|failed| match failed {
             NotCommitted::Stale(conflict) => Error::Conflict(conflict),
@@ -344,7 +350,8 @@ impl Gathered {
         .collect()
     }
 
-    /// Drops all but the reads. False if they are too few to be of different moments.
+    /// Discards everything but the reads. Returns false if there are too few reads to be
+    /// inconsistent.
     fn keep_reads_only(&mut self) -> bool {
         self.stated.clear();
         self.changes.clear();
@@ -359,8 +366,8 @@ impl From<Error> for NotCommitted {
     }
 }
 
-/// The condition that a range still has these items. A scan that `is_cut` by its limit has seen
-/// nothing beyond its last key.
+/// Builds the condition that a range still contains exactly `items`. If the scan stopped at its
+/// limit (`is_cut`), the condition ends at its last key.
 fn condition(partition: &str, range: &Range, items: &[Item], is_cut: bool) -> Op<Bytes> {
     let (mut from, mut to) = (range.from.clone(), range.to.clone());
     match items.last().filter(|_| is_cut) {
@@ -377,6 +384,6 @@ fn name(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// The longest pause after the first conflict. It doubles with each, up to `PAUSE_MAX`.
+/// The maximum backoff after the first conflict. It doubles with each conflict, up to `PAUSE_MAX`.
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(250);

@@ -157,7 +157,7 @@ async fn half_a_directory_is_no_member() {
     }
     let no_log = error(alone(dir.path())).await;
     assert!(matches!(no_log, OpenError::Torn { .. }), "{no_log}");
-    assert!(no_log.to_string().contains("log is gone"), "{no_log}");
+    assert!(no_log.to_string().contains("WAL is gone"), "{no_log}");
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! Members that join through bad lists, that move, and that are mistaken for each other, over real sockets.
+//! Members that join through bad lists, that move, and that are mistaken for each other, over real
+//! sockets.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod common;
@@ -60,8 +61,8 @@ fn moved(options: &[Options], addresses: &[String]) -> Vec<Options> {
     options.iter().zip(addresses).map(elsewhere).collect()
 }
 
-/// Waits until a node was told of a directory in which these members are, at these addresses, and every group has
-/// its voters on three of them.
+/// Waits until a node was told of a directory in which these members are, at these addresses, and
+/// every group has its voters on three of them.
 async fn knows(node: &Node, addresses: &[String]) {
     let mut events = node.events();
     let told = async {
@@ -162,9 +163,9 @@ async fn stranger(authority: Option<&Authority>) -> Node {
     Node::open(options).await.unwrap()
 }
 
-/// A list with nobody's address, another cluster's, a peer's of another version, those of programs that say something
-/// else or nothing, the own one, and one that no name leads to; and one that is right, where the member comes up only
-/// later. The member joins all the same, and nobody is hurt.
+/// A list with nobody's address, another cluster's, a peer's of another version, those of programs
+/// that say something else or nothing, the own one, and one that no name leads to; and one that is
+/// right, where the member comes up only later. The member joins all the same, and nobody is hurt.
 async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
     let dir = tempfile::tempdir().unwrap();
     let other = stranger(authority.as_ref()).await;
@@ -229,8 +230,9 @@ async fn a_bad_list_is_no_obstacle(authority: Option<Authority>) {
     close(nodes).await;
 }
 
-/// Who waits to be let in is told of each entry what is wrong with it: nobody is there; it speaks another version, by its
-/// welcome and by its refusal; it sends what is no message. With keys nothing is read of who does not speak TLS.
+/// Who waits to be let in is told of each entry what is wrong with it: nobody is there; it speaks
+/// another version, by its welcome and by its refusal; it sends what is no message. With keys
+/// nothing is read of who does not speak TLS.
 async fn tells_of_each(
     mut heard: mpsc::UnboundedReceiver<Event>,
     nobody: &str,
@@ -256,7 +258,7 @@ async fn tells_of_each(
         missing.push(refused(speakers[1], (VERSION_MAX + 1, VERSION_MAX + 9), false));
         // Of the one that speaks HTTP, and of the one that speaks nothing known.
         missing
-            .extend(speakers[2..4].iter().map(|speaker| fault("sent what is no message", speaker)));
+            .extend(speakers[2..4].iter().map(|speaker| fault("sent an invalid message", speaker)));
     }
     let told = async {
         while !missing.is_empty() {
@@ -296,8 +298,8 @@ fn addresses_of(options: &[Options]) -> Vec<String> {
     options[0].members.iter().map(|(_, address)| address.clone()).collect()
 }
 
-/// All members are stopped and started at new addresses. They find each other by the lists that they are given now, tell
-/// the directory, and a client that knows one of the new ones reaches all.
+/// All members are stopped and started at new addresses. They find each other by the lists that
+/// they are given now, tell the directory, and a client that knows one of the new ones reaches all.
 async fn all_move(founders: bool, authority: Option<Authority>) {
     let dir = tempfile::tempdir().unwrap();
     let (options, nodes) = if founders {
@@ -391,8 +393,9 @@ async fn a_member_with_keys_that_moved_is_found() {
     one_moves(Some(Authority::new())).await;
 }
 
-/// One joins while the cluster is split, and reaches but the side of the minority, on which the directory had its leader:
-/// it is not let in, whatever that leader still takes itself for; the others go on without both. After the heal it is.
+/// One joins while the cluster is split, and reaches but the side of the minority, on which the
+/// directory had its leader: it is not let in, whatever that leader still takes itself for; the
+/// others go on without both. After the heal it is.
 #[tokio::test]
 async fn a_join_through_the_minority_waits_for_the_heal() {
     let dir = tempfile::tempdir().unwrap();
@@ -493,8 +496,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// One member's directory was copied, and the copy is started beside the original: that goes on, and the copy halts and
-/// says why. A copy that lacks the last start that the others have seen is known at once.
+/// One member's directory was copied, and the copy is started beside the original: that goes on,
+/// and the copy halts and says why. A copy that lacks the last start that the others have seen is
+/// known at once.
 async fn a_copy_beside_its_original_halts(copied_while_it_runs: bool) {
     let dir = tempfile::tempdir().unwrap();
     let options = members(3, Some(dir.path()));
@@ -538,8 +542,8 @@ async fn a_copy_of_a_running_member_halts() {
     a_copy_beside_its_original_halts(true).await;
 }
 
-/// The directory of a running member was copied, and is put back after it has confirmed more: the others bring it up to
-/// date, and say what it had lost.
+/// The directory of a running member was copied, and is put back after it has confirmed more: the
+/// others bring it up to date, and say what it had lost.
 #[tokio::test]
 async fn a_copy_that_is_put_back_catches_up() {
     let dir = tempfile::tempdir().unwrap();
@@ -593,7 +597,8 @@ async fn a_copy_that_is_put_back_catches_up() {
     close(nodes).await;
 }
 
-/// Members of one machine that meet at Unix domain sockets: no port, no datagrams. Keys are as good there as elsewhere.
+/// Members of one machine that meet at Unix domain sockets: no port, no datagrams. Keys are as good
+/// there as elsewhere.
 async fn meet_at_sockets(keys: Option<&Authority>) {
     let dir = tempfile::tempdir().unwrap();
     let address = |name: &str| format!("unix:{}", dir.path().join(name).display());

@@ -30,19 +30,20 @@ fn each_node_is_heard_where_it_was_told_to_log() {
     let third = open(options("three", None));
 
     // The log's thread, and those of the sockets.
-    one.wait("log segment opened");
+    one.wait("WAL segment opened");
     TcpStream::connect(first.address().unwrap()).unwrap().write_all(&[0xff; 64]).unwrap();
-    one.wait("closed: it sent what is no message");
-    // The threads of a caller, which work for the node: what is said meanwhile is the node's, also inside of a subscriber.
+    one.wait("closed: it sent an invalid message");
+    // The threads of a caller, which work for the node: what is said meanwhile is the node's, also
+    // inside of a subscriber.
     let refused = || runtime.block_on(first.tell_to_leave(first.whoami(), false)).unwrap();
     tracing::dispatcher::with_default(&caller.dispatch(), || {
         refused();
         first.submit("p", put(), None, |_, _| {}).unwrap();
     });
-    one.wait("refused by the directory");
+    one.wait("refused by the registry");
     *two.calls.lock().unwrap() = Some(first.clone());
     runtime.block_on(second.tell_to_leave(second.whoami(), false)).unwrap();
-    two.wait("refused by the directory");
+    two.wait("refused by the registry");
     runtime.block_on(second.partition("p").put("k", "v")).unwrap();
     *two.calls.lock().unwrap() = None;
 

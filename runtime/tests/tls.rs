@@ -284,8 +284,9 @@ async fn an_expired_certificate_is_refused() {
     cluster.prove_unharmed().await;
 }
 
-/// A member's certificate expires while the member runs. It is refused by whom it dials and by who dials it, when they
-/// next connect; it and they tell why, the others go on, and with a new certificate it is one of them again.
+/// A member's certificate expires while the member runs. It is refused by whom it dials and by who
+/// dials it, when they next connect; it and they tell why, the others go on, and with a new
+/// certificate it is one of them again.
 #[tokio::test]
 async fn a_member_whose_certificate_has_expired_is_refused() {
     let (authority, dir) = (Authority::new(), tempfile::tempdir().unwrap());
@@ -330,12 +331,12 @@ async fn a_foreign_certificate_is_refused() {
     // It believes the cluster, which does not believe it.
     let keys = cluster.authority.foreign_keys(&other, Role::Client, "ops");
     let why = why_not(cluster.client(Some(keys))).await;
-    assert!(why.contains("certificate, which is of another authority"), "{why}");
+    assert!(why.contains("certificate, which is from another CA"), "{why}");
     cluster.told(Fault::Foreign.what()).await;
 
     // Neither believes the other.
     let why = why_not(cluster.client(Some(other.keys(Role::Client, "ops")))).await;
-    assert!(why.contains("its certificate is of another authority"), "{why}");
+    assert!(why.contains("its certificate is from another CA"), "{why}");
     cluster.told(Fault::RefusedForeign.what()).await;
     cluster.prove_unharmed().await;
 }

@@ -1,4 +1,4 @@
-//! The thread on which a long call works, and how its caller follows and cancels it.
+//! The worker thread of a long-running call, with progress reports and cancellation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,33 +11,32 @@ use super::BackupError;
 use crate::error::OpenError;
 use crate::sys::coop::on_any_executor;
 
-/// Follows and cancels a long call. Its clones control the same call.
+/// Reports the progress of a long-running call and cancels it. Clones control the same call.
 #[derive(Clone, Default)]
 pub struct Control {
     is_cancelled: Arc<AtomicBool>,
     listener: Option<Arc<dyn Fn(Progress) + Send + Sync>>,
 }
 
-/// How far a call has come.
+/// The progress of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Progress {
-    /// Bytes that were copied or read.
+    /// The number of bytes copied or read so far.
     pub bytes: u64,
-    /// The share of the file or of the shards that is done; none for a stream that is read.
+    /// The completed percentage of the file or of the shards. `None` when reading a stream.
     pub percent: Option<u64>,
 }
 
 impl Control {
-    /// Tells `listener` the progress at the start and then ten times a second, on the call's
-    /// thread.
+    /// Reports progress to `listener` at the start and then every 100 ms, on the call's thread.
     #[must_use]
     pub fn on_progress(listener: impl Fn(Progress) + Send + Sync + 'static) -> Self {
         Self { listener: Some(Arc::new(listener)), ..Self::default() }
     }
 
-    /// Lets the call clean up and end with [`BackupError::Cancelled`], unless it is complete. A
-    /// stream that blocks delays that.
+    /// Cancels the call. Unless it has already completed, it cleans up and fails with
+    /// [`BackupError::Cancelled`]. A blocked stream delays the cancellation.
     pub fn cancel(&self) {
         self.is_cancelled.store(true, Ordering::Relaxed);
     }
@@ -57,7 +56,7 @@ impl Control {
         });
         let thread = thread.map_err(OpenError::System)?;
         let outcome = on_any_executor(outcome).await;
-        // It is at its very end.
+        // The thread is about to exit, so this does not block for long.
         match thread.join() {
             Ok(()) => outcome.unwrap_or(Err(BackupError::Cancelled)),
             Err(panic) => std::panic::resume_unwind(panic),
@@ -71,7 +70,7 @@ impl fmt::Debug for Control {
     }
 }
 
-/// The working thread's side of a [`Control`].
+/// The worker thread's side of a [`Control`].
 pub(super) struct Job<'a> {
     control: Control,
     is_dropped: &'a dyn Fn() -> bool,
@@ -79,7 +78,7 @@ pub(super) struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Tells the progress if it is time. Fails if the call was cancelled.
+    /// Reports progress if a report is due. Fails if the call was cancelled.
     pub(super) fn report(&mut self, bytes: u64, percent: Option<u64>) -> Result<(), BackupError> {
         if let Some(listener) = &self.control.listener
             && self.reported_at.is_none_or(|reported_at| reported_at.elapsed() >= REPORT_EVERY)

@@ -1,4 +1,4 @@
-//! What can go wrong with backups.
+//! Errors of backups, restores and recovery.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -8,50 +8,50 @@ use ring_core::backup::{FileError, TakeError};
 use crate::error::hint::hint;
 use crate::error::{Error, OpenError};
 
-/// A backup, a restore or a recovery did not succeed. What it has read from is as it was.
+/// Why a backup, restore or recovery failed. Its source is unchanged.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// The file is no backup that can be used.
+    /// The file is not a usable backup.
     File(FileError),
     /// The backup's file or stream cannot be read or written.
     Io {
-        /// The file; `-` for a stream.
+        /// The file, or `-` for a stream.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         attempt: &'static str,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The cluster could not give a complete backup.
+    /// The cluster could not provide a complete backup.
     Take(TakeError),
-    /// A call to the cluster was refused or has failed.
+    /// A call to the cluster was rejected or failed.
     Call(Error),
-    /// A data directory is in use, damaged or out of space, or a name cannot be used.
+    /// A data directory is in use, damaged or out of space, or a name is invalid.
     Open(OpenError),
-    /// The new data directory is not empty, or the file to be written is something else than a
-    /// backup. Nothing changed.
+    /// The new data directory is not empty, or the target file exists and is not a backup. Nothing
+    /// changed.
     Exists(PathBuf),
     /// Another backup is being written to this file.
     Busy(PathBuf),
-    /// The partition holds keys. Nothing changed.
+    /// The target partition is not empty. Nothing changed.
     NotEmpty(String),
-    /// The backup has no key of this partition. Nothing changed.
+    /// The backup contains no key of this partition. Nothing changed.
     NoPartition(String),
-    /// This is not the data directory of a member of a cluster.
+    /// The path is not the data directory of a cluster member.
     NoMember(PathBuf),
-    /// These directories belong to two clusters.
+    /// The directories belong to different clusters.
     TwoClusters(PathBuf, PathBuf),
     /// These directories belong to the same member.
     SameMember(PathBuf, PathBuf),
-    /// Its [`Control`](super::Control) has cancelled the call.
+    /// The call was cancelled through its [`Control`](super::Control).
     Cancelled,
-    /// This has stopped the restore of a partition, which may have some of its keys by now.
+    /// The inner error interrupted the restore of a partition, which may now be partly restored.
     Partly(Box<Self>),
 }
 
 impl BackupError {
-    /// For `map_err` on something done to a backup's file.
+    /// Returns a `map_err` adapter for a failed operation on a backup file.
     pub(super) fn io(path: &Path, attempt: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { path: path.into(), attempt, source }
     }
@@ -73,7 +73,7 @@ impl fmt::Display for BackupError {
                 if [NotFound, IsADirectory, NotADirectory].contains(&source.kind()) {
                     f.write_str("check the file's name")
                 } else if source.kind() == BrokenPipe {
-                    f.write_str("its reader has ended, and has no whole backup")
+                    f.write_str("its reader exited before the backup was complete")
                 } else if *attempt == SYNC_DIRECTORY {
                     f.write_str(
                         "a backup needs a directory that this user may read and whose file system \
@@ -101,8 +101,8 @@ impl fmt::Display for BackupError {
             }
             Self::NoMember(dir) => write!(
                 f,
-                "\"{}\" is not the data directory of a cluster's member: name one for each member \
-                 that is left",
+                "\"{}\" is not the data directory of a cluster's member: name one for each \
+                 surviving member",
                 dir.display()
             ),
             Self::TwoClusters(one, other) => write!(
@@ -155,5 +155,5 @@ impl From<OpenError> for BackupError {
     }
 }
 
-/// The attempt that tests the directory of a backup before the backup begins.
+/// The name of the operation that checks the target directory before a backup begins.
 pub(super) const SYNC_DIRECTORY: &str = "sync the directory";

@@ -1,16 +1,16 @@
-//! Backups, and new clusters from what an old one has left.
+//! Backup, restore and disaster recovery.
 //!
-//! | call | what it does |
+//! | call | purpose |
 //! |---|---|
 //! | [`Node::backup`](crate::Node::backup) | copies a running cluster |
-//! | [`check`], [`list`] | read a whole backup, and say what is in it |
-//! | [`restore()`] | founds a cluster from a backup |
-//! | [`restore_with_shards`] | the same with another number of shards |
-//! | [`recover()`] | founds one from the directories of lost members |
-//! | [`Partition::restore`](crate::Partition::restore) | brings one partition back |
+//! | [`check`], [`list`] | verify a backup and describe its contents |
+//! | [`restore()`] | bootstraps a cluster from a backup |
+//! | [`restore_with_shards`] | does the same with a different number of shards |
+//! | [`recover()`] | bootstraps a cluster from surviving data directories |
+//! | [`Partition::restore`](crate::Partition::restore) | restores one partition |
 //!
-//! Each works on a thread of its own, so any executor may wait for it. A [`Control`] follows and
-//! cancels it; dropping its future cancels it too.
+//! Each call runs on its own thread, so any executor may await it. A [`Control`] reports its
+//! progress and cancels it. Dropping its future also cancels it.
 //!
 //! ```
 //! use libring::backup::{self, Control, NewMember};

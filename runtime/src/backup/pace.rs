@@ -1,14 +1,16 @@
-//! A backup rests while the cluster is being written to.
+//! Throttles a backup while the cluster is being written to.
 //!
-//! The members' commit indexes show the writes. To a shard a rest looks like a slow file.
+//! Writes are detected from the members' commit indexes. To a shard, a pause looks like a slow
+//! file.
 //!
-//! 1. All rests together are at most [`REST_FACTOR`] times the work, so a backup always ends.
-//! 2. No rest comes before all shards are pinned, so none lengthens a hold.
-//! 3. One rest is at most [`REPORT_EVERY`], so snapshots are kept and a cancel is noticed.
+//! 1. The pauses total at most [`THROTTLE_FACTOR`] times the work, so a backup always completes.
+//! 2. No pause comes before all shards are pinned, so none delays transactions that are held back.
+//! 3. A pause lasts at most [`REPORT_EVERY`], so snapshots do not expire and cancellation is
+//!    prompt.
 //!
 //! # Limits
 //!
-//! Reads are not noticed. A backup also rests where the machines have room for both.
+//! Reads are not detected. A backup is throttled even if the machines have spare capacity.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +24,12 @@ use super::control::REPORT_EVERY;
 use crate::node::Node;
 use crate::sys::locks::Mutex;
 
-/// The pace of one backup, from its first piece on.
+/// The throttle of one backup, starting at its first piece.
 pub(super) struct Pace {
-    /// Filled by the members' answers.
+    /// Filled from the members' status responses.
     heard: Arc<Mutex<Commits>>,
     asked_at: Instant,
-    /// The time from one question to all members to the next.
+    /// The interval between status queries to all members.
     round: Duration,
     /// The time up to which work was counted.
     counted: Instant,
@@ -40,7 +42,8 @@ impl Pace {
         Self { heard, asked_at: now, round: ROUND / 4, counted: now, account }
     }
 
-    /// A piece has come. Rests if that is due. `idle` of the time since the last one was no work.
+    /// Pauses after a piece if a pause is due. `idle` is the part of the time since the previous
+    /// piece that was not spent working.
     pub(super) fn on_piece(&mut self, node: &Node, idle: Duration) {
         if self.asked_at.elapsed() >= self.round {
             let heard = mem::take(&mut *self.heard.lock());
@@ -64,7 +67,7 @@ impl Pace {
                     *commit = replica.commit.0.max(*commit);
                 }
             };
-            // A member that cannot be asked counts as idle.
+            // A member that cannot be queried counts as idle.
             drop(node.submit("", Action::Status { member: member.id }, Some(ROUND * 4), done));
         }
     }
@@ -73,11 +76,11 @@ impl Pace {
 /// The highest commit index of each group.
 type Commits = BTreeMap<GroupId, u64>;
 
-/// Whether the cluster is busy, and how much rest it is owed.
+/// Whether the cluster is busy, and how much pause time is outstanding.
 #[derive(Default)]
 struct Account {
     commits: Commits,
-    /// Rounds for which it still counts as busy.
+    /// The remaining number of rounds for which the cluster counts as busy.
     busy_rounds: u32,
     owed: Duration,
 }
@@ -87,7 +90,7 @@ impl Account {
         let mut entries: u64 = 0;
         for (group, commit) in heard {
             let known = self.commits.entry(group).or_insert(commit);
-            // One entry may be a step of this backup, or only let shard time pass.
+            // Ignore one entry: it may be a step of this backup, or only advance shard time.
             entries = entries.saturating_add(commit.saturating_sub(*known).saturating_sub(1));
             *known = commit.max(*known);
         }
@@ -95,28 +98,28 @@ impl Account {
         self.busy_rounds = if is_busy { BUSY_ROUNDS } else { self.busy_rounds.saturating_sub(1) };
     }
 
-    /// The rest that follows this work.
+    /// Returns the length of the pause after this work.
     fn pause_after(&mut self, work: Duration, idle: Duration) -> Duration {
         let most = if self.busy_rounds > 0 { OWED_MAX } else { Duration::ZERO };
         self.owed = (self.owed + work * THROTTLE_FACTOR).saturating_sub(idle).min(most);
-        // The reads under way go on during a rest, so many short ones would spare nothing.
+        // Reads in flight continue during a pause; many short pauses would not reduce load.
         let pause = if self.owed >= REPORT_EVERY { REPORT_EVERY } else { Duration::ZERO };
         self.owed -= pause;
         pause
     }
 }
 
-/// Seconds of rest for a second of work. Writes lose `1 / (REST_FACTOR + 1)` of what a backup at
-/// full speed costs them.
+/// Seconds of pause per second of work. Writes lose `1 / (THROTTLE_FACTOR + 1)` of the throughput
+/// that an unthrottled backup would cost them.
 const THROTTLE_FACTOR: u32 = 4;
-/// Entries a second, in all shards together, from which a cluster is busy.
+/// The rate, in entries per second over all shards, at which a cluster counts as busy.
 const BUSY_ENTRIES: u128 = 40;
-/// Writes that the backup has stalled for a moment must not look like an idle cluster.
+/// Several rounds, so that writes briefly stalled by the backup do not look like an idle cluster.
 const BUSY_ROUNDS: u32 = 4;
-/// A long wait, as for a member that has died, was no work.
+/// Caps the outstanding pause time, because a long wait, as for a dead member, is not work.
 const OWED_MAX: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(200);
-/// Keeps the questions under 100 a second in a cluster of any size.
+/// Keeps status queries below 100 per second in a cluster of any size.
 const ROUND_PER_MEMBER: Duration = Duration::from_millis(10);
 
 #[cfg(test)]
@@ -125,7 +128,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// The rests of a second of work, after 64 shards were heard at these commit indexes.
+    /// The total pause for 1 s of work, after 64 shards have reported these commit indexes.
     fn pauses(commits: &[u64], idle: Duration) -> Duration {
         let mut account = Account::default();
         for &commit in commits {
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn only_writes_make_a_backup_rest() {
+    fn only_writes_throttle_a_backup() {
         let (none, full) = (Duration::ZERO, MS * 1000 * THROTTLE_FACTOR);
         assert_eq!(pauses(&[500, 501, 502], none), none, "its own steps");
         assert_eq!(pauses(&[500, 7, 500], none), none, "a replica that is behind");
@@ -145,12 +148,12 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_for_a_slow_pipe_is_rest() {
+    fn the_wait_for_a_slow_pipe_counts_as_a_pause() {
         assert_eq!(pauses(&[500, 510], MS * THROTTLE_FACTOR), Duration::ZERO);
     }
 
     #[test]
-    fn a_long_wait_earns_little_rest() {
+    fn a_long_wait_causes_only_a_short_pause() {
         let mut account = Account { busy_rounds: 1, ..Account::default() };
         assert_eq!(account.pause_after(MS * 60_000, Duration::ZERO), REPORT_EVERY);
         assert!(account.owed < OWED_MAX);

@@ -1,4 +1,4 @@
-//! Brings one partition of a backup into a running cluster, by plain writes.
+//! Restores one partition of a backup into a running cluster, using ordinary writes.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,25 +22,26 @@ use crate::error::{Error, OpenError, ScanError};
 use crate::partition::Partition;
 use crate::partition::scan::{Range, Scan};
 
-/// How a partition is restored.
+/// Options for restoring a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRestore {
-    /// Its name in the backup. None: the same.
+    /// The partition's name in the backup. `None` uses the target partition's name.
     pub from: Option<String>,
-    /// Whether it may hold keys. Those that the backup lacks are removed.
+    /// Whether the target partition may already contain keys. Keys that are not in the backup are
+    /// then deleted.
     pub replace: bool,
 }
 
 impl Partition {
-    /// Writes the keys that a backup has of a partition into this one, with new revisions, and
-    /// says how many they are. Keys with a time to live get what they had left; those that lived
-    /// with a node are left out.
+    /// Writes a partition's keys from a backup into this partition, with new revisions, and returns
+    /// their number. Keys with a TTL get their remaining TTL; ephemeral keys are skipped.
     ///
-    /// The whole file is checked before anything changes. The keys then arrive in batches, in
-    /// order, so readers may see a mix: stop the partition's writers first.
+    /// The whole file is verified before anything changes. The keys are then written in order, in
+    /// batches, so readers may see a mix of old and restored keys. Stop the partition's writers
+    /// first.
     ///
     /// # Errors
-    /// After any [`BackupError`] but [`BackupError::Partly`] the partition is as it was.
+    /// The partition is unchanged after any [`BackupError`] except [`BackupError::Partly`].
     pub async fn restore(
         &self,
         file: impl Into<PathBuf>,
@@ -58,7 +59,7 @@ fn restore(
     how: &PartitionRestore,
     job: &mut Job<'_>,
 ) -> Result<u64, BackupError> {
-    // It is opened once: a newer backup may take its name meanwhile.
+    // Open the file only once: a newer backup may replace it in the meantime.
     let mut file = File::open(path).map_err(BackupError::io(path, "read"))?;
     let mut input = || {
         let again = file.rewind().and_then(|()| file.try_clone());
@@ -85,7 +86,7 @@ fn restore(
     }
 }
 
-/// Checks the backup, and answers the time that each key of the partition has left, if it ends.
+/// Verifies the backup, and returns the remaining TTL of each expiring key of the partition.
 fn survey(
     input: Input,
     name: &str,
@@ -126,9 +127,9 @@ struct Copy<'a> {
     name: &'a str,
     replace: bool,
     ends: Ends,
-    /// The last key that is restored.
+    /// The last key restored so far.
     from: Option<Bytes>,
-    /// Changes that are not sent yet, and their bytes.
+    /// Changes not yet sent. `bytes` is their size.
     batch: Vec<Change<Bytes>>,
     bytes: usize,
     keys: u64,
@@ -170,7 +171,7 @@ impl Copy<'_> {
         Ok(self.flush().await?)
     }
 
-    /// Removes the keys behind the last restored one and within `range`, unless they are `kept`.
+    /// Deletes the keys in `range` after the last restored key, except those in `kept`.
     async fn remove_others(
         &mut self,
         kept: &BTreeMap<Bytes, Bytes>,
@@ -184,7 +185,7 @@ impl Copy<'_> {
         while let Some(key) = next_key(&mut scan).await? {
             job.go_on()?;
             if !kept.contains_key(&key) && self.from.as_ref() != Some(&key) {
-                // A copy, so that the batch does not keep the values of its pages.
+                // Copy the key, so that the batch does not keep the whole page in memory.
                 self.change(Bytes::copy_from_slice(&key), None).await?;
             }
         }
@@ -225,5 +226,5 @@ async fn next_key(scan: &mut Scan) -> Result<Option<Bytes>, Error> {
     }
 }
 
-/// No batch takes keys with a time to live, so this many are put at once.
+/// The number of concurrent puts of keys with a TTL, which cannot be batched.
 const TTL_PUTS_MAX: usize = 256;

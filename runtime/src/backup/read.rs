@@ -1,4 +1,4 @@
-//! Reads a backup: for a check, for a list, and for the restores.
+//! Reads a backup to verify, list or restore it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,7 +17,7 @@ use super::{BackupError, Control};
 pub enum Source {
     /// A file.
     File(PathBuf),
-    /// Anything else. It is read to its end.
+    /// Any other reader. It is read to its end.
     Stream(Box<dyn Read + Send>),
 }
 
@@ -27,42 +27,42 @@ impl<P: AsRef<Path>> From<P> for Source {
     }
 }
 
-/// What a backup holds, by name.
+/// The contents of a backup, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Listing {
-    /// Partitions, with their keys.
+    /// The size of each partition.
     pub partitions: BTreeMap<String, Size>,
-    /// Semaphores, with their permits.
+    /// The number of permits of each semaphore.
     pub semaphores: BTreeMap<String, u32>,
-    /// Topics, with their logs.
+    /// The size of each topic.
     pub topics: BTreeMap<String, Size>,
-    /// Procs, with their topics.
+    /// The topic of each proc (durable consumer).
     pub procs: BTreeMap<String, String>,
 }
 
 /// The size of a partition or of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Keys or logs.
+    /// The number of keys or records.
     pub count: u64,
-    /// Bytes of keys and values, or of bodies.
+    /// The total size of the keys and values, or of the record bodies, in bytes.
     pub bytes: u64,
 }
 
 /// Checks every byte of a backup.
 ///
 /// # Errors
-/// [`BackupError::File`] says what is wrong with it, and where.
+/// [`BackupError::File`] describes the damage and its location.
 pub async fn check(from: impl Into<Source>, control: Control) -> Result<Summary, BackupError> {
     let source = from.into();
     control.run(|job| Input::open(source)?.read(job, |_, _| Ok(()))).await
 }
 
-/// Checks a backup, and says what is in it. All names are held in memory.
+/// Verifies a backup and lists its contents. All names are held in memory.
 ///
 /// # Errors
-/// As [`check`].
+/// The same as [`check`].
 pub async fn list(
     from: impl Into<Source>,
     control: Control,
@@ -103,7 +103,7 @@ impl Listing {
 /// A backup whose header was read.
 pub(super) struct Input {
     pub(super) reader: Reader<Box<ReadBytes>>,
-    /// 0: it is not known.
+    /// The length in bytes, or 0 if unknown.
     length: u64,
 }
 
@@ -134,7 +134,7 @@ impl Input {
         Ok(Self { reader: Reader::open(read)?, length })
     }
 
-    /// Shows `take` all pieces. Only success says that the backup is whole.
+    /// Passes each piece to `take`. The backup is known to be intact only if this succeeds.
     pub(super) fn read(
         mut self,
         job: &mut Job<'_>,

@@ -1,4 +1,4 @@
-//! Founds a cluster from the directories that are left after a majority was lost.
+//! Bootstraps a cluster from the data directories that survive the loss of a majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::error::OpenError;
 use crate::store::{ReadOnlyStore, store_error};
 use crate::wal::torn_end;
 
-/// What a recovery has found.
+/// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovered {
@@ -29,25 +29,25 @@ pub struct Recovered {
     pub shards: Vec<RecoveredShard>,
 }
 
-/// What a recovery has found of one shard.
+/// The result of a recovery for one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecoveredShard {
     /// The shard.
     pub shard: GroupId,
-    /// The directory with its newest state; none: no directory has it.
+    /// The data directory with the shard's newest state, or `None` if no directory has the shard.
     pub source: Option<PathBuf>,
-    /// The last entry of that state.
+    /// The index of the last Raft log entry in that state.
     pub index: LogIndex,
-    /// When that was written, in milliseconds since 1970, if the log still says it.
+    /// When that entry was written, in milliseconds since the Unix epoch, if the WAL still has it.
     pub last_ms: Option<u64>,
-    /// What may be missing.
+    /// The data that may be missing.
     pub missing: Missing,
-    /// Transactions whose parts were dropped, since the deciding shard has no decision.
+    /// Transactions whose participants were discarded because the deciding shard has no decision.
     pub dropped: Vec<TxnId>,
 }
 
-/// The fields that `--json` and the other languages show.
+/// Serializes the fields that `--json` and the bindings show.
 impl Serialize for RecoveredShard {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let dropped = Vec::from_iter(self.dropped.iter().map(ToString::to_string));
@@ -62,25 +62,27 @@ impl Serialize for RecoveredShard {
     }
 }
 
-/// What a shard may lack after a recovery. Unless no shard lacks anything, a transaction over
-/// several may be there in part.
+/// The data that a shard may lack after a recovery. If any shard lacks data, a multi-shard
+/// transaction may be only partly applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Missing {
-    /// No acknowledged write, provided that each directory is its member's last state.
+    /// No acknowledged write is missing, provided that each directory is its member's latest state.
     Nothing,
-    /// Its last writes: the lost members may have acknowledged some alone.
+    /// The latest writes may be missing, because only the lost members may have stored them.
     LastWrites,
-    /// Everything: it begins empty.
+    /// All data is missing: the shard starts empty.
     All,
 }
 
-/// Founds a cluster of one member from the newest state of each shard in `dirs`, as
-/// [`restore`](super::restore()) does from a backup. Their members must be stopped. Nothing in
-/// these directories changes. All their logs are held in memory; their stores are not.
+/// Bootstraps a single-member cluster from the newest state of each shard in `dirs`, as
+/// [`restore`](super::restore()) does from a backup.
+///
+/// The members that own these directories must be stopped. The directories are not modified. Their
+/// WALs are loaded into memory; their stores are not.
 ///
 /// # Errors
-/// See [`BackupError`]. A damaged directory is named: leave it out.
+/// See [`BackupError`]. If the error names a damaged directory, retry without it.
 pub async fn recover(
     dirs: impl IntoIterator<Item = impl Into<PathBuf>>,
     member: NewMember,
@@ -146,7 +148,7 @@ fn read(dir: &Path) -> Result<Remains<ReadOnlyStore>, BackupError> {
     Ok(Remains { log, store: ReadOnlyStore::open(&dir.join("store"))? })
 }
 
-/// The one cluster of which the directories are different members.
+/// Checks that the directories are distinct members of one cluster, and returns its genesis.
 fn cluster_of(
     dirs: &[PathBuf],
     remains: &[Remains<ReadOnlyStore>],
@@ -165,7 +167,7 @@ fn cluster_of(
     Ok(first)
 }
 
-/// The shards of which the directories themselves show that confirmed entries may be gone.
+/// The shards for which the directories show that acknowledged entries may be lost.
 fn doubted(
     dirs: &[PathBuf],
     remains: &[Remains<ReadOnlyStore>],
@@ -186,7 +188,8 @@ fn doubted(
     Ok(doubted)
 }
 
-/// The old cluster's first number of replicas, or more if its newest table gives a shard more.
+/// The old cluster's initial replication factor, or the largest number of voters of a shard in its
+/// newest registry table if that is higher.
 fn replication(remains: &[Remains<ReadOnlyStore>], old: &Genesis) -> u32 {
     let tables = remains.iter().filter_map(|one| one.log.table.as_deref());
     let newest = tables.max_by_key(|table| table.version);

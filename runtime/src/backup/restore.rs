@@ -1,4 +1,4 @@
-//! Makes the data directory of a new cluster's first member.
+//! Creates the data directory of a new cluster's first member.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,28 +22,28 @@ use crate::error::OpenError;
 use crate::store::{DiskStore, Loader, store_error};
 use crate::sys::clock::Clock;
 
-/// The first member of a new cluster. It is started with these names and without a list of
-/// `members`; others then `join` it.
+/// The first member of a new cluster. Start it with these names and without a `members` list; other
+/// members then `join` it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewMember {
-    /// Its data directory, new or empty.
+    /// The data directory, which must be new or empty.
     pub data: PathBuf,
-    /// Its name. Default: `one`.
+    /// The member's name. Default: `one`.
     pub name: String,
-    /// The cluster's name. None: that of the old one.
+    /// The cluster's name. `None` keeps the old cluster's name.
     pub cluster: Option<String>,
-    /// Replicas of each shard. None: as in the old cluster.
+    /// The replication factor. `None` keeps that of the old cluster.
     pub replication: Option<u32>,
 }
 
-/// Founds a cluster of one member from a backup. No node of the old cluster can join it.
+/// Bootstraps a single-member cluster from a backup. No node of the old cluster can join it.
 ///
-/// Keys keep their revisions, and logs their ids. All leases, claims and subscriptions have ended.
-/// New revisions and tokens are greater than any that the old cluster has given.
+/// Keys keep their revisions, and topic records keep their ids. Leases, claims and subscriptions
+/// are not restored. New revisions and tokens are greater than any that the old cluster issued.
 ///
 /// # Errors
-/// See [`BackupError`]. No member starts on an unfinished directory, and a restore may use it
-/// again.
+/// See [`BackupError`]. A member cannot start on an unfinished directory, but another restore can
+/// reuse it.
 pub async fn restore(
     from: impl Into<Source>,
     member: NewMember,
@@ -53,12 +53,12 @@ pub async fn restore(
     control.run(move |job| load(Input::open(source)?, member, job)).await
 }
 
-/// As [`restore()`], for a cluster of 1 to 65,536 `shards`. Everything moves to its new shard, and
-/// keeps its revision, its id and its remaining TTL. The summary describes the backup.
+/// Like [`restore()`], for a cluster of 1 to 65,536 `shards`. All data moves to its new shard and
+/// keeps its revision, id and remaining TTL. The summary describes the backup.
 ///
 /// # Errors
-/// As [`restore()`]. [`OpenError::Config`] if the number is out of range, or so small that a shard
-/// would exceed its limit of topics or procs.
+/// The same as [`restore()`]. Also [`OpenError::Config`] if the number is out of range, or so small
+/// that a shard would exceed its limit of topics or procs.
 pub async fn restore_with_shards(
     from: impl Into<Source>,
     member: NewMember,
@@ -116,7 +116,7 @@ fn reshard(
 }
 
 impl NewMember {
-    /// The defaults, with this directory.
+    /// Returns the defaults with the given data directory.
     pub fn at(data: impl Into<PathBuf>) -> Self {
         Self { data: data.into(), name: Config::default().name, cluster: None, replication: None }
     }
@@ -131,7 +131,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// With the name and the replication of the old cluster, unless `member` has others.
+    /// The cluster name and replication factor are those of the old cluster, unless `member`
+    /// overrides them.
     pub(super) fn open(
         member: NewMember,
         cluster: String,
@@ -149,7 +150,7 @@ impl Site {
         Ok(Self { loader: Loader::open(&directory.store())?, new, directory })
     }
 
-    /// The loader has all pieces, and `tails` follow them.
+    /// Bootstraps the cluster once the loader has all pieces. `tails` are the entries after them.
     pub(super) fn found(
         self,
         tails: BTreeMap<GroupId, Vec<Entry>>,
@@ -157,7 +158,7 @@ impl Site {
         self.bootstrap_after(tails, |_, _| Ok(())).map(|((), shards)| shards)
     }
 
-    /// As [`Site::found`], after `fill` has written more to the store at that path.
+    /// Like [`Site::found`], but first lets `fill` write more data to the store.
     fn bootstrap_after<T, E: From<OpenError>>(
         self,
         tails: BTreeMap<GroupId, Vec<Entry>>,

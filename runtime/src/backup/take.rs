@@ -1,4 +1,4 @@
-//! Takes a backup: makes the calls that core's `Taker` asks for, and writes its bytes.
+//! Takes a backup: submits the calls that core's `Taker` requests, and writes its output.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -16,16 +16,17 @@ use crate::error::{Error, OpenError};
 use crate::node::Node;
 
 impl Node {
-    /// Copies the whole cluster while calls go on. The backup has every write that was acknowledged
-    /// before this call, each shard as of one moment, and never half of a transaction.
+    /// Takes an online backup of the whole cluster. The backup contains every write acknowledged
+    /// before this call, a consistent snapshot of each shard, and no partial transaction.
     ///
-    /// Transactions over several shards wait until those under way have ended, 2 s at most. Each
-    /// step may take the node's deadline. While the cluster is being written to, the backup rests
-    /// most of the time.
+    /// New multi-shard transactions wait, for at most 2 s, until those in flight have ended. Each
+    /// step of the backup may take up to the node's deadline. While the cluster is being written
+    /// to, the backup is throttled and pauses most of the time.
     ///
     /// # Errors
-    /// See [`BackupError`]. An earlier backup in the same file is as it was, unless the error says
-    /// that the new one is complete: only the last sync of its directory has failed then.
+    /// See [`BackupError`]. An earlier backup in the same file is unchanged, unless the error
+    /// states that the new backup is complete. In that case only the final sync of its directory
+    /// failed.
     pub async fn backup(
         &self,
         to: impl Into<Target>,
@@ -65,7 +66,7 @@ impl Node {
             if problem.is_none() {
                 let ((bytes, percent), began) = (taker.progress(), Instant::now());
                 let written = taker.bytes().iter().try_for_each(|bytes| output.write(bytes));
-                // A file may share its disk with a member. A stream's reader is taken not to.
+                // A file may share its disk with a member. A stream's reader is assumed not to.
                 if matches!(output, Output::Stream(..)) {
                     idle += began.elapsed();
                 }
@@ -82,7 +83,8 @@ impl Node {
             let Ok((asked, result)) = replies.recv_timeout(wait.min(REPORT_EVERY)) else {
                 continue;
             };
-            // Before the taker hears of it: no rest may count against the next read's deadline.
+            // Pause before passing on the reply, so that the pause does not count against the next
+            // read's deadline.
             if problem.is_none() && matches!(result, Ok(Reply::Pairs { .. })) {
                 pace.get_or_insert_with(Pace::new).on_piece(self, mem::take(&mut idle));
             }
@@ -98,8 +100,8 @@ impl Node {
         }
     }
 
-    /// The registry's number of replicas, or else the last one heard of: the data is worth saving
-    /// also while the registry has no majority.
+    /// Queries the registry for the replication factor, and falls back to the last known value, so
+    /// that a backup also works while the registry has no majority.
     fn newest_replication(&self, job: &mut Job<'_>) -> Result<u32, BackupError> {
         let (sender, reply) = mpsc::channel();
         let done = move |_, result| drop(sender.send(result));

@@ -1,4 +1,4 @@
-//! Where a backup is written. A file appears under its name only when it is whole and durable.
+//! Backup destinations. A file gets its final name only once it is complete and durable.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write};
@@ -12,12 +12,12 @@ use super::read::Input;
 use super::{BackupError, Source};
 use crate::data_dir::sync_directory;
 
-/// Where a backup goes. A path converts into it.
+/// Where a backup is written. A path converts into it.
 pub enum Target {
-    /// A file that only its owner may read. It replaces an earlier backup once it is whole, and is
-    /// called `NAME.part` until then.
+    /// A file that only its owner may read. It is written as `NAME.part`, and replaces an earlier
+    /// backup only once it is complete.
     File(PathBuf),
-    /// Anything else. After an error it has the beginning of a backup, which no restore takes.
+    /// Any other writer. After an error it contains a truncated backup, which a restore rejects.
     Stream(Box<dyn Write + Send>),
 }
 
@@ -33,13 +33,13 @@ pub(super) enum Output {
     Stream(PathBuf, Box<dyn Write + Send>),
 }
 
-/// A file in the making. It is removed unless it is finished.
+/// A partial backup file. Dropping it before it is finished removes it.
 pub(super) struct Part {
     file: File,
     path: PathBuf,
-    /// Where it goes when it is whole; none: it is there.
+    /// The final path, or `None` once the file has been renamed.
     place: Option<PathBuf>,
-    /// Bytes since the system was last asked to write them out.
+    /// The number of bytes written since writeback was last requested.
     cached: usize,
 }
 
@@ -55,7 +55,7 @@ impl Output {
             let device = device.map_err(BackupError::io(&path, "write"))?;
             return Ok(Self::Stream(path, Box::new(device)));
         }
-        // A link stays, and leads to the new backup.
+        // Resolve symbolic links, so that a link survives and points to the new backup.
         let place = path.canonicalize().or_else(|_| std::path::absolute(&path));
         Part::open(place.map_err(BackupError::io(&path, "find"))?).map(Self::File)
     }
@@ -101,8 +101,7 @@ impl Part {
         self.cached += bytes.len();
         if self.cached >= CACHED_MAX {
             self.cached = 0;
-            // Gigabytes in one last sync would hold up the logs on the same disk. It is only
-            // advice.
+            // Syncing gigabytes at the end would stall WALs on the same disk. This is only a hint.
             #[cfg(target_os = "linux")]
             let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
         }
@@ -157,7 +156,7 @@ fn lock(file: &File, path: &Path) -> Result<(), TryLockError> {
     if is_there { Ok(()) } else { Err(TryLockError::WouldBlock) }
 }
 
-/// Only a backup, or the beginning of one, is ever written over.
+/// Checks that `path` is absent or a backup, possibly truncated. No other file is overwritten.
 fn check_replaceable(path: &Path) -> Result<(), BackupError> {
     let Ok(found) = path.symlink_metadata() else { return Ok(()) };
     match found.is_file().then(|| Input::open(Source::from(path))) {
@@ -169,5 +168,5 @@ fn check_replaceable(path: &Path) -> Result<(), BackupError> {
     }
 }
 
-/// A sync of a log on the same disk may have to wait for this many bytes.
+/// The most bytes that a WAL sync on the same disk may have to wait for.
 const CACHED_MAX: usize = 1 << 20;

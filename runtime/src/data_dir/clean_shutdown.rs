@@ -1,8 +1,8 @@
-//! The mark of a member that was closed in good order: everything that it had promised is durable.
+//! The clean shutdown marker, which states that all of a member's acknowledged writes are durable.
 //!
-//! A member without it lets the others elect first after its start, in case that its disk has lost something (see
-//! `ring_core::raft`). The mark names the log's last segment and its length, so that it says nothing about a log that
-//! was written to since, or that lost its end.
+//! A member that starts without the marker lets the others hold elections first, in case its disk
+//! has lost data (see `ring_core::raft`). The marker names the last WAL segment and its length, so
+//! it does not match a WAL that has since been appended to or lost its tail.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -15,7 +15,7 @@ use super::{segment_ids, sync_directory};
 
 const MARK: &str = "CLOSED";
 
-/// Marks a data directory whose log, at `log`, is complete and durable.
+/// Writes the marker. The WAL at `log` must be complete and durable.
 pub(crate) fn mark(dir: &Path, log: &Path) -> io::Result<()> {
     let Some(text) = end_of(log)? else { return Ok(()) };
     let mut file = File::create(dir.join(MARK))?;
@@ -24,8 +24,8 @@ pub(crate) fn mark(dir: &Path, log: &Path) -> io::Result<()> {
     sync_directory(dir)
 }
 
-/// Takes the mark away, durably, before anything else is written. True when it was there, and the log was read to the very
-/// end that it names.
+/// Durably removes the marker, before any other write. Returns true if it existed and matched the
+/// recovered end of the WAL.
 pub(crate) fn take(dir: &Path, log: &Tail) -> io::Result<bool> {
     let Some(is_true) = fits(dir, log)? else { return Ok(false) };
     fs::remove_file(dir.join(MARK))?;
@@ -33,7 +33,7 @@ pub(crate) fn take(dir: &Path, log: &Tail) -> io::Result<bool> {
     Ok(is_true)
 }
 
-/// Whether the log was read to the end that the mark names; none without a mark.
+/// Whether the marker matches the recovered end of the WAL, or `None` without a marker.
 pub(crate) fn fits(dir: &Path, log: &Tail) -> io::Result<Option<bool>> {
     let text = match fs::read(dir.join(MARK)) {
         Ok(text) => text,
@@ -43,7 +43,7 @@ pub(crate) fn fits(dir: &Path, log: &Tail) -> io::Result<Option<bool>> {
     Ok(Some(log.last.is_some_and(|last| text_of(last, log.last_len).as_bytes() == text)))
 }
 
-/// The last segment and its length; none for an empty log.
+/// The last segment and its length, or `None` for an empty WAL.
 fn end_of(log: &Path) -> io::Result<Option<String>> {
     let Some(last) = segment_ids(log)?.pop() else { return Ok(None) };
     let len = fs::metadata(log.join(wal::segment_name(last)))?.len();
@@ -60,7 +60,7 @@ mod tests {
 
     const LAST: SegmentId = SegmentId(3);
 
-    /// A data directory with a log of three bytes.
+    /// A data directory with a WAL of 3 bytes.
     fn directory() -> (tempfile::TempDir, std::path::PathBuf) {
         let dir = tempfile::tempdir().expect("a directory");
         let log = dir.path().join("log");
@@ -82,7 +82,8 @@ mod tests {
         assert!(!take(dir.path(), &read_to(3)).unwrap());
     }
 
-    /// The end may be gone from the disk, or read as zeros, which the log drops as a torn end.
+    /// The tail may be missing from the disk, or read as zeros, which recovery drops as a torn
+    /// write.
     #[test]
     fn a_log_that_lost_its_end_was_not_closed() {
         let (dir, log) = directory();

@@ -1,14 +1,14 @@
 //! A member's data directory.
 //!
-//! | entry | what it is |
+//! | entry | purpose |
 //! |---|---|
-//! | `LIBRING` | one line that says what the directory is and which format it has |
-//! | `LOCK` | locked by the member that works here; empty |
-//! | `log/` | the segments of the member's own log |
-//! | `CLOSED` | there between a clean end and the next start; see [`crate::data_dir::clean_shutdown`] |
-//! | `FORGOTTEN` | shards of which only this member has everything, if there are any; see [`crate::data_dir::quarantine`] |
-//! | `store/` | the store; made aside as `store.new` and renamed, so that it is whole or absent |
-//! | `LIBRING.unfinished` | there in place of `LIBRING` until a restore is complete |
+//! | `LIBRING` | one line that identifies the directory and its format |
+//! | `LOCK` | an empty file, locked by the running member |
+//! | `log/` | the WAL segments |
+//! | `CLOSED` | the clean shutdown marker; see [`crate::data_dir::clean_shutdown`] |
+//! | `FORGOTTEN` | the quarantined shards, if any; see [`crate::data_dir::quarantine`] |
+//! | `store/` | the store; created atomically by renaming `store.new` |
+//! | `LIBRING.unfinished` | replaces `LIBRING` until a restore is complete |
 
 pub(crate) mod clean_shutdown;
 pub(crate) mod quarantine;
@@ -36,7 +36,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Opens a directory, or makes one. Nothing is written into a directory that is not ours.
+    /// Opens or creates a data directory. A directory with foreign contents is never written to.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
         create_private(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
@@ -49,7 +49,7 @@ impl Directory {
             return Err(OpenError::Foreign { dir: path, found });
         }
         let lock = take_lock(&path)?;
-        // Under the lock, for two that start at once on an empty directory.
+        // Check again under the lock, in case two members start on an empty directory at once.
         if path.join(MARKER).exists() {
             check_marker(&path.join(MARKER))?;
         } else {
@@ -63,23 +63,22 @@ impl Directory {
         Ok(Self { path, lock })
     }
 
-    /// Where it is.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where the log is.
+    /// The WAL's directory.
     pub(crate) fn log(&self) -> PathBuf {
         self.path.join(WAL_DIR)
     }
 
-    /// Where the store is, or will be.
+    /// The store's directory, which may not exist yet.
     pub(crate) fn store(&self) -> PathBuf {
         self.path.join(STORE)
     }
 
-    /// Makes a store with `make`, which fills and closes the directory that it is given, and puts
-    /// it in its place.
+    /// Creates the store atomically. `make` fills and closes a temporary directory, which is then
+    /// renamed.
     pub(crate) fn make_store(
         &self,
         make: impl FnOnce(&Path) -> Result<(), OpenError>,
@@ -127,19 +126,19 @@ pub(crate) fn check_access(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the entries of a directory durable. A new or renamed file is not there after a power cut
-/// without this.
+/// Makes the entries of a directory durable. Without this, a new or renamed file may not survive a
+/// power cut.
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Makes the names of a directory and of all above it durable, which may be as new as the directory
-/// itself: a power cut would take everything with them.
+/// Syncs all ancestors of a directory. They may be as new as the directory itself, and losing one
+/// in a power cut would lose all data.
 fn sync_above(path: &Path) -> Result<(), OpenError> {
     for above in path.ancestors().skip(1) {
         match sync_directory(above) {
             Ok(()) => {}
-            // Not ours to read, or of a kind that has nothing to sync: not made by us either.
+            // This ancestor is unreadable or cannot be synced, so this process did not create it.
             Err(e) if matches!(e.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidInput) => {
                 break;
             }
@@ -149,7 +148,7 @@ fn sync_above(path: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// The segments in a log's directory, oldest first.
+/// The segments in a WAL directory, oldest first.
 pub(crate) fn segment_ids(dir: &Path) -> io::Result<Vec<SegmentId>> {
     let mut ids = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -157,7 +156,7 @@ pub(crate) fn segment_ids(dir: &Path) -> io::Result<Vec<SegmentId>> {
         match name.to_str().and_then(wal::parse_segment_name) {
             Some(id) => ids.push(id),
             None => {
-                tracing::warn!(?name, dir = %dir.display(), "not a segment of the log: ignored")
+                tracing::warn!(?name, dir = %dir.display(), "not a WAL segment: ignored")
             }
         }
     }
@@ -165,7 +164,7 @@ pub(crate) fn segment_ids(dir: &Path) -> io::Result<Vec<SegmentId>> {
     Ok(ids)
 }
 
-/// The segments of a log, for recovery.
+/// The segments of a WAL, for recovery.
 #[derive(Debug)]
 pub(crate) struct Segments {
     dir: PathBuf,
@@ -180,7 +179,7 @@ impl Segments {
         Ok(Self { dir: dir.to_path_buf(), ids, unread: None })
     }
 
-    /// Reads the log.
+    /// Recovers the WAL.
     pub(crate) fn recover(mut self) -> Result<Recovered, OpenError> {
         let (dir, ids) = (self.dir.clone(), self.ids.clone());
         let recovered = readahead::beside(&dir, &ids, || wal::recover(&mut self));
@@ -239,8 +238,8 @@ fn take_lock(dir: &Path) -> Result<File, OpenError> {
     locked(dir, file.try_lock()).map(|()| file)
 }
 
-/// Keeps members out of a data directory while the answer lives, and changes nothing in it. None:
-/// it is no data directory.
+/// Locks a data directory against members until the returned guard is dropped, without modifying
+/// it. Returns `None` if it is not a data directory.
 pub(crate) fn lock_to_read(dir: &Path) -> Result<Option<impl Sized + use<>>, OpenError> {
     if matches!(dir.join(MARKER).try_exists(), Ok(false)) || dir.is_file() {
         return Ok(None);
@@ -268,7 +267,7 @@ fn locked(dir: &Path, tried: Result<(), TryLockError>) -> Result<(), OpenError> 
 pub(crate) fn check_marker(path: &Path) -> Result<(), OpenError> {
     let mut text = Vec::new();
     let file = File::open(path).map_err(OpenError::directory(path, "read"))?;
-    // It may be anyone's file: no more of it is read than ours can have.
+    // The file may be foreign, so bound the read.
     file.take(256).read_to_end(&mut text).map_err(OpenError::directory(path, "read"))?;
     if text == MARKER_TEXT.as_bytes() {
         return Ok(());

@@ -1,7 +1,9 @@
-//! The list of shards of which this member alone holds committed entries: the rest of each group has forgotten them.
+//! The list of quarantined shards: this member holds committed entries that the other replicas have
+//! lost.
 //!
-//! Such a replica takes part in nothing (see `ring_core::raft`). After a restart it must not take a snapshot from its
-//! group either, which would replace the only copy. One line a shard: shard, replica, first and last entry.
+//! A quarantined replica takes no part in Raft (see `ring_core::raft`). After a restart it must not
+//! accept a snapshot from its group either, because that would replace the only copy. The file has
+//! one line per shard: shard, replica, first entry and last entry.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -13,10 +15,10 @@ use ring_core::raft::Loss;
 use super::sync_directory;
 
 const FILE: &str = "FORGOTTEN";
-/// Written first and renamed, so that the list is whole.
+/// The temporary file, which is renamed so that updates are atomic.
 const ASIDE: &str = "FORGOTTEN.new";
 
-/// Adds a shard, durably, unless it is there.
+/// Durably adds a shard, unless it is already listed.
 pub(crate) fn add(dir: &Path, group: GroupId, loss: Loss) -> io::Result<()> {
     let mut all = read(dir)?;
     if all.contains(&(group, loss)) {
@@ -34,7 +36,7 @@ pub(crate) fn add(dir: &Path, group: GroupId, loss: Loss) -> io::Result<()> {
     sync_directory(dir)
 }
 
-/// All that were added.
+/// Reads the list.
 pub(crate) fn read(dir: &Path) -> io::Result<Vec<(GroupId, Loss)>> {
     let text = match fs::read_to_string(dir.join(FILE)) {
         Ok(text) => text,
@@ -61,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_added_is_read() {
+    fn added_shards_are_read_back() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(dir.path()).unwrap(), []);
         for _ in 0..2 {

@@ -1,7 +1,7 @@
-//! Reads a log into the page cache ahead of recovery.
+//! Reads the WAL into the page cache ahead of recovery.
 //!
-//! The log is written past the cache, so each start reads it from the disk. With a second thread
-//! the disk delivers the next segment while recovery decodes this one.
+//! WAL writes bypass the cache, so each start reads from the disk. A second thread reads the next
+//! segment while recovery decodes the current one.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
@@ -11,7 +11,8 @@ use std::thread;
 use ring_core::ids::SegmentId;
 use ring_core::wal::segment_name;
 
-/// Runs `recover` while the large segments but the first are read. Errors are left to `recover`.
+/// Runs `recover` while reading ahead all large segments except the first. Read errors are left to
+/// `recover`.
 pub(crate) fn beside<T>(dir: &Path, ids: &[SegmentId], recover: impl FnOnce() -> T) -> T {
     let mut paths: Vec<_> = ids.iter().skip(1).map(|id| dir.join(segment_name(*id))).collect();
     paths.retain(|path| fs::metadata(path).is_ok_and(|file| file.len() >= SEGMENT_BYTES_MIN));
@@ -24,7 +25,7 @@ pub(crate) fn beside<T>(dir: &Path, ids: &[SegmentId], recover: impl FnOnce() ->
     };
     thread::scope(|scope| {
         if !paths.is_empty() {
-            // Without the thread a start only takes longer.
+            // If the thread cannot start, recovery is only slower.
             drop(thread::Builder::new().name("ring-warm".into()).spawn_scoped(scope, read));
         }
         recover()

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_new_directory_is_made_and_one_of_ours_is_taken() {
+fn a_new_directory_is_created_and_can_be_reopened() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("deep").join("data");
     drop(Directory::open(&path).unwrap());
@@ -49,7 +49,7 @@ fn a_new_volume_is_taken() {
 
 /// A forked child has a copy of the lock file's descriptor.
 #[test]
-fn the_lock_goes_with_its_member() {
+fn the_lock_is_released_despite_a_copied_descriptor() {
     let dir = tempfile::tempdir().unwrap();
     let held = Directory::open(dir.path()).unwrap();
     let copy = held.lock.try_clone().unwrap();
@@ -59,7 +59,7 @@ fn the_lock_goes_with_its_member() {
     drop(copy);
 }
 
-/// Whatever the first start was doing when it was cut off, the second one goes on.
+/// The second start succeeds wherever the first one was interrupted.
 #[test]
 fn a_first_start_may_be_cut_off_anywhere() {
     let dir = tempfile::tempdir().unwrap();

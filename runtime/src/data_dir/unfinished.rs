@@ -1,4 +1,5 @@
-//! A data directory that a restore fills. It gets its marker last, so no member starts on a part.
+//! A data directory that a restore is filling. The marker is written last, so that no member starts
+//! on partial data.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -11,12 +12,13 @@ use super::{
 };
 use crate::error::OpenError;
 
-/// Locked. Unless it is finished, its log and store are removed when it is dropped.
+/// A locked, unfinished data directory. Dropping it before it is finished removes its WAL and
+/// store.
 #[derive(Debug)]
 pub(crate) struct Unfinished(Directory);
 
 impl Unfinished {
-    /// Takes a directory that is new, empty or unfinished. None: it holds something else.
+    /// Opens a directory that is new, empty or unfinished. Returns `None` if it has other contents.
     pub(crate) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
         create_private(path).map_err(OpenError::directory(path, "create"))?;
         let path = path.canonicalize().map_err(OpenError::directory(path, "find"))?;
@@ -37,7 +39,7 @@ impl Unfinished {
         sync_above(&path).map(|()| Some(directory))
     }
 
-    /// Log and store are whole and durable.
+    /// Marks the directory as complete. The WAL and the store must be complete and durable.
     pub(crate) fn finish(self) -> Result<(), OpenError> {
         write_marker(&self.path)?;
         let removed = fs::remove_file(self.path.join(UNFINISHED));
@@ -46,7 +48,7 @@ impl Unfinished {
             .map_err(OpenError::directory(&self.path, "write to"))
     }
 
-    /// In doubt it is.
+    /// Returns true on an I/O error, so that no data is removed in doubt.
     fn is_finished(&self) -> bool {
         self.path.join(MARKER).try_exists().unwrap_or(true)
     }
@@ -77,5 +79,6 @@ impl Drop for Unfinished {
     }
 }
 
-/// It stays after an error: a member that was started there would else found an empty cluster.
+/// This file remains after an error. Otherwise a member started there would bootstrap an empty
+/// cluster.
 pub(super) const UNFINISHED: &str = "LIBRING.unfinished";

@@ -1,5 +1,5 @@
-//! The way out after an error of the system on a file, directory or address. Such an error is not
-//! damage, so the advice is never to give up data.
+//! Hints for operating system errors on a file, directory or address. Such an error does not mean
+//! that data is damaged, so a hint never suggests discarding data.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -8,10 +8,10 @@ use std::{fmt, fs};
 
 use crate::sys::fd_retry::{IsFdExhausted, RAISE};
 
-/// The attempt to make a temporary directory in the place for those.
+/// The name of the operation that creates a temporary directory.
 pub(crate) const USE_TEMPORARY: &str = "make a temporary directory in";
 
-/// What to do after `attempt` failed on a file or directory.
+/// The remedy after `attempt` failed on a file or directory.
 pub(crate) fn hint(attempt: &str, path: &Path, error: &io::Error) -> String {
     if error.is_fd_exhausted() {
         return String::from(RAISE);
@@ -30,16 +30,16 @@ pub(crate) fn hint(attempt: &str, path: &Path, error: &io::Error) -> String {
     } else if attempt == "sync" && cannot_sync {
         let kind = file_system(path).map_or(String::new(), |kind| format!(" ({kind})"));
         format!(
-            "its file system{kind} cannot make the names of new files durable, so a power cut could \
-             take them: put the data directory on one that can, such as ext4 or XFS, and not on a \
-             shared folder"
+            "its file system{kind} cannot make the names of new files durable, so a power failure \
+             could lose them: put the data directory on one that can, such as ext4 or XFS, and not \
+             on a shared folder"
         )
     } else {
         String::from("check its permissions and its disk")
     }
 }
 
-/// What to do when an address cannot be listened on.
+/// The remedy when an address cannot be bound.
 pub(crate) fn listen_hint(error: &io::Error) -> &'static str {
     let kind = error.kind();
     if error.is_fd_exhausted() {
@@ -109,7 +109,7 @@ fn file_system(path: &Path) -> Option<String> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let mounts = mounts.lines().filter_map(|line| {
         let (mount, kind) = line.split_once(" - ")?;
-        // Blanks and backslashes are escaped as octal numbers.
+        // Spaces and backslashes are escaped as octal numbers.
         let place = mount.split(' ').nth(4)?.replace("\\040", " ").replace("\\134", "\\");
         Some((PathBuf::from(place), kind.split(' ').next()?))
     });
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cause_has_its_own_way_out() {
+    fn each_cause_has_its_own_remedy() {
         let (eacces, einval, emfile, enospc, eio) = (13, 22, 24, 28, 5);
         let dir = tempfile::tempdir().unwrap();
         let place = dir.path().to_string_lossy();

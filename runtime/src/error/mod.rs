@@ -1,4 +1,4 @@
-//! What can go wrong, told so that the reader knows what, where and what to do.
+//! Error types. Each message gives the cause, its location and the remedy.
 
 pub(crate) mod hint;
 pub(crate) mod operation;
@@ -27,52 +27,52 @@ use tracing::level_filters::LevelFilter;
 
 use self::hint::{hint, listen_hint};
 
-/// A call did not succeed.
+/// The error of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// It was not accepted; nothing happened.
+    /// The call was rejected and had no effect.
     Refused(Refused),
-    /// It was accepted and did not succeed.
+    /// The call was accepted but failed.
     Failed(Failure),
-    /// A request was accepted and not answered with a response.
+    /// A request was accepted but ended without a response.
     Request(request::Failure),
-    /// The directory does not let the member go.
+    /// The registry does not allow the member to leave.
     Leave(ChangeRefused),
     /// The key cannot be tracked.
     Track(TrackError),
-    /// A semaphore, lock or election says no.
+    /// A semaphore, lock or election rejected the call.
     Semaphore(SemaphoreError),
-    /// A key is not as a transaction has read or expected it; nothing happened.
+    /// A key differs from the state that the transaction read or expected. Nothing changed.
     Conflict(Box<Conflict>),
-    /// A topic or a proc says no; nothing happened.
+    /// A topic or a proc (durable consumer) rejected the call. Nothing changed.
     Topic(TopicError),
-    /// The client's certificate does not allow it; nothing happened.
+    /// The client's certificate does not permit the call. Nothing changed.
     Denied(Denied),
 }
 
-/// Why a semaphore, a lock or an election was not what was asked for.
+/// Why a call on a semaphore, lock or election failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SemaphoreError {
-    /// Nothing was free in time.
+    /// The wait timed out before enough permits were free.
     Taken,
-    /// The semaphore has another number of permits.
+    /// The semaphore exists with a different number of permits.
     Exists {
-        /// That number.
+        /// The existing number of permits.
         permits: u32,
     },
     /// There is no such semaphore, or it was removed while the caller waited.
     NotFound,
-    /// The name stands for something else.
+    /// The name is in use by an object of another kind.
     OtherKind(Kind),
-    /// The holder has the lock shared, and must release that first.
+    /// The holder has the lock in shared mode and must release it first.
     Upgrade,
-    /// The lease had ended, and somebody else has had its turn since.
+    /// The lease expired, and another holder has been granted one since.
     Fenced,
-    /// The holder has nothing there: it was released before, or its lease had ended.
+    /// The holder has no lease: it was already released, or it expired.
     NotHeld,
     /// There are too many holders and waiters, or for a put, too many keys with a TTL in its shard.
     Full,
-    /// The lease was lost while something ran under it, which was cancelled.
+    /// The lease was lost, and the work running under it was cancelled.
     Lost,
 }
 
@@ -116,9 +116,9 @@ impl fmt::Display for SemaphoreError {
             Self::OtherKind(Kind::Election) => "the name is that of an election",
             Self::OtherKind(Kind::Life) => "the name is that of a node's keys",
             Self::Upgrade => {
-                "the holder has the lock shared: release it first, then ask for it alone"
+                "the holder has the lock shared: release it first, then acquire it exclusively"
             }
-            Self::Fenced => "the lease had ended, and another holder has had its turn since",
+            Self::Fenced => "the lease had ended, and another holder has acquired it since",
             Self::NotHeld => "the holder has nothing there",
             Self::Full => {
                 return write!(
@@ -128,7 +128,7 @@ impl fmt::Display for SemaphoreError {
                      spread them over more partitions, or shorten the TTL"
                 );
             }
-            Self::Lost => "the lease was lost: what ran under it was cancelled",
+            Self::Lost => "the lease was lost: the work under it was cancelled",
         })
     }
 }
@@ -136,7 +136,7 @@ impl fmt::Display for SemaphoreError {
 impl std::error::Error for SemaphoreError {}
 
 impl Error {
-    /// True when the call may have happened, or may still happen. Repeating it may do it twice.
+    /// Whether the call may have taken effect, or still may. If so, a retry can apply it twice.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
@@ -160,14 +160,14 @@ impl Error {
         }
     }
 
-    /// True when the call certainly did not happen and never will.
+    /// Whether the call certainly had no effect and never will.
     #[must_use]
     pub fn certainly_not(&self) -> bool {
         !self.is_outcome_unknown()
     }
 
-    /// Whether it is logged at level `warn`: the cluster did not serve the call. An ordinary
-    /// answer, such as a conflict or a lock that is taken, is logged at level `debug`.
+    /// Whether the error is logged at level `warn`, because the cluster did not serve the call. An
+    /// ordinary outcome, such as a conflict or a held lock, is logged at level `debug`.
     pub(crate) fn is_warning(&self) -> bool {
         matches!(
             self,
@@ -187,7 +187,8 @@ impl Error {
         )
     }
 
-    /// False if no subscriber of the process could want it, so that it need not be formatted.
+    /// False if no subscriber in the process enables the error's level, so formatting can be
+    /// skipped.
     pub(crate) fn is_logged(&self) -> bool {
         LevelFilter::current()
             >= if self.is_warning() { LevelFilter::WARN } else { LevelFilter::DEBUG }
@@ -242,18 +243,18 @@ impl From<Failure> for Error {
     }
 }
 
-/// A scan cannot go on.
+/// The error that ends a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScanError {
-    /// The replica that held the scan's snapshot is gone, or the scan idled too long. A new scan
-    /// sees a newer state; to go on where this one stopped, begin it (or end it, if it runs in
-    /// reverse) at `resume`.
+    /// The replica that held the scan's snapshot is gone, or the scan was idle for too long. To
+    /// continue, start a new scan from `resume` (or up to `resume`, for a reverse scan). The new
+    /// scan sees a newer state.
     Interrupted {
-        /// Forwards: the first key (inclusive) that was not seen. In reverse: the end (exclusive)
-        /// of what was not seen.
+        /// For a forward scan, the inclusive start of the unread range. For a reverse scan, its
+        /// exclusive end.
         resume: Bytes,
     },
-    /// A page could not be had for another reason.
+    /// Fetching a page failed for another reason.
     Call(Error),
 }
 
@@ -274,87 +275,88 @@ impl fmt::Display for ScanError {
 
 impl std::error::Error for ScanError {}
 
-/// A node could not be started. Its data directory is as it was, unless the variant says otherwise.
+/// Why a node could not start. The data directory is unchanged unless the variant documents
+/// otherwise.
 #[derive(Debug)]
 pub enum OpenError {
-    /// The options cannot be used; names the field.
+    /// An option is invalid. The error names the field.
     Config(ConfigError),
-    /// The address cannot be listened on.
+    /// The listening address cannot be bound.
     Listen {
         /// The address.
         address: String,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The address can be reached from other machines, where nothing is encrypted and nobody proves
-    /// who they are.
+    /// The listening address is reachable from other machines, but connections would be neither
+    /// encrypted nor authenticated.
     NotLoopback {
         /// The address.
         address: String,
     },
-    /// Another node, in this process or another, works in the directory.
+    /// Another node, in this process or another, is using the data directory.
     InUse {
         /// The directory.
         dir: PathBuf,
     },
-    /// The directory holds something that is not a member's data.
+    /// The directory contains files that are not a member's data.
     Foreign {
         /// The directory.
         dir: PathBuf,
         /// A file that does not belong there.
         found: String,
     },
-    /// The directory was written by a version of libring that this one does not understand.
+    /// The data directory has a format that this version of libring does not support.
     Format {
-        /// The file that says so.
+        /// The file that records the format.
         path: PathBuf,
-        /// What it says.
+        /// The contents of that file.
         found: String,
     },
     /// A file or directory cannot be read or written.
     Directory {
-        /// Which.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         attempt: &'static str,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The log is damaged, or cannot be read; says file, offset and the way out.
+    /// The WAL is damaged or unreadable. The message gives the file, the offset and the remedy.
     Log {
-        /// The directory of the log.
+        /// The WAL's directory.
         dir: PathBuf,
-        /// What recovery found.
+        /// The error from WAL recovery.
         source: RecoveryError,
     },
-    /// The store and the log of a directory do not belong together.
+    /// The store and the WAL in the data directory do not match.
     Torn {
         /// The directory.
         dir: PathBuf,
-        /// What is missing.
+        /// A description of the missing part.
         problem: String,
     },
     /// The store cannot be opened.
     Store {
-        /// Its directory.
+        /// The store's directory.
         path: PathBuf,
-        /// The file, what is wrong with it, and the way out.
+        /// The affected file, the problem and the remedy.
         problem: String,
     },
-    /// The system has no thread, no random number or no event queue for us.
+    /// The operating system could not provide a thread, random numbers or an event queue.
     System(io::Error),
     /// A client could not connect to any member within its deadline.
     Unreachable {
-        /// The addresses that it tried first.
+        /// The seed addresses.
         join: Vec<String>,
-        /// What a member that refused it said last, if one did.
+        /// The reason for the latest rejection by a member, if any.
         refused: Option<String>,
     },
-    /// The node stopped for good before it was up.
+    /// The node halted before it was up.
     Halted(Halt),
     /// The node was closed before it was up.
     Closed,
-    /// A restore into the directory is under way, or has not succeeded.
+    /// A restore into the directory is in progress or has failed.
     Unfinished {
         /// The directory.
         dir: PathBuf,
@@ -362,7 +364,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// For `map_err` on something done to a path.
+    /// Returns a `map_err` adapter for a failed operation on `path`.
     pub(crate) fn directory(
         path: &Path,
         attempt: &'static str,
@@ -419,7 +421,7 @@ impl fmt::Display for OpenError {
                 path.display(),
                 hint(attempt, path, source)
             ),
-            Self::Log { dir, source } => write!(f, "the log in {}: {source}", dir.display()),
+            Self::Log { dir, source } => write!(f, "the WAL in {}: {source}", dir.display()),
             Self::Torn { dir, problem } => write!(
                 f,
                 "the data directory {} is incomplete: {problem}; {COMPLETE}",
@@ -428,7 +430,7 @@ impl fmt::Display for OpenError {
             Self::Store { path, problem } => {
                 write!(f, "cannot open the store in {}: {problem}", path.display())
             }
-            Self::System(source) => write!(f, "the system refused what a node needs: {source}"),
+            Self::System(source) => write!(f, "the system refused a resource: {source}"),
             Self::Unreachable { join, refused } => {
                 write!(f, "no member answers at {}", join.join(", "))?;
                 match refused {
@@ -449,7 +451,7 @@ impl fmt::Display for OpenError {
     }
 }
 
-/// A refusal in words, with what to do.
+/// Describes a peer's rejection of a connection, with the remedy.
 #[must_use]
 pub fn explain(refusal: &Refusal) -> String {
     match refusal {
@@ -503,14 +505,14 @@ pub fn explain(refusal: &Refusal) -> String {
                 .into()
         }
         Refusal::Certificate => {
-            "the certificate that it was shown names somebody else: give each member its own keys, \
+            "the certificate that it was shown names another node: give each member its own keys, \
              and clients a client's (`ring keys add`)"
                 .into()
         }
     }
 }
 
-/// The way out when a part of the data directory is missing.
+/// The remedy when part of the data directory is missing.
 pub(crate) const COMPLETE: &str =
     "bring the missing part back, or replace this member by a new one on an empty directory";
 

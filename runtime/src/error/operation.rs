@@ -9,8 +9,8 @@ use ring_core::shard::topic::command::{ProcOp, TopicCommand, TopicOp};
 use ring_core::shard::topic::query::TopicQuery;
 use ring_core::shard::transaction::command::Op;
 
-/// A call and its subject, displayed as `put in "users"`. For a binding or a command, which puts it
-/// before the text of an error.
+/// A call and its subject, displayed as `put in "users"`. Bindings and commands use it as the
+/// prefix of an error message.
 ///
 /// Names are escaped, and truncated after 48 bytes. A value is made for every call, so it does not
 /// allocate and is formatted only when the call fails.

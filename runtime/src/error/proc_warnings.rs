@@ -1,4 +1,4 @@
-//! Warnings about procs.
+//! Warnings about procs (durable consumers).
 
 use ring_core::shard::topic::id::Offset;
 

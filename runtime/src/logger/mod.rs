@@ -1,18 +1,17 @@
-//! Where a node logs.
+//! Routing of a node's log output.
 //!
-//! A node logs by `tracing`, to the subscriber that its thread has. With [`Options::logger`] that
-//! is the one given there:
+//! A node logs through `tracing`, to the current thread's subscriber. [`Options::logger`] replaces
+//! that subscriber:
 //!
-//! 1. *The node's own threads* have it as their default from their first line to their last
-//!    ([`Logger::run`], [`Logger::enter`]). Without a logger nothing is set, and nothing costs
-//!    more.
-//! 2. *The threads of others* run core when they have just begun a call ([`crate::shared::inbox`]), and
-//!    keep theirs. What a turn has to say there waits for core's thread ([`crate::node::engine`]), and
-//!    stays in order. To set a default for that time would panic on a thread that is inside of a
-//!    subscriber, as `tracing` has it lent there.
+//! 1. *The node's own threads* have it as their default for their whole lifetime ([`Logger::run`],
+//!    [`Logger::enter`]). Without a logger no default is set, and there is no overhead.
+//! 2. *Foreign threads* may run core right after submitting a call ([`crate::shared::inbox`]), and
+//!    keep their own subscriber. The log output of such a turn is queued, in order, for the core
+//!    thread ([`crate::node::engine`]). Setting a temporary default would panic on a thread that is
+//!    inside a subscriber, because `tracing` has borrowed the default there.
 //!
-//! A thread knows whose default it has by a number. So the threads of one node are threads of
-//! others for another node of the process.
+//! A thread-local id identifies the node whose logger is the default. One node's threads are
+//! therefore foreign to every other node in the process.
 //!
 //! [`Options::logger`]: crate::Options::logger
 
@@ -30,19 +29,19 @@ use tracing::subscriber::NoSubscriber;
 use crate::error::explain;
 use crate::error::proc_warnings::{explain_disabled, explain_ignored_offset, warn};
 
-/// What a node's threads share to log at one place. Cheap to clone.
+/// The log destination that a node's threads share. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Logger {
-    /// None: wherever the thread does.
+    /// `None` uses the current thread's subscriber.
     to: Option<Dispatch>,
-    /// Never used twice in a process; 0 without `to`.
+    /// Unique within the process, or 0 without `to`.
     id: u64,
 }
 
-/// For as long as it lives its thread logs for one node.
+/// A guard that directs its thread's log output to one node's logger.
 struct Entered {
     before: u64,
-    /// Gives the thread its former default back.
+    /// Restores the thread's previous default when dropped.
     _default: DefaultGuard,
 }
 
@@ -52,28 +51,28 @@ impl Logger {
         if to.is_none() {
             return Self { to, id: 0 };
         }
-        // While `tracing` knows of one subscriber, whoever reaches a line first decides for all
-        // threads whether it is of interest: a thread without that subscriber would silence the
-        // line for ever. With two it asks both.
+        // With only one subscriber registered, `tracing` caches a callsite's interest from the
+        // first thread that reaches it. A thread without that subscriber would disable the callsite
+        // permanently. With two subscribers, `tracing` consults both.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| Dispatch::new(NoSubscriber::default()));
         Self { to, id: NEXT.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// Does something for the node alone, on a thread that is inside of no subscriber.
+    /// Runs `act` with this node's logger. The thread must not be inside a subscriber.
     pub(crate) fn run<T>(&self, act: impl FnOnce() -> T) -> T {
         let _entered = self.entered();
         act()
     }
 
-    /// From now on this thread is one of the node's, until [`leave`].
+    /// Makes this thread one of the node's own, until [`leave`].
     pub(crate) fn enter(&self) {
         if let Some(entered) = self.entered() {
             THREAD.set(Some(entered));
         }
     }
 
-    /// Whether what this thread logs reaches the right place.
+    /// Whether this thread's log output reaches the node's logger.
     pub(crate) fn is_here(&self) -> bool {
         HERE.get() == self.id
     }
@@ -90,18 +89,18 @@ impl Drop for Entered {
     }
 }
 
-/// This thread is going to end.
+/// Undoes `Logger::enter` before the thread exits.
 pub(crate) fn leave() {
     drop(THREAD.take());
 }
 
 thread_local! {
-    /// Whose default this thread has; 0: no node's.
+    /// The id of the logger that is this thread's default, or 0 for none.
     static HERE: Cell<u64> = const { Cell::new(0) };
     static THREAD: RefCell<Option<Entered>> = const { RefCell::new(None) };
 }
 
-/// Logs what happened. `name_of` says what a member is called.
+/// Logs an event. `name_of` resolves a member's name.
 pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String) {
     match event {
         Event::Up { genesis } => {
@@ -126,9 +125,9 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         Event::Member { peer, change } => {
             tracing::info!(member = %peer.id, name = peer.name, ?change, "member");
         }
-        Event::ChangeRefused { reason } => tracing::warn!(%reason, "refused by the directory"),
+        Event::ChangeRefused { reason } => tracing::warn!(%reason, "refused by the registry"),
         Event::ReplicationChanged { replicas } => tracing::info!(replicas, "replication is set"),
-        Event::Left => tracing::info!("left: nothing is held here any more"),
+        Event::Left => tracing::info!("left: this member holds no replicas any more"),
         Event::Gathering { found, expect, missing } => {
             log_discovery(found, *expect, missing.as_deref());
         }
@@ -147,13 +146,13 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
         Event::Ready => tracing::info!("a majority is connected"),
         Event::NotReady => {
             // The command recognizes the line by this name.
-            tracing::warn!(name: "majority lost", "no majority is connected: what needs one waits");
+            tracing::warn!(name: "majority lost", "no majority is connected: calls wait for one");
         }
         Event::Halted { reason } => tracing::error!(%reason, "halted"),
-        // Who refuses this node is told of where its address is known.
+        // A rejection by a peer is logged where the peer's address is known.
         Event::PeerRefused { by_us: false, .. } => {}
         Event::PeerRefused { member, address, reason, by_us: true } => {
-            tracing::warn!(?member, ?address, "it was refused, and told: {}", explain(reason));
+            tracing::warn!(?member, ?address, "it was refused, because: {}", explain(reason));
         }
         Event::LeaderChanged { group, term, leader } => {
             tracing::debug!(%group, %term, ?leader, "leader changed");
@@ -182,7 +181,7 @@ pub(crate) fn log_event(event: &Event, name_of: impl FnOnce(MemberId) -> String)
 }
 
 fn log_discovery(found: &[String], expect: u16, missing: Option<&str>) {
-    tracing::info!(?found, expect, "looking for the others that found the cluster");
+    tracing::info!(?found, expect, "discovering peers to bootstrap the cluster");
     if let Some(name) = missing {
         tracing::warn!(
             name,
@@ -200,7 +199,7 @@ pub fn is_hidden(char: char) -> bool {
     char.is_control() || changes_direction || matches!(char, '\u{2028}' | '\u{2029}')
 }
 
-/// How many slots.
+/// The number of slots in the ranges.
 fn count(slots: &[std::ops::Range<u32>]) -> usize {
     slots.iter().map(ExactSizeIterator::len).sum()
 }

@@ -13,7 +13,7 @@ use crate::shared::events::Phase;
 use crate::shared::inbox::Item;
 use crate::sys::locks::Mutex;
 
-/// Keeps where the library logs, and on which threads.
+/// Records the callsite and thread of each of the library's log lines.
 #[derive(Clone, Default)]
 struct Heard(Arc<Mutex<Vec<(&'static str, String)>>>);
 
@@ -43,12 +43,14 @@ fn memory(logger: Option<Dispatch>) -> (Arc<Shared>, Threads) {
     (shared, threads)
 }
 
-/// Two promises that take one subscriber in the whole process: with a second one this could not fail.
+/// Checks two guarantees. The process must have only one subscriber; with a second one the test
+/// could not fail.
 ///
-/// `tracing` remembers of each line whether anybody wants it: who asks first must not answer for the others. And what
-/// happens in a turn on another's thread is said, once, by a thread of the node.
+/// First, `tracing` caches the interest in each callsite, and the first thread to reach one must
+/// not disable it for the others. Second, the output of a turn on a foreign thread is logged once,
+/// by one of the node's threads.
 #[test]
-fn a_line_is_heard_wherever_it_was_reached_first() {
+fn a_line_is_logged_whichever_thread_reached_it_first() {
     let heard = Heard::default();
     let (shared, threads) = memory(Some(Dispatch::new(heard.clone())));
     let (_, others) = memory(None);
@@ -60,7 +62,7 @@ fn a_line_is_heard_wherever_it_was_reached_first() {
     let conn = ConnId(u64::MAX);
     let link = Arc::new(Link::new(conn, None, 1));
     shared.inbox.put_here(Item::Connected { link, dial: None }, 0).unwrap();
-    // Nobody begins with that: it is refused.
+    // This is not a valid first message, so the peer is rejected.
     let messages = vec![Message::Beats(Vec::new())];
     shared.inbox.put_here(Item::Messages { conn, messages }, 0).unwrap();
     assert!(threads.stop_here(true));

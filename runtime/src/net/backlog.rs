@@ -1,7 +1,7 @@
-//! The bulk messages of a connection that are not sent yet, and which new messages may pass them.
+//! A connection's unsent bulk messages, and the rules for overtaking them.
 //!
-//! Messages keep their order within a [`Flow`]. A small message of a flow that has nothing in the
-//! backlog goes ahead of it, so a lease renewal or a small response does not wait for large values.
+//! Messages keep their order within a [`Flow`]. A small message overtakes the backlog if its flow
+//! has nothing in it, so a lease renewal or a small response does not wait for large values.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,11 +17,11 @@ pub(super) struct Backlog {
     /// Not encoded yet, so that they share their values with the rest of the node.
     waiting: VecDeque<Message>,
     bytes: usize,
-    /// The number of the newest one.
+    /// The number of the newest message.
     newest: usize,
-    /// The number of the newest one of each flow.
+    /// The number of the newest message of each flow.
     flows: BTreeMap<Flow, usize>,
-    /// The newest one whose flow is not known.
+    /// The number of the newest message whose flow is unknown.
     unknown: usize,
 }
 
@@ -106,7 +106,7 @@ fn flow(message: &Message) -> Option<Flow> {
     }
 }
 
-/// The largest message that passes others: a small response with its envelope.
+/// The size of the largest message that may overtake others: a small response with its envelope.
 pub(super) const PASSING_BYTES_MAX: usize = 17 << 10;
 /// Capacity that an empty backlog keeps.
 const WAITING_SPARE: usize = 1024;

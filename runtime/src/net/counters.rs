@@ -1,46 +1,46 @@
-//! What is counted of a node's connections.
+//! Connection counters.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ring_core::ids::len_u64;
 
-/// Numbers about a node's connections since it was opened.
+/// A node's connection counters since it was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Connections {
-    /// Accepted.
+    /// Connections accepted.
     pub accepted: u64,
-    /// Closed at once, because there were too many already.
+    /// Connections closed immediately because a connection or descriptor limit was reached.
     pub turned_away: u64,
-    /// Closed because they sent what is no message.
+    /// Connections closed because the peer sent malformed data.
     pub garbage: u64,
-    /// Closed because they did not read what was sent to them.
+    /// Connections closed because the peer did not read fast enough.
     pub overflows: u64,
-    /// Closed because this node refused the other side's certificate, or for want of one.
+    /// Connections closed because this node rejected the peer's certificate, or the peer had none.
     pub refused: u64,
-    /// Closed because they could not be secured for another reason: no TLS spoken, too slow, this
-    /// node's certificate refused.
+    /// Connections that could not be secured for another reason: the peer does not use TLS, the
+    /// handshake timed out, or the peer rejected this node's certificate.
     pub unsecured: u64,
 }
 
-/// Counts what [`Connections`] shows.
+/// The live counters behind [`Connections`].
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    /// Accepted.
+    /// Connections accepted.
     pub(crate) accepted: AtomicUsize,
-    /// Closed at once, because there were too many.
+    /// Connections closed immediately because a limit was reached.
     pub(crate) turned_away: AtomicUsize,
-    /// Closed because they sent what is no message.
+    /// Connections closed because the peer sent malformed data.
     pub(crate) garbage: AtomicUsize,
-    /// Closed because they did not read.
+    /// Connections closed because the peer did not read fast enough.
     pub(crate) overflows: AtomicUsize,
-    /// Closed because the other side's certificate was refused.
+    /// Connections closed because the peer's certificate was rejected.
     pub(crate) refused: AtomicUsize,
-    /// Closed because they could not be secured for another reason.
+    /// Connections that could not be secured for another reason.
     pub(crate) unsecured: AtomicUsize,
 }
 
 impl Counters {
-    /// All of them, as they are.
+    /// Returns the current values.
     pub(crate) fn read(&self) -> Connections {
         let read = |counter: &AtomicUsize| len_u64(counter.load(Ordering::Relaxed));
         Connections {

@@ -1,4 +1,4 @@
-//! What core and a connection's tasks share.
+//! The state shared by core and a connection's tasks.
 
 use std::future::poll_fn;
 use std::io;
@@ -21,35 +21,35 @@ use super::size::size;
 use crate::security::{Fault, Proof};
 use crate::sys::locks::Mutex;
 
-/// A connection's queue, bounded in bytes. Core puts messages in and never waits; the connection's
-/// writer takes them out, encodes and sends them. What little there is on a connection that has
-/// nothing else to send is sent at once, by whoever works for core: that saves a hand-over. The order
-/// stays that of the queue: only who holds the outlet takes from it.
+/// A connection's send queue, bounded in bytes. Core queues messages without waiting, and the
+/// connection's writer task encodes and sends them. On an idle connection, the thread that runs
+/// core sends small messages itself, which saves a thread switch. Order is preserved because only
+/// the holder of the outlet takes from the queue.
 #[derive(Debug)]
 pub(crate) struct Link {
     conn: ConnId,
     queue: Mutex<Queue>,
-    /// None: the connection has not begun, or has ended.
+    /// `None` before the connection opens and after it ends.
     outlet: Mutex<Option<Outlet>>,
-    /// Empty vectors for messages that come: core gives them back.
+    /// Empty vectors for incoming messages, which core returns for reuse.
     spare: Mutex<Vec<Vec<Message>>>,
-    /// Something for the writer to do.
+    /// Wakes the writer.
     more: Notify,
-    /// The connection is to end.
+    /// Signals that the connection must end.
     over: Notify,
-    /// What core awaits has been sent.
+    /// Signals that the messages that core awaits have been sent.
     sent: Notify,
-    /// Bytes that the writer has taken and not sent.
+    /// Bytes that the writer has taken but not yet sent.
     backlog: AtomicUsize,
-    /// Most bytes in queue and backlog.
+    /// The byte limit of the queue and the backlog together.
     most: AtomicUsize,
     /// See [`Limits::response_bytes`](crate::Limits::response_bytes).
     response_bytes: usize,
-    /// Set when the two sides have shaken hands.
+    /// Set once the handshake is complete.
     welcome: AtomicBool,
-    /// What a member has first said of itself, and the certificate that fits it.
+    /// The identity in a member's first handshake message, and the matching certificate.
     pub(crate) proven: OnceLock<Box<(Identity, Proof)>>,
-    /// A stranger's place, given back at the welcome.
+    /// The permit of a connection in its handshake, released at the `Welcome`.
     stranger: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
@@ -57,9 +57,9 @@ pub(crate) struct Link {
 struct Queue {
     messages: Vec<Message>,
     bytes: usize,
-    /// The writer was not told of some of them.
+    /// Whether messages were queued since the last flush.
     has_unannounced: bool,
-    /// Core wants to know when they have been sent.
+    /// Whether core awaits a notification that the messages have been sent.
     is_awaited: bool,
     phase: Phase,
 }
@@ -68,46 +68,46 @@ struct Queue {
 enum Phase {
     #[default]
     Open,
-    /// What is queued is sent, and then the connection is closed.
+    /// The queued messages are sent, and then the connection is closed.
     Closing,
-    /// Nothing is sent any more.
+    /// Nothing more is sent.
     Dead,
 }
 
 /// A connection's queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Overflow {
-    /// How many bytes it may hold.
+    /// The queue's limit in bytes.
     pub(crate) most: usize,
 }
 
 /// Why a connection ended.
 #[derive(Debug)]
 pub(crate) enum End {
-    /// The other side closed it.
+    /// The peer closed it.
     Closed,
-    /// This side did, and everything was sent.
+    /// This node closed it after sending everything.
     Sent,
-    /// This side did, or the node has ended.
+    /// This node aborted it, or has stopped.
     Dropped,
     /// The socket failed.
     Io(io::Error),
-    /// The other side took nothing for too long.
+    /// The peer stopped reading for too long.
     Stalled,
-    /// The other side sent something that is no message.
+    /// The peer sent malformed data.
     Garbage(WireError),
     /// A message was too long to be sent.
     TooLong(WireError),
-    /// The connection is not secured, or not by the right one.
+    /// TLS failed, or the peer's certificate is not acceptable.
     Unsecured(Fault),
 }
 
-/// What was taken off a queue.
+/// A summary of the messages taken from a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Took {
     pub(super) bytes: usize,
     pub(super) is_awaited: bool,
-    /// Nothing will follow.
+    /// Whether no more messages will follow.
     pub(super) last: bool,
 }
 
@@ -138,7 +138,7 @@ impl Link {
         self.conn
     }
 
-    /// Queues a message and tells the writer; as [`Link::put`] and [`Link::flush`].
+    /// Queues a message and wakes the writer: [`Link::put`] followed by [`Link::flush`].
     pub(crate) fn send(&self, message: Message) -> Result<(), Overflow> {
         if self.put(message)? {
             self.flush(false);
@@ -146,12 +146,13 @@ impl Link {
         Ok(())
     }
 
-    /// Queues a message. True for the first since [`Link::flush`], which is to be called.
+    /// Queues a message. Returns true for the first one since the last flush; the caller must then
+    /// call [`Link::flush`].
     ///
-    /// Responses and requests have budgets that fit the queue. Large writes have none, and their
-    /// senders retransmit them, so they are dropped when they would take the queue's reserve. Only
-    /// a peer that asks without reading can overflow it, which empties it and closes the
-    /// connection.
+    /// Responses and requests have budgets that fit in the queue. Large writes have none, but their
+    /// senders retransmit them, so they are dropped if they would use the queue's reserve. Only a
+    /// peer that sends requests without reading can overflow the queue, which empties it and closes
+    /// the connection.
     pub(crate) fn put(&self, message: Message) -> Result<bool, Overflow> {
         if matches!(message, Message::Welcome(_)) {
             self.shake_hands();
@@ -179,8 +180,8 @@ impl Link {
         Ok(!std::mem::replace(&mut queue.has_unannounced, true))
     }
 
-    /// Asks for [`Link::sent`] to return when all that is queued has been written. The result is
-    /// that of [`Link::put`].
+    /// Makes [`Link::sent`] return once all queued messages have been written. The result means the
+    /// same as that of [`Link::put`].
     pub(crate) fn await_sent(&self) -> bool {
         let mut queue = self.queue.lock();
         queue.is_awaited = true;
@@ -205,7 +206,8 @@ impl Link {
         most.checked_sub(self.reserve()).unwrap_or(most)
     }
 
-    /// Has sent what was put in: here and now if `here`, it is little, and nothing else is on its way.
+    /// Starts sending the queued messages. They are sent on this thread if `here` is true, they are
+    /// small, and no other write is in progress.
     pub(crate) fn flush(&self, here: bool) {
         let mut queue = self.queue.lock();
         queue.has_unannounced = false;
@@ -216,11 +218,11 @@ impl Link {
         }
     }
 
-    /// Sends what is queued as far as that goes without waiting. False: there is something left for the writer.
+    /// Sends as much as possible without waiting. Returns false if work remains for the writer.
     fn flush_here(&self) -> bool {
         let Some(mut outlet) = self.outlet.try_lock() else { return false };
         let Some(outlet) = &mut *outlet else { return false };
-        // The writer waits until the connection takes more; to poll would take its place.
+        // The writer is waiting for the socket, and polling here would replace its waker.
         if outlet.is_busy() {
             return false;
         }
@@ -234,12 +236,12 @@ impl Link {
         }
     }
 
-    /// From now on what is queued is sent to `to`.
+    /// Starts sending queued messages to `to`.
     pub(crate) fn open(&self, to: impl AsyncWrite + Unpin + Send + 'static) {
         *self.outlet.lock() = Some(Outlet::new(to));
     }
 
-    /// For the writer: sends a part of what is queued.
+    /// Sends some of the queued messages. Called by the writer.
     pub(crate) async fn send_some(&self) -> Result<Sent, End> {
         poll_fn(|cx| match &mut *self.outlet.lock() {
             Some(outlet) => outlet.poll(cx, self),
@@ -248,7 +250,7 @@ impl Link {
         .await
     }
 
-    /// For the writer: says to the other side that nothing follows.
+    /// Shuts down the sending direction. Called by the writer.
     pub(crate) async fn shut(&self) -> io::Result<()> {
         poll_fn(|cx| match &mut *self.outlet.lock() {
             Some(outlet) => outlet.poll_shut(cx),
@@ -257,13 +259,13 @@ impl Link {
         .await
     }
 
-    /// The connection has ended: its socket is let go.
+    /// Drops the socket after the connection has ended.
     pub(crate) fn end(&self) {
         let outlet = self.outlet.lock().take();
         drop(outlet); // with no lock held
     }
 
-    /// Ends the connection when everything queued is sent, or after a while.
+    /// Ends the connection once the queue has been sent, or after a timeout.
     pub(crate) fn close(&self) {
         let mut queue = self.queue.lock();
         if queue.phase == Phase::Open {
@@ -281,12 +283,12 @@ impl Link {
         self.over.notify_one();
     }
 
-    /// An empty vector, for messages that come.
+    /// Returns an empty vector for incoming messages.
     pub(crate) fn spare(&self) -> Vec<Message> {
         self.spare.lock().pop().unwrap_or_default()
     }
 
-    /// Gives it back, empty.
+    /// Returns an empty vector for reuse.
     pub(crate) fn put_back(&self, messages: Vec<Message>) {
         debug_assert!(messages.is_empty(), "all of them have been handled");
         let mut spare = self.spare.lock();
@@ -295,18 +297,18 @@ impl Link {
         }
     }
 
-    /// Moves what is queued into `into`, which is empty.
+    /// Moves the queued messages into `into`, which must be empty.
     pub(crate) fn take(&self, into: &mut Vec<Message>) -> Took {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.messages, into);
         let bytes = std::mem::take(&mut queue.bytes);
-        // Counted as backlog until the writer says how long they are encoded.
+        // An estimate, until the writer reports their encoded size.
         self.backlog.fetch_add(bytes, Ordering::Relaxed);
         let is_awaited = std::mem::take(&mut queue.is_awaited);
         Took { bytes, is_awaited, last: queue.phase != Phase::Open }
     }
 
-    /// True when nothing is queued and the connection goes on.
+    /// Whether the connection is open and the writer has nothing to do.
     pub(super) fn is_empty(&self) -> bool {
         let queue = self.queue.lock();
         queue.messages.is_empty() && !queue.is_awaited && queue.phase == Phase::Open
@@ -316,7 +318,7 @@ impl Link {
         self.backlog.store(bytes, Ordering::Relaxed);
     }
 
-    /// Waits until there is something for the writer to do.
+    /// Waits until the writer has work.
     pub(crate) async fn more(&self) {
         self.more.notified().await;
     }
@@ -329,7 +331,7 @@ impl Link {
         }
     }
 
-    /// Looks at an arrived message for who is there.
+    /// Records the peer's identity if the incoming message is part of the handshake.
     pub(crate) fn note(&self, message: &Message, proof: Option<&Proof>) {
         let who = if let Message::Hello(hello) = message {
             &hello.who
@@ -364,16 +366,17 @@ fn is_retransmitted(message: &Message) -> bool {
     }
 }
 
-/// A genesis of many members, with room to spare.
+/// The queue limit before the peer is known: enough for the genesis of a large cluster.
 const STRANGER_QUEUE_BYTES: usize = 2 << 20;
-/// These two are in addition to the reserve.
+/// The limits for clients and members, in addition to the reserve.
 const CLIENT_QUEUE_BYTES: usize = 16 << 20;
 const MEMBER_QUEUE_BYTES: usize = 80 << 20;
-/// As much is sent by who works for core: about what costs no more than to wake the writer.
+/// The most bytes that the thread running core sends itself. This costs about as much as waking the
+/// writer.
 const HERE_BYTES: usize = 16 << 10;
-/// While core works off one the reader fills another.
+/// The reader fills one vector while core processes another.
 const SPARES_MAX: usize = 2;
-/// Longer ones are freed: a connection that is idle holds no more.
+/// Larger vectors are freed, to bound the memory of an idle connection.
 const SPARE_MESSAGES_MAX: usize = 512;
-/// How long a connection that is closed may still send.
+/// How long a closing connection may keep sending.
 const FLUSH_TIME: Duration = Duration::from_secs(2);

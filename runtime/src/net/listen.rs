@@ -1,16 +1,16 @@
-//! Where a member listens, and where others reach it with datagrams.
+//! A member's listening addresses and its gossip address.
 //!
-//! # Names that lead to this machine only
+//! # Host names that resolve to loopback
 //!
-//! Debian and others write a machine's own name into `/etc/hosts` with the address 127.0.1.1. A
-//! member that listened there would be reached by nobody else. So where the own name leads to
-//! loopback addresses alone while other members are elsewhere, that address is passed over:
+//! Debian and other systems map the machine's host name to 127.0.1.1 in `/etc/hosts`. A member that
+//! listened there would be unreachable from other machines. If the member's host name resolves only
+//! to loopback addresses while other members are remote, that address is therefore ignored:
 //!
-//! 1. The member listens on all addresses of the machine, if it may listen beyond it at all. If it
-//!    may not, it is not started.
-//! 2. Others are to send datagrams to the address from which this machine reaches them.
+//! 1. The member listens on all interfaces, if it may accept remote connections. If it may not, it
+//!    fails to start.
+//! 2. Its gossip address is the source address that this machine uses to reach the others.
 //!
-//! An address that is written as a number, and `localhost`, are taken at their word.
+//! Numeric addresses and `localhost` are used as given.
 
 use std::fmt;
 use std::io;
@@ -30,13 +30,13 @@ use crate::options::Options;
 use crate::options::address::{host_without_port, unix_path};
 use crate::options::transport::Transport;
 
-/// Where a member listens. Displayed, it says so for people.
+/// The addresses on which a member listens. `Display` gives a human-readable description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listening {
-    /// All addresses; port 0 stands for one that the system chooses.
+    /// All listening addresses. Port 0 stands for a port that the operating system chooses.
     pub addresses: Vec<SocketAddr>,
-    /// Where the member's own name leads, if other machines do not reach it there. It listens on all
-    /// addresses then.
+    /// The loopback address to which the member's host name resolves, if it was ignored because
+    /// other machines cannot reach it. The member then listens on all interfaces.
     pub passed_over: Option<SocketAddr>,
 }
 
@@ -52,11 +52,12 @@ impl fmt::Display for Listening {
 }
 
 impl Options {
-    /// Where a member with these options listens; none: at no internet address. Names are looked up
-    /// now, and again when the node is opened. Needs a runtime of `tokio`.
+    /// Returns the addresses on which a member with these options would listen, or `None` if it
+    /// would use no IP address. Names are resolved now, and again when the node is opened. Requires
+    /// a `tokio` runtime.
     ///
     /// # Errors
-    /// A name leads nowhere, or the member may not listen where it leads.
+    /// A name does not resolve, or the member may not listen on the resulting address.
     pub async fn listening(&self) -> Result<Option<Listening>, OpenError> {
         let options = self.clone().without_blanks();
         let Some(address) = options.listen_address() else { return Ok(None) };
@@ -67,28 +68,28 @@ impl Options {
     }
 }
 
-/// Where others are, seen from this machine.
+/// The location of the other members, relative to this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Others {
-    /// At least one is on another machine, or reached like one.
+    /// At least one has a non-loopback address.
     At(SocketAddr),
-    /// All are on this one.
+    /// All are on this machine.
     Here,
-    /// There are none yet, or some of their names lead nowhere at present.
+    /// There are none yet, or some of their names do not currently resolve.
     Unknown,
 }
 
-/// Everything at which a node listens.
+/// All of a node's listening sockets.
 pub(crate) struct Listeners {
-    /// For the connections of others.
+    /// The listener for incoming connections.
     pub(crate) entrance: Option<Entrance>,
-    /// For datagrams, with the address to which others send them. None: this node does not gossip.
+    /// The gossip socket and its advertised address, or `None` if this node does not gossip.
     pub(crate) datagrams: Option<(UdpSocket, SocketAddr)>,
-    /// For scrapers of metrics.
+    /// The listeners of the metrics endpoint.
     pub(crate) scraped: Vec<TcpListener>,
 }
 
-/// Listens wherever a node with these options does.
+/// Binds all sockets that the options call for.
 pub(crate) async fn listen(options: &Options) -> Result<Listeners, OpenError> {
     let (entrance, socket) = entrance(options).await?;
     let datagrams = match socket {
@@ -104,7 +105,7 @@ pub(crate) async fn listen(options: &Options) -> Result<Listeners, OpenError> {
     Ok(Listeners { entrance, datagrams, scraped })
 }
 
-/// Where a node listens, if it does: for connections, and for datagrams.
+/// Binds the connection listener and the gossip socket, if the node has them.
 async fn entrance(options: &Options) -> Result<(Option<Entrance>, Option<UdpSocket>), OpenError> {
     let Some(address) = options.listen_address() else { return Ok((None, None)) };
     if let Some(transport) = &options.transport {
@@ -124,24 +125,24 @@ async fn entrance(options: &Options) -> Result<(Option<Entrance>, Option<UdpSock
     Ok((Some(Entrance::Tcp(listeners)), socket))
 }
 
-/// Whether a member finds out by datagrams who is alive.
+/// Whether a member detects failures by gossip.
 fn gossips(options: &Options) -> bool {
     let can_seal = options.keys.as_ref().is_none_or(|keys| keys.datagram().is_some());
     if options.gossip && !can_seal {
         tracing::warn!(
-            "the keys hold none for datagrams (datagram.keys, see `ring keys`): this member takes for alive who it \
-             is connected to"
+            "the keys include no datagram key (datagram.keys, see `ring keys`): this member treats \
+             connected members as alive"
         );
     }
     options.gossip && can_seal
 }
 
-/// Listens at every address to which a name leads.
+/// Listens on every address to which a name resolves.
 async fn listen_at_name(address: &str) -> Result<Vec<TcpListener>, OpenError> {
     bind_all(address, &look_up(address).await?).await
 }
 
-/// Listens at a transport of the application's.
+/// Listens on a custom transport.
 async fn listen_at(
     transport: &dyn Transport,
     address: String,
@@ -152,10 +153,10 @@ async fn listen_at(
     acceptor.map(Entrance::Custom).map_err(|source| OpenError::Listen { address, source })
 }
 
-/// Where to listen; beyond this machine only with keys or a secret, or if that was asked for.
+/// Chooses the listening addresses. A non-loopback address requires keys, a secret or `insecure`.
 async fn find(options: &Options, address: String) -> Result<Listening, OpenError> {
     let mut found = look_up(&address).await?;
-    // Datagrams come to the first one.
+    // The gossip socket is bound to the first address.
     found.sort_by_key(|found| found.ip().is_loopback());
     let beyond = options.insecure || options.keys.is_some() || options.secret.is_some();
     if !found.iter().all(|found| found.ip().is_loopback()) {
@@ -188,7 +189,7 @@ async fn find(options: &Options, address: String) -> Result<Listening, OpenError
     Ok(Listening { addresses, passed_over: Some(own) })
 }
 
-/// All addresses to which a name leads, each once; at least one.
+/// Resolves a name to at least one address, without duplicates.
 async fn look_up(address: &str) -> Result<Vec<SocketAddr>, OpenError> {
     let error = |source: io::Error| OpenError::Listen {
         address: address.to_owned(),
@@ -206,7 +207,7 @@ async fn look_up(address: &str) -> Result<Vec<SocketAddr>, OpenError> {
     }
 }
 
-/// Whether an address names this machine by a name that others know, too.
+/// Whether the address has a host name that other machines can also resolve.
 fn is_own_name(address: &str) -> bool {
     let Some((host, _)) = address.rsplit_once(':') else { return false };
     let host = host.trim_end_matches('.').to_ascii_lowercase();
@@ -215,12 +216,12 @@ fn is_own_name(address: &str) -> bool {
 }
 
 impl Others {
-    /// Looks up the other members that this one was told of, all at once.
+    /// Resolves the configured addresses of the other members concurrently.
     async fn of(options: &Options) -> Self {
         let others = options.members.iter().filter(|(name, _)| *name != options.name);
         let others: Vec<&String> = others.map(|(_, at)| at).chain(&options.join).collect();
         if others.is_empty() {
-            // They come later.
+            // Other members may join later.
             return Self::Unknown;
         }
         let mut lookups = JoinSet::new();
@@ -235,7 +236,7 @@ impl Others {
                     seen = Self::Unknown;
                     continue;
                 };
-                // Of a name with both, the version of IP that every machine has.
+                // Prefer IPv4, which every machine has.
                 let elsewhere = found.into_iter().filter(|found| !found.ip().is_loopback());
                 if let Some(other) = elsewhere.min_by_key(SocketAddr::is_ipv6) {
                     return Some(other);
@@ -251,7 +252,7 @@ impl Others {
     }
 }
 
-/// All addresses of a machine, of the kind of this one.
+/// The wildcard address of the same IP version as `like`.
 fn unspecified(like: SocketAddr) -> IpAddr {
     match like.is_ipv4() {
         true => Ipv4Addr::UNSPECIFIED.into(),
@@ -259,8 +260,8 @@ fn unspecified(like: SocketAddr) -> IpAddr {
     }
 }
 
-/// Listens at all of these that can be had. A name often has an address of each version of IP, and
-/// a machine only one of them.
+/// Binds as many of these addresses as possible. A name often has both an IPv4 and an IPv6 address,
+/// while the machine supports only one.
 async fn bind_all(address: &str, found: &[SocketAddr]) -> Result<Vec<TcpListener>, OpenError> {
     let mut listeners: Vec<TcpListener> = Vec::new();
     let mut failed = None;
@@ -281,14 +282,14 @@ async fn bind_all(address: &str, found: &[SocketAddr]) -> Result<Vec<TcpListener
             Err(OpenError::Listen { address: address.to_owned(), source })
         }
         (false, Some((at, error))) if error.kind() == io::ErrorKind::AddrInUse => {
-            tracing::warn!(address, %at, "somebody else listens at one of its addresses");
+            tracing::warn!(address, %at, "another process listens at one of its addresses");
             Ok(listeners)
         }
         (false, _) => Ok(listeners),
     }
 }
 
-/// Listens for connections, and for datagrams at the same port.
+/// Binds the TCP listeners, and a UDP socket on the same port.
 async fn listen_for_both(
     address: &str,
     found: &[SocketAddr],
@@ -305,7 +306,7 @@ async fn listen_for_both(
         tries += 1;
         match bind_datagrams(local).await {
             Ok(socket) => return Ok((listeners, Some(socket))),
-            // The system chose the port for TCP alone: another one may be free for both.
+            // The chosen port is free only for TCP. Another one may be free for both.
             Err(source)
                 if source.kind() == io::ErrorKind::AddrInUse
                     && host_without_port(address).is_some()
@@ -315,11 +316,11 @@ async fn listen_for_both(
     }
 }
 
-/// An address on no network (RFC 5737): the way there is that to most others. Nothing is sent to it.
+/// A documentation address (RFC 5737), used to find the default route. Nothing is sent to it.
 const SOMEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 
-/// Where others reach this member with datagrams: where they reach it with connections. None: that is not known, or no
-/// datagrams go there.
+/// The address to which others send datagrams, which is the same as for connections. `None` if it
+/// is unknown or cannot receive datagrams.
 async fn gossip_address(options: &Options, socket: &UdpSocket) -> Option<SocketAddr> {
     let local = socket.local_addr().ok()?;
     let mut found = Vec::new();
@@ -330,7 +331,7 @@ async fn gossip_address(options: &Options, socket: &UdpSocket) -> Option<SocketA
         match lookup_host(advertised).await {
             Ok(addresses) => found.extend(addresses.filter(|a| is_heard_at(local, a.ip()))),
             Err(error) => {
-                tracing::warn!(address = advertised, %error, "cannot look up the own address")
+                tracing::warn!(address = advertised, %error, "cannot resolve its own address")
             }
         }
     }
@@ -377,12 +378,12 @@ pub(crate) async fn gossip_address_among(
     Some(found)
 }
 
-/// Whether a socket that is bound there gets what is sent to an address of this version of IP.
+/// Whether a socket bound to `local` receives datagrams sent to an address of this IP version.
 pub(crate) fn is_heard_at(local: SocketAddr, advertised: IpAddr) -> bool {
     advertised.is_ipv4() == local.is_ipv4() || (advertised.is_ipv4() && local.ip().is_unspecified())
 }
 
-/// The address of this machine that others see when it talks to one of them. Nothing is sent.
+/// The source address that this machine uses to reach `other`. Nothing is sent.
 async fn source_towards(other: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind(SocketAddr::new(unspecified(other), 0)).await.ok()?;
     socket.connect(other).await.ok()?;
@@ -390,7 +391,7 @@ async fn source_towards(other: SocketAddr) -> Option<IpAddr> {
     Some(source).filter(|source| !source.is_loopback() && !source.is_unspecified())
 }
 
-/// So often a port is looked for that is free for both protocols.
+/// The number of attempts to find a port that is free for both TCP and UDP.
 const PORT_TRIES: u32 = 16;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The sending side of a connection: from messages to the bytes that its socket took.
+//! The sending side of a connection, which encodes, frames and writes messages.
 
 use std::fmt;
 use std::io;
@@ -13,30 +13,30 @@ use super::link::{End, Link};
 use super::size::size;
 use crate::security::Fault;
 
-/// What is on its way out of a connection's queue. One thread at a time holds it.
+/// The messages taken from a connection's queue but not yet written. One thread at a time holds it.
 pub(super) struct Outlet {
     encoder: Encoder,
     messages: Vec<Message>,
-    /// Bulk messages that are not encoded yet: encoded buffers hold about as much as goes into one write.
+    /// Bulk messages not yet encoded. The encoded buffers hold only about one write.
     waiting: Backlog,
-    /// Core is told when the bulk message of this number has been written.
+    /// Core is notified when the bulk message with this number has been written.
     awaited: Option<usize>,
-    /// Frames, of which `sent` bytes are gone.
+    /// Frames, of which the first `sent` bytes have been written.
     buffer: Vec<u8>,
     sent: usize,
-    /// Why the connection ends, found out by who was not its writer.
+    /// An error that another thread encountered, kept for the writer.
     end: Option<End>,
     to: Box<dyn AsyncWrite + Send + Unpin>,
 }
 
-/// What was sent.
+/// The progress of one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sent {
-    /// Some; there may be more.
+    /// Some messages were sent, and more may remain.
     Some,
-    /// All that there is.
+    /// All queued messages were sent.
     All,
-    /// All, and nothing will follow.
+    /// All messages were sent, and the connection is closing.
     Last,
 }
 
@@ -54,27 +54,27 @@ impl Outlet {
         }
     }
 
-    /// True while something waits for the socket to take it, or for the writer to hear of it.
+    /// Whether there is unwritten data, or an error for the writer.
     pub(super) fn is_busy(&self) -> bool {
         !self.buffer.is_empty() || self.has_more() || self.end.is_some()
     }
 
-    /// True while there are messages that are in no frame, or only in part.
+    /// Whether any message is not yet fully framed.
     fn has_more(&self) -> bool {
         !self.encoder.is_empty() || !self.waiting.is_empty()
     }
 
-    /// Bytes that were taken off the queue and are not gone.
+    /// The bytes taken from the queue but not yet written.
     fn backlog(&self) -> usize {
         self.encoder.queued_bytes() + self.buffer.len() + self.waiting.bytes()
     }
 
-    /// The connection is to end for this reason: its writer says so.
+    /// Stores an error for the writer to report.
     pub(super) fn fail(&mut self, end: End) {
         self.end = Some(end);
     }
 
-    /// Sends a part of what the link's queue holds, as much as goes into one write.
+    /// Sends up to one write's worth of the link's queue.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, link: &Link) -> Poll<Result<Sent, End>> {
         if let Some(end) = self.end.take() {
             return Poll::Ready(Err(end));
@@ -98,14 +98,14 @@ impl Outlet {
         Poll::Ready(Ok(if self.has_more() || !link.is_empty() { Sent::Some } else { Sent::All }))
     }
 
-    /// All frames have been written.
+    /// Signals the link if the awaited message has been written. The buffer must be empty.
     fn notify_sent(&mut self, link: &Link) {
         if self.awaited.take_if(|last| *last <= self.waiting.framed(&self.encoder)).is_some() {
             link.notify_sent();
         }
     }
 
-    /// Takes what is queued and makes the next frames; true when nothing will follow.
+    /// Takes the queued messages and builds the next frames. Returns true if no more will follow.
     fn fill(&mut self, link: &Link) -> Result<bool, End> {
         let taken = link.take(&mut self.messages);
         let mut messages = std::mem::take(&mut self.messages);
@@ -116,7 +116,7 @@ impl Outlet {
                 self.encode(&message)?;
             }
         } else {
-            // Passing messages take at most half of a write, so that the backlog moves too.
+            // Overtaking messages use at most half of a write, so that the backlog also progresses.
             let mut passed = 0;
             for message in messages.drain(..) {
                 if message.urgent() {
@@ -144,7 +144,8 @@ impl Outlet {
         Ok(taken.last)
     }
 
-    /// Encodes a message; one that nearly fills a frame is spared a copy where nothing is before it.
+    /// Encodes a message. One that fills much of a frame is encoded in place, saving a copy, if no
+    /// message precedes it.
     fn encode(&mut self, message: &Message) -> Result<(), End> {
         if (FRAME_BYTES_MAX / 4..FRAME_BYTES_MAX).contains(&size(message)) {
             self.frame();
@@ -157,7 +158,7 @@ impl Outlet {
         self.encoder.push(message).map_err(End::TooLong)
     }
 
-    /// Moves what is encoded into frames, as much as goes into one write.
+    /// Moves encoded messages into frames, up to the size of one write.
     fn frame(&mut self) {
         while self.buffer.len() < WRITE_BYTES && self.encoder.frame(&mut self.buffer) {}
     }
@@ -170,7 +171,7 @@ impl Outlet {
                 written => self.sent += written,
             }
         }
-        // TLS may keep a part until it is flushed; a socket does not.
+        // TLS may buffer data until it is flushed; a plain socket does not.
         Pin::new(&mut *self.to).poll_flush(cx)
     }
 
@@ -187,5 +188,5 @@ impl fmt::Debug for Outlet {
     }
 }
 
-/// About as many bytes go into one write.
+/// The target size of one write.
 const WRITE_BYTES: usize = 256 << 10;

@@ -32,7 +32,7 @@ impl Port {
         listener.as_fd().try_clone_to_owned().ok().map(Self::Connections)
     }
 
-    /// As `of_listener`.
+    /// Like `of_listener`, for a UDP socket.
     pub(crate) fn of_datagrams(socket: &UdpSocket) -> Option<Self> {
         socket.as_fd().try_clone_to_owned().ok().map(Self::Datagrams)
     }

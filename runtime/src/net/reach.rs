@@ -8,8 +8,8 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Connects to a name, at whichever of its addresses answers first. Each dial starts one address
-/// further than the `earlier` ones: the first may be the caller's own, or that of another peer.
+/// Connects to the first address of a name that responds. Each dial starts one address further than
+/// the `earlier` ones, because the first may be the caller's own, or that of another peer.
 pub(super) async fn connect(name: &str, earlier: usize) -> io::Result<TcpStream> {
     let mut found: Vec<SocketAddr> = lookup_host(name).await?.collect();
     let first = earlier.checked_rem(found.len()).unwrap_or(0);
@@ -20,8 +20,8 @@ pub(super) async fn connect(name: &str, earlier: usize) -> io::Result<TcpStream>
     }
 }
 
-/// Tries one address after the other without waiting for the end of an attempt (RFC 8305, section
-/// 5): a machine that is off answers nothing for minutes, and the next one may be well.
+/// Starts staggered attempts without waiting for earlier ones to end (RFC 8305, section 5). An
+/// attempt on a machine that is off hangs for minutes, while the next one may be up.
 async fn connect_any(found: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let head_start =
         HEAD_START.min(ALL_TRIED / u32::try_from(found.len()).unwrap_or(u32::MAX).max(1));
@@ -44,9 +44,9 @@ async fn connect_any(found: Vec<SocketAddr>) -> io::Result<TcpStream> {
     }
 }
 
-/// How long an address is tried alone before the next one is, too...
+/// The delay between the starts of two attempts.
 const HEAD_START: Duration = Duration::from_millis(250);
-/// ... or less, so that all of them are tried within this time.
+/// The delay is shortened so that all attempts start within this time.
 const ALL_TRIED: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
@@ -56,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    /// A listener whose queue is full: the system answers nothing to who connects there.
+    /// A listener with a full accept queue, so that the kernel ignores connection attempts.
     async fn silent() -> (SocketAddr, TcpListener, Vec<TcpStream>) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn when_all_refuse_that_is_told_at_once() {
+    async fn a_dial_fails_at_once_when_all_addresses_refuse() {
         let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
         let refused = connect_any(vec![free; 3]).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);

@@ -1,4 +1,4 @@
-//! How much memory a message takes, nearly.
+//! Estimates the memory that a message uses.
 
 use bytes::Bytes;
 use ring_core::ids::{Seq, len_usize};
@@ -11,7 +11,7 @@ use ring_core::shard::semaphore::command::SemaphoreQuery;
 use ring_core::wire::Message;
 use ring_core::wire::message::{Identity, MemberStatus, Refusal};
 
-/// Bytes that a queued message holds, nearly: counted without touching what it carries.
+/// The approximate size of a queued message in bytes, computed without reading its payload.
 pub(super) fn size(message: &Message) -> usize {
     size_of::<Message>()
         + match message {

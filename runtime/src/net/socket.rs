@@ -1,4 +1,4 @@
-//! What connections go over: TCP, between processes of one machine Unix domain sockets, or a transport of the application's.
+//! The transports of connections: TCP, Unix domain sockets, or a custom transport.
 
 use std::any::Any;
 use std::future::poll_fn;
@@ -27,16 +27,16 @@ pub(crate) enum Socket {
     Custom(Box<dyn Connection>),
 }
 
-/// Where connections are accepted.
+/// A listener for incoming connections.
 pub(crate) enum Entrance {
-    /// At each address of a name; at least one.
+    /// One listener per address of a name, and at least one.
     Tcp(Vec<TcpListener>),
-    /// The file goes first: once nobody listens at it another process may take its place.
+    /// The file is dropped first: once the listener is closed, another process may reuse the path.
     Unix(SocketFile, UnixListener),
     Custom(Box<dyn Acceptor>),
 }
 
-/// The file of a socket that this process listens at, removed with it.
+/// The file of a listening Unix domain socket. Dropping it removes the file.
 #[derive(Debug)]
 pub(crate) struct SocketFile(PathBuf);
 
@@ -56,8 +56,8 @@ impl Socket {
         }
     }
 
-    /// Has what is written sent at once, not gathered for a while (Nagle's algorithm). On
-    /// Linux it also keeps the kernel's unsent data short, because nothing can pass that.
+    /// Disables Nagle's algorithm. On Linux it also limits the kernel's unsent data, which urgent
+    /// messages cannot overtake.
     pub(crate) fn set_low_latency(&self) -> io::Result<()> {
         let Self::Tcp(socket) = self else { return Ok(()) };
         socket.set_nodelay(true)?;
@@ -76,7 +76,7 @@ impl Socket {
         u64::try_from(descriptor).ok()
     }
 
-    /// From where it comes; none but for TCP.
+    /// The peer's IP address. `None` except for TCP.
     pub(crate) fn peer_ip(&self) -> Option<IpAddr> {
         match self {
             Self::Tcp(socket) => socket.peer_addr().ok().map(|address| address.ip()),
@@ -86,7 +86,7 @@ impl Socket {
 }
 
 impl Entrance {
-    /// Listens at a path. A socket that a process left behind when it was killed is replaced.
+    /// Listens on a Unix domain socket, replacing a stale one that a killed process left behind.
     pub(crate) async fn at(path: &Path) -> io::Result<Self> {
         let listener = match UnixListener::bind(path) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && is_left(path).await => {
@@ -98,7 +98,7 @@ impl Entrance {
         Ok(Self::Unix(SocketFile(path.to_owned()), listener))
     }
 
-    /// The next connection, and from where it comes.
+    /// Accepts the next connection, and returns it with the peer's address.
     pub(crate) async fn accept(&mut self) -> io::Result<(Socket, String)> {
         match self {
             Self::Tcp(listeners) => {
@@ -116,7 +116,7 @@ impl Entrance {
         }
     }
 
-    /// The first one. None: not at an internet address.
+    /// The first listening address, or `None` if it is not an IP address.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(listeners) => listeners.first()?.local_addr().ok(),
@@ -125,14 +125,13 @@ impl Entrance {
     }
 }
 
-/// Whether a socket has to be waited for again.
+/// Whether the write would block.
 fn is_early(sent: &io::Result<usize>) -> bool {
     sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
-/// Sends several slices in one call. The standard library's own does not say MSG_NOSIGNAL, and a
-/// connection that the other side has closed would end a program in C that called a node on a thread
-/// of its own.
+/// Sends several slices in one call. The standard library's vectored write omits `MSG_NOSIGNAL`, so
+/// a closed connection would raise `SIGPIPE` and kill a C program whose own thread made the write.
 #[cfg(not(target_vendor = "apple"))]
 fn send_all(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     let slices = &slices[..slices.len().min(SLICES_MAX)];
@@ -147,7 +146,7 @@ fn send_all(socket: impl AsFd, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     Ok(rustix::io::writev(socket, slices)?)
 }
 
-/// The next connection at any of these.
+/// Accepts the next connection on any of the listeners.
 async fn accept_any(listeners: &[TcpListener]) -> io::Result<(TcpStream, SocketAddr)> {
     poll_fn(|cx| {
         let mut accepted = listeners.iter().map(|listener| listener.poll_accept(cx));
@@ -156,7 +155,8 @@ async fn accept_any(listeners: &[TcpListener]) -> io::Result<(TcpStream, SocketA
     .await
 }
 
-/// What a transport answers. A panic of the application's is an error as any other: it takes no task of ours along.
+/// Awaits a call to a custom transport. A panic becomes an error, so that it kills no task of the
+/// node.
 pub(crate) async fn guarded<'a, T>(begin: impl FnOnce() -> Pending<'a, T> + Send) -> io::Result<T> {
     let panicked = |panic: Box<dyn Any + Send>| {
         io::Error::other(format!("the transport panicked: {}", panic_text(&*panic)))
@@ -165,7 +165,7 @@ pub(crate) async fn guarded<'a, T>(begin: impl FnOnce() -> Pending<'a, T> + Send
     begun.unwrap_or_else(|panic| Err(panicked(panic)))
 }
 
-/// Whether a file is a socket at which nobody listens any more.
+/// Whether a file is a socket without a listener.
 async fn is_left(path: &Path) -> bool {
     use std::os::unix::fs::FileTypeExt;
     std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket())
@@ -267,9 +267,9 @@ impl AsyncWrite for Socket {
     }
 }
 
-/// Most bytes in a socket that TCP has not sent yet. By default these may be 4 MiB, which delay a
-/// lease renewal by seconds on a slow link. Bytes in flight do not count.
+/// The limit on a socket's unsent bytes, excluding those in flight. The default allows 4 MiB, which
+/// delays a lease renewal by seconds on a slow link.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES: u32 = 256 << 10;
-/// More are refused by the system (IOV_MAX).
+/// The kernel's limit on slices per write (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;

@@ -1,4 +1,4 @@
-//! A connection's bytes, and who is at its other end.
+//! A connection's byte stream and its peer.
 
 use std::net::IpAddr;
 
@@ -16,17 +16,17 @@ pub(crate) enum Stream {
     Tls(Box<TlsStream<Metered<Socket>>>),
 }
 
-/// The other end.
+/// The remote end of a connection.
 pub(crate) struct Peer {
-    /// As it was dialled, or from where it came.
+    /// The dialled address, or the source of an accepted connection.
     pub(crate) address: String,
     pub(crate) ip: Option<IpAddr>,
     pub(crate) dialled: bool,
-    /// Its certificate; none if there is no TLS.
+    /// The peer's certificate, or `None` without TLS.
     pub(crate) proof: Option<Proof>,
-    /// The right in the certificate that this node has shown to it.
+    /// The permission in the certificate that this node presented.
     pub(crate) own_right: Right,
-    /// There is no room for it if it is a client.
+    /// Whether the connection uses a descriptor reserved for members, so that a client is rejected.
     pub(crate) must_be_member: bool,
 }
 
@@ -42,12 +42,12 @@ impl Peer {
         }
     }
 
-    /// What the application is told of a fault of its.
+    /// The event that reports a fault of this peer.
     pub(crate) fn fault(&self, what: &'static str) -> Event {
         Event::PeerFault { member: None, address: Some(self.address.clone()), what }
     }
 
-    /// By what it is known in what is said of it.
+    /// The key for rate-limiting log output about this peer.
     pub(crate) fn source(&self) -> NoticeSource {
         match self.dialled {
             true => NoticeSource::At(self.address.clone()),
@@ -55,7 +55,7 @@ impl Peer {
         }
     }
 
-    /// Whether it may say this: an introduction must be of whom the certificate names.
+    /// Checks that the identity in a handshake message matches the peer's certificate.
     pub(crate) fn check_identity(
         &self,
         message: &Message,
@@ -72,7 +72,7 @@ impl Peer {
             return Ok(());
         };
         subject.fits(who, self.dialled)?;
-        // A member's own list is core's, which checks id and name; a client has only this.
+        // On a member, core checks the id against the name. On a client, this is the only check.
         let genesis = known.or(reported);
         let other = genesis
             .and_then(|genesis| genesis.members.iter().find(|founder| founder.id == who.member))
@@ -90,9 +90,10 @@ impl Peer {
         }
     }
 
-    /// Whether the first bytes are TLS, to a node that has no keys: the beginning of a handshake if
-    /// it was accepted, an alert as the answer to what was sent if it was dialled (RFC 8446, 5.1:
-    /// content type, version 3.x, length). No frame begins like that: it would be longer than any.
+    /// Whether the first bytes are TLS although this node has no keys. They are the start of a
+    /// handshake on an accepted connection, or an alert on a dialled one (RFC 8446, section 5.1:
+    /// content type, version 3.x, length). No valid frame starts this way, because its length would
+    /// exceed the maximum.
     pub(crate) fn speaks_tls_to_plain(&self, bytes: &[u8]) -> bool {
         let is_tls = if self.dialled {
             matches!(bytes, [21, 3, 1..=4, 0, 2, ..])

@@ -1,32 +1,33 @@
-//! UDP: the datagrams of the failure detector, on the port on which the node listens for connections.
+//! The failure detector's UDP datagrams, which use the node's listening port.
 //!
-//! # What a datagram is
+//! # Format
 //!
-//! | | bytes |
-//! |---|---|
-//! | with keys | sealed ([`crate::security::datagram`]): nobody without the cluster's key reads or makes one. What core made, but for its stamp, whose numbers the seal has, too |
-//! | without | CRC-32 of the cluster's name and what follows, little-endian; then what core made |
+//! - With keys, core's datagram is sealed ([`crate::security::datagram`]), so it cannot be read or
+//!   forged without the cluster's key. Its stamp is omitted, because the seal has the same numbers.
+//! - Without keys, core's datagram is prefixed with a little-endian CRC-32 of the cluster's name
+//!   and the datagram.
 //!
-//! The checksum finds what was damaged on its way, which UDP's own 16 bits do not find well enough for news that is
-//! passed on, and tells clusters of other names apart. It stops nobody who means harm: that is what keys are for.
-//! Clusters of one name are told apart by core, whose datagrams begin with the cluster's id.
+//! The checksum detects corruption, for which UDP's 16 bits are too weak when updates are passed
+//! on, and separates clusters with different names. Unlike keys, it gives no protection against an
+//! attacker. Core separates clusters with the same name by the cluster id at the start of each
+//! datagram.
 //!
-//! # Who is heard
+//! # Accepted senders
 //!
-//! With keys, the datagrams of a sender are opened once core has let it in over a secured
-//! connection. `Hello` and `Welcome` say which start of which member speaks, and the connection's
-//! reader has checked them against the certificate. A datagram of this start that was recorded
-//! before is opened once; core believes nobody who does not answer it now, so that changes nothing.
+//! With keys, a sender's datagrams are opened once core has admitted it over a secured connection.
+//! `Hello` and `Welcome` identify the member and its start, and the connection's reader has checked
+//! them against the certificate. A previously recorded datagram of that start can still be opened
+//! once. This is harmless, because core trusts only senders that respond to it now.
 //!
 //! # Bounds
 //!
-//! Datagrams may be lost. So what does not fit is dropped and counted: into core's inbox beyond
-//! [`WAITING_MAX`], out of it beyond [`OUTGOING_MAX`].
+//! The protocol tolerates loss, so excess datagrams are dropped and counted: incoming ones beyond
+//! [`WAITING_MAX`], and outgoing ones beyond [`OUTGOING_MAX`].
 //!
 //! # Limits
 //!
-//! A member that was started again is heard by those with whom it has shaken hands since. Until then the others hear of
-//! it from those.
+//! Only members that have completed a handshake with a restarted member accept its datagrams. The
+//! others learn about it through their gossip.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,7 +46,7 @@ use crate::security::datagram::{
 };
 use crate::sys::locks::Mutex;
 
-/// A datagram with where it comes from or goes to.
+/// A datagram with its source or destination.
 pub(crate) type Addressed = (SocketAddr, Vec<u8>);
 
 /// One node's datagrams.
@@ -53,24 +54,24 @@ pub(crate) struct Datagrams {
     guard: Mutex<Guard>,
     me: MemberId,
     start: Start,
-    /// None: the node has ended.
+    /// `None` once the node has stopped.
     outgoing: Mutex<Option<mpsc::Sender<Addressed>>>,
     /// Datagrams that core has not taken yet.
     waiting: AtomicUsize,
     counters: Counters,
 }
 
-/// Who may send and read.
+/// The protection of datagrams.
 enum Guard {
-    /// Everybody; the checksum of the cluster's name.
+    /// No keys. `name` is the checksum state after the cluster's name.
     Open { name: crc32fast::Hasher },
-    /// Nobody yet: the cluster is not known. Who has introduced itself meanwhile.
+    /// Keys, but the cluster id is still unknown, so nothing is sent or accepted. `met` has the
+    /// members introduced so far.
     Early { keys: DatagramKeys, met: BTreeMap<MemberId, Start> },
-    /// Who has the cluster's key.
+    /// Datagrams are sealed with the cluster's key.
     Sealed { cluster: ClusterId, opener: Box<Opener>, sealer: Box<Sealer> },
 }
 
-/// How often what happened.
 #[derive(Debug, Default)]
 struct Counters {
     sent: AtomicU64,
@@ -80,27 +81,27 @@ struct Counters {
     failed: AtomicU64,
 }
 
-/// Numbers about a node's datagrams since it was opened.
+/// A node's datagram counters since it was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct DatagramCounts {
-    /// Sent.
+    /// Datagrams sent.
     pub sent: u64,
-    /// Received, those that were refused or dropped included.
+    /// Datagrams received, including rejected and dropped ones.
     pub received: u64,
-    /// Of those not taken: damaged, of another cluster, of somebody without the key, of a member that has not
-    /// introduced itself yet, or opened before.
+    /// Received datagrams that were rejected: corrupt, from another cluster, not authenticated,
+    /// from a member that is not yet introduced, or replayed.
     pub refused: u64,
-    /// Of those refused because they were opened before: somebody has recorded them and sent them again. Without keys
-    /// nobody knows.
+    /// Rejected datagrams that were replays. Replays are not detected here without keys.
     pub replayed: u64,
-    /// Dropped because too many waited, on their way in or out.
+    /// Incoming or outgoing datagrams dropped because a queue was full.
     pub dropped: u64,
-    /// Not sent because the system refused.
+    /// Datagrams that could not be sent.
     pub failed: u64,
 }
 
 impl Datagrams {
-    /// For a member of a cluster of this name, in this start. What is to be sent comes out of the receiver.
+    /// Creates the state for one start of a member. The returned receiver yields outgoing
+    /// datagrams.
     pub(crate) fn new(
         cluster: &str,
         keys: Option<&DatagramKeys>,
@@ -128,20 +129,21 @@ impl Datagrams {
         (Arc::new(datagrams), out)
     }
 
-    /// The cluster is known.
+    /// Starts sealing and opening, now that the cluster id is known.
     pub(crate) fn begin(&self, now: Instant, cluster: ClusterId) {
         let guard = &mut *self.guard.lock();
         let Guard::Early { keys, met } = guard else { return };
         let mut opener = Opener::new(keys.clone(), cluster);
         for (&member, &start) in &*met {
-            // Nobody was introduced before.
+            // Cannot fail: the opener is new.
             let _ = opener.introduce(now, member, Introduction { start, next: 0 });
         }
         let sealer = Sealer::new(keys, cluster, self.me, self.start);
         *guard = Guard::Sealed { cluster, opener: Box::new(opener), sealer: Box::new(sealer) };
     }
 
-    /// A member has said over a secured connection who it is. Answers why it is not heard.
+    /// Introduces a member that has identified itself over a secured connection. Returns the reason
+    /// if it is rejected.
     pub(crate) fn introduce(&self, now: Instant, who: &Identity) -> Option<NotIntroduced> {
         let start = start_of(who.boot);
         let introduced = match &mut *self.guard.lock() {
@@ -161,7 +163,7 @@ impl Datagrams {
         introduced.err()
     }
 
-    /// A member is not heard until its next handshake.
+    /// Rejects a member's datagrams until its next handshake.
     pub(crate) fn forget(&self, member: MemberId) {
         match &mut *self.guard.lock() {
             Guard::Open { .. } => {}
@@ -182,7 +184,7 @@ impl Datagrams {
         }
     }
 
-    /// For core's thread: sends a datagram, if there is room.
+    /// Queues a datagram from core, or drops it if the queue is full.
     pub(crate) fn send(&self, to: SocketAddr, bytes: Vec<u8>) {
         let outgoing = self.outgoing.lock();
         if outgoing.as_ref().is_none_or(|outgoing| outgoing.try_send((to, bytes)).is_err()) {
@@ -190,12 +192,12 @@ impl Datagrams {
         }
     }
 
-    /// The node has ended: what waits is still sent, and nothing more.
+    /// Closes the outgoing queue. Queued datagrams are still sent.
     pub(crate) fn end(&self) {
         self.outgoing.lock().take();
     }
 
-    /// For core's thread: it has taken so many.
+    /// Records that core has taken `count` datagrams.
     pub(crate) fn taken(&self, count: usize) {
         self.waiting.fetch_sub(count, Ordering::Relaxed);
     }
@@ -216,7 +218,7 @@ impl Datagrams {
         }
     }
 
-    /// What was in a datagram that has come; none: it is refused.
+    /// Counts an incoming datagram and returns its payload, or `None` if it is rejected.
     pub(crate) fn receive(&self, now: Instant, datagram: &mut [u8]) -> Option<Vec<u8>> {
         self.counters.received.fetch_add(1, Ordering::Relaxed);
         let opened = self.open(now, datagram);
@@ -226,7 +228,7 @@ impl Datagrams {
         opened
     }
 
-    /// Drops what core's inbox has no room for. What is left waits for core from now on.
+    /// Drops the datagrams that exceed core's queue limit, and counts the others as waiting.
     pub(crate) fn admit(&self, batch: &mut Vec<Addressed>) {
         let waiting = self.waiting.load(Ordering::Relaxed);
         let room = WAITING_MAX.saturating_sub(waiting);
@@ -236,13 +238,13 @@ impl Datagrams {
         self.waiting.fetch_add(batch.len(), Ordering::Relaxed);
     }
 
-    /// Counts a datagram that was to be sent.
+    /// Counts an attempt to send a datagram.
     pub(crate) fn count_sent(&self, is_sent: bool) {
         let counter = if is_sent { &self.counters.sent } else { &self.counters.failed };
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What was in a datagram; none: it does not count.
+    /// Verifies a datagram and returns its payload, or `None` if it is rejected.
     fn open(&self, now: Instant, datagram: &mut [u8]) -> Option<Vec<u8>> {
         match &mut *self.guard.lock() {
             Guard::Open { name } => {
@@ -258,7 +260,7 @@ impl Datagrams {
         }
     }
 
-    /// Appends what is to be sent for a datagram; false: it is not to be sent.
+    /// Appends the wire form of a datagram to `out`. Returns false if it must not be sent.
     pub(crate) fn close(&self, plain: &[u8], out: &mut Vec<u8>) -> bool {
         match &mut *self.guard.lock() {
             Guard::Open { name } => {
@@ -276,7 +278,8 @@ impl Datagrams {
     }
 }
 
-/// A start counter and what was drawn at it: two starts that count alike are still two.
+/// Splits a boot id into its counter and its random part, which distinguishes starts with the same
+/// counter.
 fn start_of(boot: Boot) -> Start {
     Start { counter: boot.count(), drawn: u64::from(boot.drawn()) }
 }
@@ -287,9 +290,9 @@ fn checksum(name: &crc32fast::Hasher, plain: &[u8]) -> [u8; SUM_BYTES] {
     hasher.finalize().to_le_bytes()
 }
 
-/// Most datagrams that wait for core.
+/// The maximum number of incoming datagrams queued for core.
 const WAITING_MAX: usize = 4096;
-/// Most that wait to be sent.
+/// The maximum number of queued outgoing datagrams.
 const OUTGOING_MAX: usize = 1024;
 const SUM_BYTES: usize = 4;
 
@@ -332,14 +335,14 @@ mod tests {
 
     const NOW: Instant = Instant(0);
 
-    /// As core makes it.
+    /// A datagram as core builds it.
     fn made(cluster: ClusterId, sender: u64, seq: u64, rest: &[u8]) -> Vec<u8> {
         Stamp { cluster, sender: MemberId(sender), seq }.join(rest)
     }
 
-    /// Whatever is changed on its way, and what another cluster sent, is dropped.
+    /// Corrupt datagrams and those of another cluster are dropped.
     #[test]
-    fn without_keys_a_checksum_tells_clusters_apart() {
+    fn without_keys_a_checksum_separates_clusters() {
         let (ours, theirs) = (datagrams("ours", None, 1, 1), datagrams("theirs", None, 1, 1));
         let datagram = sealed(&ours, b"ping");
         assert_eq!(ours.open(NOW, &mut datagram.clone()).as_deref(), Some(&b"ping"[..]));
@@ -352,8 +355,8 @@ mod tests {
         assert_eq!(ours.open(NOW, &mut [1, 2, 3]), None);
     }
 
-    /// With keys a member is heard from its handshake on, also if that came before the cluster was known; each datagram
-    /// once, and none of an earlier start.
+    /// With keys, a member's datagrams are accepted from its handshake on, even if that preceded
+    /// the cluster id. Each is accepted once, and none from an earlier start.
     #[test]
     fn with_keys_a_handshake_introduces() {
         let keys = keys();
@@ -387,13 +390,13 @@ mod tests {
         two.introduce(NOW, &who(1, 3));
         assert_eq!(two.open(NOW, &mut before.clone()), None, "and does not go back");
 
-        // What is not this member's, or was sealed before, is not sent.
+        // A datagram with a foreign stamp or a used counter is not sent.
         for other in [ping, made(ClusterId(6), 1, 9, b"x"), made(cluster, 2, 9, b"x"), vec![0; 9]] {
             assert!(!one.close(&other, &mut bytes) && bytes.is_empty(), "{other:?}");
         }
     }
 
-    /// Keys of another cluster are none.
+    /// Another cluster's keys do not work.
     #[test]
     fn other_keys_open_nothing() {
         let one = datagrams("ring", Some(&keys()), 1, 1);
@@ -412,9 +415,9 @@ mod tests {
         assert_eq!(one.open(NOW, &mut datagram.clone()), Some(ping));
     }
 
-    /// A full queue drops and counts; nothing waits.
+    /// A full queue drops and counts datagrams instead of blocking.
     #[test]
-    fn what_does_not_fit_is_dropped() {
+    fn a_full_queue_drops_datagrams() {
         let (datagrams, mut out) = Datagrams::new("ring", None, MemberId(1), Boot(1 << 32));
         let to = SocketAddr::from(([127, 0, 0, 1], 1));
         for _ in 0..OUTGOING_MAX + 3 {

@@ -1,4 +1,5 @@
-//! What a certificate allows after the handshake: which messages and datagrams, and for how long.
+//! Access control after the handshake: which messages and datagrams a certificate permits, and for
+//! how long.
 
 use std::future::pending;
 
@@ -13,8 +14,9 @@ use crate::security::{Fault, Keys, Proof};
 use crate::shared::Shared;
 
 impl Shared {
-    /// Whether core may hear a message. Clients check their own calls, so a client that exceeds its
-    /// right is at fault. Writes are excepted: they may have begun before the right was lowered.
+    /// Whether a message may reach core. Clients check their own calls, so a client that exceeds
+    /// its permission is at fault. Writes are exempt from blame, because they may have started
+    /// before the permission was lowered.
     pub(super) fn admits(&self, link: &Link, peer: &Peer, message: &Message) -> bool {
         let Some(proof) = peer.proof.as_ref().filter(|proof| proof.right < Right::Admin) else {
             return true;
@@ -23,7 +25,7 @@ impl Shared {
         if let &Message::Propose { group, session, ref commands, .. } = message
             && link.is_welcome()
         {
-            // A client repeats a command until it is answered. This answer ends its session.
+            // A client retries a command until it gets a response. This response ends its session.
             let outcomes = commands.iter().map(|&(seq, _)| (seq, ItemOutcome::Expired)).collect();
             // A full queue ends the connection.
             let _: Result<(), Overflow> = link.send(Message::Proposed { group, session, outcomes });
@@ -44,13 +46,13 @@ impl Shared {
         false
     }
 
-    /// Whether the list in use revokes a certificate.
+    /// Whether the current revocation list revokes a certificate.
     pub(super) fn revokes(&self, proof: &Proof) -> bool {
         self.keys.as_ref().is_some_and(|keys| keys.borrow().revokes(proof))
     }
 
-    /// Waits until new keys end a connection: the peer's certificate is revoked, or this node has
-    /// another right than the peer knows.
+    /// Waits until reloaded keys end a connection, because the peer's certificate is revoked or
+    /// this node's permission has changed.
     pub(super) async fn outdated(&self, peer: &Peer) -> End {
         let (Some(keys), Some(proof)) = (&self.keys, &peer.proof) else { return pending().await };
         let ends = |keys: &Keys| keys.revokes(proof) || keys.right() != peer.own_right;
@@ -59,12 +61,12 @@ impl Shared {
         if is_revoked { End::Unsecured(Fault::revoked()) } else { End::Dropped }
     }
 
-    /// Core has let the peer of this link in. A member with a certificate is now heard by datagram,
-    /// too; if not, the answer says why.
+    /// Accepts datagrams from a member with a certificate, once core has admitted it on this link.
+    /// Returns the reason if the introduction is rejected.
     pub(crate) fn introduce(&self, link: &Link) -> Option<NotIntroduced> {
         let (datagrams, (who, proof)) = (self.datagrams.get()?, &**link.proven.get()?);
         let mut introduced = self.introduced.lock();
-        // A list may have come since the handshake.
+        // A revocation list may have arrived since the handshake.
         if self.revokes(proof) {
             return None;
         }
@@ -90,7 +92,8 @@ impl Shared {
             return;
         };
         datagrams.set_keys(seals);
-        // Gossip would keep a revoked member the owner of keys for which nobody can reach it.
+        // Otherwise gossip would keep a revoked member as the owner of keys, although it is
+        // unreachable.
         self.introduced.lock().retain(|&member, proofs| {
             proofs.retain(|proof| !keys.revokes(proof));
             if proofs.is_empty() {
@@ -101,5 +104,5 @@ impl Shared {
     }
 }
 
-/// The most certificates that are remembered of one member.
+/// The maximum number of certificates remembered per member.
 const PROOFS_MAX: usize = 4;

@@ -1,7 +1,7 @@
-//! A member's bytes on disk, and compaction on request.
+//! A member's disk usage, and manual compaction.
 //!
-//! Both travel as requests. The numbers are part of `monitoring/info`, which every release answers.
-//! A member whose response lacks them is older, and is never sent `monitoring/compact`.
+//! Both use requests. The figures are part of `monitoring/info`, which every release serves. A
+//! member whose response lacks them is older, and is never sent `monitoring/compact`.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -30,13 +30,13 @@ pub struct DiskUsage {
 }
 
 impl DiskUsage {
-    /// Core counts the bytes of a WAL also where none is written.
+    /// Returns zeros without a data directory, although core counts WAL bytes even then.
     pub(crate) fn of(shared: &Shared, wal_bytes: u64) -> Self {
         let store = shared.store.get();
         store.map(|store| Self { store_bytes: store.bytes(), wal_bytes }).unwrap_or_default()
     }
 
-    /// Store and WAL together.
+    /// The total size of the store and the WAL, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.store_bytes.saturating_add(self.wal_bytes)
@@ -49,7 +49,7 @@ impl DiskUsage {
 pub struct Compaction {
     /// The member's size when the compaction began.
     pub before: DiskUsage,
-    /// Its size now.
+    /// The member's current size.
     pub now: DiskUsage,
     /// Bytes of tables that have been checked.
     pub done_bytes: u64,
@@ -60,24 +60,24 @@ pub struct Compaction {
 }
 
 impl Node {
-    /// The bytes that a member has on disk. The member may be this one.
+    /// Returns the disk usage of a member, which may be this one.
     ///
     /// # Errors
-    /// [`Failure::Older`]: the member runs release 0.2.0 or older. Otherwise as [`Node::request`].
+    /// [`Failure::Older`] if the member runs release 0.2.0 or older. See also [`Node::request`].
     pub async fn disk_usage(&self, member: MemberId) -> Result<DiskUsage, Error> {
         Ok(self.disk_state(member, Request::new(INFO)).await?.usage)
     }
 
     /// Removes all deleted and overwritten data from a member's disk now, and compacts its WAL.
     /// Calls `on_progress` up to ten times per second, and resolves when the member is done. The
-    /// member serves calls meanwhile, and finishes even if this future is dropped.
+    /// member keeps serving calls, and finishes even if this future is dropped.
     ///
-    /// Members reclaim most space by themselves. This call needs [`Right::Admin`](crate::Right).
+    /// Members reclaim most space automatically. This call needs [`Right::Admin`](crate::Right).
     ///
     /// # Errors
-    /// [`Failure::Older`]: the member runs release 0.2.0 or older; nothing happened.
-    /// [`Failure::OutcomeUnknown`]: it restarted meanwhile; call again.
-    /// Otherwise as [`Node::request`].
+    /// [`Failure::Older`] if the member runs release 0.2.0 or older; the call then has no effect.
+    /// [`Failure::OutcomeUnknown`] if the member restarted in the meantime; call again.
+    /// See also [`Node::request`].
     pub async fn compact(
         &self,
         member: MemberId,
@@ -107,7 +107,7 @@ impl Node {
     }
 }
 
-/// What a member reports of its disk.
+/// A member's report of its disk usage and compaction progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DiskState {
     /// Differs after a restart.

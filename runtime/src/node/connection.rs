@@ -1,18 +1,20 @@
-//! TCP, Unix domain sockets, and transports of the application's: listening, dialling, and the two tasks of each connection. Bytes become messages here.
+//! Connections over TCP, Unix domain sockets or a custom transport: listening, dialling, and each
+//! connection's reader and writer tasks. Messages are decoded here.
 //!
-//! # What a peer cannot do
+//! # Resource bounds
 //!
-//! 1. Fill memory: what it sends waits in its socket while core's inbox is full, what it does not
-//!    read is bounded by its connection's queue ([`Link`]), and a connection whose queue is full is
-//!    closed.
-//! 2. Hold up another: no task waits for two connections, and core's thread waits for none.
-//! 3. Take all places: strangers, who have not shaken hands, and connections altogether are
-//!    counted.
-//! 4. Take all file descriptors: the last ones are for members, and for log and store
+//! 1. *Memory.* A peer's input stays in its socket while core's inbox is full. Output that it does
+//!    not read is bounded by its connection's queue ([`Link`]), and an overflow closes the
+//!    connection.
+//! 2. *Isolation.* No task waits for two connections, and the core thread waits for none, so one
+//!    peer cannot stall another.
+//! 3. *Connections.* The total is limited, and so is the number that have not completed the
+//!    handshake.
+//! 4. *File descriptors.* The last ones are reserved for members, the WAL and the store
 //!    ([`crate::sys::fd_limit`]).
 //!
-//! With keys a connection is secured first ([`crate::security`]), by the task that will serve it;
-//! core hears of it when that is done. Without, its bytes are the socket's.
+//! With keys, a connection's task first completes the TLS handshake ([`crate::security`]), and only
+//! then reports the connection to core. Without keys, the socket carries plain bytes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -50,23 +52,24 @@ pub(crate) struct Net {
     pub(super) shared: Arc<Shared>,
     pub(super) tasks: Handle,
     next_conn: AtomicU64,
-    /// Places for accepted connections, and among them for strangers.
+    /// Permits for all accepted connections, and for those that have not completed the handshake.
     places: Arc<Semaphore>,
     strangers: Arc<Semaphore>,
-    /// Places for strangers where only members may stay: some are left for those dialled.
+    /// Handshake permits within the descriptors reserved for members. Part of that reserve is left
+    /// for outgoing connections.
     late_strangers: Arc<Semaphore>,
     dial_time: Duration,
-    /// Addresses that were dialled in vain, and since when.
+    /// Unreachable addresses, each with the time of its first failed dial.
     pub(super) unreached: Mutex<BTreeMap<String, Instant>>,
     /// How often each host name was dialled.
     dials: Mutex<BTreeMap<String, usize>>,
-    /// Cloned into each connection: who holds the other end learns when all are gone.
+    /// Cloned into each connection, so that the channel closes when all have ended.
     alive: mpsc::Sender<()>,
 }
 
 impl Net {
-    /// Connections are served by `tasks`. The receiver ends when all are gone, and the `Net` with
-    /// them.
+    /// Connections run on `tasks`. The returned channel closes once all of them and the `Net` are
+    /// gone.
     pub(crate) fn new(
         shared: Arc<Shared>,
         tasks: Handle,
@@ -90,7 +93,7 @@ impl Net {
         (Arc::new(net), gone)
     }
 
-    /// To be held by what a node that ends waits for.
+    /// A guard that shutdown waits for.
     pub(crate) fn alive(&self) -> mpsc::Sender<()> {
         self.alive.clone()
     }
@@ -101,7 +104,7 @@ impl Net {
             match listener.accept().await {
                 Ok((socket, peer)) => self.accept(socket, peer),
                 Err(error) => {
-                    // Out of descriptors, mostly: a loop without a pause would only burn time.
+                    // Usually descriptor exhaustion. Retrying without a pause would spin.
                     self.shared.cannot("cannot accept connections", &error);
                     sleep(ACCEPT_PAUSE).await;
                 }
@@ -123,7 +126,7 @@ impl Net {
                 return self.shared.no_descriptor_for(&peer);
             }
             self.shared.counters.turned_away.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(peer, "turned away: too many connections");
+            tracing::debug!(peer, "rejected: too many connections");
             return;
         };
         self.shared.counters.accepted.fetch_add(1, Ordering::Relaxed);
@@ -138,7 +141,7 @@ impl Net {
         });
     }
 
-    /// For whom there is room where this connection is.
+    /// The users that may keep this socket's descriptor.
     fn room(&self, socket: &Socket) -> Room {
         let options = &self.shared.options;
         let room = socket.descriptor().map_or(Room::All, |at| Shares::now().room(at));
@@ -146,7 +149,7 @@ impl Net {
         if room == Room::Files && !has_files { Room::Members } else { room }
     }
 
-    /// Opens a connection; answers core with `Connected` or `ConnectFailed`.
+    /// Dials an address, and reports `Connected` or `ConnectFailed` to core.
     pub(crate) fn dial(self: &Arc<Self>, dial: Dial, address: String) {
         let net = Arc::clone(self);
         self.tasks.spawn(async move {
@@ -187,8 +190,8 @@ impl Net {
         std::mem::replace(count, count.wrapping_add(1))
     }
 
-    /// Nobody is at an address that was dialled. A member that is being started is not told of, nor is anyone each time
-    /// that it is dialled again.
+    /// Records a failed dial. The warning is delayed, because the member may be starting, and is
+    /// rate-limited.
     fn note_unreached(&self, address: String, problem: String) {
         tracing::debug!(address, problem, "cannot connect");
         let now = Instant::now();
@@ -205,11 +208,11 @@ impl Net {
                 .notice(NoticeSource::At(address.clone()), problem.clone())
                 .is_some()
         {
-            tracing::warn!(address, problem, "cannot connect: it is dialled again and again");
+            tracing::warn!(address, problem, "cannot connect: retrying");
         }
     }
 
-    /// Shakes hands over TLS if this node has keys. None: it failed, and that was told.
+    /// Runs the TLS handshake if this node has keys. Returns `None` after reporting a failure.
     async fn secure(
         &self,
         socket: Socket,
@@ -230,7 +233,7 @@ impl Net {
             () = self.shared.events.is_over() => return None,
         };
         let failed = match secured {
-            // A list may have come since the handshake began.
+            // A revocation list may have arrived since the handshake began.
             Ok(Ok(secured)) if self.shared.revokes(&secured.proof) => {
                 self.shared.unsecured(&Fault::revoked(), &peer);
                 return None;
@@ -246,15 +249,15 @@ impl Net {
             Ok(Err(failed)) => failed,
         };
         match &failed.fault {
-            // Somebody only looked whether the port is open.
+            // A port check, such as a health probe.
             Some(Fault::Cut) if !dialled && !failed.heard => {
-                tracing::debug!(peer = peer.address, "closed before it said anything");
+                tracing::debug!(peer = peer.address, "closed before its first message");
             }
             Some(fault) => self.shared.unsecured(fault, &peer),
             None => tracing::debug!(peer = peer.address, error = %failed.error, "connection lost"),
         }
         if let Some(mut socket) = failed.socket {
-            // The alert says why. To close with bytes unread would throw it away.
+            // Closing with unread bytes would reset the connection and discard the TLS alert.
             let _: io::Result<()> = socket.shutdown().await;
             let _ = timeout(LINGER, drain(&mut socket.take(LINGER_BYTES))).await;
         }
@@ -266,7 +269,7 @@ impl Net {
         Arc::new(Link::new(conn, stranger, self.shared.options.limits.response_bytes))
     }
 
-    /// Serves a connection until it ends, and tells core of both.
+    /// Serves a connection until it ends, and reports its start and end to core.
     async fn serve(
         self: Arc<Self>,
         stream: Stream,
@@ -277,8 +280,7 @@ impl Net {
     ) {
         let alive = self.alive.clone();
         let shared = Arc::clone(&self.shared);
-        // What the task below needs, and no more: the node must not wait for the connections to end
-        // it.
+        // Keep only the state used below: shutdown waits for the `Net` to be dropped.
         drop(self);
         if shared.inbox.put(Item::Connected { link: Arc::clone(&link), dial }, 0).is_err() {
             return;
@@ -305,7 +307,7 @@ impl Net {
     }
 }
 
-/// Reads and writes until the connection ends, and tells core that it did.
+/// Reads and writes until the connection ends, and then notifies core.
 async fn exchange<R, W>(shared: &Shared, link: &Arc<Link>, mut from: R, to: W, peer: &Peer)
 where
     R: AsyncRead + Unpin,
@@ -327,25 +329,25 @@ where
     shared.count(&end, conn, peer);
     let _: Result<(), Closed> = shared.inbox.put(Item::Disconnected { conn }, 0);
     if matches!(end, End::Sent) {
-        // To close now would throw away what the other side has not read yet if it has sent
-        // more to us.
+        // If the peer has sent more data, closing now would reset the connection and discard output
+        // that it has not yet read.
         let _ = timeout(LINGER, drain(&mut from)).await;
     }
 }
 
 impl Shared {
-    /// Something fails that is tried again at once: that is told once a minute.
+    /// Logs a failure that is retried immediately, at most once per minute.
     pub(crate) fn cannot(&self, what: &'static str, error: &io::Error) {
         if let Some(before) = self.events.notice(NoticeSource::Member(None), what) {
             tracing::warn!(%error, before, "{what}");
         }
     }
 
-    /// A connection is closed for want of descriptors.
+    /// Counts and logs a connection that is rejected for lack of descriptors.
     fn no_descriptor_for(&self, peer: &str) {
         self.counters.turned_away.fetch_add(1, Ordering::Relaxed);
-        let what = "clients are turned away: this process has nearly as many files and connections \
-                    open as it may; raise the limit (`ulimit -n`)";
+        let what = "clients are rejected: this process is near its limit of open files and \
+                    connections; raise the limit (`ulimit -n`)";
         if let Some(before) = self.events.notice(NoticeSource::Member(None), what) {
             tracing::warn!(peer, before, limit = Shares::now().limit, "{what}");
         }
@@ -361,14 +363,14 @@ impl Shared {
             End::Io(error) => tracing::debug!(%conn, peer, %error, "connection lost"),
             End::Stalled => {
                 self.counters.overflows.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(%conn, peer, "closed: it takes nothing");
+                tracing::warn!(%conn, peer, "closed: it does not read");
                 self.events.report(from.fault("takes nothing"));
             }
             End::Garbage(error) => {
                 self.counters.garbage.fetch_add(1, Ordering::Relaxed);
-                let what = "sent what is no message";
+                let what = "sent an invalid message";
                 if self.events.notice(from.source(), what).is_some() {
-                    tracing::warn!(%conn, peer, %error, "closed: it sent what is no message");
+                    tracing::warn!(%conn, peer, %error, "closed: it sent an invalid message");
                     self.events.report(from.fault(what));
                 }
             }
@@ -377,7 +379,7 @@ impl Shared {
         }
     }
 
-    /// Counts and tells of a connection that could not be secured.
+    /// Counts and reports a connection that could not be secured.
     fn unsecured(&self, fault: &Fault, peer: &Peer) {
         let counters = &self.counters;
         let counter = if fault.is_refusal() { &counters.refused } else { &counters.unsecured };
@@ -397,7 +399,7 @@ impl Shared {
         self.events.report(peer.fault(what));
     }
 
-    /// Whoever is at an address that was dialled does not let this node in. Core is told of it too.
+    /// Records and logs a rejection by a dialled peer. Core also receives the message.
     fn turned_away(&self, address: &str, reason: &Refusal) {
         let why = explain(reason);
         if *reason == Refusal::Itself {
@@ -414,7 +416,7 @@ impl Shared {
     }
 }
 
-/// Reads messages and hands them to core, several at once.
+/// Reads messages and passes them to core in batches.
 async fn read(
     shared: &Shared,
     link: &Link,
@@ -424,7 +426,7 @@ async fn read(
     let mut decoder = if peer.dialled { Decoder::dialled() } else { Decoder::accepted() };
     let mut known = false;
     let mut binding = Binding::new(shared, link.conn());
-    // What came since messages were last handed over: a long one comes in many reads.
+    // The bytes read since the last batch. A long message takes many reads.
     let mut bytes = 0;
     loop {
         bytes += match from.read_buf(decoder.buffer()).await {
@@ -473,7 +475,7 @@ async fn read(
         } else {
             let item = Item::Messages { conn: link.conn(), messages };
             if shared.inbox.put_when_room(item, bytes).await.is_err() {
-                // The node has ended: nothing more is heard, and what it said last is still sent.
+                // The node has stopped. Stop reading, but still send its last messages.
                 link.close();
                 return std::future::pending().await;
             }
@@ -485,7 +487,7 @@ async fn read(
     }
 }
 
-/// Tells core each time that the messages which it awaits have been written.
+/// Notifies core each time the messages that it awaits have been written.
 async fn confirm(shared: &Shared, link: &Link) -> End {
     loop {
         link.sent().await;
@@ -493,12 +495,13 @@ async fn confirm(shared: &Shared, link: &Link) -> End {
     }
 }
 
-/// Whether a client introduces itself.
+/// Whether the message is a client's `Hello`.
 fn is_client(message: &Message) -> bool {
     if let Message::Hello(hello) = message { hello.who.member.is_client() } else { false }
 }
 
-/// Tells a peer why it is not let in, and ends the connection. Core never hears what it said.
+/// Sends the peer the reason for its rejection and closes the connection. Core never sees its
+/// message.
 async fn refuse(link: &Link, reason: Refusal) -> End {
     // A full queue ends the connection too.
     let _: Result<(), link::Overflow> = link.send(Message::Refuse(reason));
@@ -506,7 +509,7 @@ async fn refuse(link: &Link, reason: Refusal) -> End {
     std::future::pending().await
 }
 
-/// Writes everything that is queued together, until the connection is to end.
+/// Writes queued messages in batches until the connection ends.
 async fn write(link: Arc<Link>) -> End {
     loop {
         match timeout(STALL, link.send_some()).await {
@@ -524,7 +527,7 @@ async fn write(link: Arc<Link>) -> End {
     }
 }
 
-/// Reads on until the other side has closed.
+/// Discards input until the peer closes the connection.
 async fn drain(from: &mut (impl AsyncRead + Unpin)) {
     let mut scrap = [0; 1024];
     while matches!(from.read(&mut scrap).await, Ok(1..)) {}
@@ -533,15 +536,15 @@ async fn drain(from: &mut (impl AsyncRead + Unpin)) {
 const SECOND_CLUSTER: &str = "a second cluster of this name is running. The two never merge, and \
                               clients may write to either: stop the members of one, save the data \
                               that you need from it, and restart them on empty data directories";
-/// A connection that takes none of a write's bytes... for this long is closed.
+/// A connection is closed if a write is stalled for this time.
 const STALL: Duration = Duration::from_secs(30);
-/// How long a connection that is closed waits for the other side to close too.
+/// How long a closing connection waits for the peer to close its side.
 const LINGER: Duration = Duration::from_secs(1);
-/// As many bytes of a stranger are read on, so that it sees why it was refused.
+/// The maximum bytes discarded after a failed handshake, so that the peer can read the alert.
 const LINGER_BYTES: u64 = 64 << 10;
-/// Who was dialled in vain for so long is told of.
+/// An address that stays unreachable for this time causes a warning.
 const UNREACHED_AFTER: Duration = Duration::from_secs(2);
-/// Of so many addresses it is known since when.
+/// The maximum number of addresses tracked.
 const UNREACHED_MAX: usize = 4096;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 

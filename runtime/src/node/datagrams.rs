@@ -16,7 +16,7 @@ use crate::shared::Shared;
 use crate::shared::inbox::Item;
 use crate::sys::mailbox::Closed;
 
-/// Receives until the node ends.
+/// Receives datagrams until the node stops.
 pub(super) async fn receive(
     datagrams: Arc<Datagrams>,
     shared: Arc<Shared>,
@@ -43,7 +43,7 @@ pub(super) async fn receive(
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                // Some systems tell here that a datagram sent before found nobody.
+                // Some systems report here that an earlier datagram was undeliverable.
                 Err(error) => {
                     tracing::debug!(%error, "no datagram");
                     break;
@@ -62,8 +62,8 @@ fn hand_over(shared: &Shared, batch: Vec<Addressed>) -> Result<(), Closed> {
     shared.inbox.put_here(Item::Datagrams(batch), bytes)
 }
 
-/// Sends until the node has ended and nothing waits any more; who ends it waits for `alive` to be
-/// dropped. `scope` is that of the own address, if it is link-local.
+/// Sends datagrams until the node has stopped and the queue is empty. Shutdown waits for `alive` to
+/// be dropped. `scope` is the scope id of this node's address, if that is link-local.
 pub(super) async fn transmit(
     datagrams: Arc<Datagrams>,
     socket: Arc<UdpSocket>,
@@ -91,15 +91,13 @@ pub(super) async fn transmit(
     drop(alive);
 }
 
-/// As others name it: a socket for both versions of IP shows an address of the old one in the form
-/// of the new.
+/// Converts an IPv4-mapped address, as a dual-stack socket reports it, to plain IPv4.
 fn plain_address(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// As a socket of this version of IP can reach it. Which link an address belongs to is this
-/// machine's own affair, and what others say of it means nothing here: members with link-local
-/// addresses share one link.
+/// Converts an address to the form that this socket can send to. Scope ids are local to a machine,
+/// so a peer's is replaced by this node's: members with link-local addresses must share one link.
 fn reachable(address: SocketAddr, is_v6: bool, scope: u32) -> SocketAddr {
     match address.ip() {
         IpAddr::V4(ip) if is_v6 => SocketAddr::new(ip.to_ipv6_mapped().into(), address.port()),
@@ -110,7 +108,7 @@ fn reachable(address: SocketAddr, is_v6: bool, scope: u32) -> SocketAddr {
     }
 }
 
-/// The link of an address, if it is of one alone.
+/// The scope id of an address, or 0 if it has none.
 pub(super) fn scope_of(address: SocketAddr) -> u32 {
     match address {
         SocketAddr::V6(address) => address.scope_id(),
@@ -118,7 +116,7 @@ pub(super) fn scope_of(address: SocketAddr) -> u32 {
     }
 }
 
-/// Received or sent at a time.
+/// The maximum number of datagrams received or sent in one batch.
 const BATCH_MAX: usize = 64;
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -127,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_those_that_others_use() {
+    fn ipv4_mapped_addresses_are_converted() {
         let v4 = SocketAddr::from(([10, 0, 0, 1], 7));
         let mapped: SocketAddr = "[::ffff:10.0.0.1]:7".parse().expect("an address");
         assert_eq!(plain_address(mapped), v4);
@@ -135,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_a_link_is_reached_over_the_own_link() {
+    fn a_link_local_address_uses_the_local_scope_id() {
         let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
         let own = scope_of(address("[fe80::1%3]:7"));
         for other in ["[fe80::2]:7", "[fe80::2%9]:7"] {

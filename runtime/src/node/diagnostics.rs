@@ -19,8 +19,8 @@ use crate::shared::inbox::Item;
 use crate::shared::rejections::Kind;
 use crate::sys::mailbox::Closed;
 
-/// Explains errors by the present state of a node's connections. Cheap to clone. It does not keep
-/// the node running.
+/// Explains errors using the current state of a node's connections. Cheap to clone. It does not
+/// keep the node running.
 #[derive(Clone)]
 pub struct Diagnostics {
     shared: Arc<Shared>,
@@ -34,7 +34,7 @@ struct Cause {
 }
 
 impl Node {
-    /// What explains the errors of this node's calls.
+    /// Returns a handle that explains the errors of this node's calls.
     #[must_use]
     pub fn diagnostics(&self) -> Diagnostics {
         Diagnostics { shared: Arc::clone(&self.inner.shared) }
@@ -84,7 +84,7 @@ impl Shared {
             return;
         }
         let is_warning = error.is_warning();
-        // An application chooses the text of a handler's error, and of a conflict's key.
+        // Omit a handler's error text and a conflict's key, which the application controls.
         let text = match error {
             Error::Request(RequestFailure::Handler { code, .. }) => {
                 format!("{operation}: the handler answered error {code}")
@@ -159,8 +159,8 @@ impl Shared {
         Some(Cause { summary: "timed out", detail: Some(detail) })
     }
 
-    /// Why this node is connected to no other member, if that is so. A member that is merely alone
-    /// has no such cause: it serves requests, and lacks a majority.
+    /// Why this node is connected to no other member, if that is the case. A member that is merely
+    /// alone has no such cause: it still serves requests, and only lacks a majority.
     fn isolation(&self) -> Option<Cause> {
         if self.events.connected().iter().any(|peer| !peer.is_client()) {
             return None;

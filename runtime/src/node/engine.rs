@@ -1,7 +1,7 @@
-//! Core at work: a turn gives core what waits, and carries out what core asks for.
+//! Drives core. A turn passes the queued inputs to core and carries out its outputs.
 //!
-//! The inbox decides which thread runs a turn, and when ([`crate::shared::inbox`]). On a thread that is not
-//! the node's own nothing is logged: core's thread does that later ([`crate::logger`]).
+//! The inbox decides which thread runs a turn, and when ([`crate::shared::inbox`]). A foreign
+//! thread logs nothing: the core thread writes its log output later ([`crate::logger`]).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -42,42 +42,42 @@ pub(crate) struct Engine {
     world: Host,
     outbox: Outbox,
     items: Vec<Item>,
-    /// Connections whose peer core has not let in yet.
+    /// Connections whose peer core has not yet admitted.
     unjudged: Vec<ConnId>,
-    /// Core's next deadline, as the last turn left it.
+    /// Core's next deadline, as of the last turn.
     wakeup: Option<Instant>,
-    /// Until when core's thread waits for something to do.
+    /// The time at which the core thread's wait ends.
     alarm: Option<Instant>,
     /// See [`Item::EndWaits`].
     ending_waits: Option<mpsc::Sender<()>>,
 }
 
-/// Where a member's promises go.
+/// The destination of WAL batches.
 pub(crate) enum Log {
-    /// To the log thread.
+    /// The WAL thread.
     Disk(Arc<Mailbox<WalTask>>),
-    /// Nowhere: they hold as long as the process does.
+    /// None: batches count as stored immediately, and last only as long as the process.
     Memory,
 }
 
-/// Carries out what the core asks for.
+/// Carries out core's outputs.
 struct Host {
     shared: Arc<Shared>,
     net: Arc<Net>,
     links: BTreeMap<ConnId, Arc<Link>>,
-    /// Those on which something was sent in this turn.
+    /// The links that had messages queued in this turn.
     written: Vec<Arc<Link>>,
     log: Log,
     store: Arc<Mailbox<StoreTask>>,
-    /// Gathered in a turn, and handed over together at its end.
+    /// Collected during a turn and submitted together at its end.
     appends: Vec<WalTask>,
     tasks: Vec<StoreTask>,
     answers: Vec<(RequestId, Answer)>,
-    /// What this world tells the core itself, in the next turn.
+    /// Inputs that this world generates for core's next turn.
     next: Vec<Input>,
     tracks: Tracks,
     request_host: RequestHost,
-    /// What could not be logged on the thread where it happened.
+    /// Log output deferred from a foreign thread.
     deferred_logs: Vec<Box<dyn FnOnce() + Send>>,
     halt: Option<Halt>,
 }
@@ -119,8 +119,7 @@ impl Engine {
         }
     }
 
-    /// Works, on core's thread, until the node is closed or halts. A defect of ours stops this node
-    /// and nothing else.
+    /// Runs on the core thread until the node closes or halts. A panic halts only this node.
     pub(crate) fn run(mut self) {
         let shared = Arc::clone(&self.world.shared);
         self.guarded(Self::turn);
@@ -151,7 +150,7 @@ impl Engine {
                     self.unjudged.push(conn);
                     self.node.handle(now, Input::Connected { conn, dial });
                 }
-                // A connection that core has closed is silent, whatever was on its way.
+                // Discard messages that were in flight when core closed the connection.
                 Item::Messages { conn, mut messages } => {
                     let Some(link) = self.world.links.get(&conn) else { continue };
                     for message in messages.drain(..) {
@@ -184,7 +183,7 @@ impl Engine {
                     self.world.request_host.on_command(&mut self.node, now, command)
                 }
                 Item::Join { addresses, answer } => {
-                    // Who asked may have gone.
+                    // The caller may be gone.
                     drop(answer.send(self.node.join(now, &addresses)));
                 }
                 Item::Resolved(resolved) => resolved.apply(&mut self.node, now),
@@ -216,8 +215,8 @@ impl Engine {
         }
     }
 
-    /// Opens the datagrams of the members that core has let in. If the handshake alone did that, a
-    /// refused copy of a member would silence its original by its later start.
+    /// Accepts datagrams from the members that core has admitted. If the handshake alone did this,
+    /// a rejected duplicate of a member would silence the original by introducing a later start.
     fn introduce_peers(&mut self) {
         self.unjudged.retain(|conn| {
             let Some(link) = self.world.links.get(conn) else { return false };
@@ -379,7 +378,7 @@ impl World for Host {
     }
 
     fn halt(&mut self, reason: Halt) {
-        // At once: what else this turn asks for must not reach the disk.
+        // Immediately, so that the remaining outputs of this turn do not reach the disk.
         self.shared.seal();
         self.halt.get_or_insert(reason);
     }
@@ -392,9 +391,11 @@ impl Host {
         {
             let (root, loss, groups) = (root.clone(), *loss, groups.clone());
             self.log(move || {
-                let added = groups.iter().try_for_each(|group| quarantine::add(&root, *group, loss));
+                let added =
+                    groups.iter().try_for_each(|group| quarantine::add(&root, *group, loss));
                 if let Err(error) = added {
-                    tracing::error!(%error, "cannot note what the others have forgotten: do not restart this member");
+                    tracing::error!(%error, "cannot record the quarantine: do not restart this \
+                        member");
                 }
             });
         }
@@ -421,7 +422,7 @@ impl Host {
         self.shared.events.emit(event);
     }
 
-    /// Logs something; on core's thread, if this one is none of the node's.
+    /// Logs now, or defers the output to the core thread if this thread is foreign.
     fn log(&mut self, line: impl FnOnce() + Send + 'static) {
         if self.shared.logger.is_here() {
             self.flush_deferred_logs();
@@ -448,7 +449,7 @@ impl Host {
             log.push_all(&mut self.appends);
         }
         self.store.push_all(&mut self.tasks);
-        // Whoever has more to decide leaves the sending to others.
+        // If more inputs are waiting, leave the writes to the connections' tasks.
         let is_idle = self.next.is_empty() && self.shared.inbox.is_idle();
         for link in self.written.drain(..) {
             link.flush(is_idle);
@@ -458,7 +459,8 @@ impl Host {
         }
     }
 
-    /// The node has ended: its threads are told, then those who wait for it.
+    /// Shuts down after core has stopped: first notifies the node's threads, then the waiting
+    /// callers.
     fn end(mut self) {
         self.flush_deferred_logs();
         if self.halt.is_some() {
@@ -475,7 +477,7 @@ impl Host {
         }
         let at_once = self.shared.is_sealed() && self.halt.is_none();
         for link in std::mem::take(&mut self.links).into_values() {
-            // Who halts still says what it has said; who is dropped does not.
+            // A halted or closed node still sends its queued messages; a dropped node does not.
             if at_once { link.kill() } else { link.close() }
         }
         self.request_host.end();
@@ -486,5 +488,5 @@ impl Host {
     }
 }
 
-/// The clock that runs through suspend may be ahead of the one that wakes us.
+/// Bounds a wait, because core's clock runs during suspend and the wait's clock may not.
 const LONGEST_WAIT: std::time::Duration = std::time::Duration::from_secs(60);

@@ -1,8 +1,8 @@
-//! What an operator wants to measure: one snapshot, and the same as Prometheus text over HTTP.
+//! Metrics: a snapshot, its Prometheus text format, and the HTTP endpoint.
 //!
-//! The HTTP server answers `GET /metrics` and refuses everything else. It is for a scraper on a network that one
-//! trusts: nothing is encrypted, and nobody is asked who they are. A connection gets one answer, within a bounded time,
-//! after a head of bounded length, and there is room for few connections at once.
+//! The HTTP server serves only `GET /metrics`. It has no encryption or authentication, so it is
+//! meant for a trusted network. Each connection gets one response. The time per connection, the
+//! size of the request head and the number of connections are bounded.
 
 use std::fmt::Write as _;
 use std::io;
@@ -35,47 +35,48 @@ use crate::shared::inbox::Item;
 use crate::sys::coop::on_any_executor;
 use crate::sys::fd_limit::{Room, Shares};
 
-/// Numbers about a node, all of one moment. Counters count from its start.
+/// A consistent snapshot of a node's metrics. Counters start at zero when the node starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metrics {
-    /// What the member says of itself: uptime, who is connected, its log's bytes, each replica's term, role and
-    /// indexes, what it thinks of the others. Of a client only some of it means anything.
+    /// The member's status: uptime, connected peers, WAL size, each replica's term, role and
+    /// indexes, and its view of the other members. Only some fields apply to a client.
     pub status: MemberStatus,
-    /// Registered members.
+    /// The number of registered members.
     pub registered: u64,
-    /// Of those the ones that are alive, as far as this node knows.
+    /// The number of registered members that this node considers alive.
     pub alive: u64,
     /// Whether more than half of the registered members are connected.
     pub is_ready: bool,
     /// Accepted and closed connections.
     pub connections: Connections,
-    /// Datagrams, if the node gossips...
+    /// Datagram counters, if the node gossips.
     pub datagrams: Option<DatagramCounts>,
-    /// ... and what the failure detector made of them.
+    /// Failure detector counters, if the node gossips.
     pub gossip: Option<membership::Counters>,
-    /// Calls of the application on partitions.
+    /// Counters of the application's calls on partitions.
     pub calls: CallCounts,
-    /// Requests of this node that wait for an answer.
+    /// Outgoing requests that are waiting for a response.
     pub requests_waiting: u64,
-    /// Requests that this node handles at this moment.
+    /// Incoming requests that are being handled.
     pub requests_handled: u64,
-    /// Messages of peers that broke the protocol and were dropped.
+    /// Messages from peers that were dropped as protocol violations.
     pub peer_faults: u64,
-    /// Batches of its log that are durable; none for a client.
+    /// The number of durable WAL batches. Zero for a client.
     pub batches_stored: u64,
-    /// When this node's certificate expires, in seconds since 1970; none without keys.
+    /// The expiry time of this node's certificate, in seconds since the Unix epoch. `None` without
+    /// keys.
     pub certificate_expires: Option<u64>,
     /// The transactions that are open in this member's replicas.
     pub transactions: TransactionCounts,
-    /// The procs of the shards that this member leads.
+    /// The procs (durable consumers) of the shards that this member leads.
     pub procs: ProcCounts,
-    /// Name and value of each limit that is an option by name. Times are in milliseconds.
+    /// The name and value of each limit that can be configured by name. Times are in milliseconds.
     pub limits: Vec<(&'static str, u64)>,
-    /// The size of its data directory.
+    /// The size of the data directory.
     pub disk: DiskUsage,
 }
 
-/// What core says for a snapshot.
+/// Core's part of a snapshot.
 #[derive(Debug)]
 struct Measured {
     status: MemberStatus,
@@ -105,7 +106,7 @@ impl Measured {
     }
 }
 
-/// Asks core for its numbers, and adds those that others count.
+/// Queries core for its metrics and adds the runtime's counters.
 pub(crate) async fn measure(shared: &Shared) -> Result<Metrics, Error> {
     let (answer, answered) = oneshot::channel();
     let closed = || Error::from(Failure::Closed { maybe: false });
@@ -150,7 +151,7 @@ fn value_of(limit: &Limit, options: &Options) -> u64 {
 }
 
 impl Metrics {
-    /// The same in the text format of Prometheus (version 0.0.4 of its exposition format).
+    /// Formats the metrics in the Prometheus text exposition format, version 0.0.4.
     #[must_use]
     pub fn to_prometheus(&self) -> String {
         let mut text = Text::default();
@@ -166,20 +167,20 @@ impl Metrics {
         text.gauge("ring_members_connected", "Connected members", len_u64(status.connected.len()));
         text.gauge("ring_clients", "Connected clients", status.clients);
         self.groups(&mut text);
-        text.gauge("ring_log_bytes", "Bytes of the log's files", status.log_bytes);
+        text.gauge("ring_log_bytes", "Bytes of the WAL's files", status.log_bytes);
         text.gauge("ring_store_bytes", "Bytes of the store's tables", self.disk.store_bytes);
         text.gauge("ring_disk_bytes", "Bytes of store and WAL on disk", self.disk.bytes());
         if let Some(at) = self.certificate_expires {
             let help = "When the certificate of this node expires, in seconds since 1970";
             text.gauge("ring_certificate_expiry_timestamp_seconds", help, at);
         }
-        text.counter("ring_log_batches_total", "Durable batches of the log", self.batches_stored);
+        text.counter("ring_log_batches_total", "Durable batches of the WAL", self.batches_stored);
         let calls = &self.calls;
         text.gauge("ring_calls_open", "Calls under way", calls.open);
         text.gauge("ring_calls_open_bytes", "Bytes in calls under way", calls.open_bytes);
         text.counter("ring_calls_answered_total", "Calls that were answered", calls.answered);
         text.counter("ring_calls_failed_total", "Calls that ended with an error", calls.failed);
-        text.gauge("ring_requests_waiting", "Own requests without answer", self.requests_waiting);
+        text.gauge("ring_requests_waiting", "Unanswered outgoing requests", self.requests_waiting);
         text.gauge("ring_requests_handled", "Requests being handled", self.requests_handled);
         text.counter(
             "ring_peer_faults_total",
@@ -210,7 +211,7 @@ impl Metrics {
         let behind = groups.iter().map(|group| group.commit.0.saturating_sub(group.applied.0));
         let (most, sum) = (behind.clone().max().unwrap_or(0), behind.sum());
         text.gauge("ring_apply_lag_entries", "Committed entries not applied, all shards", sum);
-        text.gauge("ring_apply_lag_entries_max", "The same of the worst shard", most);
+        text.gauge("ring_apply_lag_entries_max", "Apply lag of the worst shard", most);
         let applied = groups.iter().map(|group| group.applied.0).sum();
         text.gauge("ring_applied_entries", "Applied entries, all shards", applied);
     }
@@ -232,7 +233,7 @@ impl Metrics {
         text.gauge("ring_procs", "Procs in the shards that this member leads", procs.into());
         text.gauge("ring_procs_disabled", "Of those, disabled", disabled.into());
         text.gauge("ring_procs_lag_records", "Records not acked, summed over those procs", lag);
-        text.gauge("ring_procs_lag_records_max", "The same of the worst proc", lag_max);
+        text.gauge("ring_procs_lag_records_max", "Records not acked, worst proc", lag_max);
     }
 
     fn network(&self, text: &mut Text) {
@@ -262,17 +263,12 @@ impl Metrics {
                 ("dropped", dropped),
                 ("failed", failed),
             ];
-            text.counters(
-                "ring_datagrams_total",
-                "Datagrams, by what became of them",
-                "what",
-                &values,
-            );
+            text.counters("ring_datagrams_total", "Datagrams, by outcome", "what", &values);
         }
         if let Some(gossip) = &self.gossip {
             text.counter("ring_gossip_probes_total", "Probes begun", gossip.probes);
             let failed = gossip.probes_failed;
-            text.counter("ring_gossip_probes_failed_total", "Probes nobody answered", failed);
+            text.counter("ring_gossip_probes_failed_total", "Unanswered probes", failed);
             text.counter("ring_gossip_syncs_total", "Comparisons of views begun", gossip.syncs);
             let values = [
                 ("malformed", gossip.malformed),
@@ -286,7 +282,7 @@ impl Metrics {
             ];
             text.counters(
                 "ring_gossip_dropped_total",
-                "Datagrams of gossip that were not taken, by reason",
+                "Gossip datagrams that were rejected, by reason",
                 "reason",
                 &values,
             );
@@ -294,7 +290,7 @@ impl Metrics {
     }
 }
 
-/// Text that Prometheus reads.
+/// A builder for the Prometheus text format.
 #[derive(Default)]
 struct Text(String);
 
@@ -318,7 +314,7 @@ impl Text {
     }
 
     fn head(&mut self, name: &str, kind: &str, help: &str) {
-        // To write to a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
@@ -327,7 +323,7 @@ impl Text {
     }
 }
 
-/// Answers scrapers until it is aborted or the node is gone.
+/// Serves scrapers until the task is aborted or the node is dropped.
 pub(crate) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
     let places = Arc::new(Semaphore::new(PLACES));
     loop {
@@ -341,16 +337,16 @@ pub(crate) async fn serve(listener: TcpListener, shared: Weak<Shared>) {
                 continue;
             }
         };
-        // The last descriptors are for the files of log and store.
+        // The last file descriptors are reserved for the WAL and the store.
         let descriptor = u64::try_from(socket.as_raw_fd()).unwrap_or(0);
         if Shares::now().room(descriptor) == Room::Files {
             continue;
         }
-        // Who finds no place is turned away: its connection is closed here.
+        // At the connection limit, drop the socket to close it.
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
         let shared = Weak::clone(&shared);
         tokio::spawn(async move {
-            // A scraper that is too slow, or gone, has no answer; that is its affair.
+            // A scraper that times out or disconnects gets no response.
             drop(timeout(RESPONSE_TIMEOUT, answer(socket, &shared)).await);
             drop(place);
         });
@@ -366,7 +362,7 @@ async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> 
             },
             None => ("503 Service Unavailable", "the node has ended\n".into()),
         },
-        Head::Refused(status) => (status, format!("{status}: GET /metrics is all there is\n")),
+        Head::Refused(status) => (status, format!("{status}: only GET /metrics is served\n")),
     };
     let len = body.len();
     let allow = if status.starts_with("405") { "Allow: GET\r\n" } else { "" };
@@ -379,7 +375,7 @@ async fn answer(mut socket: TcpStream, shared: &Weak<Shared>) -> io::Result<()> 
     socket.shutdown().await
 }
 
-/// What a client wants.
+/// The result of parsing a request head.
 #[derive(Debug, PartialEq, Eq)]
 enum Head {
     Scrape,
@@ -419,13 +415,13 @@ fn classify(head: &[u8]) -> Head {
 }
 
 const NANOS: u64 = 1_000_000_000;
-/// Connections of scrapers at once.
+/// The maximum number of concurrent scraper connections.
 const PLACES: usize = 16;
-/// How long one may take, from the first byte to the last.
+/// The timeout of a whole request and response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest head.
+/// The maximum size of a request head.
 const HEAD_BYTES: usize = 8 << 10;
-/// When no connection can be accepted.
+/// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
@@ -446,9 +442,9 @@ mod tests {
         }
     }
 
-    /// Every line is a comment or a sample, and each name is explained once, before its samples.
+    /// Every line is a comment or a sample, and each metric is declared once, before its samples.
     #[test]
-    fn the_text_is_what_prometheus_reads() {
+    fn the_text_follows_the_prometheus_format() {
         let metrics = Metrics {
             disk: DiskUsage::default(),
             status: MemberStatus { uptime: 3 * NANOS, member: MemberId(1), ..Default::default() },

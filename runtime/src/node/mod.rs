@@ -1,4 +1,4 @@
-//! The node, as the application sees it.
+//! The application's handle to a node.
 //!
 //! | module | contents |
 //! |---|---|
@@ -56,18 +56,18 @@ use crate::sys::locks::Mutex;
 
 /// A member of a cluster, or a client of one, in this process. Cheap to clone.
 ///
-/// The node stays up while there is a `Node`, a [`Partition`] or a [`crate::Scan`] of it. When the
-/// last one is dropped it stops at once, as if the process had been killed: nothing acknowledged is
-/// lost. [`Node::close`] ends it in good order.
+/// The node stays up while a `Node`, [`Partition`] or [`crate::Scan`] refers to it. Dropping the
+/// last handle stops it immediately, as if the process had been killed; no acknowledged write is
+/// lost. [`Node::close`] shuts it down cleanly.
 ///
-/// To drop the last one waits for the node's threads, as long as a sync of its disk takes and five
-/// seconds at most. In a task that holds up all others of its thread: await [`Node::close`] first.
+/// Dropping the last handle blocks until the node's threads exit, which takes as long as an fsync
+/// and at most 5 s. In an async task, await [`Node::close`] first to avoid blocking the executor.
 #[derive(Clone, Debug)]
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
 }
 
-/// A node and what stops it.
+/// The state behind all handles to a node. Dropping it stops the node.
 pub(crate) struct Inner {
     pub(crate) shared: Arc<Shared>,
     pub(crate) requests: Arc<Requests>,
@@ -76,23 +76,25 @@ pub(crate) struct Inner {
 }
 
 impl Node {
-    /// Starts a node; resolves when it is up. For a member that is when the cluster is founded and
-    /// known, however long that takes; for a client when a member has let it in, or its deadline
-    /// has passed. Dropping the future stops the node, and waits up to five seconds until its port
-    /// and its directory are free.
+    /// Starts a node and resolves when it is up.
+    ///
+    /// A member is up once it knows that the cluster is bootstrapped; this wait has no deadline. A
+    /// client is up once a member has admitted it, and fails if its deadline passes first. Dropping
+    /// the future stops the node and waits up to 5 s for its port and data directory to be
+    /// released.
     ///
     /// # Errors
-    /// See [`OpenError`]: each says what is wrong, where, and what to do.
+    /// See [`OpenError`]. Each error names the cause, its location and the remedy.
     pub async fn open(options: Options) -> Result<Self, OpenError> {
         Self::open_with(options, None).await
     }
 
-    /// As [`Node::open`], and `listener` is told what happens from the start, also while the node is not up
-    /// ([`Event::Gathering`], [`Event::PeerFailed`], [`Event::PeerRefused`] say why not), until it ends: see
-    /// [`Node::listen`].
+    /// Like [`Node::open`], but passes every event to `listener` from startup until the node stops
+    /// (see [`Node::listen`]). While the node is not yet up, [`Event::Gathering`],
+    /// [`Event::PeerFailed`] and [`Event::PeerRefused`] give the reason.
     ///
     /// # Errors
-    /// As [`Node::open`].
+    /// The same as [`Node::open`].
     pub async fn open_listening(
         options: Options,
         listener: impl FnMut(Event) + Send + 'static,
@@ -100,12 +102,12 @@ impl Node {
         Self::open_with(options, Some(Box::new(listener))).await
     }
 
-    /// As [`Node::open_listening`], until `cancelled` resolves: then the node stops and the result
-    /// is none. Unlike dropping the future, this also waits for a long recovery of the data
+    /// Like [`Node::open_listening`], but stops the node and returns `None` if `cancelled` resolves
+    /// first. Unlike dropping the future, this also waits for a long recovery of the data
     /// directory, so the port and the directory are free afterwards.
     ///
     /// # Errors
-    /// As [`Node::open`].
+    /// The same as [`Node::open`].
     pub async fn open_until(
         options: Options,
         listener: impl FnMut(Event) + Send + 'static,
@@ -132,13 +134,13 @@ impl Node {
         *self.inner.shared.me.get().expect("set before the node is handed out")
     }
 
-    /// Numbers about datagrams; none if this node does not gossip.
+    /// Datagram counters, or `None` if this node does not gossip.
     #[must_use]
     pub fn datagrams(&self) -> Option<DatagramCounts> {
         self.inner.shared.datagrams.get().map(|datagrams| datagrams.counts())
     }
 
-    /// Who is registered and who is to hold which shard, as far as this node has been told.
+    /// This node's latest copy of the registry: the registered members and their shard assignments.
     #[must_use]
     pub fn directory(&self) -> Option<Arc<Table>> {
         self.inner.shared.events.table()
@@ -151,13 +153,13 @@ impl Node {
         self.directory()
     }
 
-    /// Dials these addresses (`host:port`, or `unix:/path`), too, from now on, again and again until somebody answers: more
-    /// ways to the members of this node's cluster, or to the one that it is to join. Two clusters do not merge: a member
-    /// of one is refused by the other, and goes on.
+    /// Adds seed addresses (`host:port` or `unix:/path`) of this node's cluster, or of the cluster
+    /// that it is to join. The node dials them repeatedly until a member responds. Clusters never
+    /// merge: a member of one cluster is rejected by the other, and keeps running.
     ///
     /// # Errors
-    /// [`Refused::Invalid`] for what is no address, [`Refused::Full`] when there are too many: nothing was changed.
-    /// [`Failure::Closed`] when the node has ended.
+    /// [`Refused::Invalid`] for a malformed address and [`Refused::Full`] for too many addresses;
+    /// in both cases nothing changes. [`Failure::Closed`] if the node has stopped.
     pub async fn join(
         &self,
         addresses: impl IntoIterator<Item = impl Into<String>>,
@@ -177,13 +179,15 @@ impl Node {
         on_any_executor(answered).await.map_err(|_| closed())?.map_err(Error::Refused)
     }
 
-    /// Leaves the cluster: what this member holds moves to others first, which takes as long as the data needs; until
-    /// then it serves as before. Resolves when nothing is held here any more: the node may be closed and its directory
-    /// deleted.
+    /// Leaves the cluster. This member's replicas first move to other members, and it keeps serving
+    /// during the transfer. Resolves when it holds no replica; the node may then be closed and its
+    /// data directory deleted.
     ///
     /// # Errors
-    /// [`Error::Leave`] when the directory refuses, as it does for the only member that could hold the data, and where
-    /// others are away so that no majority would be left ([`Node::tell_to_leave`] can force that); the node goes on then. [`Failure::Closed`] when the node ends first.
+    /// [`Error::Leave`] if the registry rejects the change; the node then keeps running. This
+    /// happens if no other member could hold the data, or if unreachable members would leave no
+    /// majority ([`Node::tell_to_leave`] can force that case). [`Failure::Closed`] if the node
+    /// stops first.
     pub async fn leave(&self) -> Result<(), Error> {
         let mut events = self.events();
         self.tell_to_leave(self.whoami(), false).await?;
@@ -197,16 +201,19 @@ impl Node {
         }
     }
 
-    /// Tells a member to leave the cluster. Resolves when it knows; it is gone when [`Node::members`] has it no more, and
-    /// stays when [`MemberStatus::stays`] of it says why.
+    /// Requests that a member leave the cluster, and resolves when that member has received the
+    /// request. It has left once [`Node::members`] no longer lists it. If it cannot leave, its
+    /// [`MemberStatus::stays`] gives the reason.
     ///
-    /// With `force` it may also go when too many others are away ([`ChangeRefused::NoMajority`]): those are given up
-    /// then, so what they held too is left to fewer members than it should have, to a single one at worst, until
-    /// they come back or others join. Force does not restore a majority that a shard has already
-    /// lost: see [`crate::backup`] for recovery.
+    /// With `force`, the member may leave even if too many others are unreachable
+    /// ([`ChangeRefused::NoMajority`]). Those members are then declared dead, so their shards are
+    /// under-replicated, at worst down to one replica, until they return or new members join.
+    /// `force` does not restore a majority that a shard has already lost: see [`crate::backup`] for
+    /// recovery.
     ///
     /// # Errors
-    /// The member did not answer within the default deadline, or this node has ended.
+    /// Fails if the member does not respond within the default deadline, or if this node has
+    /// stopped.
     ///
     /// [`ChangeRefused::NoMajority`]: crate::ChangeRefused::NoMajority
     #[doc(alias("remove_member", "decommission"))]
@@ -224,28 +231,30 @@ impl Node {
         Ok(*status)
     }
 
-    /// Where this node listens, if it does; none at a Unix domain socket.
+    /// The address on which this node listens. `None` if it does not listen, or uses a Unix domain
+    /// socket.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         self.inner.address
     }
 
-    /// Where this node tells its metrics, if it does.
+    /// The address on which this node serves metrics, if any.
     #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.inner.shared.metrics_address.get().copied()
     }
 
-    /// A partition. It need not exist: it does when something is written to it.
+    /// Returns a handle to a partition. The first write creates the partition.
     #[must_use]
     pub fn partition(&self, name: &str) -> Partition {
         Partition::new(Arc::clone(&self.inner), name)
     }
 
-    /// What a member says of itself. The member may be this one.
+    /// Queries a member, which may be this one, for its status.
     ///
     /// # Errors
-    /// The member did not answer within the default deadline, or this node has ended.
+    /// Fails if the member does not respond within the default deadline, or if this node has
+    /// stopped.
     pub async fn status(&self, member: MemberId) -> Result<MemberStatus, Error> {
         let shared = &self.inner.shared;
         let reply =
@@ -256,28 +265,28 @@ impl Node {
         Ok(*status)
     }
 
-    /// What happens from now on.
+    /// Subscribes to this node's events, starting now.
     #[must_use]
     pub fn events(&self) -> Events {
         Events::of(&self.inner.shared.events)
     }
 
-    /// Numbers about connections.
+    /// Connection counters.
     #[must_use]
     pub fn connections(&self) -> Connections {
         self.inner.shared.counters.read()
     }
 
-    /// Numbers about this node, all of one moment.
+    /// Returns a consistent snapshot of this node's metrics.
     ///
     /// # Errors
-    /// [`Failure::Closed`] when the node has ended.
+    /// [`Failure::Closed`] if the node has stopped.
     pub async fn metrics(&self) -> Result<Metrics, Error> {
         measure(&self.inner.shared).await
     }
 
-    /// Resolves when the node halts: it met something that it must not go on with. Never resolves
-    /// otherwise.
+    /// Resolves with the cause if the node halts because it cannot continue safely. Otherwise it
+    /// never resolves.
     pub async fn halted(&self) -> Halt {
         let mut phase = self.inner.shared.events.phase();
         loop {
@@ -290,14 +299,16 @@ impl Node {
         }
     }
 
-    /// Ends the node, for all who hold a clone of it: calls under way end with [`Failure::Closed`],
-    /// everything is written and synced, connections, threads and files are closed, the directory
-    /// is free for another when this resolves. Closing a node that has halted only frees what it
-    /// holds; one that is closed is closed.
+    /// Shuts down the node, for all clones of this handle.
+    ///
+    /// Calls in flight fail with [`Failure::Closed`], all data is written and synced, and
+    /// connections, threads and files are closed. When this resolves, another node can open the
+    /// data directory. Closing a halted node only releases its resources, and closing a closed node
+    /// does nothing.
     ///
     /// # Errors
-    /// [`Failure::OutcomeUnknown`]: a disk that does not answer keeps a thread from ending. Its
-    /// directory stays locked as long as the process lives.
+    /// [`Failure::OutcomeUnknown`] if an unresponsive disk prevents a thread from exiting. The data
+    /// directory then stays locked until the process exits.
     pub async fn close(self) -> Result<(), Error> {
         let threads = self.inner.threads.lock().take();
         if let Some(threads) = threads {
@@ -305,7 +316,8 @@ impl Node {
             threads.close(move |gone| {
                 let _: Result<(), bool> = done.send(gone);
             });
-            // An error means that there was no thread to wait on: what could be stopped is stopped.
+            // An error means that there was no thread to wait on; everything that can stop has
+            // stopped.
             if !on_any_executor(stopped).await.unwrap_or(true) {
                 return Err(Failure::OutcomeUnknown.into());
             }
@@ -377,8 +389,9 @@ impl Inner {
         &self.shared
     }
 
-    /// Where the application's tasks run: on the caller's runtime, or on the node's own. A runtime of
-    /// one thread runs tasks only while somebody waits in `block_on`, and tasks are to go on after it.
+    /// The runtime for the application's tasks: the caller's or the node's own. A current-thread
+    /// runtime is not used, because it runs tasks only during `block_on`, and these must outlive
+    /// that.
     pub(crate) fn executor(&self) -> Option<runtime::Handle> {
         match runtime::Handle::try_current() {
             Ok(callers) if callers.runtime_flavor() == RuntimeFlavor::CurrentThread => {
@@ -389,12 +402,12 @@ impl Inner {
         }
     }
 
-    /// The node's own; none when it is closed.
+    /// The node's own runtime, or `None` once the node is closed.
     pub(crate) fn own_executor(&self) -> Option<runtime::Handle> {
         self.threads.lock().as_ref().and_then(Threads::executor)
     }
 
-    /// A timer of the node's own, so that the caller may use any executor.
+    /// A timer on the node's own runtime, so that the caller may use any executor.
     pub(crate) fn alarm(&self, after: std::time::Duration) -> impl Future<Output = ()> + use<> {
         let (ring, rung) = oneshot::channel();
         if let Some(threads) = &*self.threads.lock() {

@@ -1,4 +1,4 @@
-//! The number of replicas of each shard.
+//! The replication factor: the number of replicas of each shard.
 
 use ring_core::call::{Action, Reply};
 
@@ -7,31 +7,33 @@ use crate::error::Error;
 use crate::shared::calls::wrong;
 
 impl Node {
-    /// How many replicas a shard is to have, given enough members, as far as this node has heard.
-    /// Just after its start that may still be the number that the cluster was created with:
-    /// [`Node::read_replication`] asks the cluster.
+    /// This node's cached value of the replication factor. Just after startup it may still be the
+    /// cluster's initial value; [`Node::read_replication`] queries the cluster. A shard has fewer
+    /// replicas if there are too few members.
     #[must_use]
     pub fn replication(&self) -> u32 {
         let shared = &self.inner.shared;
         shared.events.replication().unwrap_or(shared.options.replication)
     }
 
-    /// How many replicas a shard is to have, read linearizably from the registry.
+    /// Reads the replication factor linearizably from the registry.
     ///
     /// # Errors
-    /// The registry did not answer within the default deadline, or this node has ended.
+    /// Fails if the registry does not respond within the default deadline, or if this node has
+    /// stopped.
     pub async fn read_replication(&self) -> Result<u32, Error> {
         self.ask_replication(Action::Replication).await
     }
 
-    /// Sets how many replicas each shard is to have, 1 to 9. Resolves when the number is durable.
-    /// Replicas move afterwards while calls go on; [`Node::directory`] shows how far they are.
-    /// With fewer members than `replicas`, each holds every shard until more join.
+    /// Sets the replication factor, from 1 to 9, and resolves once it is durable. Replicas then
+    /// move in the background; [`Node::directory`] shows the progress. With fewer members than
+    /// `replicas`, each member holds every shard until more join.
     ///
     /// # Errors
-    /// [`Refused::Invalid`] for another number, [`Failure::Older`] while a member runs an older
-    /// release, [`Failure::Deadline`] without a majority of the registry: nothing changed. After
-    /// [`Failure::OutcomeUnknown`] the number may still be set, but never after a later call's.
+    /// [`Refused::Invalid`] for a number out of range, [`Failure::Older`] while a member runs an
+    /// older release, and [`Failure::Deadline`] if the registry has no majority; nothing changes in
+    /// these cases. After [`Failure::OutcomeUnknown`] the value may still take effect, but never
+    /// after that of a later call.
     ///
     /// [`Refused::Invalid`]: crate::Refused::Invalid
     /// [`Failure::Older`]: crate::Failure::Older

@@ -46,7 +46,7 @@ async fn follow_join(shared: Arc<Shared>, net: Weak<Net>, name: String) {
     let mut pause = timers.redial_min;
     loop {
         let found = look_up(&name).await;
-        // The warning below speaks for the name as a whole.
+        // The warning below covers the whole name, so suppress those for its addresses.
         if let Some(net) = net.upgrade() {
             let mut unreached = net.unreached.lock();
             for address in &found {

@@ -1,4 +1,4 @@
-//! The start of a node. It reads files and may take long, so it runs on a thread of its own.
+//! Node startup. It reads files and may be slow, so it runs on its own thread.
 
 use std::sync::mpsc;
 
@@ -13,10 +13,10 @@ use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::sys::node_thread::is_node_thread;
 
-/// A start under way. Dropping it stops the node and waits for that, as dropping a [`Node`] does.
+/// A startup in progress. Dropping it stops the node and waits for that, like dropping a [`Node`].
 pub(crate) struct Starting {
     result: oneshot::Receiver<Result<Node, OpenError>>,
-    /// Disconnects when the thread holds nothing any more. The lock only makes the future `Sync`.
+    /// Disconnects once the thread has released everything. The lock only makes the future `Sync`.
     thread: Mutex<mpsc::Receiver<()>>,
 }
 

@@ -1,5 +1,5 @@
-//! The node for a binding to another language: calls that end in a completion instead of a future,
-//! and an end that blocks. A program in Rust wants [`crate::Partition`].
+//! The API for bindings to other languages: calls with callbacks instead of futures, and a blocking
+//! shutdown. Rust programs should use [`crate::Partition`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,17 @@ use crate::shared::events::Phase;
 use crate::shared::leases::Offer;
 
 impl Node {
-    /// Begins a call on a partition and gives its number, which no other call of this node ever
-    /// has. `done` is told exactly once how it ended, possibly before this returns; after an error
-    /// it never is. It runs on a thread of the node, or on one that has just begun a call or a request of
-    /// it; it must not hold that up, and no lock is held that another call of the node waits for. Writes to a partition keep their order. Without `deadline` the node's own counts.
+    /// Starts a call on a partition and returns its id, which is unique within this node. Writes to
+    /// a partition keep their order. Without `deadline`, the node's default applies.
+    ///
+    /// `done` receives the result exactly once, possibly before this returns. If this returns an
+    /// error, `done` is never called. It runs on one of the node's threads, or on a thread that has
+    /// just started a call or request on the node, and must not block. No lock that another call
+    /// waits for is held while it runs.
     ///
     /// # Errors
-    /// [`Error::Refused`] when there is no room or the node has ended: nothing happened.
+    /// [`Error::Refused`] if a limit is reached or the node has stopped. The call then has no
+    /// effect.
     pub fn submit(
         &self,
         partition: &str,
@@ -37,10 +41,11 @@ impl Node {
         shared.calls.begin(partition, action, deadline, Box::new(done))
     }
 
-    /// As [`Node::submit`], for a transaction. Its commit ends the leases that it releases.
+    /// Like [`Node::submit`], for a transaction. A successful commit ends the leases that it
+    /// releases.
     ///
     /// # Errors
-    /// As [`Node::submit`].
+    /// The same as [`Node::submit`].
     pub fn submit_transaction(
         &self,
         ops: Vec<Op<Bytes>>,
@@ -66,11 +71,13 @@ impl Node {
         })
     }
 
-    /// Ends a call for its caller, on the caller's thread: its completion is told
-    /// [`Failure::OutcomeUnknown`] if it may have changed something, else
-    /// [`Failure::Interrupted`]. It goes on inside, and its room is free when it has ended there. False: it has ended before.
+    /// Abandons a call, running its callback on this thread. The callback receives
+    /// [`Failure::OutcomeUnknown`] for a write, and [`Failure::Interrupted`] otherwise. The call
+    /// continues internally, and counts towards the limits until it ends there. Returns false if it
+    /// has already ended.
     ///
-    /// A claim or an acquire also ends inside, and what it has got is released.
+    /// A claim or an acquire is also cancelled internally, and anything that it obtained is
+    /// released.
     pub fn abandon(&self, request: RequestId) -> bool {
         let Some((done, write)) = self.inner.shared.calls.abandon(request) else {
             return false;
@@ -80,56 +87,59 @@ impl Node {
         true
     }
 
-    /// Ends the node, for all who hold a clone of it, and waits for that: in good order as
-    /// [`Node::close`], or at once, as if the process had been killed. Only for a thread that is
-    /// none of a node's and outside of any executor. False: a disk that does not answer keeps a
-    /// thread from ending.
+    /// Stops the node, for all clones of this handle, and blocks until it has stopped. With
+    /// `in_order` it shuts down cleanly, like [`Node::close`]; otherwise it stops immediately, as
+    /// if the process had been killed. Returns false if an unresponsive disk prevents a thread from
+    /// exiting.
+    ///
+    /// Do not call this on a node's thread or inside an executor.
     pub fn shut_down(&self, in_order: bool) -> bool {
         let threads = self.inner.threads.lock().take();
         threads.is_none_or(|threads| threads.stop_here(in_order))
     }
 
-    /// Stops the node without waiting for it: from now on nothing is written to its directory, and
-    /// its calls end with [`Failure::Closed`].
+    /// Stops the node without waiting. Nothing more is written to its data directory, and its calls
+    /// fail with [`Failure::Closed`].
     pub fn fail_stop(&self) {
         self.inner.shared.seal();
         self.inner.shared.inbox.close();
     }
 
-    /// For who has found a defect of this library: stops the node as [`Node::fail_stop`], and it halts, which
-    /// [`Event::Halted`] tells: [`Halt::Defect`] with what was found, the first of several.
+    /// Halts the node because a binding has detected a bug in libring. The node stops as with
+    /// [`Node::fail_stop`], and emits [`Event::Halted`] with a [`Halt::Defect`] that describes the
+    /// first bug reported.
     pub fn halt_on_defect(&self, what: impl Into<String>) {
         self.inner.shared.halt_on_defect(what.into());
     }
 
-    /// Tells `listener` what happens, on a thread of the node, until the node ends. It must not block. Its panic is a defect,
-    /// and the node halts.
+    /// Passes each event to `listener`, on one of the node's threads, until the node stops. The
+    /// listener must not block. If it panics, the node halts.
     pub fn listen(&self, listener: impl FnMut(Event) + Send + 'static) {
         if let Some(threads) = &*self.inner.threads.lock() {
             threads.listen(self.events(), Box::new(listener));
         }
     }
 
-    /// A name that no other holder of a semaphore has.
+    /// Generates a unique holder name for a semaphore.
     #[must_use]
     pub fn new_holder(&self) -> Bytes {
         new_holder(&self.inner.shared)
     }
 
-    /// A host holds something from now on; says for how long it may rely on that. To be called from the completion that
-    /// said so.
+    /// Registers a lease that a binding has acquired, and returns its remaining validity. Call this
+    /// from the callback that reported the grant.
     pub fn note_held(&self, holder: Bytes, token: Token, until: Instant) -> Duration {
         let shared = &self.inner.shared;
         shared.events.held.add(holder, token, until);
         until.since(shared.clock.instant())
     }
 
-    /// It gives that back.
+    /// Unregisters a lease that a binding has released.
     pub fn note_released(&self, holder: &Bytes) {
         self.inner.shared.events.held.remove(holder);
     }
 
-    /// How much longer a holder may rely on what it has; zero: it has nothing.
+    /// The remaining validity of a holder's lease, or zero if it has none.
     #[must_use]
     pub fn lease_left(&self, holder: &[u8]) -> Duration {
         let shared = &self.inner.shared;
@@ -137,8 +147,8 @@ impl Node {
         until.map_or(Duration::ZERO, |until| until.since(shared.clock.instant()))
     }
 
-    /// Runs something on the node's own threads, until the node ends: then it is dropped, as it is here when the node has
-    /// ended.
+    /// Runs a task on the node's own threads. The task is dropped when the node stops, or
+    /// immediately if it has already stopped.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(executor) = self.inner.own_executor() {
             executor.spawn(task);
@@ -154,7 +164,7 @@ impl Node {
         }
     }
 
-    /// The defect of this library for which the node halts, or has halted.
+    /// The bug in libring that has halted the node or is about to, if any.
     #[must_use]
     pub fn defect(&self) -> Option<&str> {
         self.inner.shared.defect.get().map(String::as_str)

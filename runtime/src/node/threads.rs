@@ -1,4 +1,4 @@
-//! How a node's threads are started and stopped.
+//! Startup and shutdown of a node's threads.
 
 use std::io;
 use std::net::SocketAddr;
@@ -42,22 +42,22 @@ use crate::sys::node_thread::{is_node_thread, mark_node_thread};
 use crate::sys::panics::panic_text;
 use crate::wal::{self, Files, WalTask, Writer};
 
-/// Everything that must be stopped when a node ends. Dropped, it stops it at once.
+/// A node's threads and resources. Dropping it stops the node immediately.
 pub(crate) struct Threads {
     shared: Arc<Shared>,
     pub(crate) requests: Arc<Requests>,
     appends: Arc<Mailbox<WalTask>>,
     tasks: Arc<Mailbox<StoreTask>>,
-    /// Cloned into each thread; its other end is told when all are gone.
+    /// Cloned into each thread, so that `gone` disconnects when all have exited.
     running: Option<mpsc::Sender<()>>,
     gone: mpsc::Receiver<()>,
-    /// To be joined then, so that nothing of them is left when the node is.
+    /// Joined at shutdown, so that no thread outlives the node.
     handles: Mutex<Vec<JoinHandle<()>>>,
     sockets: Option<Runtime>,
-    /// Runs handlers that were added where nothing would run them; made for the first one.
+    /// The runtime for handlers added from a current-thread runtime. Created on first use.
     handlers: OnceLock<Runtime>,
     listening: Option<AbortHandle>,
-    /// Ends when all connections have.
+    /// Closes when all connections have ended.
     connections: tokio::sync::mpsc::Receiver<()>,
     /// Freed when the sockets are closed.
     ports: Vec<Port>,
@@ -65,20 +65,19 @@ pub(crate) struct Threads {
     directory: Option<Directory>,
 }
 
-/// What was durable, and the threads that go on from there.
+/// The recovered state, and the bodies of the WAL and store threads.
 struct Prepared {
     restored: Restored,
     log: Option<Body>,
     store: Body,
 }
 
-/// What a thread does.
 type Body = Box<dyn FnOnce() + Send>;
 
-/// A node that has been started, and where it listens.
+/// A started node and its listening address.
 type Started = (Arc<Shared>, Threads, Option<SocketAddr>);
 
-/// Starts a node. What it has started when it fails is stopped again.
+/// Starts a node. On failure, everything started so far is stopped.
 pub(crate) fn start(options: Options, listener: Option<Listener>) -> Result<Started, OpenError> {
     let shared = Arc::new(Shared::new(options.without_blanks()));
     let logger = shared.logger.clone();
@@ -89,7 +88,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     let options = &shared.options;
     check_options(options)?;
     warn_of_surroundings(options);
-    // Before anything is touched: is it a configuration at all?
+    // Validate the configuration before touching any resource.
     let _probe = Node::new(options.config(None), Restored::default(), 0, shared.clock.now())?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let sockets = runtime("ring-net", (cores / 2).clamp(1, 4), &shared.logger)?;
@@ -132,7 +131,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
     };
     let seed = getrandom::u64().map_err(|e| OpenError::System(io::Error::other(e)))?;
     let mut node = Node::new(config, restored, seed, shared.clock.now())?;
-    // Those for which there is no handler are answered here.
+    // The runtime rejects requests without a handler, so core passes on all of them.
     node.serve_requests();
     shared.me.get_or_init(|| node.view().me());
     let gossip = datagrams
@@ -168,7 +167,7 @@ fn start_logged(shared: Arc<Shared>, listener: Option<Listener>) -> Result<Start
 }
 
 impl Threads {
-    /// Recovers log and store.
+    /// Recovers the WAL and the store.
     fn prepare_disk(&self, directory: &Directory) -> Result<Prepared, OpenError> {
         let (dir, path) = (directory.log(), directory.store());
         let log = Segments::of(&dir)?.recover()?;
@@ -229,7 +228,7 @@ impl Threads {
         Box::new(move || store::run(worker, &place, &tasks, &shared))
     }
 
-    /// Receives and sends datagrams from now on.
+    /// Starts the tasks that receive and send datagrams.
     fn carry_datagrams(&self, (socket, scope): (UdpSocket, u32), node: &Node, net: &Net) {
         let (shared, socket) = (&self.shared, Arc::new(socket));
         let keys = shared.options.keys.as_ref().and_then(Keys::datagram);
@@ -241,7 +240,7 @@ impl Threads {
         self.spawn(transmit(sent, socket, scope, outgoing, net.alive()));
     }
 
-    /// Takes new files of keys, now and from now on. Call it before the first connection.
+    /// Reloads the key files now and whenever they change. Call this before the first connection.
     fn follow_keys(&self) {
         if let Some(keys) = &self.shared.options.keys {
             let shared = Arc::clone(&self.shared);
@@ -261,23 +260,22 @@ impl Threads {
         Ok(())
     }
 
-    /// What runs the sockets.
+    /// The runtime that serves the sockets.
     pub(crate) fn executor(&self) -> Option<tokio::runtime::Handle> {
         self.sockets.as_ref().map(|sockets| sockets.handle().clone())
     }
 
-    /// What runs handlers that were added on a runtime that may stand still; none: there is no
-    /// thread to be had.
+    /// The runtime for handlers added from a current-thread runtime, or `None` if it cannot start.
     pub(crate) fn handlers(&self) -> Option<tokio::runtime::Handle> {
         if self.handlers.get().is_none() {
             let made = runtime("ring-handler", 1, &self.shared.logger);
-            // Two callers are kept apart by the lock around this.
+            // The lock around `Threads` excludes concurrent callers.
             drop(self.handlers.set(made.ok()?));
         }
         self.handlers.get().map(|handlers| handlers.handle().clone())
     }
 
-    /// Tells `listener` what happens. What it panics with is a defect.
+    /// Passes events to `listener`. A panic in it halts the node.
     pub(crate) fn listen(&self, mut events: Events, mut listener: Listener) {
         let shared = Arc::clone(&self.shared);
         self.spawn(async move {
@@ -289,21 +287,21 @@ impl Threads {
         });
     }
 
-    /// Runs something beside the sockets.
+    /// Runs a task on the sockets' runtime.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(sockets) = &self.sockets {
             sockets.spawn(task);
         }
     }
 
-    /// Stops in good order, on a thread of its own; then says whether all are gone.
+    /// Shuts down cleanly on a new thread, then calls `done` with whether all threads have exited.
     pub(crate) fn close(mut self, done: impl FnOnce(bool) + Send + 'static) {
-        // A member has watches to answer first.
+        // A member must first complete its waiting watches.
         if self.shared.options.client && !self.shared.calls.may_hold() {
             self.shared.inbox.close();
         }
         let thread = std::thread::Builder::new().name("ring-stop".into());
-        // If there is no thread to be had, everything is dropped here, and stops.
+        // If the thread cannot start, dropping the closure stops the node.
         let _ = thread.spawn(move || {
             let gone = self.shut(true);
             drop(self);
@@ -311,7 +309,7 @@ impl Threads {
         });
     }
 
-    /// Stops at once, and waits for it: whoever drops a node can use its port and directory again.
+    /// Stops immediately and waits, so that a dropped node's port and directory can be reused.
     pub(crate) fn stop(mut self) {
         self.shared.seal();
         self.shared.inbox.close();
@@ -322,8 +320,8 @@ impl Threads {
             drop(self);
             let _: Result<(), mpsc::SendError<()>> = done.send(());
         });
-        // A waker that drops the last handle runs on a thread that is to be stopped: it cannot wait
-        // for itself.
+        // A waker may drop the last handle on one of the node's threads, which cannot wait for
+        // itself.
         if let Ok(thread) = started
             && !is_node_thread()
             && stopped.recv_timeout(STOP_TIME).is_ok()
@@ -332,8 +330,8 @@ impl Threads {
         }
     }
 
-    /// As `close` or `stop`, on the caller's thread, which must be none of a node's and outside of
-    /// any executor; says whether all threads are gone.
+    /// Like `close` or `stop`, but on the caller's thread, which must not be a node's thread or
+    /// inside an executor. Returns whether all threads have exited.
     pub(crate) fn stop_here(mut self, in_order: bool) -> bool {
         self.shut(in_order)
     }
@@ -343,14 +341,14 @@ impl Threads {
         logger.run(|| self.shut_logged(in_order))
     }
 
-    /// Waits for the threads, then for the connections; says whether the threads are gone.
+    /// Waits for the threads and then the connections. Returns whether the threads have exited.
     fn shut_logged(&mut self, in_order: bool) -> bool {
         let Some(running) = self.running.take() else {
             return true;
         };
         drop(running);
         if in_order {
-            // Before others can have it, nobody here may count on it any more.
+            // Local holders must see the loss before the leases can be granted to others.
             self.shared.events.held.lose_all();
             self.shared.calls.release_all();
             self.shared.inbox.end_waits();
@@ -361,15 +359,15 @@ impl Threads {
         if let Some(listening) = self.listening.take() {
             listening.abort();
         }
-        // The core thread closes these when it ends, with its last words in them; but it may never
-        // have begun.
+        // The core thread closes the mailboxes after queuing its last tasks, but it may never have
+        // started.
         let ended = self.gone.recv_timeout(CORE_TIME) == Err(mpsc::RecvTimeoutError::Disconnected);
         if !ended {
             tracing::error!("a thread of this node does not end; its directory stays locked");
             std::mem::forget(self.directory.take());
         } else if !is_node_thread() {
             for thread in self.handles.get_mut().drain(..) {
-                let _: Result<(), _> = thread.join(); // It is at its very end, or it has panicked.
+                let _: Result<(), _> = thread.join(); // It is about to exit, or has panicked.
             }
         }
         if let Some(handlers) = self.handlers.take() {
@@ -396,7 +394,8 @@ impl Threads {
 impl Drop for Threads {
     fn drop(&mut self) {
         if self.running.is_some() {
-            // It never began, or ends in no order: nothing may look complete.
+            // Startup failed or the shutdown is not clean, so the data must not be marked as
+            // complete.
             self.shared.seal();
         }
         self.appends.close();
@@ -421,7 +420,7 @@ fn runtime(name: &str, threads: usize, logger: &Logger) -> Result<Runtime, OpenE
         .map_err(OpenError::System)
 }
 
-/// Looks after calls and requests that the core thread does not answer, as long as the node lives.
+/// A watchdog that fails the overdue calls and requests of a stuck core thread.
 async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
@@ -434,11 +433,11 @@ async fn watch_core(shared: Weak<Shared>, requests: Weak<Requests>) {
     }
 }
 
-/// How long a dropped node holds up its dropper at most.
+/// The maximum time for which dropping a node blocks.
 pub(crate) const STOP_TIME: Duration = Duration::from_secs(5);
-/// How long the threads may take to end: a sync of a slow disk.
+/// How long the threads may take to exit, allowing for a sync on a slow disk.
 const CORE_TIME: Duration = Duration::from_secs(30);
-/// How long the connections may take to send what is queued.
+/// How long the connections may take to send their queues.
 const CONNECTIONS_TIME: Duration = Duration::from_secs(4);
 const SOCKETS_TIME: Duration = Duration::from_secs(1);
 

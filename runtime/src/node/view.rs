@@ -1,4 +1,4 @@
-//! Who is there, as one node sees it.
+//! One node's view of the cluster's membership.
 
 use std::collections::BTreeSet;
 
@@ -11,56 +11,58 @@ use super::Node;
 /// A registered member of the cluster, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub id: MemberId,
-    /// Its name; no two members have the same.
+    /// The member's name, which is unique in the cluster.
     pub name: String,
-    /// Where it listens.
+    /// The address at which other nodes reach the member.
     pub address: String,
-    /// Its share of the shards, beside the others'.
+    /// The member's share of the shards, relative to other members.
     pub weight: u16,
-    /// Whether it is to hold replicas.
+    /// Whether the member is meant to hold replicas.
     pub standing: Standing,
-    /// What is thought of it; none if nothing was heard of it. A client, and a member that does not gossip, takes
-    /// for alive who it is connected to.
+    /// The failure detector's state for the member, or `None` if unknown. A client, or a member
+    /// that does not gossip, treats its connected peers as alive.
     pub state: Option<MemberState>,
-    /// The application's own data ([`Options::tags`](crate::Options::tags)), as far as it was heard of.
+    /// The member's last known metadata ([`Options::tags`](crate::Options::tags)).
     pub tags: Vec<(String, String)>,
-    /// Whether it is this node, or connected to it.
+    /// Whether the member is this node or is connected to it.
     pub connected: bool,
 }
 
-/// What a node sees of its cluster at one moment.
+/// A snapshot of one node's view of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// The node that sees it.
+    /// The id of this node.
     pub me: MemberId,
-    /// The version of the directory that it knows; 0: none, `members` are the founders.
+    /// The version of this node's copy of the registry. If it is 0, there is no copy yet, and
+    /// `members` are the initial members.
     pub version: u64,
-    /// Who is registered, as [`Node::members`] says.
+    /// The registered members, as returned by [`Node::members`].
     pub members: Vec<Member>,
-    /// The clients that are connected to this node, sorted. Other members have clients of their own.
+    /// The clients connected to this node, sorted. Clients of other members are not included.
     pub clients: Vec<MemberId>,
-    /// Whether a majority of the registered members is connected, this one included: without, what needs one waits.
+    /// Whether a majority of the registered members is connected, counting this one. If not, calls
+    /// that need a majority wait.
     pub is_ready: bool,
 }
 
 impl Node {
-    /// The id of this node's cluster. It is drawn at the bootstrap and never changes, so it tells
-    /// two clusters of one name apart.
+    /// The id of this node's cluster. It is generated at bootstrap and never changes, so it
+    /// distinguishes clusters with the same name.
     #[must_use]
     pub fn cluster_id(&self) -> ClusterId {
         self.inner.shared.events.genesis().expect("a node that is up knows its cluster").cluster
     }
 
-    /// All registered members of the cluster, sorted by id, as far as this node has been told.
+    /// The registered members known to this node, sorted by id.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         let connected = self.inner.shared.events.connected();
         self.members_of(self.directory().as_deref(), &connected)
     }
 
-    /// What this node sees of its cluster now.
+    /// Returns this node's current view of its cluster.
     #[must_use]
     pub fn view(&self) -> View {
         let shared = &self.inner.shared;
@@ -75,7 +77,7 @@ impl Node {
         }
     }
 
-    /// The members that this directory has registered; without one, the founders.
+    /// The members in this registry table, or the initial members if there is no table.
     fn members_of(&self, table: Option<&Table>, connected: &BTreeSet<MemberId>) -> Vec<Member> {
         let shared = &self.inner.shared;
         let registered = match table {
@@ -88,7 +90,7 @@ impl Node {
         let peers = shared.events.peers();
         let member = |listed: Registered| {
             let Registered { id, name, address, birth: _, weight, standing } = listed;
-            // After a restart the directory has the old address until the new one is registered.
+            // After a restart, the registry has the old address until the new one is registered.
             let own = shared.advertised.get().filter(|own| id == self.whoami() && !own.is_empty());
             let address = own.cloned().unwrap_or(address);
             let (state, tags) = match peers.get(&id) {

@@ -1,16 +1,16 @@
-//! Addresses of nodes as people write them. Every address that a node is given is read here.
+//! Parsing and validation of node addresses. Every configured address passes through here.
 
 use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::os::unix::net::SocketAddr as UnixAddr;
 use std::path::Path;
 
-/// A text is no address. Displayed, it says why not and what is wanted.
+/// An invalid address. The message gives the problem and the expected format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressError {
-    /// The text, without the blanks around it.
+    /// The input, without surrounding whitespace.
     pub address: String,
-    /// What is wrong with it, and what would be right.
+    /// The problem and the expected format.
     pub problem: String,
 }
 
@@ -22,14 +22,14 @@ impl fmt::Display for AddressError {
 
 impl std::error::Error for AddressError {}
 
-/// Reads an address: `host:port`, or `unix:` and the absolute path of a Unix domain socket. The
-/// result has no blanks around it. Names are not looked up.
+/// Validates an address and trims surrounding whitespace. An address is `host:port`, or `unix:`
+/// followed by the absolute path of a Unix domain socket. Host names are not resolved.
 ///
-/// [`Options`](crate::Options) are read in the same way when a node is opened. A program calls this
-/// to refuse a wrong address earlier, where it knows which line of which file has it.
+/// Opening a node validates its [`Options`](crate::Options) in the same way. Call this to reject an
+/// invalid address earlier, for example while its file and line are still known.
 ///
 /// # Errors
-/// The text names no host that could be looked up, or no port, or is more than one address.
+/// The text has no valid host or no port, or contains more than one address.
 ///
 /// ```
 /// assert_eq!(libring::parse_address(" 10.0.0.1:4701 ")?, "10.0.0.1:4701");
@@ -54,13 +54,13 @@ pub(crate) fn unix_path(address: &str) -> Option<&Path> {
     address.strip_prefix(UNIX).map(Path::new)
 }
 
-/// The host of an address with port 0, which leaves the choice of the port to the system.
+/// The host of an address with port 0, which lets the operating system choose the port.
 pub(crate) fn host_without_port(address: &str) -> Option<&str> {
     let (host, port) = address.rsplit_once(':')?;
     (port.parse() == Ok(0_u16) && unix_path(address).is_none()).then_some(host)
 }
 
-/// Whether an address must be looked up.
+/// Whether an address needs name resolution.
 pub(crate) fn is_host_name(address: &str) -> bool {
     unix_path(address).is_none() && address.parse::<SocketAddr>().is_err()
 }
@@ -68,7 +68,7 @@ pub(crate) fn is_host_name(address: &str) -> bool {
 fn check_path(path: &Path) -> Result<(), String> {
     match UnixAddr::from_pathname(path) {
         Ok(_) if path.is_absolute() => Ok(()),
-        Ok(_) => Err("unix: wants an absolute path".into()),
+        Ok(_) => Err("unix: needs an absolute path".into()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -114,7 +114,7 @@ fn check_bare_ipv6(host: &str) -> Result<(), String> {
     }
 }
 
-/// Whether something could have this name: DNS allows less, a file of hosts and containers more.
+/// Checks the syntax of a host name. This is laxer than DNS, as hosts files and containers are.
 fn check_host(host: &str) -> Result<(), String> {
     if host.is_empty() {
         return Err(format!("it has no host, {WANTED}; 0.0.0.0 listens everywhere"));
@@ -134,7 +134,7 @@ fn check_host(host: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// As the system reads it (inet_aton): of less than four numbers the last one fills the rest.
+/// Follows `inet_aton`: with fewer than four numbers, the last one fills the remaining bytes.
 fn is_ipv4(host: &str) -> bool {
     let numbers: Result<Vec<u64>, _> = host.split('.').map(str::parse).collect();
     let Ok(numbers) = numbers else { return false };
@@ -144,7 +144,7 @@ fn is_ipv4(host: &str) -> bool {
         && *last < 1 << (32 - 8 * first.len())
 }
 
-/// How the address of a Unix domain socket begins.
+/// The prefix of a Unix domain socket address.
 pub(crate) const UNIX: &str = "unix:";
 const WANTED: &str = "host:port or unix:/path is wanted";
 /// RFC 1035, section 2.3.4, without the dot at the end.
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_system_can_look_up_is_an_address() {
+    fn valid_addresses_are_accepted() {
         for address in [
             "127.0.0.1:4701",
             "0.0.0.0:0",
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_around_an_address_are_no_part_of_it() {
+    fn surrounding_whitespace_is_trimmed() {
         for text in [" a:1", "a:1 ", "\ta:1\r\n", "\u{a0}a:1\u{a0}"] {
             assert_eq!(parse_address(text).as_deref(), Ok("a:1"), "{text:?}");
         }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_host_is_refused_with_the_cause() {
+    fn invalid_addresses_are_rejected_with_the_cause() {
         for (text, cause) in [
             ("", "empty"),
             ("  ", "empty"),

@@ -1,4 +1,4 @@
-//! What a node is told at its start.
+//! Node configuration.
 
 pub(crate) mod address;
 pub(crate) mod preflight;
@@ -16,90 +16,110 @@ use self::address::{host_without_port, parse_address, unix_path};
 use self::transport::Transport;
 use crate::security::{Keys, Secret};
 
-/// How a node is started. Everything has a default: a cluster of one, in the directory `ring-data`.
+/// The configuration of a node. The defaults give a single-member cluster with its data in
+/// `ring-data`.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// This member's own name, one of `members`; any name for a client. Default: `one`.
+    /// The name of this node. A member's name is one of `members`; a client may use any name.
+    /// Default: `one`.
     pub name: String,
-    /// Name of the cluster: members of two names never talk. Default: `ring`.
+    /// The cluster name. Nodes with different cluster names reject each other. Default: `ring`.
     pub cluster: String,
-    /// A client joins, routes and calls, and owns nothing: it has no data and does not listen.
+    /// Whether this node is a client. A client joins the cluster and routes its own calls, but owns
+    /// no keys, stores no data and does not listen.
     pub client: bool,
-    /// Name and address of every member, this one included; the same list on all. An address is `host:port`, or `unix:` and
-    /// the absolute path of a Unix domain socket for members on one machine, to which no datagrams go (see `gossip`).
-    /// Empty on a member: a cluster of one.
+    /// The name and address of every member, including this one. The list must be the same on all
+    /// members. If it is empty on a member, the member forms a cluster of one.
+    ///
+    /// An address is `host:port` or, for members on one machine, `unix:` followed by the absolute
+    /// path of a Unix domain socket. No datagrams are sent to such an address (see `gossip`).
     pub members: Vec<(String, String)>,
-    /// Addresses of members to begin with: of a client, or of a member that joins a cluster that exists (`members` is
-    /// empty then, and shards and replication are the cluster's). A member tries them again and again and creates no
-    /// cluster.
+    /// Seed addresses for a client, or for a member that joins an existing cluster. Such a member
+    /// leaves `members` empty and takes the shard count and replication factor from the cluster. It
+    /// retries the addresses indefinitely and does not create a cluster.
     pub join: Vec<String>,
-    /// How many members found the cluster, where no list of `members` says it: those who were told to `join` each other
-    /// find each other and create it once, together, when so many are there; whoever comes later joins it. Give all the
-    /// same number and the same addresses. A host name stands for all members at its addresses.
-    /// None: this member only joins.
+    /// The number of initial members, for bootstrapping by peer discovery instead of a `members`
+    /// list.
+    ///
+    /// Members discover each other through `join` and bootstrap the cluster once, together, when
+    /// this number is reached. Later members join that cluster. Give all members the same number
+    /// and the same addresses. A host name stands for the members at all of its addresses. With
+    /// `None`, this member only joins.
     pub expect: Option<u16>,
-    /// Where others reach this member (`host:port`, or `unix:/path`). None: where the list of `members` has it, or where it
-    /// listens. Port 0 stands for the port at which it listens.
+    /// The address at which other nodes reach this member (`host:port` or `unix:/path`). Port 0
+    /// stands for the listening port. `None` uses this member's address in `members`, or else the
+    /// listening address.
     pub advertise: Option<String>,
-    /// A member's share of the shards beside the others'; 0: none. Default: 1.
+    /// This member's share of the shards, relative to other members. With 0 it holds none.
+    /// Default: 1.
     pub weight: u16,
-    /// The application's own data about this member, which the others are told of ([`crate::Node::members`]): each key
-    /// once, at most 32, and with the name about 480 bytes. They arrive by gossip.
+    /// Application metadata about this member, gossiped to the others ([`crate::Node::members`]).
+    /// Keys must be unique. The limits are 32 tags and, including the name, about 480 bytes.
     pub tags: Vec<(String, String)>,
-    /// Whether this member finds out by gossip who is alive: datagrams (UDP) at the port on which it listens. Without,
-    /// and where it does not listen, it takes for alive who it is connected to. The same on all members. Default: true.
+    /// Whether this member detects failures by SWIM gossip, over UDP on its listening port. If
+    /// false, or if the member does not listen, it treats its connected peers as alive. Must be the
+    /// same on all members. Default: true.
     pub gossip: bool,
-    /// Where to listen (`host:port`, or `unix:/path`; who may connect there the permissions of the directory say). None: on
-    /// the own address of `members`; not at all for a cluster of one and for a client.
-    /// With port 0 the system chooses a port at each start, and the member announces it.
+    /// The listening address (`host:port` or `unix:/path`). With port 0, the operating system
+    /// chooses a port at each start, and the member announces it. Access to a Unix domain socket is
+    /// controlled by the permissions of its directory.
+    ///
+    /// `None` uses this member's address in `members`; a cluster of one and a client then do not
+    /// listen.
     pub listen: Option<String>,
-    /// Where to tell metrics to scrapers of Prometheus (`host:port`): `GET /metrics` over HTTP. Nothing is encrypted
-    /// there, and nobody is asked who they are, whatever `keys` say. None: nowhere.
+    /// The address (`host:port`) on which to serve Prometheus metrics at `GET /metrics`. The
+    /// endpoint is plain HTTP without authentication, regardless of `keys`. `None` disables it.
     pub metrics: Option<String>,
-    /// Where the data is.
+    /// Where this member stores its data.
     pub data: Data,
-    /// With keys every connection is encrypted, and both of its sides prove who they are; without,
-    /// none is and nobody does. All members of a cluster and all clients have keys, or none.
+    /// Keys for mutual TLS. With keys, every connection is encrypted and both sides are
+    /// authenticated. Either all members and clients of a cluster have keys, or none does.
     pub keys: Option<Keys>,
     /// A shared secret in place of `keys`, with the same encryption. All members and clients need
     /// the same secret and the same `cluster`.
     pub secret: Option<Secret>,
     /// Allows listening beyond this machine without keys or a secret.
     pub insecure: bool,
-    /// How nodes reach each other in place of sockets. None: over TCP, or over Unix domain sockets where an address says so.
+    /// A custom transport to use instead of sockets. `None` uses TCP, or Unix domain sockets for
+    /// `unix:` addresses.
     pub transport: Option<Arc<dyn Transport>>,
-    /// Whether requests for which this member has no handler are turned away, as by one that has too many, until
-    /// [`crate::Node::serve`] is called: their callers ask the next in line, or again. For an application that adds its
-    /// handlers to an open node: a member that comes back is asked before it can. Default: false, and such requests end with
+    /// Whether this member rejects requests that have no handler as if it were overloaded, until
+    /// [`crate::Node::serve`] is called. Their callers then try the next member in line, or retry.
+    ///
+    /// Set this if the application adds its handlers after opening the node, because a restarted
+    /// member can receive requests before that. Default: false, so such requests fail with
     /// [`crate::RequestFailure::NoRoute`].
     pub hold_requests: bool,
-    /// Where this node logs, and nothing else does but what the application runs on the node's own threads, as its
-    /// listeners. A subscriber may not wait for a call of the node, nor for who does. None: to the subscriber of the process.
+    /// The `tracing` subscriber for this node's log output. It also receives the output of
+    /// application code that runs on the node's threads, such as listeners, and nothing else. The
+    /// subscriber must not wait, directly or indirectly, for a call on this node. `None` uses the
+    /// global subscriber.
     pub logger: Option<Dispatch>,
-    /// Number of shards of a new cluster. Default: 0, which means what the cluster has, and 16 for
-    /// a new one. Only a [restore](crate::backup::restore_with_shards) changes it later.
+    /// The number of shards of a new cluster. Default: 0, which means the existing cluster's
+    /// number, or 16 for a new cluster. Only a [restore](crate::backup::restore_with_shards) can
+    /// change it later.
     pub shards: u32,
-    /// Replicas of each shard of a new cluster, at most; [`crate::Node::set_replication`] changes
-    /// the number later. Default: 3.
+    /// The replication factor of a new cluster: the maximum number of replicas per shard.
+    /// [`crate::Node::set_replication`] changes it later. Default: 3.
     pub replication: u32,
-    /// All timers of the protocols.
+    /// Protocol intervals and timeouts.
     pub timers: Timers,
-    /// How fast this member finds out by gossip who is alive.
+    /// Settings of the SWIM failure detector.
     pub detector: Detector,
-    /// All limits.
+    /// Resource and size limits.
     pub limits: Limits,
-    /// How long a call waits for its answer unless it says otherwise. Default: 10 s.
+    /// The deadline of calls that do not set their own. Default: 10 s.
     pub deadline: Duration,
 }
 
 /// Where a member keeps its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// In a directory, made when it does not exist. An acknowledged write survives power loss.
+    /// In a directory, which is created if missing. An acknowledged write survives power loss.
     Dir(PathBuf),
-    /// In memory alone: log and store end with the node, and so does every promise that it made. A
-    /// cluster whose members all keep their data in memory is fine for tests and caches. A member
-    /// that restarts comes back as a stranger to its cluster, which refuses it.
+    /// In memory only. The WAL and the store are lost when the node stops, including all writes
+    /// that it acknowledged. An all-in-memory cluster suits tests and caches. A restarted member is
+    /// unknown to its cluster, which rejects it.
     Memory,
 }
 
@@ -137,7 +157,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// What core is told. `port` is the one that the member has bound, if it has bound one.
+    /// Builds core's configuration. `port` is the port that the member has bound, if any.
     pub(crate) fn config(&self, port: Option<u16>) -> Config {
         let listen = self.listen.as_deref().filter(|listen| !self.is_everywhere(listen));
         let address = self.reached_at().or(listen).unwrap_or_default();
@@ -161,7 +181,7 @@ impl Options {
             address,
             weight: self.weight,
             watch_ring: true,
-            // Known when it listens.
+            // Set once the node listens.
             gossip: None,
             tags,
             shards: self.shards,
@@ -172,8 +192,8 @@ impl Options {
         }
     }
 
-    /// The same with no blanks around addresses: they come from lists and files that people write.
-    /// Those of a transport are its own and stay as they are.
+    /// Trims whitespace around addresses, which often come from hand-written lists and files.
+    /// Addresses of a custom transport are opaque and stay unchanged.
     pub(crate) fn without_blanks(mut self) -> Self {
         let trim = |address: &mut String| *address = address.trim().to_owned();
         self.metrics.iter_mut().for_each(trim);
@@ -185,17 +205,18 @@ impl Options {
         self
     }
 
-    /// Reads an address of this node or another; what is wrong with it if that fails.
+    /// Parses a node's address. The error describes the problem.
     pub(crate) fn read_address(&self, address: &str) -> Result<String, String> {
         match self.transport {
-            // Its addresses are its own.
+            // A custom transport defines its own address format.
             Some(_) if address.is_empty() => Err(String::from("an address is empty")),
             Some(_) => Ok(address.to_owned()),
             None => parse_address(address).map_err(|error| error.to_string()),
         }
     }
 
-    /// Every address must be one that could be dialled or listened on: one that was mistyped would else be tried for ever.
+    /// Checks that every address can be dialled or listened on. A mistyped address would otherwise
+    /// be retried forever.
     pub(crate) fn check_addresses(&self) -> Result<(), ConfigError> {
         let join = self.join.iter().map(|address| ("join", address));
         let members = self.members.iter().map(|(_, address)| ("members", address));
@@ -204,13 +225,12 @@ impl Options {
         for (field, address) in join.chain(members).chain(listen).chain(advertise) {
             self.read_address(address).map_err(|problem| ConfigError { field, problem })?;
             if ["members", "advertise"].contains(&field) && self.is_everywhere(address) {
-                let problem =
-                    format!("{address:?} is where one listens, not where others reach it");
+                let problem = format!("{address:?} is a listen address; others cannot reach it");
                 return Err(ConfigError { field, problem });
             }
             let is_open = host_without_port(address).is_some();
             if field == "join" && is_open && self.transport.is_none() {
-                let problem = format!("nobody is reached at port 0, as in {address:?}");
+                let problem = format!("no node can be reached at port 0, as in {address:?}");
                 return Err(ConfigError { field, problem });
             }
             let is_unix = self.listen.as_deref().and_then(unix_path).is_some();
@@ -223,21 +243,19 @@ impl Options {
             let wrong = |problem| ConfigError { field: "metrics", problem };
             parse_address(address).map_err(|error| wrong(error.to_string()))?;
             if unix_path(address).is_some() {
-                return Err(wrong(format!(
-                    "{address:?} is no place for HTTP: host:port is wanted"
-                )));
+                return Err(wrong(format!("{address:?} cannot serve HTTP: host:port is wanted")));
             }
         }
         Ok(())
     }
 
-    /// Whether an address stands for all that a machine has, as `0.0.0.0` does: one listens there, and is not reached there.
+    /// Whether an address is a wildcard such as `0.0.0.0`, which can be bound but not dialled.
     pub(crate) fn is_everywhere(&self, address: &str) -> bool {
         let parsed = address.parse().is_ok_and(|parsed: SocketAddr| parsed.ip().is_unspecified());
         parsed && self.transport.is_none()
     }
 
-    /// Where others reach this node, as far as it was told.
+    /// The configured address at which other nodes reach this one, if any.
     pub(crate) fn reached_at(&self) -> Option<&str> {
         let own = self.members.iter().find(|(name, _)| *name == self.name);
         self.advertise.as_deref().or(own.map(|(_, address)| &**address))

@@ -1,5 +1,4 @@
-//! What is checked before a node starts: its options, the process around it, and whether the log
-//! and the store of its data directory belong together.
+//! Preflight checks: the options, the process environment, and the consistency of WAL and store.
 
 use std::path::Path;
 
@@ -24,7 +23,7 @@ pub(crate) fn check_options(options: &Options) -> Result<(), OpenError> {
         return wrong("listen", "a client does not listen");
     }
     if options.client && options.expect.is_some() {
-        return wrong("expect", "a client founds nothing");
+        return wrong("expect", "a client does not bootstrap a cluster");
     }
     let has_seeds = !options.join.is_empty() || options.expect.is_some();
     let joins = !options.client && has_seeds && options.members.is_empty();
@@ -76,7 +75,7 @@ pub(crate) fn with_derived_keys(options: Options) -> Result<Options, OpenError> 
     Ok(Options { keys: Some(keys), ..options })
 }
 
-/// Says what the program and its system keep this node from doing well.
+/// Warns of build settings, process limits and certificate problems that impair the node.
 pub(crate) fn warn_of_surroundings(options: &Options) {
     if cfg!(panic = "abort") {
         tracing::warn!(
@@ -92,20 +91,20 @@ pub(crate) fn warn_of_surroundings(options: &Options) {
     }
 }
 
-/// Checks that a member without a store has no log either.
+/// Checks that a member without a store has no WAL either.
 pub(crate) fn has_store(log: &Recovered, dir: &Path, store: &Path) -> Result<(), OpenError> {
     if log.tail.last.is_none() {
         return Ok(());
     }
-    let problem = format!("it has a log, but its store {} is gone", store.display());
+    let problem = format!("it has a WAL, but its store {} is gone", store.display());
     Err(OpenError::Torn { dir: dir.into(), problem })
 }
 
-/// Whether store and log are halves of one member.
+/// Checks that the store and the WAL are consistent.
 pub(crate) fn fits(log: &Recovered, store: &[StoreState]) -> Result<(), String> {
     if log.tail.last.is_none() {
         return match store.first() {
-            Some(_) => Err("it has a store, but its log is gone".into()),
+            Some(_) => Err("it has a store, but its WAL is gone".into()),
             None => Ok(()),
         };
     }
@@ -114,8 +113,8 @@ pub(crate) fn fits(log: &Recovered, store: &[StoreState]) -> Result<(), String> 
         let held = held.map_or_else(Default::default, |state| state.index);
         if held < recovered.cut_index {
             return Err(format!(
-                "the store is older than the log: it holds shard {group} up to entry {held}, the \
-                 log begins behind entry {}",
+                "the store is older than the WAL: it holds shard {group} up to entry {held}, the \
+                 WAL begins after entry {}",
                 recovered.cut_index
             ));
         }
@@ -162,7 +161,7 @@ mod tests {
         assert_eq!(fits(&log(7), &[held(9)]), Ok(()));
         assert!(fits(&log(7), &[held(6)]).unwrap_err().contains("older"));
         assert!(fits(&log(7), &[]).unwrap_err().contains("older"));
-        assert!(fits(&Recovered::default(), &[held(1)]).unwrap_err().contains("log is gone"));
+        assert!(fits(&Recovered::default(), &[held(1)]).unwrap_err().contains("WAL is gone"));
         assert_eq!(fits(&Recovered::default(), &[]), Ok(()));
     }
 }

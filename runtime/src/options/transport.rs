@@ -1,4 +1,4 @@
-//! A transport of one's own, in place of the system's sockets.
+//! Custom transports, which replace the operating system's sockets.
 
 use std::fmt;
 use std::future::Future;
@@ -7,34 +7,38 @@ use std::pin::Pin;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// What a transport answers with, when it has it.
+/// The future returned by a transport's methods.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
-/// A connection: bytes both ways, in order, none lost before its end. Whatever can be read and written as sockets can is one.
+/// A reliable, ordered, bidirectional byte stream. Implemented for every type that can be read and
+/// written like a socket.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
-/// How the nodes of a cluster reach each other where that is not TCP: through a tunnel, within a process, over a bus. All
-/// nodes of a cluster use the same.
+/// A replacement for TCP, such as a tunnel, an in-process channel or a bus. All nodes of a cluster
+/// must use the same transport.
 ///
-/// Addresses are the transport's own: texts of 1 to 255 bytes without control characters, which mean the same on all
-/// nodes. A node that is given a transport opens no socket but that of its metrics, and sends no datagrams: members
-/// take for alive who they are connected to. Keys work as over TCP: what goes over the transport is TLS then. Without them
-/// the transport has to see to it who may connect.
+/// The transport defines its addresses: strings of 1 to 255 bytes without control characters, with
+/// the same meaning on all nodes. A node with a transport opens no socket except for metrics, and
+/// sends no datagrams, so members treat their connected peers as alive. Keys work as they do over
+/// TCP: TLS then runs over the transport. Without keys, the transport is responsible for access
+/// control.
 ///
-/// Its futures run on the node's own threads, and are dropped when the node ends or has waited for too long.
+/// The transport's futures run on the node's own threads. They are dropped on a timeout or when the
+/// node stops.
 pub trait Transport: fmt::Debug + Send + Sync {
-    /// Begins to listen at this node's address. Called once, when the node is opened, if it listens.
+    /// Starts listening on this node's address. Called once, when a listening node is opened.
     fn listen<'a>(&'a self, address: &'a str) -> Pending<'a, Box<dyn Acceptor>>;
 
-    /// Connects to the node at this address. An error is one attempt that failed: there will be others.
+    /// Connects to the node at `address`. An error fails only this attempt; the node retries.
     fn connect<'a>(&'a self, address: &'a str) -> Pending<'a, Box<dyn Connection>>;
 }
 
-/// Where a transport's connections arrive. Dropped when the node ends.
+/// The source of a transport's incoming connections. It is dropped when the node stops.
 pub trait Acceptor: Send {
-    /// The next connection, and from where it comes, in words for people. After an error it is asked again, a moment
-    /// later. What it has begun must not be lost when the future is dropped.
+    /// Returns the next connection and a human-readable description of its origin. After an error,
+    /// the node calls it again shortly. It must be cancel safe: dropping the future must not lose a
+    /// connection.
     fn accept(&mut self) -> Pending<'_, (Box<dyn Connection>, String)>;
 }

@@ -21,13 +21,13 @@ use crate::node::Inner;
 use crate::request::Requests;
 use crate::shared::calls::{Answer, wrong};
 
-/// A partition: a replicated map of keys to values, both byte strings, ordered by key. Cheap to
-/// clone; the node stays up while there is one.
+/// A replicated key-value map, ordered by key. Keys and values are byte strings. The handle is
+/// cheap to clone and keeps the node up.
 ///
-/// A partition exists as soon as something is written to it. All calls are linearizable unless they
-/// say otherwise, go through any member or client, and end within their deadline. Errors are those
-/// of [`Error`]; after one whose [`Error::is_outcome_unknown`] is true a change may have happened,
-/// after any other it did not.
+/// The first write creates the partition. Calls are linearizable unless documented otherwise, work
+/// through any member or client, and end within their deadline. They fail with an [`Error`]. A
+/// failed write may have taken effect if [`Error::is_outcome_unknown`] is true, and otherwise did
+/// not.
 #[derive(Clone, Debug)]
 pub struct Partition {
     node: Arc<Inner>,
@@ -40,53 +40,53 @@ pub struct Partition {
 pub struct Value {
     /// The value.
     pub value: Bytes,
-    /// When it last changed: rises with each change in the partition's shard.
+    /// The revision of the key's last change. Revisions increase with each change in the shard.
     pub revision: Revision,
 }
 
-/// A key's value as one replica has it.
+/// The result of a local read: a key's value on one replica, which may be stale.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Local {
-    /// The value; none: no such key.
+    /// The value, or `None` if the key does not exist.
     pub value: Option<Value>,
-    /// How stale it can be, at most: every write that was acknowledged longer than this before the
-    /// answer came is seen. It is the time since the replica last proved to its leader's majority
-    /// that it lacks nothing, so it grows while the replica is cut off. None: it has not done so
-    /// since it was started.
+    /// An upper bound on staleness: the read reflects every write that was acknowledged more than
+    /// this long before the response arrived. It is the time since the replica last confirmed,
+    /// through its leader and a majority, that it was up to date, so it grows while the replica is
+    /// disconnected. `None` if the replica has not confirmed that since it started.
     ///
-    /// Time in which a hypervisor held the whole machine, for a snapshot or to move it, is not in
-    /// it: no clock of the machine counts that. It is right again when the replica hears its
-    /// leader.
+    /// The bound excludes time during which a hypervisor paused the machine for a snapshot or a
+    /// migration, because no clock on the machine counts that time. It is correct again once the
+    /// replica hears from its leader.
     pub staleness: Option<Duration>,
 }
 
-/// How a compare-and-set ended.
+/// The result of a compare-and-set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Compared {
-    /// Whether the key was as expected and is now set.
+    /// Whether the key matched the expectation and was written.
     pub swapped: bool,
-    /// The key's revision now; 0 when it does not exist.
+    /// The key's current revision, or 0 if the key does not exist.
     pub revision: Revision,
 }
 
-/// Numbers about a partition.
+/// The placement and statistics of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Info {
-    /// The shard that holds it.
+    /// The shard that holds the partition.
     pub shard: GroupId,
     /// The members that hold replicas of the shard.
     pub replicas: Vec<MemberId>,
-    /// The shard's leader, as far as known.
+    /// The shard's leader, if known.
     pub leader: Option<MemberId>,
-    /// Keys in the partition.
+    /// The number of keys in the partition.
     pub keys: u64,
-    /// Bytes of keys and values in it.
+    /// The total size of the keys and values, in bytes.
     pub bytes: u64,
     /// The revision of the shard's last change.
     pub revision: Revision,
-    /// The last entry of the shard's log that the asked replica had applied...
+    /// The index of the last Raft log entry that the queried replica had applied.
     pub applied: LogIndex,
-    /// ... and its term.
+    /// The term of that entry.
     pub applied_term: Term,
 }
 
@@ -96,13 +96,12 @@ impl Partition {
         Self { node, name: name.into(), deadline }
     }
 
-    /// The same partition, whose calls wait this long.
+    /// Returns a handle to the same partition whose calls use `deadline`.
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
         Self { deadline, ..self.clone() }
     }
 
-    /// How long its calls wait.
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline
     }
@@ -119,13 +118,13 @@ impl Partition {
         &self.node.requests
     }
 
-    /// Its name.
+    /// The partition's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Sets a key; says at which revision.
+    /// Sets a key and returns the revision of the write.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -142,8 +141,8 @@ impl Partition {
         Ok(revision)
     }
 
-    /// Sets a key that ends after this time, if it is not written again: never earlier, and little later. Those who
-    /// watch it see it removed.
+    /// Sets a key with a TTL of `time`. Unless it is written again, the key expires shortly after
+    /// the TTL has elapsed, and never before. Watches see the expiry as a deletion.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -169,9 +168,9 @@ impl Partition {
         self.put_for(key, value, ttl).await
     }
 
-    /// Sets a key that lives as long as this node: when it is closed, or dead or cut off for ten seconds, the key is
-    /// removed. So others see who offers a service. [`Event::LeaseLost`] with an empty name says that it happened while
-    /// this node lives: put the key again then.
+    /// Sets an ephemeral key, for example for service discovery. The key is deleted when this node
+    /// closes, or has been dead or disconnected for 10 s. If that happens while the node is still
+    /// running, it emits [`Event::LeaseLost`] with an empty name; put the key again then.
     ///
     /// [`Event::LeaseLost`]: crate::Event::LeaseLost
     ///
@@ -204,7 +203,7 @@ impl Partition {
         }
     }
 
-    /// The value of a key; none: no such key.
+    /// Returns the value of a key, or `None` if the key does not exist.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -217,8 +216,8 @@ impl Partition {
         Ok(found.map(|(value, revision)| Value { value, revision }))
     }
 
-    /// The value of a key as some replica has it, this member's own if it has one: it may be stale,
-    /// says how stale, and needs no majority.
+    /// Reads a key from one replica, preferring this member's own. The read needs no majority. The
+    /// value may be stale, and the result includes a bound on its staleness.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -232,7 +231,7 @@ impl Partition {
         Ok(Local { value, staleness: age })
     }
 
-    /// Removes a key; says whether it existed.
+    /// Deletes a key and returns whether it existed.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -244,10 +243,10 @@ impl Partition {
         Ok(existed)
     }
 
-    /// Sets a key, or removes it when `value` is none, if it is as expected.
+    /// Sets a key if it matches `expect`. If `value` is `None`, deletes the key instead.
     ///
     /// # Errors
-    /// See [`Partition`]. A key that was not as expected is no error: see [`Compared::swapped`].
+    /// See [`Partition`]. A mismatch is not an error: see [`Compared::swapped`].
     pub async fn compare_and_set(
         &self,
         key: impl Into<Bytes>,
@@ -262,7 +261,7 @@ impl Partition {
         Ok(Compared { swapped, revision })
     }
 
-    /// Makes several changes at one revision: all of them or none. A later one on a key wins.
+    /// Applies several changes atomically, at one revision. The last change to a key wins.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -274,13 +273,13 @@ impl Partition {
         Ok(revision)
     }
 
-    /// Reads a range of keys, all from one consistent state of the partition.
+    /// Reads a range of keys from one consistent snapshot of the partition.
     #[must_use]
     pub fn scan(&self, range: Range) -> Scan {
         Scan::new(self.clone(), range)
     }
 
-    /// What changes in a range of keys from now on.
+    /// Watches a range of keys for changes, starting now.
     ///
     /// # Errors
     /// See [`Partition`]; [`Refused::Invalid`] for a range that is reversed or limited.
@@ -290,8 +289,8 @@ impl Partition {
         Ok(watch)
     }
 
-    /// What changes in a range of keys after a revision: that of a scan, or of another watch of
-    /// this partition.
+    /// Watches a range of keys for changes after `revision`, which comes from a scan or another
+    /// watch of this partition.
     ///
     /// # Errors
     /// [`Refused::Invalid`] for a range that is reversed or limited.
@@ -303,7 +302,8 @@ impl Partition {
         Ok(Watch::new(self.clone(), range.from, range.to, revision))
     }
 
-    /// Numbers about the partition. Its keys are counted: that takes a while on a large one.
+    /// Returns the partition's placement and statistics. This counts the keys, which is slow on a
+    /// large partition.
     ///
     /// # Errors
     /// See [`Partition`].
@@ -324,7 +324,7 @@ impl Partition {
         })
     }
 
-    /// Begins a call.
+    /// Submits a call and returns the receiver for its result.
     pub(crate) fn ask(&self, action: Action) -> Result<oneshot::Receiver<Answer>, Error> {
         self.node.shared().calls.call(&self.name, action, self.deadline)
     }

@@ -1,4 +1,4 @@
-//! Scans: the keys of a range, page by page, from one state of a partition.
+//! Scans: paged reads of a key range from one snapshot of a partition.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use crate::error::{Error, ScanError};
 use crate::shared::calls::{Answer, wrong};
 use crate::sys::coop::on_any_executor;
 
-/// A key that a scan has found.
+/// A key-value pair returned by a scan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Item {
     /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
-    /// When it last changed.
+    /// The revision of the key's last change.
     pub revision: Revision,
 }
 
-/// Which keys a scan reads. Everything by default.
+/// The keys that a scan reads. The default is all keys.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Range {
     pub(crate) from: Bytes,
@@ -49,7 +49,8 @@ impl Range {
         Self { from, to, ..Self::default() }
     }
 
-    /// The first key behind all that begin with `prefix`; none: there is no key behind them.
+    /// Returns the smallest key greater than all keys that begin with `prefix`, or `None` if there
+    /// is no such key.
     #[must_use]
     pub fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
         let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
@@ -58,58 +59,58 @@ impl Range {
         Some(next.into())
     }
 
-    /// From this key on (inclusive).
+    /// Starts the range at `key` (inclusive).
     #[must_use]
     pub fn from(self, key: impl Into<Bytes>) -> Self {
         Self { from: key.into(), ..self }
     }
 
-    /// Up to this key (exclusive).
+    /// Ends the range at `key` (exclusive).
     #[must_use]
     pub fn to(self, key: impl Into<Bytes>) -> Self {
         Self { to: Some(key.into()), ..self }
     }
 
-    /// From the end of the range to its beginning.
+    /// Reads the range in descending order.
     #[must_use]
     pub fn reverse(self) -> Self {
         Self { reverse: true, ..self }
     }
 
-    /// At most so many keys.
+    /// Limits the number of keys returned.
     #[must_use]
     pub fn limit(self, keys: u64) -> Self {
         Self { limit: Some(keys), ..self }
     }
 
-    /// How fresh what it reads must be.
+    /// Sets the read consistency.
     #[must_use]
     pub fn consistency(self, consistency: Consistency) -> Self {
         Self { consistency, ..self }
     }
 }
 
-/// A scan under way. Reads page by page; a future of [`Scan::next`] may be dropped and called again
-/// without loss.
+/// A scan in progress, which fetches one page at a time. [`Scan::next`] is cancel safe: dropping
+/// its future loses no key.
 #[derive(Debug)]
 pub struct Scan {
     partition: Partition,
     range: Range,
-    /// Keys given out.
+    /// The number of keys returned so far.
     seen: u64,
-    /// The last of them.
+    /// The last key returned.
     last: Option<Bytes>,
-    /// Fetched and not given out.
+    /// Items fetched but not yet returned.
     page: VecDeque<Item>,
     more: More,
-    /// The page that was asked for.
+    /// The page request in flight.
     waiting: Option<oneshot::Receiver<Answer>>,
     restarts: u32,
     revision: Option<Revision>,
     staleness: Option<Duration>,
 }
 
-/// How a scan goes on behind its page.
+/// How a scan continues after the current page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum More {
     Begin,
@@ -133,10 +134,10 @@ impl Scan {
         }
     }
 
-    /// The next key; none at the end of the range.
+    /// Returns the next key, or `None` at the end of the range.
     ///
     /// # Errors
-    /// [`ScanError::Interrupted`] when the snapshot is gone; any error ends the scan.
+    /// [`ScanError::Interrupted`] if the snapshot is gone. Any error ends the scan.
     pub async fn next(&mut self) -> Result<Option<Item>, ScanError> {
         loop {
             if self.range.limit.is_some_and(|limit| self.seen >= limit) {
@@ -158,14 +159,15 @@ impl Scan {
         }
     }
 
-    /// The revision of the last change that the scan sees; none before the first page.
+    /// The revision of the scan's snapshot, or `None` before the first page.
     #[must_use]
     pub fn revision(&self) -> Option<Revision> {
         self.revision
     }
 
-    /// Of a scan with [`Consistency::Local`], after its first key: how stale it can be, as
-    /// [`Local::staleness`](crate::Local::staleness). None: that is not known.
+    /// The staleness bound of a scan with [`Consistency::Local`], as in
+    /// [`Local::staleness`](crate::Local::staleness). Available after the first key; `None` if
+    /// unknown.
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
         self.staleness
@@ -200,7 +202,8 @@ impl Scan {
         }
     }
 
-    /// A scan of which nothing was seen begins again; any other says where it stopped.
+    /// Restarts a scan that has returned no key yet. Otherwise fails with the key at which to
+    /// resume.
     fn interrupted(&mut self) -> Result<(), ScanError> {
         let Some(last) = &self.last else {
             self.restarts += 1;
@@ -214,7 +217,7 @@ impl Scan {
         let resume = if self.range.reverse {
             last.clone()
         } else {
-            // The least key behind the last one.
+            // The smallest key after the last one.
             let mut next = last.to_vec();
             next.push(0);
             next.into()
@@ -239,11 +242,11 @@ impl Scan {
         self.partition.ask(action)
     }
 
-    /// Lets go of the snapshot.
+    /// Releases the snapshot.
     fn close(&mut self) {
         if let More::Cursor(cursor) = std::mem::replace(&mut self.more, More::End) {
             let action = Action::ScanClose { cursor };
-            // Nobody waits for it: if it fails the snapshot goes when it has idled for long enough.
+            // Best effort: if the call fails, the snapshot expires after its idle timeout.
             let _: Result<_, Error> = self.partition.ask(action);
         }
     }
@@ -255,7 +258,7 @@ impl Drop for Scan {
     }
 }
 
-/// A scan of which nothing was seen begins again so often.
+/// The maximum number of restarts of a scan that has returned no key.
 const RESTARTS: u32 = 3;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Watches: what changes in a partition, as it happens.
+//! Watches: streams of the changes to a partition.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -14,8 +14,8 @@ use crate::error::Error;
 use crate::shared::calls::{Answer, wrong};
 use crate::sys::coop::on_any_executor;
 
-/// The changes of a range of keys, in the order in which they were committed, each once and none left out. A future of
-/// [`Watch::next`] may be dropped and called again without loss.
+/// A stream of the changes to a key range, in commit order, without gaps or duplicates.
+/// [`Watch::next`] is cancel safe: dropping its future loses no change.
 ///
 /// A replica keeps the changes that open watches have yet to fetch, up to
 /// [`crate::Limits::watch_bytes`], and a history for watches that begin in the past or come from
@@ -29,27 +29,27 @@ pub struct Watch {
     partition: Partition,
     from: Bytes,
     to: Option<Bytes>,
-    /// Everything up to here was fetched.
+    /// All changes up to this revision have been fetched.
     fetched: Revision,
-    /// Everything up to here was given out.
+    /// All changes up to this revision have been returned.
     seen: Revision,
-    /// Fetched and not given out.
+    /// Changes fetched but not yet returned.
     page: VecDeque<Changed>,
-    /// The page that was asked for.
+    /// The page request in flight.
     waiting: Option<oneshot::Receiver<Answer>>,
-    /// Whether a replica has answered it.
+    /// Whether a replica has responded to this watch.
     is_open: bool,
 }
 
-/// A watch cannot go on.
+/// The error that ends a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchError {
-    /// Some of the changes are forgotten.
+    /// Some of the changes are no longer retained.
     Compacted {
-        /// The first revision that the asked replica remembers.
+        /// The oldest revision that the queried replica retains.
         first: Revision,
     },
-    /// The node has ended, the call is not allowed, or the cluster was replaced by another.
+    /// The node has stopped, the call is not permitted, or the cluster was replaced by another.
     Call(Error),
 }
 
@@ -91,20 +91,21 @@ impl Watch {
         }
     }
 
-    /// Everything up to this revision was given out: a watch that is to go on where this one is begins after it.
+    /// The revision up to which all changes have been returned. To resume from this point, start a
+    /// new watch after it.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.seen
     }
 
-    /// The next change; waits for it.
+    /// Waits for the next change.
     ///
     /// # Errors
     /// See [`WatchError`].
     pub async fn next(&mut self) -> Result<Changed, WatchError> {
         loop {
             if let Some(changed) = self.page.pop_front() {
-                // A revision may hold several changes: it is seen with the last.
+                // A revision may contain several changes. It counts as returned with the last one.
                 match self.page.front() {
                     Some(next) if next.revision == changed.revision => {}
                     Some(_) => self.seen = changed.revision,
@@ -121,12 +122,12 @@ impl Watch {
         }
     }
 
-    /// What was committed before this call is not told.
+    /// Starts at the current revision, skipping earlier changes.
     pub(crate) async fn begin_now(&mut self) -> Result<(), Error> {
         match self.fetch(None).await {
             Ok(()) => Ok(()),
             Err(WatchError::Call(error)) => Err(error),
-            // Nothing of before was asked for.
+            // No past revision was requested.
             Err(WatchError::Compacted { first: _ }) => Err(Failure::Malformed.into()),
         }
     }
@@ -162,5 +163,5 @@ impl Watch {
     }
 }
 
-/// Most changes in one answer.
+/// The maximum number of changes in one response.
 const PAGE: u32 = 1024;

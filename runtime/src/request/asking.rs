@@ -1,4 +1,4 @@
-//! Who waits for the answers to this node's requests.
+//! The table of this node's outstanding requests.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,25 +14,27 @@ use crate::sys::locks::Mutex;
 
 type Answer = Result<Response, Error>;
 
-/// All requests of this node that are not answered, also those that core has not taken yet.
+/// All outstanding requests of this node, including those that core has not yet received.
 ///
-/// Core ends each at its deadline. If core's thread is stuck, on a defect or because the system does not let it run,
-/// [`AskingTable::give_up_late`] does, a little later; whatever core says of such a request after that is dropped.
+/// Core ends each request at its deadline. If the core thread is stuck, because of a bug or CPU
+/// starvation, [`PendingRequests::fail_overdue`] ends the request shortly afterwards. A later
+/// result from core is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRequests(Mutex<HashMap<RequestId, Waiting>>);
 
 #[derive(Debug)]
 struct Waiting {
     answer: oneshot::Sender<Answer>,
-    /// When to give up if core does not answer.
+    /// When the request times out if core does not end it.
     guard: Instant,
 }
 
-/// How long after a request's deadline core is taken to be stuck.
+/// How long after a request's deadline core is considered stuck.
 const GUARD: Duration = Duration::from_secs(2);
 
 impl PendingRequests {
-    /// Begins a request. Its answer comes to the receiver. True: it is the only one.
+    /// Registers a request. Returns the receiver for its result, and whether it is the only
+    /// outstanding request.
     pub(super) fn begin(
         &self,
         request: RequestId,
@@ -44,32 +46,33 @@ impl PendingRequests {
         (receiver, table.len() == 1)
     }
 
-    /// Forgets a request. None: it has ended before.
+    /// Removes a request. Returns `None` if it has already ended.
     pub(super) fn end(&self, request: RequestId) -> Option<oneshot::Sender<Answer>> {
         self.0.lock().remove(&request).map(|waiting| waiting.answer)
     }
 
-    /// Ends a request, unless it has ended before.
+    /// Completes a request, unless it has already ended.
     pub(super) fn answer(&self, request: RequestId, result: Answer) {
-        // With no lock held: a waker may do anything. Whoever has given up has told core so.
+        // Send without the lock held, because a waker may run arbitrary code. If the receiver is
+        // gone, its caller has already cancelled the request in core.
         if let Some(answer) = self.end(request) {
             let _: Result<(), Answer> = answer.send(result);
         }
     }
 
-    /// Ends the requests that core should have ended long ago: nobody knows whether they were handled.
+    /// Fails overdue requests with an unknown outcome.
     pub(crate) fn fail_overdue(&self, now: Instant) {
         let late: Vec<(RequestId, Waiting)> =
             self.0.lock().extract_if(|_, waiting| waiting.guard < now).collect();
         if !late.is_empty() {
-            tracing::error!(requests = late.len(), "core does not answer: requests given up");
+            tracing::error!(requests = late.len(), "core does not answer: requests cancelled");
         }
         for (_, waiting) in late {
             let _: Result<(), Answer> = waiting.answer.send(Err(Failure::OutcomeUnknown.into()));
         }
     }
 
-    /// The node has ended: those that are left never reached core.
+    /// Drops the remaining requests after the node has stopped. They never reached core.
     pub(super) fn clear(&self) {
         let left = std::mem::take(&mut *self.0.lock());
         drop(left);
@@ -80,9 +83,9 @@ impl PendingRequests {
 mod tests {
     use super::*;
 
-    /// Even a stuck core leaves nobody waiting for ever, and what it says afterwards harms nobody.
+    /// A stuck core blocks no caller forever, and its late results are ignored.
     #[test]
-    fn a_request_without_an_answer_is_given_up_after_its_deadline() {
+    fn a_request_without_a_result_times_out_after_its_deadline() {
         let table = PendingRequests::default();
         let deadline = Instant(5);
         let (mut first, is_alone) = table.begin(RequestId(1), deadline);

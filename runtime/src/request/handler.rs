@@ -1,4 +1,4 @@
-//! Handlers, and what they are given.
+//! Request handlers and their input.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -30,29 +30,30 @@ use crate::shared::stream_state::Ends;
 use crate::sys::locks::{Mutex, RwLock};
 use crate::sys::panics::{catch, panic_text};
 
-/// An answer that is an error: a code and a text, which reach the caller as
+/// A handler's error: a code and a message, which reach the caller as
 /// [`Failure::Handler`](ring_core::request::Failure::Handler).
 ///
-/// Made with `?` from any error, with [`HandlerError::UNNAMED`] and the error's text.
+/// `?` converts any error into it, with the code [`HandlerError::UNNAMED`] and the error's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerError {
-    /// The handler's own code. The highest few are taken: see the constants.
+    /// An application-defined code. The highest values are reserved: see the constants.
     pub code: u32,
-    /// For people. Cut off at [`TEXT_BYTES_MAX`](ring_core::request::TEXT_BYTES_MAX).
+    /// A human-readable message, truncated to
+    /// [`TEXT_BYTES_MAX`](ring_core::request::TEXT_BYTES_MAX).
     pub text: String,
 }
 
 impl HandlerError {
-    /// The code of an error without one.
+    /// The code of an error that has no code of its own.
     pub const UNNAMED: u32 = 0;
     /// The handler's response was larger than its node allows.
     pub const TOO_LARGE: u32 = u32::MAX;
     /// The handler panicked.
     pub const PANICKED: u32 = u32::MAX - 1;
-    /// The handler was dropped before it answered: its runtime has ended.
+    /// The handler was dropped before it responded, because its runtime shut down.
     pub const DROPPED: u32 = u32::MAX - 2;
 
-    /// With a code and a text.
+    /// Creates an error from a code and a message.
     #[must_use]
     pub fn new(code: u32, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
@@ -65,12 +66,12 @@ impl<E: std::error::Error> From<E> for HandlerError {
     }
 }
 
-/// Why a route gets no handler. Nothing has changed.
+/// Why a handler could not be registered. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HandleError {
-    /// A route has 1 to 255 bytes.
+    /// The route is not 1 to 255 bytes long.
     Length(usize),
-    /// It has a handler.
+    /// The route already has a handler.
     Taken,
 }
 
@@ -87,7 +88,7 @@ impl fmt::Display for HandleError {
 
 impl std::error::Error for HandleError {}
 
-/// A request, as its handler gets it.
+/// An incoming request, as passed to its handler.
 pub struct Incoming {
     handle: core::Handle,
     streams: Open,
@@ -95,10 +96,10 @@ pub struct Incoming {
     given: Arc<HandlerState>,
 }
 
-/// What a handler and core's thread share.
+/// The state shared by a handler and the core thread.
 #[derive(Default)]
 pub(super) struct HandlerState {
-    /// Nobody waits for the answer any more.
+    /// Whether the caller has stopped waiting for the response.
     gone: AtomicBool,
     gone_notify: Notify,
     /// Streams that the response is to add.
@@ -106,7 +107,7 @@ pub(super) struct HandlerState {
     on_answered: Mutex<Option<OnAnswered>>,
 }
 
-/// Told whether core got the answer.
+/// A callback that receives whether the response reached core.
 type OnAnswered = Box<dyn FnOnce(bool) + Send>;
 
 impl Incoming {
@@ -119,33 +120,33 @@ impl Incoming {
         Self { handle, streams, requests, given }
     }
 
-    /// Names the request, the same in each of its attempts.
+    /// The request's id, which is the same for all of its attempts.
     #[must_use]
     pub fn id(&self) -> RequestName {
         self.handle.id
     }
 
-    /// How often the request was sent, this time included. A later attempt may follow one that was handled, here or by
-    /// another member, or one of which that is not so: the count also rises when a member that was asked is not the one, or
-    /// has no room.
+    /// The number of times that the request has been sent, including this one. An earlier attempt
+    /// may have been handled, here or on another member. It also may not: the count increases as
+    /// well when a member rejects an attempt because it is not the owner or is overloaded.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.handle.attempt
     }
 
-    /// Who asks.
+    /// The node that sent the request.
     #[must_use]
     pub fn caller(&self) -> MemberId {
         self.handle.id.caller
     }
 
-    /// The route that was asked for.
+    /// The requested route.
     #[must_use]
     pub fn route(&self) -> &str {
         &self.handle.route
     }
 
-    /// The key whose owner was asked for, if it was by a key.
+    /// The key, if the request was addressed to a key's owner.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         match &self.handle.target {
@@ -154,7 +155,7 @@ impl Incoming {
         }
     }
 
-    /// Names and values.
+    /// The headers, as name-value pairs.
     #[must_use]
     pub fn headers(&self) -> &[(String, Bytes)] {
         &self.handle.headers
@@ -173,25 +174,26 @@ impl Incoming {
         &self.handle.body
     }
 
-    /// True if nobody waits for the answer.
+    /// Whether the request is one-way, so that the caller expects no response.
     #[must_use]
     pub fn is_one_way(&self) -> bool {
         self.handle.one_way
     }
 
-    /// How long the caller still waits.
+    /// The time until the caller's deadline.
     #[must_use]
     pub fn time_left(&self) -> Duration {
         self.handle.deadline.since(self.requests.shared.clock.instant())
     }
 
-    /// The reading end of one of the request's streams; none if there is none, or it was taken before. Streams that are not
-    /// taken are given up with this value.
+    /// Takes the reading end of one of the request's streams. Returns `None` if there is no such
+    /// end or it was already taken. Ends that are not taken are cancelled when this value is
+    /// dropped.
     pub fn reader(&mut self, name: &str) -> Option<StreamReader> {
         self.streams.reader(name)
     }
 
-    /// The writing end; see [`Incoming::reader`].
+    /// Takes the writing end of one of the request's streams. See [`Incoming::reader`].
     pub fn writer(&mut self, name: &str) -> Option<StreamWriter> {
         self.streams.writer(name)
     }
@@ -202,20 +204,20 @@ impl Incoming {
         &self.handle.streams
     }
 
-    /// Adds a stream to the response, from the handler to the caller. What is written to it waits until the handler has
-    /// answered: write from another task.
+    /// Adds a stream from the handler to the caller to the response. Writes wait until the handler
+    /// has responded, so write from another task.
     #[must_use]
     pub fn add_writer(&mut self, name: &str) -> Option<StreamWriter> {
         self.add(name, Way::Down).writer(name)
     }
 
-    /// Adds a stream to the response, from the caller to the handler.
+    /// Adds a stream from the caller to the handler to the response.
     #[must_use]
     pub fn add_reader(&mut self, name: &str) -> Option<StreamReader> {
         self.add(name, Way::Up).reader(name)
     }
 
-    /// Adds a stream to the response, in any way: its ends here, by what `way` has for the handler.
+    /// Adds a stream with the direction `way` to the response, and returns the handler's ends.
     pub fn add_stream(
         &mut self,
         name: &str,
@@ -235,39 +237,41 @@ impl Incoming {
         open
     }
 
-    /// Resolves when nobody waits for the answer any more: the caller gave up or is gone. The handler may go on until its
-    /// caller's deadline.
+    /// Resolves when the caller has cancelled the request or is gone. The handler may keep running
+    /// until the caller's deadline.
     pub async fn cancelled(&self) {
         self.given.cancelled().await;
     }
 
-    /// True when nobody waits for the answer any more.
+    /// Whether the caller has stopped waiting for the response.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.given.gone.load(Ordering::Acquire)
     }
 
-    /// Has `told` run when this node has the answer, however the handler ends: from then on it is on its way even if the node
-    /// is closed, and the streams that it adds can be written. False: the node has ended before. Takes the place of what was
-    /// given here before. Runs where the handler does, and must not block.
+    /// Registers a callback that runs once this node has the response, however the handler ends.
+    /// From then on, the response is sent even if the node is closed, and the streams that it adds
+    /// are writable. The argument is false if the node stopped first.
+    ///
+    /// The callback replaces any earlier one. It runs on the handler's executor and must not block.
     pub fn on_answered(&self, callback: impl FnOnce(bool) + Send + 'static) {
         *self.given.on_answered.lock() = Some(Box::new(callback));
     }
 
-    /// This node; none when it is being dropped.
+    /// This node, or `None` if it is being dropped.
     #[must_use]
     pub fn node(&self) -> Option<Node> {
         self.requests.node()
     }
 
-    /// The partition that was asked for, whose leader this member is; none if it was not by a partition, or the node is
-    /// being dropped.
+    /// The addressed partition, which this member leads. `None` if the request was not addressed to
+    /// a partition, or the node is being dropped.
     #[must_use]
     pub fn partition(&self) -> Option<Partition> {
         self.other_partition(self.partition_name()?)
     }
 
-    /// The name of the partition that was asked for, if it was by a partition.
+    /// The partition's name, if the request was addressed to a partition.
     #[must_use]
     pub fn partition_name(&self) -> Option<&str> {
         match &self.handle.target {
@@ -276,7 +280,8 @@ impl Incoming {
         }
     }
 
-    /// Any partition; its leader may be another member. None when the node is being dropped.
+    /// Returns a handle to any partition, which another member may lead. `None` if the node is
+    /// being dropped.
     #[must_use]
     pub fn other_partition(&self, name: &str) -> Option<Partition> {
         Some(self.node()?.partition(name))
@@ -304,7 +309,7 @@ impl HandlerState {
         loop {
             let notified = self.gone_notify.notified();
             tokio::pin!(notified);
-            // Before the look: a word in between is not lost.
+            // Register before checking the flag, so that no notification is lost in between.
             notified.as_mut().enable();
             if self.gone.load(Ordering::Acquire) {
                 return;
@@ -316,12 +321,12 @@ impl HandlerState {
 
 type Answering = Pin<Box<dyn Future<Output = Result<Response, HandlerError>> + Send>>;
 
-/// A handler, and where it runs.
+/// A handler and its executor.
 #[derive(Clone)]
 pub(crate) struct Handler {
     act: Arc<dyn Fn(Incoming) -> Answering + Send + Sync>,
     executor: Option<runtime::Handle>,
-    /// `act` is called in core's turn. Tasks start in no particular order.
+    /// Whether `act` is called during core's turn. Spawned tasks start in no particular order.
     in_order: bool,
 }
 
@@ -339,12 +344,12 @@ impl Handler {
         Self { act: Arc::new(act), executor, in_order: false }
     }
 
-    /// The same, called for each request as it arrives. Only its future runs on the executor.
+    /// Calls the handler as each request arrives. Only its future runs on the executor.
     pub(crate) fn in_order(self) -> Self {
         Self { in_order: true, ..self }
     }
 
-    /// Runs it; its answer goes to core. None: there is nowhere to run it any more.
+    /// Runs the handler and sends its response to core. Returns `None` if there is no executor.
     pub(super) fn spawn(self, incoming: Incoming) -> Option<tokio::task::AbortHandle> {
         let executor = self.executor?;
         let owed = Owed {
@@ -374,7 +379,7 @@ fn panicked(panic: &(dyn Any + Send)) -> HandlerError {
     HandlerError::new(HandlerError::PANICKED, format!("it panicked: {}", panic_text(panic)))
 }
 
-/// The answer that a handler owes. Given when it is dropped, however the handler ended.
+/// A guard that sends the response when dropped, however the handler ended.
 struct Owed {
     inbox: Arc<Inbox>,
     handle: HandleId,
@@ -404,10 +409,10 @@ impl Drop for Owed {
     }
 }
 
-/// Who handles what.
+/// The handler of each route.
 pub(crate) struct Routes {
     table: RwLock<Table>,
-    /// More handlers are to come.
+    /// Whether the application is still registering handlers.
     held: AtomicBool,
 }
 
@@ -418,7 +423,7 @@ struct Table {
 }
 
 impl Routes {
-    /// `held`: more handlers are to come, until [`Routes::serve`].
+    /// If `held` is true, more handlers are expected until [`Routes::serve`].
     pub(crate) fn new(held: bool) -> Self {
         Self { table: RwLock::default(), held: AtomicBool::new(held) }
     }
@@ -464,7 +469,7 @@ impl Routes {
         table.by_route.get(route).or_else(rest).cloned()
     }
 
-    /// Drops all handlers, and what they hold.
+    /// Drops all handlers and their captured state.
     pub(crate) fn clear(&self) {
         let table = std::mem::take(&mut *self.table.write());
         drop(table); // with no lock held: a handler may hold anything

@@ -1,4 +1,4 @@
-//! Core's thread and requests: what waits for an answer, which handlers run, the ends of streams.
+//! The core thread's side of requests: outstanding requests, running handlers and stream ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::error::Error;
 use crate::shared::request_command::{OutgoingRequest, RequestCommand};
 use crate::shared::stream_state::Ends;
 
-/// What core's thread holds of requests.
+/// The core thread's request state.
 pub(crate) struct RequestHost {
     requests: Arc<Requests>,
-    /// What core has, and how many streams each has.
+    /// The requests that core has accepted, each with its number of streams.
     asked: BTreeMap<RequestId, u16>,
     handled: BTreeMap<HandleId, Handled>,
     ends: BTreeMap<StreamId, Ends>,
@@ -33,7 +33,8 @@ struct Handled {
     given: Arc<HandlerState>,
     running: Option<AbortHandle>,
     streams: u16,
-    /// How streams of the response have ended before it: core hears of it when it knows them.
+    /// Commands that ended response streams before the response was sent. They are deferred until
+    /// core knows those streams.
     early: Vec<RequestCommand>,
 }
 
@@ -42,7 +43,7 @@ impl RequestHost {
         Self { requests, asked: BTreeMap::new(), handled: BTreeMap::new(), ends: BTreeMap::new() }
     }
 
-    /// Tells core what the application says.
+    /// Passes a command from the application to core.
     pub(crate) fn on_command(&mut self, node: &mut Node, now: Now, command: RequestCommand) {
         let Some(command) = self.defer(command) else { return };
         match command {
@@ -69,7 +70,7 @@ impl RequestHost {
         }
     }
 
-    /// Keeps what ends a stream of a response that is still to come; hands back anything else.
+    /// Defers a command that ends a stream of a pending response. Returns any other command.
     fn defer(&mut self, command: RequestCommand) -> Option<RequestCommand> {
         let (RequestCommand::Write { stream, .. } | RequestCommand::GiveUp { stream, .. }) =
             &command
@@ -86,7 +87,7 @@ impl RequestHost {
         }
     }
 
-    /// How much is under way.
+    /// Reports the number of requests in flight to the inbox.
     fn report_load(&self) {
         self.requests.shared.inbox.set_load(self.asked.len(), self.handled.len());
     }
@@ -107,7 +108,8 @@ impl RequestHost {
         self.report_load();
     }
 
-    /// Answers, and says what was to be said when core knows the streams of the response.
+    /// Sends the response, and returns the commands that were deferred until core knows its
+    /// streams.
     fn respond(
         &mut self,
         node: &mut Node,
@@ -129,7 +131,7 @@ impl RequestHost {
         handled.early
     }
 
-    /// Carries out what core says.
+    /// Carries out an effect from core.
     pub(crate) fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Handle(handle) => self.handle(*handle),
@@ -162,7 +164,7 @@ impl RequestHost {
             self.requests.trace.note(key);
         }
         let id = handle.handle;
-        // Looked at first: whoever is not held back any more finds every handler.
+        // Read this flag first: once it is false, all handlers are visible.
         let is_held = self.requests.routes.is_held();
         let Some(handler) = self.requests.routes.of(&handle.route) else {
             let fault = if is_held { Fault::Busy } else { Fault::NoRoute };
@@ -234,7 +236,7 @@ impl RequestHost {
         }
     }
 
-    /// The node has ended. What core did not end may have been handled.
+    /// Ends all requests because the node has stopped. Those still in core may have been handled.
     pub(crate) fn end(&mut self) {
         for (_, ends) in std::mem::take(&mut self.ends) {
             ends.break_both(Broken::Closed);
@@ -251,7 +253,7 @@ impl RequestHost {
         }
     }
 
-    /// Drops all handlers, and what they hold.
+    /// Drops all handlers and their captured state.
     pub(crate) fn drop_handlers(&self) {
         self.requests.routes.clear();
     }

@@ -1,4 +1,5 @@
-//! Requests to the owner of a key, to a member, or to the leader of a partition, and the handlers that answer them.
+//! Requests to the owner of a key, to a member, or to the leader of a partition, and the handlers
+//! that answer them.
 
 mod asking;
 mod handler;
@@ -35,11 +36,12 @@ use crate::shared::request_command::{OutgoingRequest, RequestCommand};
 use crate::sys::coop::on_any_executor;
 use crate::sys::mailbox::PushError;
 
-/// What is asked of a handler: a route, and what belongs to it.
+/// A request to a handler: a route with headers, a body and streams.
 ///
-/// By default a request is sent again, to the next in line, when it is not known whether it was handled: the owner died, or
-/// the connection to it was lost. Its handler sees by [`Incoming::attempt`] that it may not be the first. A request that is
-/// [`once`](Request::once), or that has streams, ends with [`Failure::OutcomeUnknown`] instead.
+/// By default, a request with an unknown outcome (the owner died, or the connection to it was lost)
+/// is sent again to the next member in line. The handler can detect a retry with
+/// [`Incoming::attempt`]. A request that is marked [`once`](Request::once) or has streams fails
+/// with [`Failure::OutcomeUnknown`] instead.
 #[derive(Clone, Debug)]
 pub struct Request {
     route: String,
@@ -51,7 +53,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// With an empty body, and the node's deadline.
+    /// Creates a request with an empty body and the node's default deadline.
     #[must_use]
     pub fn new(route: impl Into<String>) -> Self {
         Self {
@@ -64,42 +66,42 @@ impl Request {
         }
     }
 
-    /// With this body.
+    /// Sets the body.
     #[must_use]
     pub fn body(mut self, body: impl Into<Bytes>) -> Self {
         self.body = body.into();
         self
     }
 
-    /// With one header more.
+    /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.headers.push((name.into(), value.into()));
         self
     }
 
-    /// With one stream more: to the handler, from it, or both.
+    /// Adds a stream to the handler, from it, or in both directions.
     #[must_use]
     pub fn stream(mut self, name: impl Into<String>, way: Way) -> Self {
         self.streams.push((name.into(), way));
         self
     }
 
-    /// Handled once at most.
+    /// Requires that the request is handled at most once.
     #[must_use]
     pub fn once(mut self) -> Self {
         self.kind = Kind::Once;
         self
     }
 
-    /// Not answered: see [`Node::fire`].
+    /// Makes the request one-way, without a response. See [`Node::fire`].
     #[must_use]
     pub fn one_way(mut self) -> Self {
         self.kind = Kind::OneWay;
         self
     }
 
-    /// Answered within this time.
+    /// Sets the deadline for the response.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
@@ -107,10 +109,10 @@ impl Request {
     }
 }
 
-/// What a handler answers.
+/// A handler's response.
 #[derive(Debug, Default)]
 pub struct Response {
-    /// Names and values.
+    /// The headers, as name-value pairs.
     pub headers: Vec<(String, Bytes)>,
     /// The body.
     pub body: Bytes,
@@ -118,31 +120,32 @@ pub struct Response {
 }
 
 impl Response {
-    /// With this body.
+    /// Creates a response with this body.
     #[must_use]
     pub fn new(body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..Self::default() }
     }
 
-    /// With one header more.
+    /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.headers.push((name.into(), value.into()));
         self
     }
 
-    /// The reading end of a stream of the request or of the response; none if there is none, or it was taken before.
-    /// Streams that are not taken are given up with the response.
+    /// Takes the reading end of a stream of the request or the response. Returns `None` if there is
+    /// no such end or it was already taken. Ends that are not taken are cancelled when the response
+    /// is dropped.
     pub fn reader(&mut self, name: &str) -> Option<StreamReader> {
         self.streams.reader(name)
     }
 
-    /// The writing end; see [`Response::reader`].
+    /// Takes the writing end of a stream. See [`Response::reader`].
     pub fn writer(&mut self, name: &str) -> Option<StreamWriter> {
         self.streams.writer(name)
     }
 
-    /// All ends that were not taken, by the names of their streams.
+    /// Takes all remaining stream ends, with the names of their streams.
     pub fn ends(&mut self) -> Vec<(String, Option<StreamReader>, Option<StreamWriter>)> {
         self.streams.drain()
     }
@@ -154,7 +157,7 @@ impl<T: Into<Bytes>> From<T> for Response {
     }
 }
 
-/// A request under way. Dropped before it is answered, it is given up.
+/// A request in flight. Dropping it before the response arrives cancels it.
 pub struct Call {
     request: RequestId,
     operation: Operation,
@@ -164,29 +167,31 @@ pub struct Call {
 }
 
 impl Call {
-    /// The reading end of one of its streams; none if there is none, or it was taken before.
+    /// Takes the reading end of a stream. Returns `None` if there is no such end or it was already
+    /// taken.
     pub fn reader(&mut self, name: &str) -> Option<StreamReader> {
         self.streams.reader(name)
     }
 
-    /// The writing end; see [`Call::reader`]. It waits until the request is handled.
+    /// Takes the writing end of a stream. Writes wait until the request reaches its handler. See
+    /// [`Call::reader`].
     pub fn writer(&mut self, name: &str) -> Option<StreamWriter> {
         self.streams.writer(name)
     }
 
-    /// What gives the request up while somebody else waits for its answer.
+    /// Returns a handle that cancels the request while another task awaits its response.
     #[must_use]
     pub fn canceller(&self) -> Canceller {
         Canceller { request: self.request, inbox: Arc::clone(&self.shared.inbox) }
     }
 
-    /// Waits for the answer. Streams that were not taken go over to the response.
+    /// Waits for the response. Stream ends that were not taken move to the response.
     ///
     /// # Errors
-    /// [`Error::Request`] says what became of it.
+    /// [`Error::Request`] describes the outcome.
     pub async fn response(mut self) -> Result<Response, Error> {
         let answer = self.answer.as_mut().expect("taken only at the end");
-        // A sender that is gone without a word never reached the core: the node has ended.
+        // A dropped sender means that the node stopped before the request reached core.
         let closed = Err(Failure::Closed { maybe: false }.into());
         let result = on_any_executor(answer).await.unwrap_or(closed);
         self.answer = None;
@@ -211,7 +216,7 @@ impl fmt::Debug for Call {
     }
 }
 
-/// Gives a request up: see [`Call::canceller`].
+/// Cancels a request. See [`Call::canceller`].
 #[derive(Clone)]
 pub struct Canceller {
     request: RequestId,
@@ -219,8 +224,8 @@ pub struct Canceller {
 }
 
 impl Canceller {
-    /// The request ends with [`Failure::Cancelled`], which says whether it may have been handled, unless it has ended
-    /// before; then its streams end.
+    /// Cancels the request. It fails with [`Failure::Cancelled`], which reports whether it may have
+    /// been handled. If the request has already ended, this ends its streams.
     pub fn cancel(&self) {
         self.inbox.command(RequestCommand::Cancel(self.request));
     }
@@ -232,16 +237,18 @@ impl fmt::Debug for Canceller {
     }
 }
 
-/// Requests. Each ends within its deadline; after an error the caller knows whether it certainly was not handled or may have
-/// been ([`Error::is_outcome_unknown`]). A request that this node handles itself goes the same way, with the same results.
+/// Requests. Each ends within its deadline. After an error, [`Error::is_outcome_unknown`] reports
+/// whether it may have been handled. A request that this node handles itself takes the same path,
+/// with the same results.
 ///
-/// The ring is no lock: while members learn of a change two of them may handle requests for one key. What needs one place
-/// belongs into a partition ([`Partition::request`]).
+/// The ring is not a lock: while a change propagates, two members may handle requests for the same
+/// key. State that needs a single authority belongs in a partition ([`Partition::request`]).
 impl Node {
-    /// Has a request handled by the owner of a key.
+    /// Sends a request to the owner of a key and waits for the response.
     ///
     /// # Errors
-    /// [`Error::Refused`]: it was not accepted. [`Error::Request`] says what became of it.
+    /// [`Error::Refused`] if the request was not accepted. Otherwise [`Error::Request`] describes
+    /// the outcome.
     pub async fn request(
         &self,
         key: impl Into<Bytes>,
@@ -250,52 +257,57 @@ impl Node {
         self.call(key, request)?.response().await
     }
 
-    /// Begins a request to the owner of a key. For requests with streams, which may be written and read before the answer.
+    /// Starts a request to the owner of a key. Use this for requests with streams, which can be
+    /// written and read before the response arrives.
     ///
     /// # Errors
-    /// [`Error::Refused`]: it was not accepted; nothing happened.
+    /// [`Error::Refused`] if the request was not accepted. It then has no effect.
     pub fn call(&self, key: impl Into<Bytes>, request: Request) -> Result<Call, Error> {
         self.inner.requests.call_handler(Target::Key(key.into()), request)
     }
 
-    /// Has a request handled by a member, which may be this one.
+    /// Sends a request to a member, which may be this one, and waits for the response.
     ///
     /// # Errors
-    /// As [`Node::request`].
+    /// The same as [`Node::request`].
     pub async fn request_to(&self, member: MemberId, request: Request) -> Result<Response, Error> {
         self.call_member(member, request)?.response().await
     }
 
-    /// Begins a request to a member; see [`Node::call`].
+    /// Starts a request to a member. See [`Node::call`].
     ///
     /// # Errors
-    /// [`Error::Refused`]: it was not accepted; nothing happened.
+    /// [`Error::Refused`] if the request was not accepted. It then has no effect.
     pub fn call_member(&self, member: MemberId, request: Request) -> Result<Call, Error> {
         self.inner.requests.call_handler(Target::Member(member), request)
     }
 
-    /// Sends a request to the owner of a key and does not wait for its answer: resolves when it is handed to the
-    /// connection. It is handled once at most, and nobody says whether it was. It holds no place among the requests in
-    /// flight.
+    /// Sends a one-way request to the owner of a key, and resolves when it is handed to the
+    /// connection. It is handled at most once, without confirmation, and does not count towards the
+    /// limit of requests in flight.
     ///
     /// # Errors
-    /// [`Error::Refused`]: it was not accepted. [`Error::Request`]: it was not sent.
+    /// [`Error::Refused`] if the request was not accepted, [`Error::Request`] if it was not sent.
     pub async fn fire(&self, key: impl Into<Bytes>, request: Request) -> Result<(), Error> {
         self.call(key, request.one_way())?.response().await?;
         Ok(())
     }
 
-    /// From now on this handler answers the requests for a route that this node is responsible for.
+    /// Registers the handler for requests to `route` that reach this node.
     ///
-    /// It runs on the caller's tokio runtime, or on the node's own when there is none; then it must not block. Where the
-    /// caller's has one thread, whose tasks stand still outside of `block_on`, the node adds a thread for handlers. Keep the
-    /// runtime for as long as the node: once it is dropped, requests end with [`HandlerError::DROPPED`]. A handler
-    /// that panics answers with [`HandlerError::PANICKED`]; one that does not answer until the caller's deadline is
-    /// dropped there. What the handler captures lives as long as the node: use [`Incoming::node`] in it instead of a clone,
-    /// which would keep the node open for ever.
+    /// The handler runs on the caller's tokio runtime. Without one it runs on the node's own, and
+    /// must not block. If the caller has a current-thread runtime, whose tasks run only during
+    /// `block_on`, the node starts a thread for handlers. Keep the runtime alive as long as the
+    /// node: once it is dropped, requests fail with [`HandlerError::DROPPED`].
+    ///
+    /// A handler that panics responds with [`HandlerError::PANICKED`]. A handler that is still
+    /// running at the caller's deadline is dropped.
+    ///
+    /// The handler's captured state lives as long as the node. Use [`Incoming::node`] instead of
+    /// capturing a clone of the node, which would keep it open forever.
     ///
     /// # Errors
-    /// [`HandleError`]: the route cannot be handled, or is handled already.
+    /// [`HandleError`] if the route is invalid or already has a handler.
     pub fn handle<F, A, R>(&self, route: &str, handler: F) -> Result<(), HandleError>
     where
         F: Fn(Incoming) -> A + Send + Sync + 'static,
@@ -305,11 +317,11 @@ impl Node {
         self.add_handler(Some(route), Handler::new(handler, self.inner.executor()))
     }
 
-    /// From now on this handler answers the requests for all routes that have none of their own.
-    /// It never gets the built-in `monitoring/…` routes.
+    /// Registers the fallback handler for all routes without their own. It never receives requests
+    /// for the built-in `monitoring/…` routes.
     ///
     /// # Errors
-    /// [`HandleError::Taken`]: there is one already.
+    /// [`HandleError::Taken`] if a fallback handler is already registered.
     #[doc(alias = "fallback")]
     pub fn handle_rest<F, A, R>(&self, handler: F) -> Result<(), HandleError>
     where
@@ -320,15 +332,15 @@ impl Node {
         self.add_handler(None, Handler::new(handler, self.inner.executor()))
     }
 
-    /// As [`Node::handle`], or without a route as [`Node::handle_rest`], but `handler` is called
-    /// for one request at a time, in the order of arrival on all such routes. The futures that it
-    /// returns run concurrently. First attempts of one node's requests arrive in the order in
-    /// which they were begun.
+    /// Like [`Node::handle`] (or [`Node::handle_rest`] if `route` is `None`), but calls `handler`
+    /// for one request at a time, in arrival order across all such routes. The futures that it
+    /// returns run concurrently. The first attempts of one node's requests arrive in the order in
+    /// which they were started.
     ///
     /// The whole node waits while `handler` runs: it must return its future without blocking.
     ///
     /// # Errors
-    /// As [`Node::handle`].
+    /// The same as [`Node::handle`].
     pub fn handle_in_order<F, A, R>(
         &self,
         route: Option<&str>,
@@ -342,15 +354,15 @@ impl Node {
         self.add_handler(route, Handler::new(handler, self.inner.executor()).in_order())
     }
 
-    /// All handlers are there that are to be: from now on a request without one ends with
-    /// [`RequestFailure::NoRoute`](crate::RequestFailure::NoRoute). For a node that was opened with
-    /// [`Options::hold_requests`](crate::Options::hold_requests); any other serves from the beginning.
+    /// Declares that all handlers are registered. From now on, a request without a handler fails
+    /// with [`RequestFailure::NoRoute`](crate::RequestFailure::NoRoute). Only a node opened with
+    /// [`Options::hold_requests`](crate::Options::hold_requests) needs this call.
     pub fn serve(&self) {
         self.inner.requests.routes.serve();
     }
 
-    /// Takes the handler of a route away, or with none that of all routes that have none of their own. What it is handling
-    /// goes on. False: there is none.
+    /// Removes the handler of a route, or the fallback handler if `route` is `None`. Requests in
+    /// progress continue. Returns false if there was no such handler.
     pub fn unhandle(&self, route: Option<&str>) -> bool {
         self.inner.requests.routes.remove(route)
     }
@@ -361,18 +373,19 @@ impl Node {
 }
 
 impl Partition {
-    /// Has a request handled by the leader of the partition's shard, beside the data: see [`Incoming::partition`].
+    /// Sends a request to the leader of the partition's shard, so that the handler runs next to the
+    /// data, and waits for the response. See [`Incoming::partition`].
     ///
     /// # Errors
-    /// As [`Node::request`].
+    /// The same as [`Node::request`].
     pub async fn request(&self, request: Request) -> Result<Response, Error> {
         self.begin(request)?.response().await
     }
 
-    /// Begins a request to the partition; see [`Node::call`].
+    /// Starts a request to the leader of the partition's shard. See [`Node::call`].
     ///
     /// # Errors
-    /// [`Error::Refused`]: it was not accepted; nothing happened.
+    /// [`Error::Refused`] if the request was not accepted. It then has no effect.
     pub fn begin(&self, request: Request) -> Result<Call, Error> {
         let deadline = request.deadline.or(Some(self.deadline()));
         let target = Target::Partition(Bytes::copy_from_slice(self.name().as_bytes()));
@@ -380,14 +393,14 @@ impl Partition {
     }
 }
 
-/// What a node has of requests beside core: who waits for its own, and who handles those of others.
+/// The request state outside core: callers of outgoing requests and handlers of incoming ones.
 pub(crate) struct Requests {
     shared: Arc<Shared>,
     asking: PendingRequests,
     next: AtomicU64,
     routes: Routes,
     trace: Trace,
-    /// The node, once it is handed out.
+    /// The node, set once its handle exists.
     inner: OnceLock<Weak<Inner>>,
 }
 
@@ -404,7 +417,7 @@ impl Requests {
         }
     }
 
-    /// Handlers get this node from now on.
+    /// Makes the node available to handlers.
     pub(crate) fn hand_out(&self, inner: &Arc<Inner>) {
         self.inner.get_or_init(|| Arc::downgrade(inner));
     }
@@ -414,7 +427,7 @@ impl Requests {
         Some(Node { inner: self.inner.get()?.upgrade()? })
     }
 
-    /// Ends the requests that core should have ended long ago: see [`AskingTable`].
+    /// Fails the requests that core has not ended in time. See [`PendingRequests`].
     pub(crate) fn fail_overdue(&self) {
         self.asking.fail_overdue(self.shared.clock.instant());
     }
@@ -438,8 +451,8 @@ impl Requests {
         let what = core::Request { target, kind, route, headers, body, streams, deadline };
         let asking = OutgoingRequest { request: number, what, ends };
         let item = Item::RequestCommand(RequestCommand::Ask(Box::new(asking)));
-        // A request that is alone has none to share a turn with. Others wait for core's thread, and
-        // share its turns.
+        // A lone request runs on the caller's thread. Concurrent requests are queued for the core
+        // thread, which batches them.
         let put = inbox.put_if_room(item, held + ITEM_BYTES, is_alone);
         if let Err(error) = put {
             drop(self.asking.end(number));
@@ -455,5 +468,5 @@ impl Requests {
     }
 }
 
-/// What a waiting request counts beside its bytes.
+/// The overhead charged for a queued request, in addition to its payload.
 const ITEM_BYTES: usize = 512;

@@ -1,4 +1,5 @@
-//! Routes that every member has: what it is, how much memory it takes, which keys it is asked for. Answers are JSON.
+//! The built-in monitoring routes of every member: identity, memory use, compaction and requested
+//! keys. Responses are JSON.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -20,12 +21,13 @@ use crate::sys::locks::Mutex;
 const MEMORY: &str = "monitoring/memory";
 /// The member: id, name, cluster, version of the library, address, number of routes, bytes on disk.
 pub(crate) const INFO: &str = "monitoring/info";
-/// Begins or follows a full compaction.
+/// Starts a full compaction or reports its progress.
 pub(crate) const COMPACT: &str = "monitoring/compact";
-/// Keys that requests ask for: a line `{"key":…,"slot":…}` each, on the stream `keys`, the newest 100 every 500 ms.
+/// Traces requested keys on the stream `keys`, one `{"key":…,"slot":…}` line each. Sends the newest
+/// 100 every 500 ms.
 const TRACE: &str = "monitoring/trace";
 
-/// The newest keys that requests asked for.
+/// The most recently requested keys.
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     readers: AtomicUsize,
@@ -34,13 +36,13 @@ pub(crate) struct Trace {
 
 #[derive(Debug, Default)]
 struct Newest {
-    /// How many there were before the first of them.
+    /// The number of keys recorded before the first one in `keys`.
     before: u64,
     keys: VecDeque<Bytes>,
 }
 
 impl Trace {
-    /// Notes a key, if anybody looks.
+    /// Records a key if the trace has a reader.
     pub(super) fn note(&self, key: &Bytes) {
         if self.readers.load(Ordering::Relaxed) == 0 {
             return;
@@ -53,7 +55,7 @@ impl Trace {
         }
     }
 
-    /// The newest keys from a place on, as lines; and the place behind them.
+    /// Formats the retained keys from position `from` as lines, and returns the next position.
     fn lines(&self, from: u64) -> (String, u64) {
         let newest = self.newest.lock();
         let end = newest.before + len_u64(newest.keys.len());
@@ -70,7 +72,7 @@ impl Trace {
     }
 }
 
-/// Adds the routes.
+/// Registers the monitoring routes.
 pub(crate) fn add(inner: &Inner) -> Result<(), HandleError> {
     let routes = &inner.requests.routes;
     let own = || inner.own_executor();
@@ -82,7 +84,7 @@ pub(crate) fn add(inner: &Inner) -> Result<(), HandleError> {
 
 fn memory() -> Result<Response, HandlerError> {
     let status = std::fs::read_to_string("/proc/self/status")?;
-    let unknown = || HandlerError::new(HandlerError::UNNAMED, "the system says nothing of memory");
+    let unknown = || HandlerError::new(HandlerError::UNNAMED, "the system reports no memory use");
     let of = |name| {
         let line = status.lines().find_map(|line| line.strip_prefix(name));
         let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
@@ -92,7 +94,7 @@ fn memory() -> Result<Response, HandlerError> {
     Ok(Response::new(format!("{{\"resident\":{resident},\"virtual\":{size}}}")))
 }
 
-/// What the node's threads share. It does not keep the node open while a handler waits.
+/// The node's shared state, which does not keep the node open while a handler waits.
 fn shared_of(incoming: &Incoming) -> Result<Arc<Shared>, HandlerError> {
     Ok(Arc::clone(incoming.node().ok_or_else(gone)?.inner.shared()))
 }
@@ -152,7 +154,7 @@ async fn trace_to(trace: &Trace, mut keys: StreamWriter) {
     }
 }
 
-/// A string of JSON.
+/// Quotes text as a JSON string.
 fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for char in text.chars() {
@@ -176,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_holds_the_newest_keys_while_somebody_reads() {
+    fn a_trace_holds_the_newest_keys_while_it_has_a_reader() {
         let trace = Trace::default();
         trace.note(&Bytes::from("nobody looks"));
         assert_eq!(trace.lines(0), (String::new(), 0));
@@ -192,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_are_quoted_as_json_wants_it() {
+    fn strings_are_quoted_as_json() {
         assert_eq!(quoted("a\"b\\c\n\u{e9}"), "\"a\\\"b\\\\c\\u000a\u{e9}\"");
     }
 }

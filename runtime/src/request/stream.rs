@@ -1,4 +1,4 @@
-//! The ends of streams, as the application sees them.
+//! The application's ends of request streams.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -16,7 +16,7 @@ use crate::shared::inbox::Inbox;
 use crate::shared::request_command::RequestCommand;
 use crate::shared::stream_state::{Ends, Reading, Writing};
 
-/// Ends of streams that nobody has taken yet. Dropped, they are given up.
+/// Stream ends that the application has not yet taken. Dropping them cancels them.
 #[derive(Debug, Default)]
 pub(super) struct Open {
     readers: Vec<(String, StreamReader)>,
@@ -24,7 +24,7 @@ pub(super) struct Open {
 }
 
 impl Open {
-    /// Adds this node's end of a stream. `writes` is the way in which this side writes.
+    /// Adds this node's ends of a stream. `writes` is the direction in which this side writes.
     pub(super) fn add(
         &mut self,
         inbox: &Arc<Inbox>,
@@ -63,7 +63,7 @@ impl Open {
         Some(self.writers.remove(place).1)
     }
 
-    /// All ends, the two of one stream together.
+    /// Takes all ends, grouped by stream.
     pub(super) fn drain(&mut self) -> Vec<(String, Option<StreamReader>, Option<StreamWriter>)> {
         let mut ends: Vec<(StreamId, String, Option<StreamReader>, Option<StreamWriter>)> =
             Vec::new();
@@ -86,29 +86,29 @@ impl Open {
     }
 }
 
-/// The reading end of a stream. What comes waits here, at most [`STREAM_WINDOW`] bytes; then the writer waits. Dropped before
-/// its end, the writer is told.
+/// The reading end of a stream. It buffers at most [`STREAM_WINDOW`] bytes, after which the writer
+/// waits. Dropping it before the end of the stream notifies the writer.
 pub struct StreamReader {
     stream: StreamId,
     inbox: Arc<Inbox>,
     state: Arc<Reading>,
-    /// What is left of a part that was read in pieces.
+    /// The remainder of a partly read chunk.
     current: Bytes,
-    /// Bytes that were read and core was not told of.
+    /// Bytes read but not yet reported to core.
     unreported: u64,
     ended: bool,
 }
 
 impl StreamReader {
-    /// The next bytes, in the parts in which they came; none at the end.
+    /// Returns the next chunk as it arrived, or `None` at the end of the stream.
     ///
     /// # Errors
-    /// [`Broken`]: the stream has not come to its end, and never will.
+    /// [`Broken`] if the stream broke before its end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Broken> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Resolves when the stream is broken, also while there are bytes to read.
+    /// Resolves when the stream is broken, even if unread bytes remain.
     pub async fn broken(&mut self) -> Broken {
         poll_fn(|cx| self.state.poll_broken(cx)).await
     }
@@ -161,8 +161,9 @@ impl Drop for StreamReader {
     }
 }
 
-/// The writing end of a stream. It waits while its reader is [`STREAM_WINDOW`] bytes behind. [`StreamWriter::finish`] (or
-/// `shutdown`) ends it well; dropped before, it breaks at its reader.
+/// The writing end of a stream. Writes wait while the reader is [`STREAM_WINDOW`] bytes behind.
+/// [`StreamWriter::finish`] (or `shutdown`) ends the stream cleanly. Dropping the writer before
+/// that breaks the stream.
 pub struct StreamWriter {
     stream: StreamId,
     inbox: Arc<Inbox>,
@@ -175,7 +176,7 @@ impl StreamWriter {
     /// Writes all of these bytes.
     ///
     /// # Errors
-    /// [`Broken`]: the stream is broken; how much the reader has got is not known.
+    /// [`Broken`] if the stream is broken. The amount that the reader received is unknown.
     pub async fn write(&mut self, data: impl Into<Bytes>) -> Result<(), Broken> {
         let mut data = data.into();
         while !data.is_empty() {
@@ -186,20 +187,20 @@ impl StreamWriter {
         Ok(())
     }
 
-    /// Ends the stream well. The reader gets all that was written, if its connection lasts.
+    /// Ends the stream cleanly. The reader receives all written bytes unless the connection fails.
     ///
     /// # Errors
-    /// [`Broken`]: it was broken before.
+    /// [`Broken`] if the stream was already broken.
     pub async fn finish(mut self) -> Result<(), Broken> {
         self.end()
     }
 
-    /// Resolves when nobody reads the stream any more, or it is broken for another reason.
+    /// Resolves when the reader is gone or the stream breaks for another reason.
     pub async fn broken(&mut self) -> Broken {
         poll_fn(|cx| self.state.poll_broken(cx)).await
     }
 
-    /// How many bytes may be written now; at least one.
+    /// Polls for the number of bytes that may be written now, at least 1.
     fn poll_room(&self, cx: &mut Context<'_>) -> Poll<Result<usize, Broken>> {
         let room = self.state.poll_room(self.written, cx);
         room.map_ok(|room| len_usize(room.min(PART_BYTES)))
@@ -275,9 +276,10 @@ fn broken_pipe(why: Broken) -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, why)
 }
 
-/// As much of a stream travels together: what fits in a frame is copied less often.
+/// The maximum chunk size. A chunk that fits in one frame needs fewer copies.
 const PART_BYTES: u64 = 60 << 10;
-/// Core is told when so much more was read. With what core itself holds back it is less than a window.
+/// The number of bytes read between reports to core. Together with the credit that core withholds,
+/// it is less than one window.
 const REPORT_BYTES: u64 = STREAM_WINDOW / 8;
 
 #[cfg(test)]
@@ -293,9 +295,9 @@ mod tests {
     use crate::request::{Request, Requests};
     use crate::shared::Shared;
 
-    /// What core has not taken when it ends is not left where it lies: whoever waits for it is told.
+    /// Commands that core has not received when it stops are dropped, and their streams break.
     #[test]
-    fn streams_that_core_never_heard_of_end_with_the_node() {
+    fn streams_that_never_reached_core_end_with_the_node() {
         let shared = Arc::new(Shared::new(Options::default()));
         let request = Request::new("r").stream("s", Way::Both);
         let target = ring_core::request::Target::Key(Bytes::new());

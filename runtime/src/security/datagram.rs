@@ -1,53 +1,59 @@
-//! Sealing of datagrams: nobody without the cluster's key reads one, makes one, or plays one again.
+//! Authenticated encryption (*sealing*) of datagrams. Without the cluster's key, a datagram cannot
+//! be read, forged or replayed.
 //!
-//! Bytes in, bytes out: sockets, and who is asked what, are elsewhere.
+//! This module only transforms bytes. It has no sockets and no protocol logic.
 //!
-//! # A datagram
+//! # Format
 //!
-//! | bytes | what |
+//! | bytes | field |
 //! |---|---|
-//! | 1 | version of this format, 1 |
-//! | 1 | id of the key: its last 8 bits |
-//! | 8 | id of the sender |
-//! | 5 | counter: each datagram of a start has a greater one than those before |
-//! | n | what was sealed |
-//! | 16 | tag |
+//! | 1 | format version, 1 |
+//! | 1 | the low 8 bits of the key id |
+//! | 8 | sender id |
+//! | 5 | counter, strictly increasing within one start of the sender |
+//! | n | ciphertext |
+//! | 16 | authentication tag |
 //!
-//! Numbers are little-endian. AES-256-GCM (NIST SP 800-38D) under a key of the start's own: HKDF
-//! with SHA-256 (RFC 5869) over the cluster's key, with cluster, sender and the sender's start (its
-//! start counter, and a number drawn at it) as `info`. The nonce is the counter, which comes with what
-//! is sealed and is refused unless it is greater than all before. So a nonce is never used twice under
-//! one key, whatever all members of a cluster and all their starts do, and none of them needs to know
-//! of another: the one thing that AES-GCM asks for (SP 800-38D, 8.2.1, deterministic construction).
-//! The header and the cluster's id are associated data. The start is not sent: who opens knows it from
-//! the introduction, and a datagram of another start is sealed with a key that it does not have.
+//! Numbers are little-endian. The cipher is AES-256-GCM (NIST SP 800-38D), with a separate key for
+//! each start of each sender. That key is derived from the cluster's key by HKDF with SHA-256 (RFC
+//! 5869). Its `info` is the cluster, the sender and the sender's start (the start counter and a
+//! random number generated at startup).
+//!
+//! The nonce is the counter. The caller supplies it with the plaintext, and it is rejected unless
+//! it exceeds all earlier ones. A nonce is therefore never reused under one key, across all members
+//! and restarts and without coordination, as AES-GCM requires (SP 800-38D, section 8.2.1,
+//! deterministic construction).
+//!
+//! The header and the cluster id are associated data. The start is not transmitted: the receiver
+//! knows it from the introduction, and has no key for a datagram of any other start.
 //!
 //! # Replay
 //!
-//! A window over the counters of one start finds what came before (as RFC 4303, 3.4.3). What it has
-//! forgotten would be new again: after a restart of the receiver, or from an earlier start of the
-//! sender. So nobody is heard before being introduced ([`Opener::introduce`]): which start is the
-//! present one, and from which counter on. An introduction must come from the sender itself over a
-//! connection that is secured (or be passed on by one who has it from there), not in a datagram of
-//! this sender. Then:
+//! A sliding window over the counters of one start detects duplicates (as in RFC 4303, section
+//! 3.4.3). The window alone would accept old datagrams after the receiver restarts, or from an
+//! earlier start of the sender. A sender must therefore first be *introduced*
+//! ([`Opener::introduce`]) with its current start and its first valid counter. An introduction must
+//! come from the sender over a secured connection, or be relayed by a node that received it that
+//! way. It must never come in the sender's own datagram. This gives three guarantees:
 //!
-//! 1. A datagram is opened at most once by an [`Opener`].
-//! 2. One that was sealed before the introduction is never opened, whoever has kept it for however
-//!    long, and neither needs clocks.
-//! 3. One that was sealed in an earlier start is never opened after a later start was introduced; an
-//!    introduction cannot go back to a lower start counter.
+//! 1. An [`Opener`] opens a datagram at most once.
+//! 2. A datagram sealed before the introduction is never opened, however long it was withheld.
+//!    Neither this nor the first guarantee depends on clocks.
+//! 3. A datagram sealed in an earlier start is never opened once a later start has been introduced.
+//!    An introduction cannot lower the start counter.
 //!
 //! # Rotation
 //!
-//! A file of keys names one that seals and others that only open. A new key first opens everywhere,
-//! then seals everywhere, and then the old one goes: [`rotate`], three times, each brought to all
-//! members before the next. No datagram is lost in between.
+//! A key file has one key that seals, and others that only open. A rotation has three steps: the
+//! new key is added for opening, then it becomes the sealing key, and then the old key is removed.
+//! Call [`rotate`] for each step, and distribute its result to all members before the next. No
+//! datagram is lost in the process.
 //!
 //! # Limits
 //!
-//! All members share a key: it proves that a datagram comes from *a* member of the cluster, and its
-//! sender is believed. A process that is copied while it runs, as a snapshot of a virtual machine that is
-//! resumed twice, seals with the same counters twice.
+//! All members share one key, so a datagram proves only that it comes from *some* member of the
+//! cluster; its sender id is trusted. A process that is cloned while it runs, such as a virtual
+//! machine snapshot resumed twice, reuses counters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -64,37 +70,37 @@ use self::window::Window;
 mod file;
 mod window;
 
-/// Bytes that a sealed datagram is longer than what is in it.
+/// The number of bytes that sealing adds to a datagram.
 pub const OVERHEAD_BYTES: usize = HEADER_BYTES + TAG_BYTES;
-/// The longest datagram: what fits UDP over IPv4.
+/// The maximum size of a datagram, which is the limit of UDP over IPv4.
 pub const DATAGRAM_BYTES_MAX: usize = 65_507;
-/// The most senders that an [`Opener`] hears.
+/// The maximum number of senders that an [`Opener`] accepts.
 pub const SENDERS_MAX: usize = 4096;
-/// A sender that was silent for so long, in seconds, gives its place to another when all are taken.
+/// The silence, in seconds, after which a sender may be evicted from a full [`Opener`].
 pub const SILENCE_SECONDS: u64 = 600;
 
 const COUNTER_BYTES: usize = 5;
 const HEADER_BYTES: usize = 1 + 1 + 8 + COUNTER_BYTES;
 const TAG_BYTES: usize = 16;
 const VERSION: u8 = 1;
-/// Counters are below this: enough for a thousand datagrams a second over 34 years of one start.
+/// The exclusive bound of counters: enough for 1,000 datagrams per second for 34 years.
 const COUNTER_END: u64 = 1 << (8 * COUNTER_BYTES);
 
-/// Which start of a sender.
+/// Identifies one start (process run) of a sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Start {
-    /// Rises with each start of the sender.
+    /// Increases with each start of the sender.
     pub counter: u64,
-    /// Drawn at the start: two starts that count the same are still two.
+    /// A random number generated at startup, which distinguishes starts with the same counter.
     pub drawn: u64,
 }
 
-/// What a sender says of itself, over a secured connection.
+/// A sender's current start and counter, sent over a secured connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// Its present start.
+    /// The sender's current start.
     pub start: Start,
-    /// The counter of the next datagram that it will seal: earlier ones are not heard.
+    /// The counter of the next datagram that it will seal. Lower counters are rejected.
     pub next: u64,
 }
 
@@ -108,12 +114,12 @@ pub struct Sealer {
     next: u64,
 }
 
-/// A datagram cannot be sealed; nothing was written.
+/// Why a datagram could not be sealed. Nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SealError {
-    /// It would be longer than [`DATAGRAM_BYTES_MAX`].
+    /// The datagram would be longer than [`DATAGRAM_BYTES_MAX`].
     TooLong,
-    /// The counter is not greater than those before, or there is none so great.
+    /// The counter does not exceed all earlier ones, or is out of range.
     Counter,
 }
 
@@ -128,54 +134,55 @@ pub struct Opener {
 struct Sender {
     start: Start,
     window: Window,
-    /// Derived keys by id: as many as the cluster has keys, at most.
+    /// Derived keys by id, at most one per cluster key.
     keys: Vec<(u8, LessSafeKey)>,
-    /// When it was introduced or last heard.
+    /// When the sender was introduced, or its last datagram was opened.
     heard: Instant,
 }
 
-/// What a datagram held.
+/// The contents of an opened datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Opened<'a> {
-    /// Who sealed it.
+    /// The sender.
     pub from: MemberId,
     /// The counter that it was sealed with.
     pub counter: u64,
-    /// What was sealed.
+    /// The plaintext.
     pub plain: &'a [u8],
 }
 
-/// Why a datagram was not opened. It changed nothing but its counter.
+/// Why a datagram was dropped. Only the drop count for this reason changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dropped {
-    /// Shorter than an empty one, or longer than the longest.
+    /// The length is out of range.
     Length,
-    /// Of another version of the format.
+    /// The format version is unknown.
     Version,
-    /// Sealed with a key that is not there (any more, or yet).
+    /// The key is unknown: it was removed or has not arrived yet.
     UnknownKey,
     /// The sender was not introduced.
     UnknownSender,
-    /// It was opened before.
+    /// The datagram was already opened.
     Replayed,
-    /// Sealed before the introduction, or so long ago that nobody knows whether it was opened.
+    /// The datagram was sealed before the introduction, or is older than the replay window.
     TooOld,
-    /// It was changed on the way, or made by somebody without the key, for another cluster, or in another start than
-    /// the one that was introduced.
+    /// Authentication failed. The datagram was modified, or was sealed without the key, for another
+    /// cluster, or in a start other than the introduced one.
     Forged,
 }
 
-/// An introduction was not taken; nothing changed.
+/// Why an introduction was rejected. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotIntroduced {
     /// A later start of this sender is known.
     Older,
-    /// [`SENDERS_MAX`] others are known, and none has been silent for long.
+    /// [`SENDERS_MAX`] other senders are known, and none has been silent long enough to be evicted.
     Full,
 }
 
 impl Sealer {
-    /// For `sender` in its start number `counter`, which must rise with each start.
+    /// Creates a sealer for one start of `sender`. The start's counter must increase with each
+    /// start.
     #[must_use]
     pub fn new(keys: &DatagramKeys, cluster: ClusterId, sender: MemberId, start: Start) -> Self {
         let (key_id, prk) = keys.sealing();
@@ -183,20 +190,20 @@ impl Sealer {
         Self { key_id, key, cluster, sender, start, next: 0 }
     }
 
-    /// What others must hear before they open what is sealed from now on.
+    /// The introduction that receivers need to open datagrams sealed from now on.
     #[must_use]
     pub fn introduction(&self) -> Introduction {
         Introduction { start: self.start, next: self.next }
     }
 
-    /// Seals with other keys from now on.
+    /// Replaces the sealing key.
     pub fn set_keys(&mut self, keys: &DatagramKeys) {
         let (key_id, prk) = keys.sealing();
         self.key = derive(prk, self.cluster, self.sender, self.start);
         self.key_id = key_id;
     }
 
-    /// Appends the sealed datagram to `out`. Its counter must be greater than those before.
+    /// Appends the sealed datagram to `out`. `counter` must exceed all earlier counters.
     ///
     /// # Errors
     /// See [`SealError`].
@@ -225,23 +232,23 @@ impl Sealer {
 }
 
 impl Opener {
-    /// Nobody is heard yet.
+    /// Creates an opener with no senders.
     #[must_use]
     pub fn new(keys: DatagramKeys, cluster: ClusterId) -> Self {
         Self { keys, cluster, senders: BTreeMap::new(), dropped: [0; Dropped::ALL.len()] }
     }
 
-    /// Opens with other keys from now on.
+    /// Replaces the keys.
     pub fn set_keys(&mut self, keys: DatagramKeys) {
         for sender in self.senders.values_mut() {
-            // An id may stand for another key now.
+            // An id may now refer to a different key.
             sender.keys.clear();
         }
         self.keys = keys;
     }
 
-    /// From now on this sender is heard, in this start, from this counter on. The start that is
-    /// heard already stays as it is, except that its counters begin no earlier.
+    /// Accepts datagrams from this start of the sender, beginning at the introduced counter. If the
+    /// start is already known, its window is kept, and its first valid counter can only increase.
     ///
     /// # Errors
     /// See [`NotIntroduced`].
@@ -274,15 +281,15 @@ impl Opener {
         Ok(())
     }
 
-    /// This sender is not heard any more, until it is introduced again.
+    /// Rejects this sender's datagrams until it is introduced again.
     pub fn forget(&mut self, from: MemberId) {
         self.senders.remove(&from);
     }
 
-    /// Opens a datagram where it lies. Allocates nothing that a sender could choose.
+    /// Opens a datagram in place. It makes no allocation whose size the sender controls.
     ///
     /// # Errors
-    /// See [`Dropped`]; it is counted. What the datagram held is lost.
+    /// See [`Dropped`]. The drop is counted, and the datagram's contents are lost.
     pub fn open<'a>(
         &mut self,
         now: Instant,
@@ -326,7 +333,7 @@ impl Opener {
         let aad = Aad::from(associated(head, self.cluster));
         let plain =
             key.open_in_place(nonce(header.counter), aad, body).map_err(|_| Dropped::Forged)?;
-        // Only now: who has no key must not move the window.
+        // Only after authentication: a forged datagram must not move the window.
         sender.window.take(header.counter);
         sender.heard = now;
         Ok(Opened { from, counter: header.counter, plain })
@@ -392,7 +399,7 @@ impl fmt::Display for NotIntroduced {
 
 impl std::error::Error for NotIntroduced {}
 
-/// Nothing of the key.
+/// Omits the key.
 impl fmt::Debug for Sealer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sealer")
@@ -403,7 +410,7 @@ impl fmt::Debug for Sealer {
     }
 }
 
-/// Nothing of the keys.
+/// Omits the keys.
 impl fmt::Debug for Opener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Opener")
@@ -430,7 +437,7 @@ impl Header {
         bytes
     }
 
-    /// None: another version.
+    /// Returns `None` for an unknown version.
     fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.first() != Some(&VERSION) {
             return None;
@@ -458,7 +465,7 @@ fn nonce(counter: u64) -> Nonce {
     Nonce::assume_unique_for_key(bytes)
 }
 
-/// What HKDF is given of a key of the file.
+/// The HKDF extract step for a key from the file.
 fn extract(secret: &[u8; 32]) -> Prk {
     Salt::new(HKDF_SHA256, PURPOSE).extract(secret)
 }
@@ -471,7 +478,7 @@ fn derive(prk: &Prk, cluster: ClusterId, sender: MemberId, start: Start) -> Less
     LessSafeKey::new(UnboundKey::from(okm))
 }
 
-/// Keeps these keys apart from all other uses of the same secret.
+/// Domain separation from all other uses of the same secret.
 const PURPOSE: &[u8] = b"libring datagram 1";
 
 #[cfg(test)]

@@ -7,96 +7,97 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerInco
 
 use super::subject::{Role, Subject, SubjectError};
 
-/// Why a connection could not be secured, as the side saw it that tells. Its text says what to do.
+/// Why a connection could not be secured, as seen by the reporting node. The message includes the
+/// remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The other side showed no certificate.
+    /// The peer presented no certificate.
     NoCertificate,
-    /// Its certificate has expired.
+    /// The peer's certificate has expired.
     Expired,
-    /// Its certificate is not valid yet.
+    /// The peer's certificate is not valid yet.
     NotYetValid,
-    /// Its certificate is of another authority.
+    /// The peer's certificate was issued by another CA.
     Foreign,
-    /// Its certificate is for another purpose, revoked, damaged, or names nobody.
+    /// The peer's certificate is for another purpose, revoked, malformed, or has no subject.
     BadCertificate {
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// Its certificate is for another cluster.
+    /// The peer's certificate is for another cluster.
     OtherCluster {
-        /// Whom it names.
+        /// The certificate's subject.
         certificate: Subject,
     },
-    /// A member was dialled, and its certificate is a client's.
+    /// A member was dialled, but the peer presented a client's certificate.
     NotAMember {
-        /// Whom it names.
+        /// The certificate's subject.
         certificate: Subject,
     },
-    /// It introduced itself as somebody whom its certificate does not name.
+    /// The peer claimed an identity that does not match its certificate.
     OtherName {
-        /// Whom it names.
+        /// The certificate's subject.
         certificate: Subject,
-        /// As whom it introduced itself.
+        /// The identity that the peer claimed.
         claim: Subject,
     },
-    /// It does not speak TLS.
+    /// The peer does not use TLS.
     NotTls,
-    /// It speaks TLS, and this node has no keys.
+    /// The peer uses TLS, but this node has no keys.
     WantsTls,
-    /// It sent more than a handshake needs.
+    /// The peer sent more data than a handshake needs.
     TooMuch,
-    /// It took too long.
+    /// The handshake timed out.
     TooSlow,
-    /// It closed the connection in the middle of the handshake.
+    /// The peer closed the connection during the handshake.
     Cut,
-    /// It refused this node's certificate: it has expired, or is not valid yet.
+    /// The peer rejected this node's certificate as expired or not yet valid.
     RefusedExpired,
-    /// It refused this node's certificate: it is of another authority.
+    /// The peer rejected this node's certificate as issued by another CA.
     RefusedForeign,
-    /// It refused this node, for want of a certificate.
+    /// The peer rejected this node for presenting no certificate.
     RefusedMissing,
-    /// It refused this node's certificate for another reason.
+    /// The peer rejected this node's certificate for another reason.
     RefusedOther {
-        /// The alert that it sent.
+        /// The TLS alert that the peer sent.
         alert: String,
     },
-    /// Anything else that TLS does not allow.
+    /// Any other violation of TLS.
     Protocol {
-        /// What.
+        /// A description of the violation.
         problem: String,
     },
 }
 
 impl Fault {
-    /// What happened, in few words that are always the same.
+    /// A short, fixed summary of the fault.
     #[must_use]
     pub fn what(&self) -> &'static str {
         match self {
             Self::NoCertificate => "shows no certificate",
             Self::Expired => "its certificate has expired",
             Self::NotYetValid => "its certificate is not valid yet",
-            Self::Foreign => "its certificate is of another authority",
+            Self::Foreign => "its certificate is from another CA",
             Self::BadCertificate { problem } if problem == REVOKED => "its certificate was revoked",
             Self::BadCertificate { .. } => "its certificate cannot be used",
             Self::OtherCluster { .. } => "its certificate is for another cluster",
-            Self::NotAMember { .. } => "its certificate is no member's",
-            Self::OtherName { .. } => "its certificate names somebody else",
+            Self::NotAMember { .. } => "its certificate is not a member's",
+            Self::OtherName { .. } => "its certificate names another node",
             Self::NotTls => "does not speak TLS",
             Self::WantsTls => "speaks TLS",
-            Self::TooMuch => "sends too much before it is known",
+            Self::TooMuch => "sends too much before it is authenticated",
             Self::TooSlow => "takes too long for the TLS handshake",
             Self::Cut => "closed the connection in the TLS handshake",
             Self::RefusedExpired => "refused this node's certificate as expired",
-            Self::RefusedForeign => "refused this node's certificate as another authority's",
-            Self::RefusedMissing => "refused this node for want of a certificate",
+            Self::RefusedForeign => "refused this node's certificate as issued by another CA",
+            Self::RefusedMissing => "refused this node for lack of a certificate",
             Self::RefusedOther { .. } => "refused this node's certificate",
-            Self::Protocol { .. } => "breaks the rules of TLS",
+            Self::Protocol { .. } => "violates the TLS protocol",
         }
     }
 
-    /// What happened and what to do, for a node that has a secret in place of keys. `None` if the
-    /// usual text fits such a node too.
+    /// The summary and full message for a node that uses a secret instead of keys. `None` if the
+    /// usual text also applies to such a node.
     pub(crate) fn with_secret(&self) -> Option<(&'static str, String)> {
         let (what, remedy) = match self {
             Self::Foreign | Self::RefusedForeign => {
@@ -151,7 +152,7 @@ impl Fault {
         }
     }
 
-    /// What an error of a TLS stream means; none if the socket failed.
+    /// Classifies an error of a TLS stream. Returns `None` for a socket error.
     pub(crate) fn of_io(error: &io::Error) -> Option<Self> {
         let inner = error.get_ref()?;
         if let Some(fault) = inner.downcast_ref::<Self>() {
@@ -182,7 +183,7 @@ impl Fault {
                 Self::NotYetValid
             }
             CertificateError::Revoked => Self::revoked(),
-            // A foreign authority of the same name: its signature is what does not fit.
+            // A foreign CA with the same name causes a bad signature.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => Self::Foreign,
             CertificateError::Other(other) if let Some(fault) = other.0.downcast_ref::<Self>() => {
                 fault.clone()
@@ -198,7 +199,7 @@ impl Fault {
             AlertDescription::UnknownCA | AlertDescription::DecryptError => Self::RefusedForeign,
             AlertDescription::CertificateRequired => Self::RefusedMissing,
             AlertDescription::CertificateRevoked => Self::RefusedOther { alert: REVOKED.into() },
-            // What libring refuses by itself: cluster, role, name.
+            // libring's own checks of the cluster, role and name cause this alert.
             AlertDescription::CertificateUnknown => Self::RefusedOther {
                 alert: "it is for another cluster, or not for this side of a connection".into(),
             },
@@ -214,7 +215,7 @@ impl Fault {
         Self::BadCertificate { problem: error.to_string() }
     }
 
-    /// For rustls, which hands it back in its own error.
+    /// Wraps the fault for rustls, which returns it inside its own error.
     pub(crate) fn into_certificate_error(self) -> Error {
         let other = rustls::OtherError(std::sync::Arc::new(self));
         Error::InvalidCertificate(CertificateError::Other(other))
@@ -238,7 +239,7 @@ impl fmt::Display for Fault {
             }
             Self::Foreign => write!(
                 f,
-                "its certificate is of another authority: make its keys where those of this \
+                "its certificate is from another CA: make its keys where those of this \
                  cluster were made (`ring keys add`)"
             ),
             Self::BadCertificate { problem } => write!(
@@ -287,7 +288,7 @@ impl fmt::Display for Fault {
             ),
             Self::RefusedForeign => write!(
                 f,
-                "it refused this node's certificate, which is of another authority: make the keys \
+                "it refused this node's certificate, which is from another CA: make the keys \
                  where those of the cluster were made (`ring keys add`)"
             ),
             Self::RefusedMissing => write!(

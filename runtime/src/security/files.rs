@@ -1,4 +1,4 @@
-//! The files in the directory of a node's keys.
+//! The files in a node's key directory.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::keys::KeysError;
 
-/// What one look at the directory has shown.
+/// The result of one read of the directory.
 #[derive(PartialEq, Eq)]
 pub(super) struct Files {
     pub(super) authority: File,
@@ -59,13 +59,13 @@ impl File {
     }
 }
 
-/// The certificate of the cluster's authority.
+/// The certificate of the cluster's CA.
 pub const CA_FILE: &str = "ca.pem";
 /// The node's certificate.
 pub const CERTIFICATE_FILE: &str = "certificate.pem";
 /// The node's private key.
 pub const KEY_FILE: &str = "key.pem";
-/// The keys of datagrams.
+/// The datagram keys.
 pub const DATAGRAM_FILE: &str = "datagram.keys";
-/// The authority's revocation list.
+/// The CA's revocation list.
 pub const REVOKED_FILE: &str = "revoked.pem";

@@ -18,17 +18,17 @@ pub(super) struct Issuer {
 
 /// A certificate or a revocation list. Each field is the contents of a DER element.
 pub(super) struct Signed<'a> {
-    /// A certificate's serial number, or a list's version. None: a list of version 1.
+    /// A certificate's serial number, or a list's version. `None` for a version 1 list.
     pub(super) number: Option<&'a [u8]>,
     issuer: &'a [u8],
-    /// What the signature covers, with its tag and length.
+    /// The signed bytes, including their tag and length.
     message: &'a [u8],
     algorithm: &'a [u8],
     signature: &'a [u8],
 }
 
 impl Issuer {
-    /// The subject of a certificate. None: the certificate is malformed.
+    /// The subject of a certificate, or `None` if the certificate is malformed.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let anchor = webpki::anchor_from_trusted_cert(certificate).ok()?;
         Some(Self { name: anchor.subject.to_vec(), key: anchor.subject_public_key_info.to_vec() })
@@ -49,7 +49,7 @@ impl Issuer {
 }
 
 impl<'a> Signed<'a> {
-    /// None: the bytes are malformed.
+    /// Returns `None` if the bytes are malformed.
     pub(super) fn parse(mut der: &'a [u8]) -> Option<Self> {
         let whole = take(&mut der, SEQUENCE)?;
         let mut rest = whole;

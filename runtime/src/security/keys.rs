@@ -21,18 +21,18 @@ use super::revoked::Revoked;
 use super::subject::{Role, Subject};
 use super::tls::{Failed, Proof, Secured, Tls, client_verifier, provider};
 
-/// What a node proves with who it is. Cheap to clone. `ring keys new` makes the files.
+/// A node's credentials for mutual TLS. Cheap to clone. `ring keys new` creates the files:
 ///
-/// | file | what it holds |
+/// | file | contents |
 /// |---|---|
-/// | `ca.pem` | the certificate of the cluster's authority |
-/// | `certificate.pem` | the node's certificate, and what leads from it to the authority, if anything does |
-/// | `key.pem` | the private key to it |
-/// | `datagram.keys` | the keys of datagrams; a member has them, a client does not |
+/// | `ca.pem` | the certificate of the cluster's CA |
+/// | `certificate.pem` | the node's certificate, and any intermediates |
+/// | `key.pem` | the certificate's private key |
+/// | `datagram.keys` | the datagram keys; members only |
 /// | `revoked.pem` | the revocation list of each CA that has revoked anything |
 ///
-/// A value never changes. A node whose keys were read from a directory takes new files from there
-/// within a second.
+/// A value is immutable. If a node's keys were read from a directory, the node reloads changed
+/// files from it within 1 s.
 #[derive(Clone)]
 pub struct Keys {
     inner: Arc<Inner>,
@@ -41,24 +41,24 @@ pub struct Keys {
 #[derive(Clone)]
 struct Inner {
     place: PathBuf,
-    /// The same from the root, as a process may change its directory; none: there are no files.
+    /// The absolute path, because the working directory may change. `None` if there are no files.
     dir: Option<PathBuf>,
     own: Arc<Credentials>,
     revoked: Arc<Revoked>,
-    /// Made of `own` and `revoked`.
+    /// Built from `own` and `revoked`.
     tls: Tls,
-    /// With the file that they were read from.
+    /// The datagram keys and the contents of their file.
     datagram: Option<(DatagramKeys, Vec<u8>)>,
 }
 
-/// A node's certificate, with its key and its authority.
+/// A node's certificate, with its key and its CA.
 struct Credentials {
     authority: Authority,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     subject: Subject,
     right: Right,
-    /// In seconds since 1970.
+    /// In seconds since the Unix epoch.
     expires: u64,
     /// False for a member's certificate that the dialling side of a connection refuses.
     fits_role: bool,
@@ -71,21 +71,21 @@ struct Authority {
     roots: RootCertStore,
 }
 
-/// Keys cannot be used. Says nothing of what is in them.
+/// Why keys are unusable. The error reveals no key material.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeysError {
     /// The file or directory.
     pub path: PathBuf,
-    /// What is wrong with it, and what would be right.
+    /// The problem and its remedy.
     pub problem: String,
 }
 
 impl Keys {
-    /// Reads the files of a directory, and checks that they belong together and can be used today.
+    /// Reads the files from a directory, and checks that they match and are currently valid.
     ///
     /// # Errors
-    /// A file is missing or damaged, the key is another certificate's, the certificate is not of
-    /// the authority, has expired, was revoked, or names no member or client.
+    /// A file is missing or damaged, or the key does not match the certificate. Or the certificate
+    /// was not issued by the CA, has expired, was revoked, or names no member or client.
     pub fn read(dir: impl AsRef<Path>) -> Result<Self, KeysError> {
         let dir = dir.as_ref();
         let Files { authority, certificate, key, datagram, revoked } = Files::read(dir);
@@ -97,10 +97,11 @@ impl Keys {
         Self::new(dir, Some(absolute), own, revoked, datagram.optional()?)?.unless_revoked()
     }
 
-    /// From the same files' contents (PEM). Such keys are never renewed, and know no revocations.
+    /// Creates keys from the contents of the same files (PEM). Such keys are never reloaded and
+    /// have no revocation list.
     ///
     /// # Errors
-    /// As [`Keys::read`]; the files have their names and no directory.
+    /// The same as [`Keys::read`]. Errors name the files without a directory.
     pub fn from_pem(
         authority: &[u8],
         certificate: &[u8],
@@ -129,37 +130,37 @@ impl Keys {
         }
     }
 
-    /// Whom the certificate names.
+    /// The certificate's subject.
     #[must_use]
     pub fn subject(&self) -> &Subject {
         &self.inner.own.subject
     }
 
-    /// What the certificate allows.
+    /// The permission that the certificate grants.
     #[must_use]
     #[doc(alias = "permission")]
     pub fn right(&self) -> Right {
         self.inner.own.right
     }
 
-    /// The keys of datagrams, if there are any.
+    /// The datagram keys, if any.
     #[must_use]
     pub fn datagram(&self) -> Option<&DatagramKeys> {
         self.inner.datagram.as_ref().map(|(keys, _)| keys)
     }
 
-    /// When the certificate expires, or one that leads from it to the authority.
+    /// The earliest expiry time of the certificate and its intermediates.
     #[must_use]
     pub fn expires(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(self.inner.own.expires)
     }
 
-    /// The same in seconds since 1970.
+    /// The expiry time in seconds since the Unix epoch.
     pub(crate) fn expires_at(&self) -> u64 {
         self.inner.own.expires
     }
 
-    /// Whether a node may use these keys: what is wrong if not.
+    /// Checks that the keys match the node's cluster, role and name.
     pub(crate) fn fit(&self, cluster: &str, client: bool, name: &str) -> Result<(), String> {
         let own = self.subject();
         let place = self.inner.place.display();
@@ -183,7 +184,7 @@ impl Keys {
         }
     }
 
-    /// What to say if the certificate is revoked, not valid for long, or unfit for a member.
+    /// A warning if the certificate is revoked, expires soon, or is unfit for a member.
     pub(crate) fn notice(&self) -> Option<String> {
         let own = &self.inner.own;
         let problem = if self.is_revoked() {
@@ -219,7 +220,7 @@ impl Keys {
     }
 }
 
-/// Keys that follow from these when files change.
+/// Updated keys after files have changed.
 impl Keys {
     pub(super) fn dir(&self) -> Option<&Path> {
         self.inner.dir.as_deref()
@@ -233,7 +234,7 @@ impl Keys {
         self.inner.datagram.as_ref().map(|(_, file)| &**file)
     }
 
-    /// What a list revokes. Works after this node's certificate has expired, too.
+    /// Parses a revocation list. This also works after this node's certificate has expired.
     pub(super) fn parse_list(&self, pem: Option<&[u8]>) -> Result<Revoked, KeysError> {
         self.inner.own.parse_list(&self.inner.place, pem)
     }
@@ -249,18 +250,18 @@ impl Keys {
         Ok(Self { inner: Arc::new(Inner { datagram, ..Inner::clone(&self.inner) }) })
     }
 
-    /// Fails if the contents of `ca.pem` are not the authority in use.
+    /// Fails if the contents of `ca.pem` differ from the CA in use.
     pub(super) fn check_authority(&self, pem: &[u8]) -> Result<(), KeysError> {
         let new = Authority::parse(&self.inner.place, pem)?.roots.roots;
         let old = &self.inner.own.authority.roots.roots;
         if new.iter().all(|root| old.contains(root)) && old.iter().all(|root| new.contains(root)) {
             return Ok(());
         }
-        Err(self.wrong(CA_FILE, "it adds or removes an authority, which needs a restart"))
+        Err(self.wrong(CA_FILE, "it adds or removes a CA, which needs a restart"))
     }
 
-    /// With another certificate of the same subject, under the authority in use. None: it is the
-    /// certificate in use.
+    /// Returns the keys with a new certificate for the same subject, issued by the CA in use.
+    /// Returns `None` if the certificate is unchanged.
     pub(super) fn renewed(
         &self,
         certificate: &[u8],
@@ -282,7 +283,7 @@ impl Keys {
         self.with(Arc::new(new), Arc::clone(&self.inner.revoked))?.unless_revoked().map(Some)
     }
 
-    /// As a client has them that does not check its own calls.
+    /// Returns keys for a client that skips its own permission checks.
     #[cfg(test)]
     pub(super) fn unchecked(mut self) -> Self {
         let inner = Arc::get_mut(&mut self.inner).unwrap();
@@ -351,13 +352,13 @@ impl Authority {
         let wrong = |problem| KeysError::new(dir.join(CA_FILE), problem);
         let (certificates, mut roots) = (certificates(pem).map_err(wrong)?, RootCertStore::empty());
         for root in &certificates {
-            roots.add(root.clone()).map_err(|error| wrong(format!("not an authority: {error}")))?;
+            roots.add(root.clone()).map_err(|error| wrong(format!("not a CA: {error}")))?;
         }
         Ok(Self { certificates, roots })
     }
 }
 
-/// Shows where the keys are and whom they name, and nothing of them.
+/// Shows the location and the subject, but no key material.
 impl fmt::Debug for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keys")
@@ -390,7 +391,7 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     }
 }
 
-/// Whether others would believe this certificate at that time.
+/// Checks that peers would accept this certificate at the given time.
 fn check_own(
     roots: &RootCertStore,
     chain: &[CertificateDer<'static>],
@@ -407,7 +408,8 @@ fn check_own(
             NOT_YET_VALID.into()
         } else if fault == Fault::Foreign {
             format!(
-                "it is not of the authority in {CA_FILE} at this node's start: use files of one set"
+                "it was not issued by the CA in {CA_FILE} at this node's start: use files of one \
+                 set"
             )
         } else {
             fault.to_string()
@@ -423,11 +425,11 @@ fn is_server(roots: &RootCertStore, chain: &[CertificateDer<'static>], at: UnixT
     })
 }
 
-/// When others cease to believe this certificate, in seconds since 1970.
+/// When peers stop accepting this chain, in seconds since the Unix epoch.
 fn expiry(roots: &RootCertStore, chain: &[CertificateDer<'static>]) -> Result<u64, Error> {
     let verifier = client_verifier(&Arc::new(roots.clone()), &provider())?;
     let mut at = UnixTime::since_unix_epoch(NEVER);
-    // Checked at the end of one certificate's time, another one of the chain may have ended before.
+    // Check again at each expiry time: another certificate of the chain may expire earlier.
     while let Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
         verifier.verify_client_cert(&chain[0], &chain[1..], at)
         && not_after < at
@@ -437,7 +439,7 @@ fn expiry(roots: &RootCertStore, chain: &[CertificateDer<'static>]) -> Result<u6
     Ok(at.as_secs())
 }
 
-/// What is wrong with a certificate that expires then.
+/// A warning for a certificate that expires at `at`, if that is soon or past.
 fn expiring(at: u64, now: u64) -> Option<String> {
     match at.checked_sub(now) {
         Some(left) if left > SOON.as_secs() => None,
@@ -459,11 +461,11 @@ fn warn_if_open(path: &Path) {
 #[cfg(not(unix))]
 fn warn_if_open(_: &Path) {}
 
-/// The only problem of a file that passes with time.
+/// The only problem with a file that resolves itself over time.
 pub(super) const NOT_YET_VALID: &str = "it is not valid yet: correct this machine's clock";
 const NO_SERVER: &str =
     "lacks the extended key usage serverAuth in its chain, so no node can dial this member";
-/// A certificate that expires within this is told of.
+/// A warning is logged for a certificate that expires within this time.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
 /// How often a warning about keys is repeated.
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
@@ -475,7 +477,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_certificate_is_told_from_two_weeks_before() {
+    fn expiry_warnings_start_two_weeks_ahead() {
         let (day, at) = (DAY.as_secs(), 1_000 * DAY.as_secs());
         assert_eq!(expiring(at, at - 15 * day), None);
         assert_eq!(expiring(at, at - 14 * day).as_deref(), Some("expires in 14 days"));

@@ -1,36 +1,36 @@
-//! Who may talk to this node: mutual TLS for connections, keys for datagrams.
+//! Authentication and encryption: mutual TLS for connections, and shared keys for datagrams.
 //!
-//! A cluster has a certificate authority of its own. It gives each member a certificate that binds
-//! the member's name and the cluster's, and each client one that says that it is a client
-//! ([`Subject`]). A node with [`Keys`] speaks TLS 1.3 only. Both sides of a connection show a
-//! certificate; both check, each at the place named here:
+//! A cluster has its own certificate authority (CA). The CA issues each member a certificate that
+//! binds the member's name and the cluster's name, and each client one that marks it as a client
+//! ([`Subject`]). A node with [`Keys`] uses only TLS 1.3. Both sides of a connection present a
+//! certificate, and both make these checks:
 //!
-//! 1. The certificate is the authority's, it is valid today, and it may be used for this side of a
-//!    connection (`tls`: chain, time, purpose, revocation).
-//! 2. It is for this cluster, and whoever is dialled is a member (`tls`).
-//! 3. Who speaks on the connection is who the certificate names: the handshake of the protocol
-//!    (`Hello`, `Welcome`) says cluster, name and id, and none of them may be another's (the reader
-//!    of a connection, by `Subject::fits`). So a member's certificate makes no other member, and a
-//!    client's makes no member. A client may use either, since a member has all rights anyway.
+//! 1. The certificate was issued by the CA, is currently valid, and may be used for this side of a
+//!    connection (in `tls`: chain, time, purpose, revocation).
+//! 2. The certificate is for this cluster, and a dialled peer is a member (in `tls`).
+//! 3. The cluster, name and id in libring's own handshake (`Hello`, `Welcome`) match the
+//!    certificate (in the connection's reader, by `Subject::fits`). A member therefore cannot
+//!    impersonate another member, and a client cannot act as a member. A client may use either kind
+//!    of certificate, since a member has all permissions anyway.
 //!
-//! With a [`Secret`], each node derives the authority and issues its own certificate.
+//! With a [`Secret`], each node derives the CA and issues its own certificate.
 //!
-//! Until then a connection is a stranger's: strangers are counted (`Limits::strangers`), have as
-//! much time as a handshake may take (`Timers::handshake`, once for TLS and once for the protocol's
-//! own), and as many bytes as a handshake needs.
+//! A connection is unauthenticated until it has passed these checks. Such connections are limited
+//! in number (`Limits::strangers`), in time (`Timers::handshake`, once for TLS and once for
+//! libring's handshake), and to the bytes that a handshake needs.
 //!
-//! Sessions are never resumed: a certificate is checked each time, also one that has expired since.
-//! No part of a key appears in a log, in an error, or in `Debug`.
+//! TLS sessions are never resumed, so every connection checks the certificate, including its
+//! expiry. Key material never appears in log output, errors or `Debug` output.
 //!
-//! A node takes new files from the directory of its keys while it runs (`reload`). A connection
-//! ends when a certificate of its peer's chain is revoked, and carries only what the peer's
-//! [`Right`] allows (`net/access.rs`).
+//! A running node reloads changed files from its key directory (`reload`). A connection is closed
+//! when a certificate in its peer's chain is revoked, and carries only the messages that the peer's
+//! [`Right`] permits.
 //!
 //! # Limits
 //!
-//! - A node knows the revocations that reach its own directory, and no others.
-//! - A connection that is up stays up when its certificates expire; the next one is refused.
-//! - Another authority needs a restart.
+//! - A node knows only the revocations in its own key directory.
+//! - An established connection stays up when its certificates expire. The next one is rejected.
+//! - Changing the CA requires a restart.
 
 pub mod datagram;
 mod fault;

@@ -1,4 +1,4 @@
-//! What is said of connections that do not come about: the first time, and then not each second.
+//! Rate limiting of repeated log messages, such as those about failed connections.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,22 +9,22 @@ use ring_core::ids::MemberId;
 
 use crate::sys::locks::Mutex;
 
-/// Decides what is said. Who is refused comes again every second, and whoever is at the port can
-/// make this node refuse: the same of the same is told once in [`QUIET`], and never more than
-/// [`NOTICES_MAX`] in that time.
+/// A rate limiter for log messages. A rejected peer retries every second, and anything that reaches
+/// the port can cause rejections. Each message about each peer is therefore logged once per
+/// [`QUIET`], and at most [`NOTICES_MAX`] messages are logged in that time.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     said: Mutex<BTreeMap<(NoticeSource, Cow<'static, str>), Notice>>,
 }
 
-/// Of whom something is said.
+/// The peer that a message is about.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum NoticeSource {
-    /// Whoever came from there; none: from nobody knows where.
+    /// The source address of an incoming connection, if known.
     From(Option<IpAddr>),
-    /// Whoever is at an address that was dialled.
+    /// A dialled address.
     At(String),
-    /// A member, by what it says of itself; none: this one.
+    /// A member, by its claimed id. `None` is this node.
     Member(Option<MemberId>),
 }
 
@@ -35,7 +35,8 @@ struct Notice {
 }
 
 impl Notices {
-    /// Whether to tell of this now: none if not, else how often it was not told since the last time.
+    /// Returns `None` to suppress the message, or else the number of repetitions suppressed since
+    /// it was last logged.
     pub(crate) fn admit(
         &self,
         now: Instant,
@@ -63,7 +64,7 @@ impl Notices {
     }
 }
 
-/// The same is not told again before this has passed.
+/// The minimum interval between repetitions of a message.
 pub(super) const QUIET: Duration = Duration::from_secs(60);
-/// So many different things are told in that time.
+/// The maximum number of distinct messages per interval.
 pub(super) const NOTICES_MAX: usize = 64;

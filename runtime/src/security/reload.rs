@@ -1,12 +1,13 @@
-//! A running node follows the directory of its keys.
+//! Reloads a running node's keys from their directory.
 //!
-//! 1. Files count once two looks in a row have shown the same: a copy may be under way. The look
-//!    at a node's start counts at once: its keys may have been read long before.
-//! 2. The revocation list, the certificate with its key, and the keys of datagrams are taken each
-//!    by itself. A bad certificate does not hold up a revocation, nor a new `ca.pem` a renewal.
-//! 3. A file that cannot be used changes nothing. It is tried again when a file changes. A
-//!    certificate that is not valid yet is tried at each look.
-//! 4. Revocations only add up, so an older list brings no certificate back.
+//! 1. Changed files apply once two consecutive polls agree, because a copy may be in progress. The
+//!    poll at startup applies immediately, because the keys may have been read long before.
+//! 2. The revocation list, the certificate with its key, and the datagram keys are reloaded
+//!    independently. A bad certificate does not block a revocation, and a new `ca.pem` does not
+//!    block a renewal.
+//! 3. An unusable file changes nothing, and is retried when any file changes. A certificate that is
+//!    not valid yet is retried at each poll.
+//! 4. Revocations accumulate, so an older list does not reinstate a certificate.
 
 use std::time::{Duration, Instant};
 
@@ -16,8 +17,8 @@ use tokio::time::sleep;
 use super::files::Files;
 use super::keys::{DAY, Keys, KeysError, NOT_YET_VALID};
 
-/// Hands new keys to `take`, and logs what is wrong, for as long as the future is polled. Blocks
-/// for the first look.
+/// Passes new keys to `take` and logs problems, for as long as the future is polled. The first read
+/// of the directory blocks.
 pub(crate) fn follow(keys: Keys, take: impl Fn(&Keys)) -> impl Future<Output = ()> {
     let publish = move |news: Vec<String>, keys: &Keys| {
         if !news.is_empty() {
@@ -36,7 +37,7 @@ pub(crate) fn follow(keys: Keys, take: impl Fn(&Keys)) -> impl Future<Output = (
             sleep(if follower.is_changing { SETTLE } else { LOOK }).await;
             if let Some(dir) = follower.keys.dir() {
                 let dir = dir.to_path_buf();
-                // A disk that hangs must not hold up the sockets.
+                // A hung disk must not block the socket threads.
                 let Ok(files) = spawn_blocking(move || Files::read(&dir)).await else { return };
                 publish(follower.on_files(files), &follower.keys);
             }
@@ -44,7 +45,7 @@ pub(crate) fn follow(keys: Keys, take: impl Fn(&Keys)) -> impl Future<Output = (
     }
 }
 
-/// The keys in use, and what is known of their directory.
+/// The keys in use and the last observed state of their directory.
 pub(super) struct Follower {
     pub(super) keys: Keys,
     seen: Option<Files>,
@@ -57,12 +58,12 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn new(keys: Keys) -> Self {
-        // The node's start has logged it.
+        // This was already logged at startup.
         let (said, said_at) = (keys.notice().into_iter().collect(), Instant::now());
         Self { keys, seen: None, is_changing: false, problems: Vec::new(), said, said_at }
     }
 
-    /// Takes what is new and good, and says what that was.
+    /// Applies new, valid files and returns a description of each change.
     pub(super) fn on_files(&mut self, files: Files) -> Vec<String> {
         let was_changing = self.is_changing;
         self.is_changing = self.seen.as_ref() != Some(&files);
@@ -92,12 +93,12 @@ impl Follower {
         }
     }
 
-    /// What is to be logged now: each warning when it arises, and then daily.
+    /// The warnings to log now. Each is logged when it first arises, and then daily.
     pub(super) fn warnings(&mut self, now: Instant) -> Vec<String> {
         if now.duration_since(self.said_at) >= DAY {
             (self.said, self.said_at) = (Vec::new(), now);
         }
-        let problems = self.problems.iter().map(|e| format!("{e}; this node keeps what it has"));
+        let problems = self.problems.iter().map(|e| format!("{e}; this node keeps its keys"));
         let all: Vec<String> = problems.chain(self.keys.notice()).collect();
         let new = all.iter().filter(|text| !self.said.contains(text)).cloned().collect();
         self.said = all;
@@ -112,8 +113,8 @@ impl Follower {
         let listed = self.keys.parse_list(files.revoked.optional()?)?;
         let all = listed.union(self.keys.revoked());
         if all != listed {
-            let problem = "it is gone, or older than a list before it: copy the authority's again, \
-                           or a restart lets revoked certificates in";
+            let problem = "it is gone, or older than a list before it: copy the CA's again, or a \
+                           restart will admit revoked certificates";
             self.problems.push(files.revoked.wrong(problem));
         }
         if all == *self.keys.revoked() {
@@ -133,7 +134,7 @@ impl Follower {
     }
 
     fn take_datagram(&mut self, files: &Files) -> Result<Option<String>, KeysError> {
-        // Whether datagrams are sealed is decided at the start.
+        // Whether datagrams are sealed is fixed at startup.
         let Some(known) = self.keys.datagram_file() else { return Ok(None) };
         let file = files.datagram.needed()?;
         if file == known {
@@ -146,5 +147,5 @@ impl Follower {
 }
 
 const LOOK: Duration = Duration::from_millis(500);
-/// The time to the next look after one that has shown a change.
+/// The delay until the next poll after one that found a change.
 const SETTLE: Duration = Duration::from_millis(100);

@@ -9,8 +9,8 @@ use webpki::BorrowedCertRevocationList;
 
 use super::issuer::{Issuer, Signed};
 
-/// What the revocation lists of any number of CAs say. A list affects only the certificates that
-/// its own key has signed, and those below them.
+/// The merged revocation lists of any number of CAs. A list affects only the certificates that its
+/// own key has signed, and their descendants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Revoked {
     /// The CAs that have revoked each serial number.
@@ -20,7 +20,7 @@ pub(super) struct Revoked {
 }
 
 impl Revoked {
-    /// Reads revocation lists (RFC 5280, section 5) in PEM. Their dates do not count.
+    /// Parses revocation lists (RFC 5280, section 5) in PEM. Their dates are ignored.
     ///
     /// Each must be signed by one of `anchors`, or by an intermediate below them whose certificate
     /// is in the node's `own` chain or in `pem`.
@@ -63,7 +63,7 @@ impl Revoked {
         chain.iter().any(|certificate| self.contains(certificate))
     }
 
-    /// For a handshake, whose alert then says why it failed.
+    /// Fails with a TLS error for a revoked chain, so that the handshake's alert gives the reason.
     pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,

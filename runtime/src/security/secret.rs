@@ -1,12 +1,12 @@
 //! A shared secret, from which each node derives its own [`Keys`].
 //!
 //! Argon2id (RFC 9106) stretches the secret to 64 bytes, salted with a label and the cluster's
-//! name. The first half is the Ed25519 key of the cluster's authority, the second the key of
-//! datagrams. A node signs a certificate for itself, with a new key at each start. From there on
-//! nothing differs from keys that were read from files.
+//! name. The first half is the Ed25519 key of the cluster's CA, and the second is the datagram key.
+//! At each start, a node generates a new key and signs a certificate for itself. The result is used
+//! like keys that were read from files.
 //!
-//! The derivation and the name of the authority are part of the protocol: nodes that differ in
-//! either cannot connect.
+//! The derivation and the CA's name are part of the protocol: nodes that differ in either cannot
+//! connect.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,12 +29,12 @@ use crate::sys::locks::{Mutex, MutexGuard};
 
 /// A secret that all members and clients of a cluster share, in place of [`Keys`]. Cheap to clone.
 ///
-/// Every holder has all rights. Anyone who can reach a member can test guesses offline, so use a
-/// long random value, such as the output of `openssl rand -hex 32`.
+/// Every holder has all permissions. Anyone who can reach a member can test guesses offline, so use
+/// a long random value, such as the output of `openssl rand -hex 32`.
 #[derive(Clone)]
 pub struct Secret(Arc<[u8]>);
 
-/// What all nodes of a cluster derive from its secret.
+/// The key material that all nodes of a cluster derive from its secret.
 #[derive(Clone, Copy)]
 struct Derived {
     authority_seed: [u8; 32],
@@ -47,11 +47,11 @@ type Cache = VecDeque<(Secret, String, Derived)>;
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 impl Secret {
-    /// The longest secret, in bytes.
+    /// The maximum length of a secret, in bytes.
     pub const BYTES_MAX: usize = 4096;
 
-    /// Takes any bytes. A leading UTF-8 byte order mark and trailing CR and LF are not part of the
-    /// secret, so the contents of a file and the same text in a variable agree.
+    /// Creates a secret from any bytes. A leading UTF-8 byte order mark and trailing CR and LF are
+    /// removed, so a file and a variable with the same text give the same secret.
     ///
     /// # Errors
     /// The secret is empty, or longer than [`Secret::BYTES_MAX`].
@@ -145,7 +145,7 @@ impl Derived {
     }
 }
 
-/// A certificate that is valid whatever a clock says. An expiry would protect nothing, since a
+/// Parameters for a certificate that is valid at any time. An expiry would protect nothing, since a
 /// holder of the secret can issue another certificate.
 fn timeless(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();

@@ -1,4 +1,4 @@
-//! Whom a certificate names.
+//! The identity in a certificate.
 
 use std::fmt;
 
@@ -7,44 +7,44 @@ use ring_core::wire::message::Identity;
 
 use super::fault::Fault;
 
-/// Whom a certificate names: a URI among its alternative names, `ring://CLUSTER/member/NAME` or
-/// `ring://CLUSTER/client/NAME`. In both names each byte that is not one of `A-Z a-z 0-9 - . _ ~`
-/// is written as `%XX` (RFC 3986, 2.1).
+/// The identity in a certificate: a URI among its subject alternative names, either
+/// `ring://CLUSTER/member/NAME` or `ring://CLUSTER/client/NAME`. In both names, every byte other
+/// than `A-Z a-z 0-9 - . _ ~` is percent-encoded (RFC 3986, section 2.1).
 ///
-/// The URI of a client with a limited [`Right`] ends in `/read` or `/write`. Release 0.1.0 knows no
-/// rights, finds no subject in such a certificate, and refuses it.
+/// The URI of a client with a limited [`Right`] ends in `/read` or `/write`. Release 0.1.0 has no
+/// permissions, finds no subject in such a certificate, and rejects it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// Name of the cluster.
+    /// The cluster's name.
     pub cluster: String,
-    /// What it may be there.
+    /// The role in that cluster.
     pub role: Role,
-    /// Its name.
+    /// The member's or client's name.
     pub name: String,
 }
 
-/// What the owner of a certificate may be.
+/// The role that a certificate grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// The member of that name and no other member, or a client.
+    /// The member with this name. The certificate may also be used by a client.
     Member,
     /// A client, under any name.
     Client,
 }
 
-/// A certificate does not name one member or client of one cluster.
+/// Why a certificate does not name exactly one member or client of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubjectError {
-    /// It is no certificate.
+    /// The bytes are not a certificate.
     Malformed,
-    /// It names none.
+    /// The certificate has no subject.
     None,
-    /// It names several.
+    /// The certificate has several subjects.
     Several,
 }
 
 impl Role {
-    /// As it is written in a subject.
+    /// The role as it appears in a subject's URI.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ impl Role {
 }
 
 impl Subject {
-    /// Whom a certificate (DER) names. Says nothing about whether it can be believed.
+    /// Extracts the subject of a DER certificate, without verifying the certificate.
     ///
     /// # Errors
     /// See [`SubjectError`].
@@ -63,7 +63,8 @@ impl Subject {
         Self::with_right(der).map(|(subject, _)| subject)
     }
 
-    /// As [`Subject::of_certificate`], with what the certificate allows.
+    /// Like [`Subject::of_certificate`], but also returns the permission that the certificate
+    /// grants.
     ///
     /// # Errors
     /// See [`SubjectError`].
@@ -79,7 +80,7 @@ impl Subject {
         }
     }
 
-    /// Reads the URI; none if it is another kind of URI.
+    /// Parses a subject's URI. Returns `None` for any other URI.
     #[must_use]
     pub fn parse(uri: &str) -> Option<Self> {
         Self::parse_with_right(uri).map(|(subject, _)| subject)
@@ -101,14 +102,15 @@ impl Subject {
         Some((Self { cluster, role, name }, right))
     }
 
-    /// The URI.
+    /// Formats the subject as a URI.
     #[must_use]
     pub fn to_uri(&self) -> String {
         let (cluster, name) = (encode(&self.cluster), encode(&self.name));
         format!("{SCHEME}{cluster}/{}/{name}", self.role.as_str())
     }
 
-    /// The URI with a client's right. A member has all rights, whatever `right` says.
+    /// Formats the URI with a client's permission. `right` is ignored for a member, which has all
+    /// permissions.
     #[must_use]
     pub fn to_uri_with(&self, right: Right) -> String {
         match (self.role, right) {
@@ -117,14 +119,14 @@ impl Subject {
         }
     }
 
-    /// Whether the owner of the certificate may introduce itself like this. Looks at cluster, role
-    /// and name. Which id belongs to a member's name is in the genesis: core checks that on a member
-    /// (`Judge`), the reader of a connection on a client.
+    /// Checks the cluster, role and name of a claimed identity against the certificate. The genesis
+    /// maps a member's name to its id; that is checked by core on a member (`Judge`), and by the
+    /// connection's reader on a client.
     ///
-    /// Any certificate may be a client's, but a peer that was `dialled` must be a member.
+    /// A client may use any certificate, but a peer that was `dialled` must be a member.
     ///
     /// # Errors
-    /// What does not fit.
+    /// The identity does not match the certificate.
     pub(crate) fn fits(&self, who: &Identity, dialled: bool) -> Result<(), Fault> {
         let role = if who.member.is_client() { Role::Client } else { Role::Member };
         let role_fits = match role {

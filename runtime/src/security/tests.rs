@@ -24,7 +24,7 @@ use super::*;
 use crate::backup::{BackupError, Control};
 use crate::{Data, Error, Event, Node, Offset, Options, Range, Request, Response};
 
-/// An authority, and the directory of one node.
+/// A CA, and the key directory of one node.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     dir: TempDir,
@@ -88,7 +88,7 @@ impl Authority {
         Follower::new(Keys::read(&self.dir).unwrap())
     }
 
-    /// Checks all that is logged about files that have changed.
+    /// Checks all log output about changed files.
     #[track_caller]
     fn logs(&self, follower: &mut Follower, expected: &[&str]) {
         let mut look = || {
@@ -113,7 +113,7 @@ impl Authority {
             .unwrap()
     }
 
-    /// Hands a list to a running member.
+    /// Gives a running member a revocation list.
     fn revoke(&self, member: &Node, serials: &[u64]) {
         let keys = member.inner.shared.options.keys.as_ref().unwrap();
         let list = keys.parse_list(Some(self.list(serials).as_bytes())).unwrap();
@@ -145,7 +145,7 @@ struct Wire {
 }
 
 impl Wire {
-    /// Dials, and is let in.
+    /// Dials a node and completes the handshake.
     async fn greet(to: &Node, keys: &Keys, member: MemberId) -> Self {
         let mut wire = Self::say_hello(to, keys, member).await;
         assert!(matches!(wire.next().await, Message::Welcome(_)));
@@ -182,7 +182,7 @@ impl Wire {
 
     async fn until_closed(&mut self) {
         let mut rest = Vec::new();
-        // The member closes without TLS's own notice, which is an error here.
+        // The member closes without a TLS `close_notify`, which is an error here.
         let _: std::io::Result<usize> = self.secured.stream.read_to_end(&mut rest).await;
     }
 
@@ -207,13 +207,13 @@ fn bad_files_never_replace_good_ones() {
         ((certificate.clone(), String::new()), "holds no private key"),
         ((certificate.clone(), authority.pair("member/a", 201).1), "cannot be used together"),
         (authority.pair("member/b", 202), "it is for member \"b\""),
-        (other.pair("member/a", 203), "not of the authority"),
+        (other.pair("member/a", 203), "not issued by the CA"),
     ] {
         authority.put(&pair);
         authority.logs(follower, &[problem]);
     }
     authority.write(CA_FILE, &other.issuer.pem());
-    authority.logs(follower, &["an authority, which needs a restart"]);
+    authority.logs(follower, &["a CA, which needs a restart"]);
     fs::remove_file(authority.path(CA_FILE)).unwrap();
     authority.write(DATAGRAM_FILE, "seal 1 ab");
     authority.write(REVOKED_FILE, &authority.list(&[7]));
@@ -296,7 +296,7 @@ fn a_writer_reaches_neither_the_registry_nor_the_answers_of_members() {
 }
 
 #[tokio::test]
-async fn each_right_is_refused_what_it_may_not_do() {
+async fn calls_beyond_a_permission_are_denied() {
     let authority = Authority::new();
     let member = authority.member().await;
     member.topic("t").commit("log").await.unwrap();
@@ -342,7 +342,7 @@ async fn each_right_is_refused_what_it_may_not_do() {
 }
 
 #[tokio::test]
-async fn a_member_drops_what_a_client_has_not_checked() {
+async fn a_member_drops_forbidden_calls_of_an_unchecked_client() {
     let authority = Authority::new();
     let member = authority.member().await;
     let (id, mut events) = (member.whoami(), member.events());
@@ -435,7 +435,7 @@ async fn a_connected_client_keeps_its_id_from_other_names() {
     };
     assert_eq!(what, "uses the id of another client");
 
-    // The same name reconnects while its old connection is up, also with a lowered right.
+    // The same name reconnects while its old connection is up, even with a lowered permission.
     Wire::greet(&member, &authority.keys("client/x/read"), id).await;
 }
 

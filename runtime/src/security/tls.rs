@@ -1,4 +1,4 @@
-//! TLS of a connection: both sides show a certificate, or there is no connection.
+//! Mutual TLS. Both sides of a connection must present a certificate.
 
 use std::io;
 use std::net::IpAddr;
@@ -31,13 +31,13 @@ pub(super) struct Tls {
     connector: TlsConnector,
 }
 
-/// A connection whose other side has shown whom its certificate names.
+/// A connection with an authenticated peer.
 pub(crate) struct Secured<S> {
     pub(crate) stream: TlsStream<Metered<S>>,
     pub(crate) proof: Proof,
 }
 
-/// The certificate that the other side has shown, and what it says.
+/// The peer's certificate chain, with its subject and permission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Proof {
     pub(crate) subject: Subject,
@@ -46,10 +46,9 @@ pub(crate) struct Proof {
     pub(super) chain: Vec<CertificateDer<'static>>,
 }
 
-/// A handshake that failed, with the socket: the alert that tells the other side why may not have
-/// been read yet.
+/// A failed handshake. It keeps the socket open, because the peer may not have read the alert yet.
 pub(crate) struct Failed<S> {
-    /// None: the socket failed.
+    /// `None` for a socket error.
     pub(crate) fault: Option<Fault>,
     /// Whether the other side had sent anything.
     pub(crate) heard: bool,
@@ -59,7 +58,7 @@ pub(crate) struct Failed<S> {
 
 impl Tls {
     /// # Errors
-    /// The authority, the certificate or the key cannot be used, or do not belong together.
+    /// The CA, the certificate or the key is unusable, or they do not match.
     pub(super) fn new(
         authority: &RootCertStore,
         chain: &[CertificateDer<'static>],
@@ -86,7 +85,7 @@ impl Tls {
             .with_protocol_versions(VERSIONS)?
             .with_client_cert_verifier(Arc::new(callers))
             .with_single_cert(chain.to_vec(), key.clone_key())?;
-        // A resumed session would not look at the certificate again.
+        // A resumed session would skip the certificate check.
         server.send_tls13_tickets = 0;
 
         let mut client = ClientConfig::builder_with_provider(provider)
@@ -95,7 +94,7 @@ impl Tls {
             .with_custom_certificate_verifier(Arc::new(peers))
             .with_client_auth_cert(chain.to_vec(), key.clone_key())?;
         client.resumption = Resumption::disabled();
-        // Members are known by the name of the cluster and their own, not by that of a host.
+        // Members are identified by cluster and member name, not by host name.
         client.enable_sni = false;
         Ok(Self {
             acceptor: TlsAcceptor::from(Arc::new(server)),
@@ -115,7 +114,7 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        // Never sent, and not looked at: see `MembersOnly`.
+        // The name is neither sent nor checked: see `MembersOnly`.
         let name = ServerName::IpAddress(IpAddr::from([0; 16]).into());
         let dialling = self.connector.connect(name, Metered::new(socket)).into_fallible();
         finish(dialling.await.map(TlsStream::from))
@@ -128,7 +127,7 @@ fn finish<S>(
     let failed = |error: io::Error, heard, socket| {
         let cut = matches!(
             error.kind(),
-            // A socket that is closed with bytes unread says no more than that.
+            // Closing a socket with unread bytes causes a reset instead of an EOF.
             io::ErrorKind::UnexpectedEof
                 | io::ErrorKind::ConnectionReset
                 | io::ErrorKind::ConnectionAborted
@@ -158,7 +157,7 @@ fn finish<S>(
     }
 }
 
-/// A socket that gives up after so many bytes, until the other side is known.
+/// A socket that limits the bytes read until the peer is authenticated.
 pub(crate) struct Metered<S> {
     socket: S,
     left: Option<usize>,
@@ -223,8 +222,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
     }
 }
 
-/// What a dialler accepts: a certificate of the authority for a member of this cluster. Which
-/// member it is, the `Welcome` says, and [`Subject::fits`] checks.
+/// The dialler's verifier. It accepts the CA's certificates for members of this cluster.
+/// [`Subject::fits`] later checks the member's identity against the `Welcome`.
 #[derive(Debug)]
 struct MembersOnly {
     authority: Arc<RootCertStore>,
@@ -248,7 +247,7 @@ impl ServerCertVerifier for MembersOnly {
         let chain = intermediates;
         verify_server_cert_signed_by_trust_anchor(&parsed, authority, chain, now, algorithms)
             .map_err(|error| match (subject.role, &error) {
-                // It may not be used by a server: true, and not the whole truth.
+                // "Not valid for a server" is true, but the real cause is the client role.
                 (Role::Client, Error::InvalidCertificate(problem)) if is_purpose(problem) => {
                     Fault::NotAMember { certificate: subject.clone() }.into_certificate_error()
                 }
@@ -284,8 +283,8 @@ impl ServerCertVerifier for MembersOnly {
     }
 }
 
-/// What a member accepts: a certificate of the authority for this cluster. Who it is, the `Hello`
-/// says, and [`Subject::fits`] checks.
+/// The acceptor's verifier. It accepts the CA's certificates for this cluster. [`Subject::fits`]
+/// later checks the peer's identity against the `Hello`.
 #[derive(Debug)]
 struct Callers {
     chain: Arc<dyn ClientCertVerifier>,
@@ -295,8 +294,8 @@ struct Callers {
 
 impl ClientCertVerifier for Callers {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // Named authorities would make a foreign caller show no certificate at all, and then nobody
-        // could tell it what is wrong.
+        // With CA hints, a foreign peer would present no certificate at all, and the error could
+        // not name the real cause.
         &[]
     }
 
@@ -335,7 +334,7 @@ impl ClientCertVerifier for Callers {
     }
 }
 
-/// Whom a certificate names, if that is somebody of this cluster.
+/// The certificate's subject. Fails if it belongs to another cluster.
 fn subject(certificate: &CertificateDer<'_>, cluster: &str) -> Result<Subject, Error> {
     let subject = Subject::of_certificate(certificate)
         .map_err(|error| Fault::of_subject(error).into_certificate_error())?;
@@ -357,7 +356,7 @@ fn only_tls13() -> Error {
     Error::General("only TLS 1.3 is spoken".into())
 }
 
-/// Checks chains of those who dial; also a node's own.
+/// Builds the verifier for the chains of dialling peers, and for the node's own chain.
 pub(super) fn client_verifier(
     authority: &Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
@@ -367,12 +366,12 @@ pub(super) fn client_verifier(
         .map_err(|error| Error::General(error.to_string()))
 }
 
-/// The cryptography: aws-lc-rs, named here and nowhere taken from the process.
+/// The cryptography provider: always aws-lc-rs, never the process default.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 const VERSIONS: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
-/// Most bytes of one side of a handshake: keys, a certificate with a chain, a signature, with room.
-/// What already follows the handshake in the same read counts too.
+/// The maximum bytes of one side of a handshake: keys, a certificate chain and a signature, with a
+/// margin. Data that follows the handshake in the same read also counts.
 const HANDSHAKE_BYTES_MAX: usize = 32 << 10;

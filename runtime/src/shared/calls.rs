@@ -1,4 +1,4 @@
-//! Calls in flight: each ends once, with an answer, at its deadline, or with the node.
+//! Calls in flight. Each ends exactly once: with a result, at its deadline, or when the node stops.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -25,75 +25,75 @@ use crate::sys::coop::on_any_executor;
 use crate::sys::locks::Mutex;
 use crate::sys::mailbox::Closed;
 
-/// The calls of one node on partitions, and the way of new ones to core.
+/// One node's table of calls in flight, and the submission of new calls to core.
 pub(crate) struct Calls {
     inbox: Arc<Inbox>,
     clock: Clock,
-    /// Most calls at once, also those that nobody waits for.
+    /// The maximum number of calls in flight, including abandoned ones.
     calls_max: usize,
-    /// Most bytes of keys and values in them.
+    /// The maximum total size of their keys and values.
     bytes_max: usize,
     table: Mutex<Table>,
-    /// Whether a call was made with which the node may hold something that others wait for.
+    /// Whether any call may have acquired a lease or a claim.
     holds: AtomicBool,
-    /// Counts the turns that have answered calls. Written under the lock of `table`.
+    /// The number of turns that have completed calls. Written under the lock of `table`.
     rounds: AtomicU64,
 }
 
-/// A call's end.
+/// The result of a call.
 pub(crate) type Answer = Result<Reply, Error>;
 
-/// Told how a call ended. It runs on the thread that runs core, and must not hold that up. No lock
-/// is held but core's seat, on which only core's own thread blocks.
+/// A callback for the result of a call. It runs on the thread that runs core, and must not block.
+/// Only the core lock is held, and only the core thread ever blocks on that.
 pub(crate) type Completion = Box<dyn FnOnce(RequestId, Answer) + Send>;
 
 #[derive(Default)]
 struct Table {
     waiting: HashMap<RequestId, Waiting>,
-    /// In all that wait.
+    /// The total size of the waiting calls.
     bytes: usize,
-    /// How many of them are of a common kind that is answered after one round trip.
+    /// The number of waiting calls of a common kind that completes in one round trip.
     quick: usize,
     last: RequestId,
-    /// Ended since the start: with an answer, and with an error.
+    /// The numbers of calls that have succeeded and failed since startup.
     answered: u64,
     failed: u64,
-    /// Set when no more calls are taken.
+    /// Set once no more calls are accepted.
     ended: Option<Error>,
 }
 
 struct Waiting {
-    /// None: nobody waits any more, but core still works on it, and its place stays taken.
+    /// `None` if the caller abandoned the call. It counts towards the limits until core ends it.
     answer: Option<Completion>,
     operation: Operation,
     write: bool,
-    /// What ends the call inside core when it is abandoned.
+    /// Builds the action that cancels the call in core if it is abandoned.
     cancel: Option<fn(RequestId) -> Action>,
     quick: bool,
     bytes: usize,
-    /// When to give up if core's thread does not answer.
+    /// When the call times out if the core thread does not end it.
     guard: Instant,
 }
 
-/// The other calls that are under way when one begins.
+/// The other calls in flight when a call starts.
 #[derive(Clone, Copy)]
 enum Concurrency {
     None,
     Some,
-    /// An answer will soon cause a turn, even if the new call's task is not polled again.
+    /// A response will soon cause a turn, even if the new call's task is not polled again.
     Quick,
 }
 
-/// Numbers about calls on partitions.
+/// Counters of calls on partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct CallCounts {
-    /// Under way...
+    /// Calls in flight.
     pub open: u64,
-    /// ... and the bytes of keys and values in them.
+    /// The total size of the keys and values of the calls in flight, in bytes.
     pub open_bytes: u64,
-    /// Answered.
+    /// Calls that received a response.
     pub answered: u64,
-    /// Ended with an error: refused, late, or of unknown outcome.
+    /// Calls that failed: rejected, timed out, or with an unknown outcome.
     pub failed: u64,
 }
 
@@ -111,8 +111,8 @@ impl Calls {
         }
     }
 
-    /// Begins a call. Its answer comes to the receiver; to drop that forgets the answer, not the
-    /// call.
+    /// Starts a call and returns the receiver for its result. Dropping the receiver does not cancel
+    /// the call.
     pub(crate) fn call(
         &self,
         partition: &str,
@@ -124,7 +124,7 @@ impl Calls {
         Ok(receiver)
     }
 
-    /// Makes a call and waits for its answer.
+    /// Makes a call and waits for its result.
     pub(crate) async fn ask(
         &self,
         partition: &str,
@@ -134,16 +134,16 @@ impl Calls {
         let (done, mut answer) = completion();
         let rounds = self.rounds.load(Ordering::Relaxed);
         let deferred = match self.enter(partition, action, deadline, done)? {
-            // The callers that one turn has answered call again together.
+            // Callers that one turn has completed tend to call again together, so batch them.
             (_, item, Concurrency::Quick) => self.inbox.put_deferred(item, 0).ok(),
             (_, item, concurrency) => {
                 self.hand_over(item, concurrency);
                 None
             }
         };
-        // A task that blocks on this future is not woken by the yield in `Deferred::turn`. It
-        // relies on the turn that answers the other call, and is woken by its own answer. If that
-        // turn may be over, `deferred` is dropped, which wakes core's thread.
+        // The yield in `Deferred::turn` does not wake a task that blocks on this future. Such a
+        // task relies on the turn that completes the other call, and is woken by its own result. If
+        // that turn may already be over, drop `deferred`, which wakes the core thread.
         let deferred = deferred.filter(|_| self.rounds.load(Ordering::Relaxed) == rounds);
         let mut is_deferred = deferred.is_some();
         let mut turn = pin!(async {
@@ -158,8 +158,8 @@ impl Calls {
         on_any_executor(answer).await.unwrap_or(Err(Refused::Halted.into()))
     }
 
-    /// As `call`, for an answer that is told to `answer`, exactly once. After an error it is never
-    /// told.
+    /// Like `call`, but passes the result to `answer`, exactly once. If this returns an error,
+    /// `answer` is never called.
     pub(crate) fn begin(
         &self,
         partition: &str,
@@ -172,17 +172,17 @@ impl Calls {
         Ok(request)
     }
 
-    /// A call that is alone has none to share a turn with. Others wait for core's thread, and
-    /// share its turns.
+    /// Runs a lone call on the caller's thread. Concurrent calls are queued for the core thread,
+    /// which batches them.
     fn hand_over(&self, item: Item, concurrency: Concurrency) {
-        // When the node has just ended its last act is to answer all calls, this one too.
+        // If the node has just stopped, its last step fails all calls, including this one.
         let _: Result<(), Closed> = match concurrency {
             Concurrency::None => self.inbox.put_here(item, 0),
             Concurrency::Some | Concurrency::Quick => self.inbox.put(item, 0),
         };
     }
 
-    /// Gives a call its place in the table.
+    /// Adds a call to the table.
     fn enter(
         &self,
         partition: &str,
@@ -202,7 +202,7 @@ impl Calls {
         );
         let times = if action.frees() { 2 } else { 1 };
         if bytes > self.bytes_max {
-            bytes = 0; // Core refuses it and says which part of it is too long.
+            bytes = 0; // Core rejects it and names the part that is too long.
         }
         let operation = Operation::of(partition, &action);
         let mut table = self.table.lock();
@@ -236,13 +236,13 @@ impl Calls {
         Ok((request, Item::Call { request, call }, concurrency))
     }
 
-    /// Whether the node may hold something that others wait for.
+    /// Whether the node may hold a lease or a claim.
     pub(crate) fn may_hold(&self) -> bool {
         self.holds.load(Ordering::Relaxed)
     }
 
-    /// Gives back everything that the node holds, so that nobody has to wait for its leases to end.
-    /// Blocks for a moment, longer where no majority can be reached.
+    /// Releases all of the node's leases and claims, so that waiters need not wait for their
+    /// expiry. Blocks briefly, or longer if no majority is reachable.
     pub(crate) fn release_all(&self) {
         if !self.may_hold() {
             return;
@@ -259,8 +259,8 @@ impl Calls {
         let _: Result<(), mpsc::RecvTimeoutError> = given.recv_timeout(RELEASE_TIMEOUT * 2);
     }
 
-    /// Nobody waits for a call any more: ends it for its caller, not for core. None: it has ended.
-    /// Its completion is handed back, with whether the call is a write.
+    /// Detaches the caller from a call that core still runs. Returns the completion and whether the
+    /// call is a write, or `None` if the call has ended.
     pub(crate) fn abandon(&self, request: RequestId) -> Option<(Completion, bool)> {
         let mut table = self.table.lock();
         let waiting = table.waiting.get_mut(&request)?;
@@ -272,7 +272,7 @@ impl Calls {
         Some((answer, write))
     }
 
-    /// An answer has reached nobody: a claim in it is given back.
+    /// Releases the claim, if any, in a result that reached no caller.
     pub(crate) fn on_unheard(&self, answer: &Answer) {
         if let Ok(Reply::Claimed(Some(claimed))) = answer {
             self.return_claim(&claimed.token);
@@ -287,12 +287,12 @@ impl Calls {
         );
     }
 
-    /// A call for which nobody waits. What it ends would also end by its time-out.
+    /// Makes a best-effort call. If it fails, a timeout has the same effect.
     pub(crate) fn submit_detached(&self, topic: &str, action: TopicAction) {
         drop(self.begin(topic, Action::Topic(action), DETACHED_TIMEOUT, Box::new(|_, _| ())));
     }
 
-    /// Answers calls, and leaves `answers` empty. Returns the failures that are to be logged.
+    /// Completes calls and leaves `answers` empty. Returns the failures to log.
     pub(crate) fn answer(&self, answers: &mut Vec<(RequestId, Answer)>) -> Vec<(Operation, Error)> {
         let mut failures = Vec::new();
         if answers.is_empty() {
@@ -335,7 +335,7 @@ impl Calls {
         }
     }
 
-    /// Fails the calls that core's thread should have answered long ago: it must be stuck.
+    /// Fails overdue calls, which mean that the core thread is stuck.
     pub(crate) fn fail_overdue(&self) {
         let now = self.clock.instant();
         let mut table = self.table.lock();
@@ -348,7 +348,7 @@ impl Calls {
         }
         drop(table);
         if !late.is_empty() {
-            tracing::error!(calls = late.len(), "the core thread does not answer: calls given up");
+            tracing::error!(calls = late.len(), "the core thread does not answer: calls cancelled");
         }
         for (request, Waiting { answer, write, .. }) in late {
             let failure = if write { Failure::OutcomeUnknown } else { Failure::Deadline };
@@ -358,7 +358,7 @@ impl Calls {
         }
     }
 
-    /// Ends all calls, and every one to come with `later`.
+    /// Ends all calls in flight, and rejects future calls with `later`.
     pub(crate) fn end(&self, later: Error) {
         let mut table = self.table.lock();
         table.ended.get_or_insert(later);
@@ -375,7 +375,7 @@ impl Calls {
     }
 }
 
-/// The error that an answer is to its caller, if that is logged.
+/// The error that the caller sees for this result, if it is to be logged.
 fn error_in(answer: &Answer) -> Option<Error> {
     let error = match answer {
         Err(error) => error.clone(),
@@ -397,24 +397,24 @@ fn cancel_of(action: &Action) -> Option<fn(RequestId) -> Action> {
     }
 }
 
-/// A completion that tells a receiver.
+/// A completion that sends the result to a receiver.
 fn completion() -> (Completion, oneshot::Receiver<Answer>) {
     let (answer, receiver) = oneshot::channel();
     (Box::new(move |_, result| drop(answer.send(result))), receiver)
 }
 
-/// Each action has its own kind of reply. Another one is a defect of ours, or of the member that
-/// was asked.
+/// Fails a call whose reply is of the wrong kind, which is a bug in this node or the queried
+/// member.
 pub(crate) fn wrong<T>(reply: &Reply) -> Result<T, Error> {
     tracing::error!(?reply, "a call got a reply of the wrong kind");
     Err(Failure::Malformed.into())
 }
 
-/// How long a call is tried for which nobody waits.
+/// The deadline of a best-effort call.
 const DETACHED_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node that closes tries to give back what it holds.
+/// How long a closing node tries to release its leases and claims.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long after a call's deadline core's thread is taken to be stuck.
+/// How long after a call's deadline the core thread is considered stuck.
 const GUARD: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 //! A client chooses its own id, and core replaces an older connection of an id with a newer one.
 //! Without the binding, any client could keep another one disconnected until its leases expire.
 //!
-//! A certificate with a greater right may take a bound id. Otherwise a reader that connects first,
-//! for example after the member has restarted, would lock the writer out.
+//! A certificate with a higher permission may take a bound id. Otherwise a reader that connects
+//! first, for example after the member has restarted, would lock the writer out.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ use crate::net::stream::Peer;
 use crate::security::{Right, Subject};
 use crate::sys::locks::Mutex;
 
-/// The subject and right in the certificate of each client connection.
+/// The subject and permission in the certificate of each client connection.
 #[derive(Debug, Default)]
 pub(crate) struct ClientIds(Mutex<BTreeMap<(MemberId, ConnId), (Subject, Right)>>);
 
@@ -33,7 +33,8 @@ impl<'a> Binding<'a> {
         Self { shared, conn, id: None }
     }
 
-    /// Binds the id in a client's hello. False: the id is not this client's, which is reported.
+    /// Binds the id in a client's `Hello`. Reports a fault and returns false if another client has
+    /// the id.
     pub(crate) fn admits(&mut self, peer: &Peer, message: &Message) -> bool {
         let (Message::Hello(hello), Some(proof)) = (message, &peer.proof) else { return true };
         let id = hello.who.member;

@@ -1,4 +1,4 @@
-//! Events: each is logged, told to the application, and changes what the node shows.
+//! Events. Each is logged, delivered to the application, and applied to the node's cached view.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,22 +20,22 @@ use crate::security::{NoticeSource, Notices};
 use crate::sys::coop::on_any_executor;
 use crate::sys::locks::{Mutex, MutexGuard};
 
-/// Tells events, and keeps what the node shows because of them.
+/// Publishes events and maintains the view of the cluster that they imply.
 pub(crate) struct Publisher {
-    /// None: the node has ended, and nothing follows.
+    /// `None` once the node has stopped and no event can follow.
     listeners: Mutex<Option<broadcast::Sender<Event>>>,
-    /// Keeps the log from saying the same again and again.
+    /// Suppresses repeated log output.
     notices: Notices,
     phase: watch::Sender<Phase>,
-    /// Known when the node is up.
+    /// Set when the node is up.
     genesis: OnceLock<Genesis>,
-    /// The newest directory.
+    /// The latest registry table.
     table: Mutex<Option<Arc<Table>>>,
-    /// The number of replicas, if it has changed since the genesis.
+    /// The replication factor, if it has changed since the genesis.
     replication: Mutex<Option<u32>>,
-    /// Who owns which keys.
+    /// The current hash ring.
     placement: Mutex<Arc<Placement>>,
-    /// What is thought of the other members.
+    /// The failure detector's view of the other members.
     peers: Mutex<BTreeMap<MemberId, Peer>>,
     /// The members and clients to which the node is connected.
     connected: Mutex<BTreeSet<MemberId>>,
@@ -45,10 +45,10 @@ pub(crate) struct Publisher {
     pub(crate) held: leases::Table,
 }
 
-/// How far a node has come.
+/// The lifecycle phase of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// It is not up yet; a peer may have refused it.
+    /// Not yet up. `refused` is the reason for a peer's rejection, if any.
     Opening {
         refused: Option<String>,
     },
@@ -74,12 +74,12 @@ impl Publisher {
         }
     }
 
-    /// What happens from now on; none: the node has ended.
+    /// Subscribes to future events. Returns `None` if the node has stopped.
     pub(crate) fn subscribe(&self) -> Option<broadcast::Receiver<Event>> {
         self.listeners.lock().as_ref().map(broadcast::Sender::subscribe)
     }
 
-    /// Logs what happened and tells it. Only for the node's own threads.
+    /// Logs and publishes an event. Only the node's own threads may call this.
     pub(crate) fn report(&self, event: Event) {
         if self.is_news(&event) {
             self.log(&event);
@@ -87,12 +87,11 @@ impl Publisher {
         self.emit(event);
     }
 
-    /// Logs what happened.
     pub(crate) fn log(&self, event: &Event) {
         log_event(event, |member| self.name_of(member));
     }
 
-    /// Whether the log is to say it: not of what is told again and again.
+    /// Whether to log the event. Repeated rejections and faults are suppressed.
     pub(crate) fn is_news(&self, event: &Event) -> bool {
         let (source, what) = if let Event::ChangeRefused { reason } = event {
             (None, reason.to_string())
@@ -106,8 +105,8 @@ impl Publisher {
         self.notice(NoticeSource::Member(source), what).is_some()
     }
 
-    /// Whether the log is to say this of somebody now. None if not, else how often it was not said
-    /// since the last time.
+    /// Rate-limits a message about a peer. Returns `None` to suppress it, or else the number of
+    /// repetitions suppressed since it was last logged.
     pub(crate) fn notice(
         &self,
         source: NoticeSource,
@@ -116,14 +115,14 @@ impl Publisher {
         self.notices.admit(Instant::now(), source, what)
     }
 
-    /// What a member is called, as far as this node knows.
+    /// A member's name, or its id if the name is unknown.
     fn name_of(&self, member: MemberId) -> String {
         let table = self.table.lock().clone();
         let registered = table.as_ref().and_then(|table| table.member(member));
         registered.map_or_else(|| member.to_string(), |registered| registered.name.clone())
     }
 
-    /// Tells the application what happened, and notes what the node shows from now on.
+    /// Updates the cached view and delivers the event to the application.
     pub(crate) fn emit(&self, event: Event) {
         match &event {
             Event::Up { genesis } => {
@@ -131,7 +130,7 @@ impl Publisher {
                 self.advance(Phase::Up);
             }
             Event::DirectoryChanged { table } => {
-                // Nobody asks about those whom it does not have any more.
+                // Forget members that are no longer registered.
                 self.peers.lock().retain(|id, _| table.member(*id).is_some());
                 *self.table.lock() = Some(Arc::new((**table).clone()));
             }
@@ -147,7 +146,7 @@ impl Publisher {
                 self.connected.lock().remove(member);
             }
             Event::LeaseRenewed { holder, token, until } => {
-                // Nobody but the holder counts it.
+                // Renewals concern only the holder and are not published.
                 return self.held.renew(holder, *token, *until);
             }
             Event::LeaseLost { holder, token, .. } => self.held.lose(holder, *token),
@@ -169,11 +168,12 @@ impl Publisher {
             | Event::PeerFault { .. } => {}
         }
         if let Some(listeners) = &*self.listeners.lock() {
-            let _ = listeners.send(event); // It is nobody's fault that nobody listens.
+            let _ = listeners.send(event); // Fails only if there is no subscriber.
         }
     }
 
-    /// The node has ended, which is told. Listeners hear no end before [`Publisher::close`].
+    /// Reports that the node has halted or closed. Event streams stay open until
+    /// [`Publisher::close`].
     pub(crate) fn end(&self, halt: Option<Halt>) {
         match halt {
             Some(halt) => {
@@ -187,7 +187,7 @@ impl Publisher {
         }
     }
 
-    /// Nothing follows.
+    /// Marks all leases as lost and ends the event streams.
     pub(crate) fn close(&self) {
         self.held.lose_all();
         self.listeners.lock().take();
@@ -225,23 +225,23 @@ impl Publisher {
         self.phase.subscribe()
     }
 
-    /// Resolves when the node has ended.
+    /// Resolves when the node has halted or closed.
     pub(crate) async fn is_over(&self) {
         let mut phase = self.phase();
         let over = |phase: &Phase| match phase {
             Phase::Opening { .. } | Phase::Up => false,
             Phase::Halted(_) | Phase::Closed => true,
         };
-        // The sender is in this very struct: it is not gone.
+        // Cannot fail: `self` owns the sender.
         let _: Result<_, watch::error::RecvError> = phase.wait_for(over).await;
     }
 
-    /// A peer that was dialled and this node do not get together: what to say if it never gets up.
+    /// Records why a dialled peer rejected this node, for the error if the node never comes up.
     pub(crate) fn refused(&self, why: &str) {
         self.advance(Phase::Opening { refused: Some(why.to_owned()) });
     }
 
-    /// It has dialled itself: what to say if it never gets up, and nobody else has refused it.
+    /// Records that the node dialled itself. A rejection by a peer takes precedence.
     pub(crate) fn met_itself(&self, why: &str) {
         if *self.phase.borrow() == (Phase::Opening { refused: None }) {
             self.refused(why);
@@ -263,8 +263,8 @@ impl Publisher {
     }
 }
 
-/// What a node tells, from the moment at which this was made. Bounded: a slow listener misses the
-/// oldest.
+/// A stream of a node's events, starting at its creation. The buffer is bounded: a slow reader
+/// misses the oldest events.
 #[derive(Debug)]
 pub struct Events {
     receiver: Option<broadcast::Receiver<Event>>,
@@ -276,7 +276,7 @@ impl Events {
         Self { receiver: publisher.subscribe(), missed: 0 }
     }
 
-    /// The next event; none when the node has ended.
+    /// Waits for the next event. Returns `None` once the node has stopped.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
             match on_any_executor(self.receiver.as_mut()?.recv()).await {
@@ -287,15 +287,15 @@ impl Events {
         }
     }
 
-    /// How many events were dropped because they were not taken in time.
+    /// The number of events dropped because they were not read in time.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.missed
     }
 }
 
-/// Told what happens.
+/// A callback for events.
 pub(crate) type Listener = Box<dyn FnMut(Event) + Send>;
 
-/// Events that wait for a listener; it misses the oldest at more.
+/// The number of events buffered per listener. Beyond it, the oldest are dropped.
 const EVENTS: usize = 1024;

@@ -1,26 +1,25 @@
-//! Core's inbox, and the seat of the thread that works it off.
+//! Core's input queue, and the lock that selects the thread to process it.
 //!
-//! One thread at a time runs core: the one that holds the *seat*. That is core's own thread, which
-//! the inbox wakes, or a thread that has just put something in and found the seat free. The second
-//! way saves two hand-overs, and each costs as much as many turns. It is the way of tasks that have
-//! read from a connection, of the log's and the store's threads, and of a caller that is alone.
-//! Under load a task first lets the other tasks run, so that they share the turn ([`Deferred`]).
+//! One thread at a time runs core: the holder of the *core lock*. This is either the core thread,
+//! which the inbox wakes, or a thread that has just queued an item and found the lock free. The
+//! second case saves two thread switches, each of which costs as much as many turns. Connection
+//! readers, the WAL and store threads, and lone callers use it. Under load, a task first yields to
+//! other tasks, so that they share the turn ([`Deferred`]).
 //!
-//! 1. *Order.* Only the holder of the seat takes from the inbox. It works off what it took before
-//!    it lets go.
-//! 2. *Nothing is left.* A thread that leaves the seat looks into the inbox once more. A thread
-//!    that puts something in and finds the seat taken does nothing. One of the two sees what the
-//!    other did.
-//! 3. *Few turns.* A thread that is not core's makes one turn, and up to [`TURNS_MAX`] if more has
-//!    come meanwhile. It leaves the rest to core's thread. So core's thread works under load, and
-//!    the task of a connection reads on.
-//! 4. *Core's thread keeps time.* It is woken when the turn of another thread has brought a
-//!    deadline forward. It also ends the node: other threads leave an end, a halt or a defect to
-//!    it.
-//! 5. *No lock but the seat* is held by the thread that runs core, and only core's own thread
-//!    blocks on the seat. So what a turn calls may do anything, also put something into the inbox.
+//! 1. *Order.* Only the holder of the core lock takes items from the inbox, and it processes them
+//!    before it releases the lock.
+//! 2. *No lost items.* A thread checks the inbox again after releasing the lock. A thread that
+//!    queues an item and finds the lock held does nothing more. At least one of the two sees the
+//!    other's action.
+//! 3. *Few turns.* Any other thread than the core thread runs one turn, or up to [`TURNS_MAX`] if
+//!    more items arrive, and leaves the remainder to the core thread. Under load the core thread
+//!    therefore does the work, and connection tasks keep reading.
+//! 4. *The core thread runs the timers.* It is woken when another thread's turn moves a deadline
+//!    earlier. It also handles shutdown, halts and panics, which other threads leave to it.
+//! 5. *No other lock* is held by the thread that runs core, and only the core thread blocks on the
+//!    core lock. Code called from a turn may therefore do anything, including queuing an item.
 //!
-//! A thread that the system suspends while it holds the seat holds core up, as core's thread would.
+//! A thread that is descheduled while it holds the core lock stalls core, as the core thread would.
 
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, mpsc};
@@ -45,20 +44,20 @@ use crate::sys::locks::Mutex;
 use crate::sys::mailbox::{Closed, Mailbox, PushError, Taken};
 use crate::sys::node_thread::as_node_thread;
 
-/// Everything that waits for core, and core itself.
+/// Core's input queue, and core itself behind the core lock.
 pub(crate) struct Inbox {
     items: Mailbox<Item>,
-    /// None: core has not begun, or has ended.
+    /// The core lock. `None` before core starts and after it stops.
     core_lock: Mutex<Option<Box<dyn Core>>>,
-    /// Woken when the inbox was full and is not any more.
+    /// Notified when a full inbox has room again.
     room: Notify,
-    /// Requests of this node that core has.
+    /// The number of outgoing requests in core.
     asked: AtomicUsize,
-    /// Requests that this node handles.
+    /// The number of incoming requests being handled.
     handling: AtomicUsize,
 }
 
-/// What reaches core.
+/// An input for core.
 pub(crate) enum Item {
     Connected {
         link: Arc<Link>,
@@ -92,41 +91,41 @@ pub(crate) enum Item {
     },
     Resolved(Resolved),
     Look(Look),
-    /// Log output that arose on a thread which does not log for this node.
+    /// Log output from a foreign thread.
     Log(Box<dyn FnOnce() + Send>),
-    /// The node is about to close: answer the waiting watches, then drop the sender.
+    /// The node is about to close: respond to the waiting watches, then drop the sender.
     EndWaits(mpsc::Sender<()>),
     Track(Tracking),
     Untrack(TrackId),
 }
 
-/// Looks at core between two turns, and must not hold it up.
+/// A callback that reads core's state. It must not block.
 pub(crate) type Look = Box<dyn FnOnce(View<'_>, Instant) + Send>;
 
-/// Core and its world, as the threads see them that run it.
+/// Core and its world, as seen by the threads that run it.
 pub(crate) trait Core: Send {
-    /// On core's thread: works off everything that waits.
+    /// Processes all queued items on the core thread.
     fn work(&mut self) -> Next;
-    /// On another thread: works off what waits. True: there is something to do for core's thread.
+    /// Processes queued items on another thread. Returns true if the core thread must be woken.
     fn work_here(&mut self) -> bool;
-    /// On core's thread, at last: tells all others that the node has ended.
+    /// Notifies all other threads that the node has stopped. This is the core thread's last step.
     fn end(self: Box<Self>);
 }
 
-/// What core's thread does next.
+/// The core thread's next step.
 pub(crate) enum Next {
-    /// It waits: without an end if there is none.
+    /// Wait for input, until the deadline if there is one.
     Wait(Option<std::time::Instant>),
-    /// The node ends.
+    /// Stop the node.
     End,
 }
 
-/// A turn that a task owes. When it is dropped, core's thread makes it.
+/// A turn that a task has deferred. If it is dropped, the core thread runs the turn.
 #[must_use]
 pub(crate) struct Deferred<'a>(Option<&'a Inbox>);
 
 impl Deferred<'_> {
-    /// Lets the other tasks that are ready put theirs in, and makes one turn for all.
+    /// Yields so that other ready tasks can queue their items, then runs one turn for all of them.
     pub(crate) async fn turn(mut self) {
         tokio::task::yield_now().await;
         if let Some(inbox) = self.0.take().filter(|inbox| !inbox.items.is_empty()) {
@@ -154,26 +153,26 @@ impl Inbox {
         }
     }
 
-    /// Hands something to core's thread, unless the node has ended.
+    /// Queues an item for the core thread, unless the node has stopped.
     pub(crate) fn put(&self, item: Item, bytes: usize) -> Result<(), Closed> {
         self.items.push(item, bytes)
     }
 
-    /// As `put`; if core is idle it runs on this very thread. Call it only from a thread that has
-    /// nothing better to do and holds no lock.
+    /// Like `put`, but runs core on this thread if core is idle. The calling thread must hold no
+    /// lock and have no more urgent work.
     pub(crate) fn put_here(&self, item: Item, bytes: usize) -> Result<(), Closed> {
         self.items.push_quietly(item, bytes)?;
         self.work_here();
         Ok(())
     }
 
-    /// As `put`, but the turn is up to the caller.
+    /// Like `put`, but the caller is responsible for the turn.
     pub(crate) fn put_deferred(&self, item: Item, bytes: usize) -> Result<Deferred<'_>, Closed> {
         self.items.push_quietly(item, bytes)?;
         Ok(Deferred(Some(self)))
     }
 
-    /// As `put`, unless the inbox is full; with `here` as `put_here`.
+    /// Like `put`, or `put_here` if `here` is true, but fails if the inbox is full.
     pub(crate) fn put_if_room(
         &self,
         item: Item,
@@ -189,13 +188,13 @@ impl Inbox {
         Ok(())
     }
 
-    /// Waits while the inbox is full. Then as `put` or, if there are few bytes and this node has
-    /// little to do, as `put_here`.
+    /// Waits while the inbox is full, then queues the item. Runs core on this thread if the item is
+    /// small and the node is lightly loaded.
     pub(crate) async fn put_when_room(&self, item: Item, bytes: usize) -> Result<(), Closed> {
         loop {
             let room = self.room.notified();
             tokio::pin!(room);
-            // Before the look: a wake-up in between is not lost.
+            // Register before checking, so that no wake-up is lost in between.
             room.as_mut().enable();
             if self.items.bytes() < BYTES_MAX {
                 break;
@@ -205,7 +204,7 @@ impl Inbox {
         if bytes > HERE_BYTES || !self.is_calm() {
             return self.put(item, bytes);
         }
-        // Several messages in one read are a sign of load: other connections may have some, too.
+        // Several messages in one read indicate load, so other connections may have messages too.
         if matches!(&item, Item::Messages { messages, .. } if messages.len() > 1) {
             self.put_deferred(item, bytes)?.turn().await;
             return Ok(());
@@ -213,24 +212,25 @@ impl Inbox {
         self.put_here(item, bytes)
     }
 
-    /// Hands core an input, unless the node has ended.
+    /// Queues an input for core, unless the node has stopped.
     pub(crate) fn put_input(&self, input: Input) {
         let _: Result<(), Closed> = self.put(Item::Input(input), 0);
     }
 
-    /// Hands core something about requests, unless the node has ended.
+    /// Queues a request command for core, unless the node has stopped.
     pub(crate) fn command(&self, command: RequestCommand) {
         let _: Result<(), Closed> = self.put(Item::RequestCommand(command), 0);
     }
 
-    /// Hands core a handler's answer. The only handler that runs has nobody to share a turn with.
+    /// Queues a handler's response. A lone handler runs the turn itself, as there is nothing to
+    /// batch.
     pub(crate) fn respond(&self, command: RequestCommand) -> Result<(), Closed> {
         let is_alone = self.handling.load(Ordering::Relaxed) <= 1;
         let item = Item::RequestCommand(command);
         if is_alone { self.put_here(item, 0) } else { self.put(item, 0) }
     }
 
-    /// Runs core, on its own thread, until the node ends.
+    /// Runs the core thread's loop until the node stops.
     pub(crate) fn serve(&self, core: Box<dyn Core>) {
         *self.core_lock.lock() = Some(core);
         loop {
@@ -252,12 +252,12 @@ impl Inbox {
         }
     }
 
-    /// Lets core work off what waits, on this thread if the seat is free.
+    /// Processes queued items on this thread if the core lock is free.
     fn work_here(&self) {
         for _ in 0..TURNS_MAX {
-            // The other half is in `is_waited_for` and `serve`. One thread puts something in and
-            // finds the seat taken; another leaves the seat and looks into the inbox. One of them
-            // sees what the other did.
+            // Pairs with the fences in `is_waited_for` and `serve`. One thread queues an item and
+            // finds the lock held; another releases the lock and checks the inbox. At least one of
+            // them sees the other's action.
             fence(Ordering::SeqCst);
             let Some(mut core_lock) = self.core_lock.try_lock() else { return };
             let Some(core) = &mut *core_lock else {
@@ -268,8 +268,8 @@ impl Inbox {
             if wants_thread {
                 break;
             }
-            // Mostly an answer that has come meanwhile: to wake another thread for it takes longer
-            // than to take it.
+            // A new item is usually a response, and processing it is faster than waking another
+            // thread.
             if !self.is_waited_for() {
                 return;
             }
@@ -277,18 +277,18 @@ impl Inbox {
         self.items.nudge();
     }
 
-    /// For a thread that has just left the seat: whether something has come meanwhile.
+    /// Whether items are queued. Called right after releasing the core lock.
     fn is_waited_for(&self) -> bool {
         fence(Ordering::SeqCst);
         !self.items.is_empty()
     }
 
-    /// For the holder of the seat: everything that waits.
+    /// Takes all queued items. The caller must hold the core lock.
     pub(crate) fn take_now(&self, into: &mut Vec<Item>) -> Taken {
         self.note_room(self.items.take_now(into))
     }
 
-    /// Everything that waits, or comes until then. Where there is no core.
+    /// Takes all queued items, waiting until `until` for the first. For use without a core.
     #[cfg(any(test, feature = "__bench"))]
     pub(crate) fn take(&self, into: &mut Vec<Item>, until: Option<std::time::Instant>) -> Taken {
         self.note_room(self.items.take(into, until))
@@ -301,26 +301,26 @@ impl Inbox {
         taken
     }
 
-    /// Core says how many requests it has: of this node, and handled by it.
+    /// Records the numbers of outgoing and incoming requests in core.
     pub(crate) fn set_load(&self, asked: usize, handling: usize) {
         self.asked.store(asked, Ordering::Relaxed);
         self.handling.store(handling, Ordering::Relaxed);
     }
 
-    /// True when nothing waits for core, nor is much to come soon.
+    /// Whether the inbox is empty and few requests are in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.is_calm() && self.items.is_empty()
     }
 
-    /// True while few requests are under way. With many it is worth while to wait for more to share
-    /// a turn or a write.
+    /// Whether few requests are in flight. With many, it pays to wait and batch a turn or a write.
     fn is_calm(&self) -> bool {
         let few = |count: &AtomicUsize| count.load(Ordering::Relaxed) <= CALM_MAX;
         few(&self.asked) && few(&self.handling)
     }
 
-    /// Answers the watches that wait at this member with its present revision, and blocks until
-    /// then. A restarted replica has no history, so a watch can resume only from that revision.
+    /// Completes the watches that wait at this member with its current revision, and blocks until
+    /// that is done. A restarted replica has no history, so a watch can resume only from that
+    /// revision.
     pub(crate) fn end_waits(&self) {
         let (done, ended) = mpsc::channel();
         if self.put(Item::EndWaits(done), 0).is_ok() {
@@ -328,14 +328,13 @@ impl Inbox {
         }
     }
 
-    /// Takes nothing more. Core works off what waits, and the node ends.
+    /// Rejects further items. Core processes those already queued, and the node stops.
     pub(crate) fn close(&self) {
         self.items.close();
         self.room.notify_waiters();
     }
 
-    /// Drops what came after core had taken its last. A caller that waits for it hears of the
-    /// end by that.
+    /// Drops the items queued after core's last turn, which signals the shutdown to their callers.
     pub(crate) fn clear(&self) {
         let mut left = Vec::new();
         let _: Taken = self.take_now(&mut left);
@@ -343,13 +342,13 @@ impl Inbox {
     }
 }
 
-/// Bytes that wait for core; readers of connections wait at more.
+/// The inbox's capacity in bytes. Beyond it, connection readers wait.
 const BYTES_MAX: usize = 64 << 20;
-/// Most bytes that are worked off by the task that has read them.
+/// The maximum size of an input that its reader task processes itself.
 const HERE_BYTES: usize = 16 << 10;
-/// Most turns in a row of a thread that is not core's, in case more has come meanwhile.
+/// The maximum number of consecutive turns on a thread other than the core thread.
 const TURNS_MAX: usize = 3;
-/// How long a closing member waits for its store to answer the watches.
+/// How long a closing member waits for its store to complete the watches.
 const END_WAITS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
-/// Most requests that count as few.
+/// The maximum number of requests in flight that counts as a light load.
 const CALM_MAX: usize = 4;

@@ -1,8 +1,7 @@
-//! What this node holds: each permit, lock and leadership with the time until which it may be
-//! relied on.
+//! The leases that this node holds (permits, locks and leaderships), with their validity.
 //!
-//! Core says when one lasts on or is lost, on its own thread. Those who hold them look here, so
-//! that a process that was stopped for a while sees by the clock alone that its time is over.
+//! Core reports renewals and losses from its own thread. Holders check this table instead, so that
+//! a process that was paused sees from the clock alone that its lease has expired.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,26 +14,26 @@ use tokio::sync::Notify;
 
 use crate::sys::locks::Mutex;
 
-/// All that a node holds, by holder.
+/// All leases of a node, by holder.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     all: Mutex<HashMap<Bytes, Arc<Held>>>,
 }
 
-/// One of them.
+/// The state of one lease.
 #[derive(Debug)]
 pub(crate) struct Held {
     pub(crate) token: Token,
     until: AtomicU64,
     is_lost: AtomicBool,
-    /// Commits under way that give it back.
+    /// The number of commits in flight that release this lease.
     offers: AtomicU64,
-    /// Wakes those who wait for its loss.
+    /// Wakes the tasks that wait for the lease's loss.
     loss: Notify,
 }
 
-/// A lease that a commit under way gives back. It cannot be relied on until this is dropped: the
-/// next holder may have it before the commit is answered.
+/// A guard for a lease that a commit in flight releases. The lease is invalid until the guard is
+/// dropped, because the next holder may get it before the commit's response arrives.
 #[derive(Debug)]
 pub(crate) struct Offer {
     holder: Bytes,
@@ -42,7 +41,7 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// The commit has an unknown outcome.
+    /// Marks the lease as lost, because the commit's outcome is unknown.
     pub(crate) fn lose(&self) {
         self.held.lose();
     }
@@ -55,7 +54,7 @@ impl Drop for Offer {
 }
 
 impl Held {
-    /// Until when it may be relied on; in the past when it is lost.
+    /// The end of the lease's validity. It is in the past if the lease is lost.
     pub(crate) fn until(&self) -> Instant {
         if self.is_lost.load(Ordering::SeqCst) || self.offers.load(Ordering::SeqCst) > 0 {
             return Instant(0);
@@ -63,9 +62,9 @@ impl Held {
         Instant(self.until.load(Ordering::Acquire))
     }
 
-    /// Resolves when it is lost.
+    /// Resolves when the lease is lost.
     pub(crate) async fn lost(&self) {
-        // Made before the flag is read, so that it hears of a loss that comes in between.
+        // Register before reading the flag, so that a loss in between is not missed.
         let loss = self.loss.notified();
         if !self.is_lost.load(Ordering::SeqCst) {
             loss.await;
@@ -79,8 +78,7 @@ impl Held {
 }
 
 impl Table {
-    /// Something is held from now on. Called where core answers, so that nothing is missed that
-    /// core says of it later.
+    /// Adds a lease. Called in the turn that grants it, so that no later event for it is missed.
     pub(crate) fn add(&self, holder: Bytes, token: Token, until: Instant) -> Arc<Held> {
         let (until, is_lost) = (AtomicU64::new(until.0), AtomicBool::new(false));
         let held = Arc::new(Held {
@@ -98,14 +96,15 @@ impl Table {
         self.all.lock().remove(holder);
     }
 
-    /// A commit begins that gives it back.
+    /// Marks the start of a commit that releases the lease.
     pub(crate) fn offer(&self, holder: &Bytes, token: Token) -> Option<Offer> {
         let held = self.all.lock().get(holder).filter(|held| held.token == token).cloned()?;
         held.offers.fetch_add(1, Ordering::SeqCst);
         Some(Offer { holder: holder.clone(), held })
     }
 
-    /// The commit has given it back. That is no loss: what runs under it is not cancelled.
+    /// Ends a lease that a commit has released. This is not a loss, so work under the lease is not
+    /// cancelled.
     pub(crate) fn end(&self, offer: &Offer) {
         let mut all = self.all.lock();
         if all.get(&offer.holder).is_some_and(|held| Arc::ptr_eq(held, &offer.held)) {
@@ -114,7 +113,7 @@ impl Table {
         offer.held.until.store(0, Ordering::Release);
     }
 
-    /// Until when a holder may rely on what it has.
+    /// The end of the validity of a holder's lease.
     pub(crate) fn until(&self, holder: &[u8]) -> Option<Instant> {
         self.all.lock().get(holder).map(|held| held.until())
     }
@@ -132,7 +131,7 @@ impl Table {
         }
     }
 
-    /// The node has ended: nothing is renewed any more.
+    /// Marks all leases as lost, because the node has stopped and no longer renews them.
     pub(crate) fn lose_all(&self) {
         let all: Vec<Arc<Held>> = self.all.lock().drain().map(|(_, held)| held).collect();
         for held in all {

@@ -1,4 +1,4 @@
-//! What the threads of one node share.
+//! The state shared by the threads of one node.
 //!
 //! | module | contents |
 //! |---|---|
@@ -51,12 +51,12 @@ use crate::security::{Keys, Notices, Proof, Right};
 use crate::sys::clock::Clock;
 use crate::sys::locks::Mutex;
 
-/// What the threads of one node share.
+/// The state shared by the threads of one node.
 pub(crate) struct Shared {
     pub(crate) options: Options,
-    /// The keys in use. Those in `options` are the ones of the start.
+    /// The keys in use. Those in `options` are the keys at startup.
     pub(crate) keys: Option<watch::Sender<Keys>>,
-    /// Their right, as an index into [`Right::ALL`]: each call reads it.
+    /// The keys' permission as an index into [`Right::ALL`], cached because each call reads it.
     right: AtomicUsize,
     /// The distinct certificates of each member's last handshakes, the latest last.
     pub(crate) introduced: Mutex<BTreeMap<MemberId, Vec<Proof>>>,
@@ -64,13 +64,13 @@ pub(crate) struct Shared {
     pub(crate) logger: Logger,
     pub(crate) clock: Clock,
     pub(crate) counters: Counters,
-    /// Who this node is; known before anyone can ask.
+    /// This node's id, set before its handle is returned.
     pub(crate) me: OnceLock<MemberId>,
-    /// Where others reach this member since this start. Empty if it does not say.
+    /// The address advertised since this start. Empty if there is none.
     pub(crate) advertised: OnceLock<String>,
-    /// Where scrapers are answered, if they are.
+    /// The address of the metrics endpoint, if any.
     pub(crate) metrics_address: OnceLock<SocketAddr>,
-    /// None: this node does not gossip.
+    /// Unset if this node does not gossip.
     pub(crate) datagrams: OnceLock<Arc<Datagrams>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) calls: Calls,
@@ -79,17 +79,18 @@ pub(crate) struct Shared {
     /// Rate limits for the log output about failed calls: at level `warn`, and at level `debug`.
     pub(crate) call_warnings: Notices,
     pub(crate) call_details: Notices,
-    /// A number that was drawn at this start.
+    /// A random number that identifies this start.
     pub(crate) start: u32,
-    /// Set when nothing may be written to the data directory any more.
+    /// Set once writes to the data directory are forbidden.
     sealed: AtomicBool,
     /// The data directory, of a member that has one.
     pub(crate) root: OnceLock<PathBuf>,
     /// The store in that directory.
     pub(crate) store: OnceLock<Box<dyn StoreControl>>,
-    /// Whether this start ended with nothing to doubt: see [`crate::data_dir::clean_shutdown`].
+    /// Whether this run ended with no suspicion of data loss. See
+    /// [`crate::data_dir::clean_shutdown`].
     pub(crate) is_sure: AtomicBool,
-    /// The first defect of ours that was met, in core or in a layer above it.
+    /// The first bug detected in libring, in core or a layer above it.
     pub(crate) defect: OnceLock<String>,
 }
 
@@ -121,7 +122,7 @@ impl Shared {
             inbox,
             calls,
             events: Publisher::new(),
-            // Without chance the names of this start's holders are those of another's.
+            // Without randomness, holder names could collide with those of another start.
             start: getrandom::u32().unwrap_or_else(|_| std::process::id()),
             sealed: AtomicBool::new(false),
             root: OnceLock::new(),
@@ -131,7 +132,7 @@ impl Shared {
         }
     }
 
-    /// Refuses a call of this node that members would drop.
+    /// Rejects a call that this node's certificate does not permit, which members would drop.
     pub(crate) fn check_right(&self, needs: Right) -> Result<(), Error> {
         Right::ALL[self.right.load(Ordering::Relaxed)].check(needs).map_err(Error::Denied)
     }
@@ -140,13 +141,13 @@ impl Shared {
         self.right.store(index_of(right), Ordering::Relaxed);
     }
 
-    /// From now on nothing is written to the data directory.
+    /// Forbids all further writes to the data directory.
     pub(crate) fn seal(&self) {
         self.sealed.store(true, Ordering::Release);
     }
 
-    /// A defect of ours was met: the node writes nothing from now on, and halts when core's thread
-    /// next looks.
+    /// Records a bug in libring. Writes stop immediately, and the node halts when the core thread
+    /// next runs.
     pub(crate) fn halt_on_defect(&self, what: String) {
         self.defect.get_or_init(|| what);
         self.seal();
@@ -157,7 +158,7 @@ impl Shared {
         self.sealed.load(Ordering::Acquire)
     }
 
-    /// The node has ended: says so to everyone who waits.
+    /// Notifies all waiting callers and listeners that the node has stopped.
     pub(crate) fn ended(&self, halt: Option<Halt>) {
         let later: Error = match &halt {
             Some(_) => Refused::Halted.into(),

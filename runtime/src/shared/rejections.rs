@@ -1,4 +1,4 @@
-//! The recent outgoing connections that were rejected: the evidence for the cause of a timeout.
+//! Recent rejections of outgoing connections, used to explain timeouts.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub(crate) struct Rejection {
     pub(crate) kind: Kind,
     /// The reason and the remedy.
     pub(crate) why: String,
-    /// The peer's certificate is of another authority or another cluster.
+    /// Whether the peer's certificate is from another CA or for another cluster.
     pub(crate) is_foreign: bool,
 }
 

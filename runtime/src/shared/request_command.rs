@@ -1,4 +1,4 @@
-//! What the application's threads say to core about requests.
+//! Request commands from the application's threads to core.
 
 use bytes::Bytes;
 use ring_core::ids::RequestId;
@@ -7,11 +7,11 @@ use ring_core::wire::request::Fault;
 
 use super::stream_state::Ends;
 
-/// What the application tells core's thread about requests.
+/// A command about a request or stream, for the core thread.
 pub(crate) enum RequestCommand {
     Ask(Box<OutgoingRequest>),
     Cancel(RequestId),
-    /// `ends`: of the streams that the response adds.
+    /// `ends` belong to the streams that the response adds.
     Respond {
         handle: HandleId,
         result: Result<core::Response, Fault>,
@@ -32,7 +32,7 @@ pub(crate) enum RequestCommand {
     },
 }
 
-/// A request. Who waits for its answer stands in the node's `AskingTable`.
+/// A new outgoing request. Its caller waits in the node's [`PendingRequests`](super::AskingTable).
 pub(crate) struct OutgoingRequest {
     pub(crate) request: RequestId,
     pub(crate) what: core::Request,

@@ -8,16 +8,16 @@ pub(crate) trait StoreControl: Send + Sync {
     /// Begins a full compaction, after the one that is running.
     fn compact(&self);
 
-    /// Whether a full compaction is running, and its progress. None: the store has ended.
+    /// Whether a full compaction is running, and its progress. `None` if the store has stopped.
     fn progress(&self) -> Option<(bool, Progress)>;
 }
 
 /// The progress of the last full compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// Bytes of tables that were checked, and of all that are to be.
+    /// The bytes of tables checked so far, and the total to check.
     pub(crate) done_bytes: u64,
     pub(crate) total_bytes: u64,
-    /// A part was left out for lack of free space.
+    /// Whether some work was skipped for lack of free space.
     pub(crate) lacks_space: bool,
 }

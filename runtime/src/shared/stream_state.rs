@@ -1,4 +1,4 @@
-//! What core and the application share of a stream: bytes that came, and how many may go.
+//! The stream state shared by core and the application: received bytes and write credit.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,27 +9,27 @@ use ring_core::request::{Broken, Half};
 
 use crate::sys::locks::Mutex;
 
-/// What core's thread knows of a stream's ends on this node. Dropped, it breaks those that have not
-/// ended: nobody else can.
+/// The core thread's handle to a stream's local halves. Dropping it breaks the unfinished halves,
+/// because nothing else could end them.
 #[derive(Debug, Default)]
 pub(crate) struct Ends {
     pub(crate) read: Option<Arc<Reading>>,
     pub(crate) write: Option<Arc<Writing>>,
 }
 
-/// A direction that comes here.
+/// The incoming half of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Reading(Mutex<ReadState>);
 
 #[derive(Debug, Default)]
 struct ReadState {
-    /// What came and was not read: at most a window.
+    /// Bytes received but not yet read, at most one window.
     queue: VecDeque<Bytes>,
     end: Option<Result<(), Broken>>,
     waker: Option<Waker>,
 }
 
-/// A direction that goes from here.
+/// The outgoing half of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Writing(Mutex<WriteState>);
 
@@ -41,7 +41,7 @@ struct WriteState {
 }
 
 impl Ends {
-    /// Bytes have come.
+    /// Queues received bytes for the reader.
     pub(crate) fn come(&self, data: Bytes, last: bool) {
         let Some(reading) = &self.read else { return };
         let mut state = reading.0.lock();
@@ -56,7 +56,7 @@ impl Ends {
         waker.map(Waker::wake).unwrap_or_default();
     }
 
-    /// So many bytes may be written in all.
+    /// Sets the write credit to a total of `upto` bytes.
     pub(crate) fn allow(&self, upto: u64) {
         let Some(writing) = &self.write else { return };
         let mut state = writing.0.lock();
@@ -95,7 +95,7 @@ impl Drop for Ends {
 }
 
 impl Reading {
-    /// The next bytes; none at the end.
+    /// Polls for the next bytes. `None` is the end of the stream.
     pub(crate) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Broken>> {
         let mut state = self.0.lock();
         if let Some(data) = state.queue.pop_front() {
@@ -108,7 +108,7 @@ impl Reading {
         Poll::Pending
     }
 
-    /// Ready when the stream is broken, also while there are bytes to read.
+    /// Ready when the stream is broken, even if unread bytes remain.
     pub(crate) fn poll_broken(&self, cx: &mut Context<'_>) -> Poll<Broken> {
         let mut state = self.0.lock();
         if let Some(Err(why)) = state.end {
@@ -120,7 +120,7 @@ impl Reading {
 }
 
 impl Writing {
-    /// How many bytes may be written after this many; at least one.
+    /// Polls for the credit beyond `written` bytes. The result is at least 1.
     pub(crate) fn poll_room(
         &self,
         written: u64,
@@ -147,7 +147,7 @@ impl Writing {
         Poll::Pending
     }
 
-    /// Why nothing can be written any more, if that is so.
+    /// The reason why the stream is broken, if it is.
     pub(crate) fn broken(&self) -> Option<Broken> {
         self.0.lock().broken
     }

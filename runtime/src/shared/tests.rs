@@ -32,7 +32,8 @@ fn the_end_answers_every_call_and_refuses_the_next() {
         let write = shared.calls.call("p", put(), DEADLINE).unwrap();
         let read = shared.calls.call("p", get(), DEADLINE).unwrap();
         shared.inbox.close();
-        // The inbox is closed and the end not told yet: this call is answered like those before.
+        // The inbox is closed but the shutdown is not yet reported, so this call ends like the
+        // earlier ones.
         let between = shared.calls.call("p", get(), DEADLINE).unwrap();
         shared.ended(halt.clone());
         assert_eq!(write.blocking_recv().unwrap(), Err(Failure::Closed { maybe: true }.into()));
@@ -46,14 +47,14 @@ fn the_end_answers_every_call_and_refuses_the_next() {
         assert_eq!(events.blocking_recv(), Err(broadcast::error::RecvError::Closed));
         let phase = halt.map_or(Phase::Closed, Phase::Halted);
         assert_eq!(*shared.events.phase().borrow(), phase);
-        // What has ended stays ended.
+        // A stopped node stays stopped.
         shared.ended(Some(Halt::Agreement));
         assert_eq!(*shared.events.phase().borrow(), phase);
     }
 }
 
 #[test]
-fn a_refusal_is_kept_for_whoever_waits_for_the_opening() {
+fn a_refusal_is_kept_for_the_caller_of_open() {
     let shared = Shared::new(Options::default());
     let reason = Refusal::ClusterName { expected: "other".into() };
     let (member, address) = (None, None);

@@ -1,4 +1,4 @@
-//! Keys that are tracked: what core is asked to track, and what it tells of it.
+//! Tracked keys: tracking requests to core, and the queues of their notifications.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,26 +13,26 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::sys::locks::Mutex;
 
-/// What is told of a key that is tracked.
+/// A notification about a tracked key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tracked {
-    /// It has left this member. Nothing follows.
+    /// The key has left this member. This is the last notification.
     Left {
-        /// The new owner; none when there is none, or when this node has ended.
+        /// The new owner. `None` if there is none or this node has stopped.
         to: Option<MemberId>,
     },
-    /// Another member is the next in line.
+    /// The next member in line has changed.
     Next {
-        /// It.
+        /// The member that is now next in line.
         new: MemberId,
-        /// Who was it until now, if anybody.
+        /// The member that was next in line, if any.
         old: Option<MemberId>,
     },
-    /// This member owns it now. Nothing follows.
+    /// This member now owns the key. This is the last notification.
     Came,
 }
 
-/// A wish to track, on its way to core.
+/// A tracking request on its way to core.
 pub(crate) struct Tracking {
     pub(crate) key: Bytes,
     pub(crate) awaited: Awaited,
@@ -40,7 +40,7 @@ pub(crate) struct Tracking {
     pub(crate) answer: oneshot::Sender<Result<TrackId, TrackError>>,
 }
 
-/// What was told and not taken.
+/// Notifications that the application has not yet read.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     state: Mutex<State>,
@@ -53,16 +53,16 @@ struct State {
     ended: bool,
 }
 
-/// Changes of the next in line that wait; of more, the last two become one.
+/// The maximum number of queued changes of the next in line. Further ones are merged into the last.
 const WAITING: usize = 16;
 
 impl Queue {
-    /// Resolves when something was told since it last did, or the node has ended.
+    /// Resolves after a new notification, or when the node stops.
     pub(crate) fn more(&self) -> Notified<'_> {
         self.more.notified()
     }
 
-    /// What was told first of what waits, and whether the node has ended.
+    /// Returns the oldest notification, and whether the node has stopped.
     pub(crate) fn take(&self) -> (Option<Tracked>, bool) {
         let mut state = self.state.lock();
         (state.events.pop_front(), state.ended)
@@ -82,12 +82,12 @@ impl Queue {
     }
 }
 
-/// Core's side: who is told of which track.
+/// The core thread's map from each track to its queue.
 #[derive(Default)]
 pub(crate) struct Tracks(BTreeMap<TrackId, Arc<Queue>>);
 
 impl Tracks {
-    /// Begins what was wished for. Nobody may wait for it any more.
+    /// Starts a track, and ends it again if the caller is already gone.
     pub(crate) fn begin(&mut self, node: &mut Node, tracking: Tracking) {
         let Tracking { key, awaited, queue, answer } = tracking;
         let result = node.track(&key, awaited);
@@ -99,13 +99,13 @@ impl Tracks {
         }
     }
 
-    /// Ends a track that nobody wants any more.
+    /// Ends a track that the application has dropped.
     pub(crate) fn end(&mut self, node: &mut Node, track: TrackId) {
         self.0.remove(&track);
         node.untrack(track);
     }
 
-    /// Tells what concerns one track; what concerns the whole member is given back.
+    /// Routes an event to its track. Returns events that concern the whole member.
     pub(crate) fn emit(&mut self, event: RingEvent) -> Option<RingEvent> {
         let (track, tracked) = match event {
             RingEvent::Move { .. } | RingEvent::Steal { .. } => return Some(event),
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_that_nobody_takes_become_one_and_the_end_stays() {
+    fn unread_changes_are_merged_and_the_last_notification_is_kept() {
         let queue = Queue::default();
         let member = |n| MemberId(u64::try_from(n).unwrap());
         for n in 1..=100 {

@@ -20,7 +20,7 @@ pub(super) type Section = (Vec<u8>, Range<u64>);
 pub(super) enum Flaw {
     /// The system cannot read it.
     Io(io::Error),
-    /// Its bytes are not those that were written: the offset and what is wrong there.
+    /// The file is damaged, at this offset and in this way.
     Damaged { at: u64, what: &'static str },
 }
 
@@ -45,7 +45,7 @@ pub(super) fn sections(file: &mut (impl Read + Seek)) -> Result<Vec<Section>, Fl
     let (Some(b"SFA!\x01\x00"), Some(sum), Some(begin), Some(contents_len)) =
         (take(&mut rest, 6), number(&mut rest, 16), number(&mut rest, 8), number(&mut rest, 8))
     else {
-        return damaged(end, "its trailer is no trailer");
+        return damaged(end, "its trailer is invalid");
     };
     let begin = u64::try_from(begin).unwrap_or(u64::MAX);
     if u128::from(begin) + contents_len != u128::from(end) || end - begin > CONTENTS_MAX {
@@ -57,7 +57,7 @@ pub(super) fn sections(file: &mut (impl Read + Seek)) -> Result<Vec<Section>, Fl
     }
     match parse(&contents) {
         Some(sections) if is_whole(&sections, begin) => Ok(sections),
-        Some(_) | None => damaged(begin, "its table of contents makes no sense"),
+        Some(_) | None => damaged(begin, "its table of contents is invalid"),
     }
 }
 
@@ -126,7 +126,7 @@ pub(super) fn check_table(file: &File, sections: &[Section], with_data: bool) ->
             let mut version = Vec::new();
             (&mut file).take(range.end - range.start).read_to_end(&mut version)?;
             if version != [3] {
-                return damaged(range.start, "its version is none that is known");
+                return damaged(range.start, "its version is unknown");
             }
             continue;
         }
@@ -154,7 +154,7 @@ fn check_block(file: &mut impl Read, at: u64, end: u64) -> Result<u64, Flaw> {
         number(&mut rest, 4),
         number(&mut rest, 4),
     ) else {
-        return damaged(at, "a block's header is no header");
+        return damaged(at, "a block's header is invalid");
     };
     if checksum(&mut &header[..HEADER - 4])? & u128::from(u32::MAX) != header_sum {
         return damaged(at, "the checksum of a block's header does not match");

@@ -1,4 +1,5 @@
-//! The merge thread: merges, surveys and sweeps. A merge that is due goes before each sweep.
+//! The merge thread, which runs merges, surveys and sweeps. A merge that is due precedes each
+//! sweep.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -13,12 +14,12 @@ use super::sweep::Placed;
 use super::tables::{Recent, Swept};
 use crate::shared::store_control::Progress;
 
-/// What the store thread, the merge thread and callers ask of each other.
+/// The requests between the store thread, the merge thread and callers.
 #[derive(Default)]
 pub(super) struct Orders {
     /// The next survey. A newer request replaces it.
     pub(super) survey: Option<Request>,
-    /// For the store thread: flush the recent writes, then ask for a survey with this goal.
+    /// For the store thread: flush the memtable, then request a survey with this goal.
     pub(super) flush: Option<Goal>,
     /// For the store thread: the store has its final size, so the WAL can be compared with it.
     pub(super) check_wal: bool,
@@ -32,7 +33,7 @@ pub(super) struct Orders {
 pub(super) struct Request {
     pub(super) goal: Goal,
     pub(super) recent: Recent,
-    /// It waits for this flush.
+    /// The flush that the survey waits for.
     pub(super) after: SyncNumber,
 }
 
@@ -42,22 +43,22 @@ pub(super) enum Full {
     #[default]
     Idle,
     Sweeping,
-    /// The store thread is to flush the recent writes.
+    /// Waiting for the store thread to flush the memtable.
     WantsFlush,
-    /// It has begun this flush. None: the disk has no room for it.
+    /// The store thread has started this flush. `None` if the disk has no room for it.
     Flushing(Option<SyncNumber>),
 }
 
 struct Compactor<'a> {
     flusher: &'a Flusher,
     survey: Survey,
-    /// The next survey waits until then.
+    /// The earliest start of the next survey.
     idle_until: Instant,
     /// The files of swept tables that a snapshot may still hold.
     replaced: Vec<PathBuf>,
 }
 
-/// Works until the store is stopped or has failed.
+/// Runs until the store is stopped or fails.
 pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
     let mut compactor = Compactor {
         flusher,
@@ -83,8 +84,8 @@ pub(super) fn run(flusher: &Flusher) -> Result<(), StoreError> {
 }
 
 impl Compactor<'_> {
-    /// Sweeps the tables that are worth it. While the store is quiet, it repeats that until none is
-    /// left: a sweep makes the tombstones above it dead.
+    /// Sweeps the tables that are worth it. While the store is quiet, this repeats until none is
+    /// left, because a sweep makes the tombstones above it dead.
     fn reclaim(&mut self, goal: Goal, mut recent: Recent) -> Result<(), StoreError> {
         let tables = &self.flusher.tables;
         loop {
@@ -100,7 +101,7 @@ impl Compactor<'_> {
             if !has_swept && goal.is_quiet {
                 self.flusher.order(|orders| orders.check_wal = true);
             }
-            // A newer request knows better whether the store is still quiet.
+            // A newer request has fresher information on whether the store is quiet.
             let is_outdated = || self.flusher.orders(|orders| orders.survey.is_some());
             if !has_swept || !goal.streaks || is_outdated() {
                 return Ok(());
@@ -108,7 +109,7 @@ impl Compactor<'_> {
         }
     }
 
-    /// Whether a table was swept.
+    /// Returns whether any table was swept.
     fn sweep_all(&mut self, sweeps: &[(TableId, u64)]) -> Result<bool, StoreError> {
         let mut has_swept = false;
         for &(id, live_bytes) in sweeps {
@@ -119,7 +120,8 @@ impl Compactor<'_> {
         Ok(has_swept)
     }
 
-    /// Bytes that a sweep may write. While snapshots hold replaced tables, sweeps only take space.
+    /// The bytes that a sweep may write. While snapshots hold replaced tables, sweeps free no
+    /// space.
     fn room(&mut self) -> u64 {
         let tables = &self.flusher.tables;
         while self.replaced.pop_if(|path| !path.exists()).is_some() {}
@@ -139,15 +141,15 @@ impl Compactor<'_> {
         Ok(swept)
     }
 
-    /// Removes everything that was dead at its start. The cheap sweeps come before and after the
-    /// flush, to make room on a full disk.
+    /// Removes all entries that were dead when it started. The cheap sweeps run before and after
+    /// the flush, to make room on a full disk.
     fn compact(&mut self) -> Result<(), StoreError> {
         let goal = Goal { is_quiet: true, streaks: false };
         self.sweep_cheapest(goal)?;
         let mut is_flushed = self.flush()?;
         self.sweep_cheapest(goal)?;
         let mut pass = self.sweep_each()?;
-        // Once more for what had no room at first, and for tables that a merge has replaced.
+        // A second pass for work that lacked room, and for tables that a merge has replaced.
         if !is_flushed || pass > Swept::Done {
             is_flushed = is_flushed || self.flush()?;
             pass = self.sweep_each()?;
@@ -165,7 +167,7 @@ impl Compactor<'_> {
         self.sweep_all(&findings.map_err(|e| tables.why_not_merged(&e))?.sweeps).map(drop)
     }
 
-    /// Lets the store thread flush the recent writes. False: the disk has no room for them.
+    /// Has the store thread flush the memtable. Returns false if the disk has no room for it.
     fn flush(&self) -> Result<bool, StoreError> {
         self.flusher.order(|orders| orders.full = Full::WantsFlush);
         self.flusher.merge_until(None, |state| match state.orders.full {
@@ -191,7 +193,7 @@ impl Compactor<'_> {
     }
 }
 
-/// Surveys take at most one part in this many of the thread's time.
+/// Surveys use at most `1 / IDLE_FACTOR` of the thread's time.
 const IDLE_FACTOR: u32 = 20;
 
 #[cfg(test)]

@@ -24,13 +24,13 @@ use super::tables::{Recent, Tables};
 /// An ordered store in a directory.
 ///
 /// Invariants:
-/// 1. A map is frozen after a whole batch, and maps are written out in order, each in one piece: what is in the
-///    tables is what some number of batches left, the last of them a whole one.
-/// 2. What is in a map hides what is in an older one, and in the tables.
+/// 1. A memtable is frozen only after a whole batch, and memtables are flushed in order, each
+///    atomically. The tables therefore hold the state after some whole batch.
+/// 2. An entry in a memtable hides those of its key in older memtables and in the tables.
 pub(crate) struct DiskStore {
-    /// A read may have to sort them first.
+    /// The active memtable. A read may have to sort it first.
     recent: RefCell<Memtable>,
-    /// It is thinned or frozen when it holds so much.
+    /// The size in bytes at which the memtable is compacted in memory or frozen.
     room: usize,
     /// Whether the last batch was a whole one.
     whole: bool,
@@ -39,13 +39,13 @@ pub(crate) struct DiskStore {
     written: (u64, u64),
     /// How many of those keys were deleted.
     deleted: u64,
-    /// Snapshots of a range that share the recent writes.
+    /// Range snapshots that share the active memtable.
     ranged: RefCell<Ranged>,
     flusher: Arc<Flusher>,
     threads: Vec<JoinHandle<()>>,
 }
 
-/// A flush before the recent writes are full.
+/// The state of a flush that is requested before the memtable is full.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EarlyFlush {
     None,
@@ -54,12 +54,12 @@ enum EarlyFlush {
 }
 
 impl DiskStore {
-    /// Makes an empty store, durably.
+    /// Durably creates an empty store.
     pub(crate) fn make(path: &Path) -> Result<(), OpenError> {
         Tables::make(path)
     }
 
-    /// Opens a store. `wake` is called, on another thread, when [`Store::synced`] should be asked.
+    /// Opens a store. `wake` is called on another thread when [`Store::synced`] should be polled.
     pub(crate) fn open(
         path: &Path,
         wake: Wake,
@@ -88,7 +88,7 @@ impl DiskStore {
         Ok(store)
     }
 
-    /// Freezes its writes when they take so much memory.
+    /// Sets the size at which the memtable is frozen.
     #[cfg(test)]
     pub(super) fn set_room(&mut self, bytes: usize) {
         self.room = bytes;
@@ -109,13 +109,13 @@ impl DiskStore {
         self.deleted > self.written.0 / 100
     }
 
-    /// About how many bytes a flush would write now.
+    /// The approximate number of bytes that a flush would write now.
     pub(super) fn flush_bytes(&self) -> u64 {
         len_u64(self.recent.borrow_mut().flush_bytes())
     }
 
-    /// Freezes the recent writes if that needs no waiting, and returns the number of their flush.
-    /// Otherwise it is to be called again after the next wake.
+    /// Freezes the memtable if that needs no waiting, and returns the number of its flush.
+    /// Otherwise, call this again after the next wake.
     pub(super) fn flush_early(&self) -> Result<Option<SyncNumber>, StoreError> {
         if let EarlyFlush::Begun(number) = self.early.replace(EarlyFlush::None) {
             return Ok(Some(number));
@@ -142,12 +142,12 @@ impl DiskStore {
         Ok(())
     }
 
-    /// A copy of the recent writes, in order.
+    /// A sorted copy of the active memtable.
     pub(super) fn sorted(&self) -> Recent {
         self.recent.borrow_mut().sorted().clone()
     }
 
-    /// Freezes the recent writes, if there are any; the number of the last map that was.
+    /// Freezes the active memtable unless it is empty. Returns the number of the last frozen one.
     fn freeze(&self, most: usize) -> Result<SyncNumber, StoreError> {
         assert!(self.whole, "recent writes are frozen after a whole batch");
         let recent = self.recent.borrow_mut().take();
@@ -238,7 +238,7 @@ impl Store for DiskStore {
     }
 
     fn start_sync(&mut self) -> Result<SyncNumber, StoreError> {
-        // One more than writes may freeze, so that a sync begins without waiting for another.
+        // Allow one more frozen memtable than writes do, so that a sync starts without waiting.
         self.freeze(FROZEN_MAX + 1)
     }
 
@@ -260,20 +260,20 @@ impl Store for DiskStore {
     }
 }
 
-/// What is not yet in tables is lost: the member's log has it.
+/// Unflushed writes are discarded; the WAL still has them.
 impl Drop for DiskStore {
     fn drop(&mut self) {
         self.flusher.stop();
         for thread in self.threads.drain(..) {
-            // It catches its panics itself.
+            // The thread catches its own panics.
             let _: std::thread::Result<()> = thread.join();
         }
     }
 }
 
-/// Recent writes are thinned or frozen when they hold so much memory.
+/// The size at which the memtable is compacted in memory or frozen.
 const MEMTABLE_BYTES: usize = 16 << 20;
-/// Bulk writes are over after a pause this long. One between two moves is shorter.
+/// The pause after which bulk writes count as finished. Pauses between replica moves are shorter.
 const BULK_PAUSE: Duration = Duration::from_secs(3);
-/// Writers wait while so many frozen maps wait to be written out.
+/// Writers block while this number of frozen memtables await their flush.
 const FROZEN_MAX: usize = 2;

@@ -1,8 +1,8 @@
-//! Two threads a store: one writes frozen maps out, one merges tables. They are two so that a merge of many tables
-//! does not hold up a map, and writers behind it.
+//! A store's two background threads: one flushes frozen memtables, and one merges tables. They are
+//! separate so that a large merge does not delay a flush and thereby block writers.
 //!
-//! Each merge also rewrites what the one before it wrote. So while snapshots arrive, merges are
-//! postponed and then take many runs at once. Reads go through more runs meanwhile.
+//! Each merge rewrites the output of the previous one. While Raft snapshots are arriving, merges
+//! are therefore postponed and then take many runs at once. Reads visit more runs in the meantime.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -19,32 +19,32 @@ use crate::sys::fd_limit::POSTPONED_MAX;
 use crate::sys::locks::{Condvar, Mutex};
 use crate::sys::panics::panic_text;
 
-/// What a store and its threads share.
+/// The state shared by a store and its threads.
 pub(super) struct Flusher {
     pub(super) tables: Tables,
     state: Mutex<State>,
-    /// Something of the state has changed.
+    /// Notified when `state` changes.
     changed: Condvar,
-    /// Told when a sync is done or something failed.
+    /// Called when a flush completes or a thread fails.
     wake: Wake,
 }
 
-/// Whom a store tells that it should be asked what is synced.
+/// A callback that signals that the store's sync progress should be polled.
 pub(crate) type Wake = Box<dyn Fn() + Send + Sync>;
 
 pub(super) struct State {
     levels: Arc<Levels>,
-    /// Maps that were frozen so far, and those of them that are in tables.
+    /// The numbers of memtables frozen and flushed so far.
     pub(super) frozen: SyncNumber,
     pub(super) flushed: SyncNumber,
     pub(super) orders: Orders,
-    /// Snapshots that the flush thread is to narrow.
+    /// Snapshots that the flush thread must narrow to their ranges.
     ranged: Ranged,
     /// The tables have changed since the last merge.
     unmerged: bool,
-    /// An idle merging thread rests until this time, unless so many runs wait.
+    /// An idle merge thread pauses until this time, or until this number of runs is unmerged.
     pause: Option<(Instant, usize)>,
-    /// Runs that have waited for that. They do not hold up writers.
+    /// The runs that accumulated during a pause. They do not block writers.
     postponed: usize,
     failed: Option<StoreError>,
     stopping: bool,
@@ -53,7 +53,7 @@ pub(super) struct State {
 impl Flusher {
     pub(super) fn new(tables: Tables, wake: Wake) -> Self {
         let levels = Arc::new(Levels::of(tables.present()));
-        // They may have been postponed before this start.
+        // Their merge may have been postponed before this start.
         let postponed = levels.tables.unmerged().min(POSTPONED_MAX);
         let state = State {
             levels,
@@ -76,12 +76,12 @@ impl Flusher {
         self.tables.hold_list()
     }
 
-    /// Everything below the recent writes.
+    /// Everything below the active memtable.
     pub(super) fn levels(&self) -> Arc<Levels> {
         Arc::clone(&self.state.lock().levels)
     }
 
-    /// Takes a map over, to write it out. Waits while `most` or more wait for that.
+    /// Queues a memtable for flushing. Blocks while `most` or more are already queued.
     pub(super) fn freeze(&self, map: Recent, most: usize) -> Result<SyncNumber, StoreError> {
         let mut state = self.state.lock();
         while state.levels.frozen.len() >= most && state.failed.is_none() {
@@ -94,7 +94,7 @@ impl Flusher {
         Ok(state.frozen)
     }
 
-    /// Takes snapshots over, to narrow them to their ranges.
+    /// Queues snapshots to be narrowed to their ranges.
     pub(super) fn narrow(&self, ranged: &mut Ranged) {
         if !ranged.is_empty() {
             self.state.lock().ranged.append(ranged);
@@ -120,19 +120,19 @@ impl Flusher {
         changed
     }
 
-    /// How many maps were frozen so far.
+    /// The number of memtables frozen so far.
     pub(super) fn frozen(&self) -> SyncNumber {
         self.state.lock().frozen
     }
 
-    /// How many of them are durable.
+    /// The number of memtables that are durable.
     pub(super) fn flushed(&self) -> Result<SyncNumber, StoreError> {
         let state = self.state.lock();
         state.check()?;
         Ok(state.flushed)
     }
 
-    /// Waits until so many are durable.
+    /// Waits until `number` memtables are durable.
     pub(super) fn wait(&self, number: SyncNumber) -> Result<(), StoreError> {
         let mut state = self.state.lock();
         while state.flushed < number && state.failed.is_none() {
@@ -141,19 +141,20 @@ impl Flusher {
         state.check()
     }
 
-    /// Lets the merging thread rest `until` then, once it is idle, unless so many `runs` wait.
+    /// Pauses the merge thread, once it is idle, until the time `until` or until `runs` runs are
+    /// unmerged.
     pub(super) fn postpone_merges(&self, until: Instant, runs: usize) {
         self.state.lock().pause = Some((until, runs));
     }
 
-    /// Ends the threads. A map that is being written out is finished; others are not begun.
+    /// Stops the threads. A flush in progress completes, but no other starts.
     pub(super) fn stop(&self) {
         self.state.lock().stopping = true;
         self.tables.stop_merging();
         self.changed.notify_all();
     }
 
-    /// Writes frozen maps out, until it is stopped.
+    /// Flushes frozen memtables until the store is stopped.
     pub(super) fn flush_all(&self) {
         self.guard(|| {
             while let Some(map) = self.next_frozen() {
@@ -168,18 +169,19 @@ impl Flusher {
                 };
                 self.changed.notify_all();
                 (self.wake)();
-                drop((before, map)); // many keys, here and not on a thread that works
+                drop((before, map)); // Free the many keys here, not on the store thread.
             }
             Ok(())
         });
     }
 
-    /// Merges and sweeps tables, until it is stopped.
+    /// Merges and sweeps tables until the store is stopped.
     pub(super) fn merge_all(&self) {
         self.guard(|| compactor::run(self));
     }
 
-    /// Shows readers the result of a merge or a sweep, so that the replaced tables are removed.
+    /// Publishes the result of a merge or sweep to readers, so that the replaced tables are
+    /// removed.
     pub(super) fn publish(&self) {
         let mut state = self.state.lock();
         let levels = state.levels.with(state.levels.frozen.clone(), self.tables.present());
@@ -188,10 +190,11 @@ impl Flusher {
         state.unmerged = true;
         drop(state);
         self.changed.notify_all();
-        drop(before); // files may go with it, while nobody waits for the lock
+        drop(before); // This may remove files, so the lock is released first.
     }
 
-    /// The oldest frozen map, when the tables have room for it; none: it was stopped.
+    /// Waits for the oldest frozen memtable and for room in level 0. Returns `None` once the store
+    /// is stopped.
     fn next_frozen(&self) -> Option<Arc<Recent>> {
         let mut state = self.state.lock();
         loop {
@@ -214,8 +217,8 @@ impl Flusher {
         }
     }
 
-    /// Carries out the merges that are due until `ready` returns something. It is asked after each
-    /// merge, after each change of the state, and at `ask_at`. Fails when the store is stopped.
+    /// Runs the merges that are due until `ready` returns a value. `ready` is called after each
+    /// merge, after each change of the state, and at `ask_at`. Fails if the store is stopped.
     pub(super) fn merge_until<T>(
         &self,
         ask_at: Option<Instant>,
@@ -252,7 +255,7 @@ impl Flusher {
         }
     }
 
-    /// Does a thread's work, and notes when it fails.
+    /// Runs a thread's work and records its failure or panic.
     fn guard(&self, work: impl FnOnce() -> Result<(), StoreError>) {
         let problem = match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(())) => return,
@@ -275,7 +278,7 @@ impl State {
         if self.stopping { Err(StoreError(String::from("it is closed"))) } else { self.check() }
     }
 
-    /// What failed once has failed for good.
+    /// Returns the recorded failure, which is permanent.
     fn check(&self) -> Result<(), StoreError> {
         match &self.failed {
             Some(problem) => Err(problem.clone()),
@@ -284,9 +287,9 @@ impl State {
     }
 }
 
-/// With so many sorted runs unmerged no further one is written: reads go through all of them.
+/// Flushes stop at this number of unmerged runs, because reads visit all of them.
 const UNMERGED_MAX: usize = 24;
-/// With this many runs no flush is possible, so a merge is tried whatever the free space.
+/// At this number of runs no flush is possible, so a merge is tried regardless of free space.
 pub(super) const RUNS_MAX: usize = UNMERGED_MAX + POSTPONED_MAX;
 
 #[cfg(test)]
@@ -301,8 +304,8 @@ mod tests {
 
     const RUNS: usize = UNMERGED_MAX + 4;
 
-    /// Writes more runs than writers else may, while merges are postponed until there is one more.
-    /// After `release` they must be merged.
+    /// Postpones merges and writes more runs than the usual limit, one short of the number that
+    /// ends the pause. The runs must be merged after `release`.
     fn postpone_and(release: impl FnOnce(&Flusher)) {
         let dir = tempfile::tempdir().unwrap();
         let flusher = Arc::new(Flusher::new(tables(dir.path()), Box::new(|| ())));
@@ -348,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_that_a_start_finds_hold_up_no_writer() {
+    fn runs_found_at_startup_block_no_writer() {
         let dir = tempfile::tempdir().unwrap();
         let tables = tables(dir.path());
         for run in 0..RUNS {

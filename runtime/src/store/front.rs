@@ -1,22 +1,23 @@
-//! The newest writes of a store, before they are sorted into its map.
+//! An unsorted buffer for the newest writes, in front of the memtable's map.
 //!
-//! Under load a store gets a few writes at a time, and other threads use the processor's caches in
-//! between. Each search of the map would then wait for memory. So writes gather here, and go into
-//! the map together: the searches find what earlier ones have fetched.
+//! Under load, a store receives a few writes at a time, and other threads evict its data from the
+//! CPU caches in between. Each insertion into the map would then miss the cache. Writes therefore
+//! accumulate here and are inserted together, so that later insertions reuse the cache lines of
+//! earlier ones.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 
-/// A key with its value; none: removed.
+/// A key with its value, or `None` for a deletion.
 pub(super) type Write = (Bytes, Option<Bytes>);
 
-/// Writes in the order in which they came.
+/// Writes in arrival order.
 #[derive(Debug, Default)]
 pub(super) struct Front {
     writes: Vec<Write>,
     bytes: usize,
-    /// The place of each key's last write among the first `indexed`. Only a read builds it.
+    /// The index of each key's last write among the first `indexed`. Only a read builds it.
     places: HashMap<Bytes, usize>,
     indexed: usize,
 }
@@ -36,7 +37,7 @@ impl Front {
         self.writes.push((key, value));
     }
 
-    /// What the last write of a key has left, if there is one.
+    /// The last write of a key, if any.
     pub(super) fn get(&mut self, key: &[u8]) -> Option<&Option<Bytes>> {
         while let Some((written, _)) = self.writes.get(self.indexed) {
             self.places.insert(written.clone(), self.indexed);
@@ -45,7 +46,7 @@ impl Front {
         self.places.get(key).map(|&place| &self.writes[place].1)
     }
 
-    /// Takes all writes out, the oldest first.
+    /// Removes all writes, oldest first.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = Write> {
         self.places.clear();
         (self.bytes, self.indexed) = (0, 0);

@@ -1,4 +1,4 @@
-//! Checks all that a start reads of a data directory beside the log, and changes nothing.
+//! A read-only check of everything that startup reads in a data directory, except the WAL.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use crate::error::{COMPLETE, OpenError};
 use crate::options::preflight::{fits, has_store};
 use crate::wal::torn_end;
 
-/// The state of a member's data directory, without its log.
+/// The result of checking a member's data directory, excluding the contents of its WAL.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct DirectoryReport {
@@ -24,9 +24,9 @@ pub struct DirectoryReport {
     /// All problems that prevent a start, or would let the member serve wrong data. Empty when the
     /// directory is sound.
     pub problems: Vec<DirectoryProblem>,
-    /// Set when the check that store and log belong together could not run: the reason.
+    /// The reason, if the consistency of store and WAL could not be checked.
     pub unchecked: Option<String>,
-    /// Signs that the WAL has lost its end. A member starts in spite of them, and logs them.
+    /// Signs that the WAL has lost its tail. A member logs them and still starts.
     pub warnings: Vec<String>,
 }
 
@@ -34,9 +34,9 @@ pub struct DirectoryReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableReport {
-    /// Its file.
+    /// The table's file.
     pub path: PathBuf,
-    /// Its length. None when it is unreadable or damaged.
+    /// The file's length in bytes, or `None` if it is unreadable or damaged.
     pub bytes: Option<u64>,
 }
 
@@ -46,15 +46,17 @@ pub struct TableReport {
 pub struct DirectoryProblem {
     /// The file or directory.
     pub path: PathBuf,
-    /// What is wrong with it.
+    /// A description of the problem.
     pub problem: String,
-    /// The way out.
+    /// The suggested remedy.
     pub remedy: String,
 }
 
-/// Checks all that a start reads of a member's data directory, except the log's contents: the
-/// format markers, the store's list of tables, every byte of every table, foreign files, and
-/// whether store and log belong together. Changes nothing.
+/// Checks a member's data directory without modifying it.
+///
+/// The check covers everything that startup reads except the contents of the WAL: the format
+/// markers, the store's manifest, every byte of every table, foreign files, and the consistency of
+/// store and WAL.
 ///
 /// The member must not be running.
 #[must_use]
@@ -91,8 +93,8 @@ impl DirectoryReport {
         Some(list)
     }
 
-    /// Recovers the WAL and records its warnings. None: it is unreadable, or damaged, which has its
-    /// own report.
+    /// Recovers the WAL and records its warnings. Returns `None` if it is unreadable or damaged;
+    /// damage is reported separately.
     fn read_wal(&mut self, dir: &Path) -> Option<Recovered> {
         let segments = Segments::of(&dir.join("log"));
         let log = segments.map_err(|error| self.refuse(dir, Err(error))).ok()?.recover().ok()?;
@@ -123,7 +125,7 @@ impl DirectoryReport {
             let problem = format!("is incomplete ({problem})");
             DirectoryProblem { path: dir, problem, remedy: COMPLETE.into() }
         } else if let OpenError::Directory { path, attempt, source } = error {
-            let problem = format!("is not there for us: cannot {attempt} it ({source})");
+            let problem = format!("is not accessible: cannot {attempt} it ({source})");
             DirectoryProblem { problem, remedy: hint(attempt, &path, &source), path }
         } else {
             let problem = format!("keeps a member from starting ({error})");
@@ -133,7 +135,7 @@ impl DirectoryReport {
     }
 }
 
-/// Checks that store and log belong together.
+/// Checks that the store and the WAL are consistent.
 fn check_halves(
     dir: &Path,
     log: &Recovered,

@@ -1,4 +1,4 @@
-//! What a reader goes through, newest first: recent writes, frozen maps, tables.
+//! The read path, newest first: the active memtable, frozen memtables, and tables.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use ring_core::store::{Range, StoreError};
 use super::tables::Recent;
 use super::version::{Value, Version};
 
-/// Everything below the recent writes, as it was at one moment.
+/// A snapshot of everything below the active memtable.
 pub(super) struct Levels {
     /// Oldest first.
     pub(super) frozen: Vec<Arc<Recent>>,
@@ -20,7 +20,7 @@ pub(super) struct Levels {
     pub(super) skipped: Arc<AtomicUsize>,
 }
 
-/// The first key of a scan, and the key behind its last.
+/// The inclusive start and the exclusive end of a scan.
 type Bounds<'a> = (&'a [u8], &'a [u8]);
 
 impl Levels {
@@ -33,7 +33,7 @@ impl Levels {
         Self { frozen, tables, skipped: Arc::clone(&self.skipped) }
     }
 
-    /// The same with one more frozen map.
+    /// A copy with one more frozen memtable.
     pub(super) fn with_map(&self, map: Recent) -> Self {
         let frozen = self.frozen.iter().cloned().chain([Arc::new(map)]);
         self.with(frozen.collect(), Arc::clone(&self.tables))
@@ -128,12 +128,12 @@ impl Levels {
     }
 }
 
-/// Ranges of maps, newest first, read as one.
+/// A merging iterator over ranges of memtables, newest first.
 struct Memory<'a> {
     ranges: Vec<Range<'a, Option<Bytes>>>,
-    /// The next pair of each.
+    /// The next pair of each range.
     heads: Vec<Option<Pair<'a>>>,
-    /// The range that has the next pair of all, the newest if several have its key.
+    /// The range with the next key overall, or the newest such range if several have that key.
     first: Option<usize>,
     reverse: bool,
 }
@@ -153,7 +153,7 @@ impl<'a> Memory<'a> {
         self.first.and_then(|place| self.heads[place])
     }
 
-    /// Goes on to the next key.
+    /// Advances to the next key.
     fn turn(&mut self) {
         let Some((passed, _)) = self.first() else {
             return;

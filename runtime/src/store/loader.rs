@@ -18,10 +18,10 @@ use crate::error::OpenError;
 use crate::logger::Logger;
 use crate::sys::fd_retry::FdRetry;
 
-/// A store in the making.
+/// A store that is being loaded.
 pub(crate) struct Loader {
     path: PathBuf,
-    /// By shard the pieces of its next table, and their bytes.
+    /// For each shard, the pieces of its next table and their size in bytes.
     waiting: BTreeMap<GroupId, (Vec<Piece>, usize)>,
     waiting_bytes: usize,
     writers: Writers,
@@ -29,7 +29,7 @@ pub(crate) struct Loader {
     tables: Arc<Tables>,
 }
 
-/// A thread that writes a table. It also answers the keys that are too long for one.
+/// A thread that writes a table. It also returns the keys that are too long for a table.
 type TableWriter = JoinHandle<(Result<Vec<Table>, OpenError>, Recent)>;
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ impl Loader {
         Ok(Self { path: path.into(), waiting, waiting_bytes: 0, writers, written, tables })
     }
 
-    /// Takes the next piece of its shard.
+    /// Adds the next piece of a shard.
     pub(crate) fn add(&mut self, piece: Piece) -> Result<(), OpenError> {
         let (pieces, bytes) = self.waiting.entry(piece.shard()).or_default();
         *bytes += piece.bytes().len();
@@ -55,7 +55,7 @@ impl Loader {
         Ok(())
     }
 
-    /// The store with all pieces.
+    /// Writes the remaining pieces and opens the store.
     pub(crate) fn finish(mut self) -> Result<DiskStore, OpenError> {
         while !self.waiting.is_empty() {
             self.write_largest()?;
@@ -100,7 +100,7 @@ impl Loader {
     }
 }
 
-/// Nothing is written after an error.
+/// Joins the writers, so that none is still writing after an error.
 impl Drop for Writers {
     fn drop(&mut self) {
         self.0.drain(..).for_each(|writer| drop(writer.join()));
@@ -109,5 +109,5 @@ impl Drop for Writers {
 
 const TABLE_BYTES: usize = 8 << 20;
 const WAITING_MAX: usize = 32 << 20;
-/// Some wait for their sync while the others work.
+/// Several writers, so that some work while others wait for their sync.
 const WRITERS: usize = 3;

@@ -1,21 +1,21 @@
-//! Keys that are too long for a table, whose keys have a length of two bytes.
+//! Keys that are too long for a table, which stores key lengths in 2 bytes.
 //!
-//! All keys of [`HEAD`] bytes and more that begin with the same `HEAD` bytes are one entry of a table, a *bundle*:
-//! its key is those bytes, its value lists, in order, the rest of each key with its value. No other entry has a key
-//! of that length, and a bundle sorts where its keys do.
+//! All keys of at least [`HEAD`] bytes that share their first `HEAD` bytes form one table entry, a
+//! *bundle*. Its key is that prefix, and its value lists the suffix and value of each key, in
+//! order. No other entry has a key of that length, and a bundle sorts where its keys do.
 
 use bytes::{BufMut, Bytes};
 use ring_core::store::Map;
 
-/// So many bytes of a long key are the key of its bundle.
+/// The length of the prefix that is a bundle's key.
 pub(super) const HEAD: usize = 60_000;
 
-/// The key of the bundle that a key is in; none: it is an entry of its own.
+/// The key of the bundle that contains `key`, or `None` if `key` has its own entry.
 pub(super) fn head(key: &[u8]) -> Option<&[u8]> {
     key.get(..HEAD)
 }
 
-/// What a bundle lists: the rests of its keys with their values. None: it is damaged.
+/// Decodes a bundle into key suffixes and values. Returns `None` if it is damaged.
 pub(super) fn open(bundle: &Bytes) -> Option<Map<Bytes>> {
     let mut rest = bundle.clone();
     let mut map = Map::new();
@@ -27,7 +27,7 @@ pub(super) fn open(bundle: &Bytes) -> Option<Map<Bytes>> {
     Some(map)
 }
 
-/// A bundle that lists this; none: it would be empty.
+/// Encodes a bundle. Returns `None` if the map is empty.
 pub(super) fn close(map: &Map<Bytes>) -> Option<Bytes> {
     let mut bundle = Vec::new();
     for part in map.iter().flat_map(|(key, value)| [key, value]) {
@@ -45,7 +45,7 @@ fn take(rest: &mut Bytes) -> Option<Bytes> {
 }
 
 trait Take {
-    /// The first `len` bytes, which are taken off.
+    /// Splits off the first `len` bytes.
     fn split_off_checked(&mut self, len: usize) -> Option<Bytes>;
 }
 
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bundle_lists_what_was_put_in() {
+    fn a_bundle_round_trips() {
         let mut map = Map::new();
         map.insert(Bytes::from_static(b""), Bytes::from_static(b"the head itself"));
         map.insert(Bytes::from_static(b"rest"), Bytes::new());

@@ -1,8 +1,9 @@
-//! The list of tables that a store uses, and the check of its directory before a start.
+//! The manifest, which lists a store's tables, and the check of its directory before a start.
 //!
-//! The file `current` names the list in force, a file `v…`, with its checksum. A list has the
-//! layout of the crate `lsm-tree`, through which releases up to 0.2.0 read it. They would delete
-//! value tables as unlisted, so the format marker changes before the first one is listed.
+//! The file `current` holds the name and checksum of the current manifest, a file `v…`. A manifest
+//! has the layout of the crate `lsm-tree`, through which releases up to 0.2.0 read it. Those
+//! releases would delete value tables as unlisted, so the format marker changes before the first
+//! one is listed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,10 +15,10 @@ use super::archive::{self, Flaw, Section, number, put_number};
 use crate::data_dir::sync_directory;
 use crate::error::hint::hint;
 
-/// The list in force.
+/// The current manifest.
 #[derive(Debug)]
 pub(super) struct List {
-    /// The list's own file.
+    /// The manifest's file.
     pub(super) file: PathBuf,
     pub(super) number: u64,
     pub(super) layout: Layout,
@@ -25,7 +26,7 @@ pub(super) struct List {
     pub(super) tables: BTreeMap<u64, u128>,
 }
 
-/// Where each table stands.
+/// The assignment of tables to runs and levels.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
     /// Each run with its level, the newest first.
@@ -33,7 +34,7 @@ pub(super) struct Layout {
     pub(super) values: Vec<Listed>,
 }
 
-/// One table in a list.
+/// One table in a manifest.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Listed {
     pub(super) id: u64,
@@ -55,7 +56,7 @@ pub(crate) struct Problem {
 pub(crate) enum What {
     /// The system refuses access. The file may be sound.
     Io(io::Error),
-    /// Its bytes are not those that were written.
+    /// The file's contents are damaged.
     Damaged(String),
     /// A needed file is missing.
     Gone,
@@ -63,7 +64,7 @@ pub(crate) enum What {
     Foreign,
     /// The format marker is missing.
     NoStore,
-    /// The format marker names another format: its text.
+    /// The format marker names another format. The string describes it.
     Format(String),
 }
 
@@ -82,14 +83,14 @@ impl Problem {
             What::Gone => String::from("is gone"),
             What::Foreign => String::from("does not belong there"),
             What::NoStore => String::from(
-                "is missing (this is no store, or one of a format before 2, which this libring \
+                "is missing (this is not a store, or one of a format before 2, which this libring \
                  does not read)",
             ),
             What::Format(found) => format!("says {found}"),
         }
     }
 
-    /// The way out.
+    /// The suggested remedy.
     pub(crate) fn remedy(&self) -> String {
         match &self.what {
             What::Io(error) => hint("read", &self.path, error),
@@ -117,10 +118,11 @@ impl Problem {
     }
 }
 
-/// Writes a list and puts it in force, durably. After an error either list may be in force, and
-/// the call can be repeated.
+/// Durably writes a manifest and makes it current. After an error, either manifest may be current,
+/// and the call can be retried.
 pub(super) fn write(dir: &Path, number: u64, layout: &Layout) -> io::Result<()> {
-    // Opened first: once `current` names the list, nothing may fail for lack of a descriptor.
+    // Open this first: once `current` names the manifest, nothing may fail for lack of a
+    // descriptor.
     let directory = File::open(dir)?;
     let bytes = encode(layout)?;
     write_synced(&dir.join(file_name(number)), &bytes)?;
@@ -137,7 +139,7 @@ pub(super) fn write_marker(dir: &Path, text: &str) -> io::Result<()> {
     sync_directory(dir)
 }
 
-/// The name of a list's file.
+/// The name of a manifest's file.
 pub(super) fn file_name(number: u64) -> String {
     format!("v{number}")
 }
@@ -184,7 +186,7 @@ fn encode(layout: &Layout) -> io::Result<Vec<u8>> {
     ])
 }
 
-/// Removes what a crash has left: unlisted tables, other lists and temporary files.
+/// Removes the leftovers of a crash: unlisted tables, other manifests and temporary files.
 pub(super) fn remove_leftovers(dir: &Path, list: &List) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -204,14 +206,14 @@ pub(super) fn remove_leftovers(dir: &Path, list: &List) -> io::Result<()> {
     Ok(())
 }
 
-/// The number and the checksum of the list that `current` names.
+/// The number and the checksum of the manifest that `current` names.
 fn parse_current(mut rest: &[u8]) -> Option<(u64, u128)> {
     let version = u64::try_from(number(&mut rest, 8)?).ok()?;
     let sum = number(&mut rest, 16)?;
     (rest == [XXH3]).then_some((version, sum))
 }
 
-/// Reads and checks the list in force.
+/// Reads and checks the current manifest.
 pub(super) fn read(dir: &Path) -> Result<List, Problem> {
     let current = dir.join(CURRENT);
     let Some((version, sum)) = parse_current(&read_file(&current)?) else {
@@ -219,7 +221,7 @@ pub(super) fn read(dir: &Path) -> Result<List, Problem> {
     };
     let file = dir.join(file_name(version));
     let bytes = match read_file(&file) {
-        // Either the list is lost, or its number in `current` is damaged.
+        // Either the manifest is lost, or its number in `current` is damaged.
         Err(Problem { what: What::Gone, .. }) => {
             let what = format!("the list of tables that it names, {}, is gone", file.display());
             return Err(Problem::damaged(&current, what));
@@ -227,13 +229,12 @@ pub(super) fn read(dir: &Path) -> Result<List, Problem> {
         read => read?,
     };
     if archive::checksum(&mut &bytes[..]).map_err(Problem::io(&file))? != sum {
-        let what =
-            "it does not have the checksum that `current` names: one of the two is not as it was";
+        let what = "it does not have the checksum that `current` names: one of the two has changed";
         return Err(Problem::damaged(&file, what));
     }
     let sections = archive::sections(&mut Cursor::new(&bytes)).map_err(Problem::flaw(&file))?;
     let Some(layout) = decode(&bytes, &sections) else {
-        return Err(Problem::damaged(&file, "this list of tables makes no sense"));
+        return Err(Problem::damaged(&file, "this list of tables is invalid"));
     };
     let all = layout.runs.iter().flat_map(|(_, run)| run).chain(&layout.values);
     let tables = all.map(|table| (table.id, table.checksum)).collect();
@@ -271,7 +272,7 @@ fn decode(bytes: &[u8], sections: &[Section]) -> Option<Layout> {
     rest.is_empty().then_some(layout)
 }
 
-/// Checks that the format marker names a format that this version reads. True: it allows value
+/// Checks that this version can read the store's format. Returns whether the format allows value
 /// tables.
 pub(super) fn check_marker(dir: &Path) -> Result<bool, Problem> {
     let path = dir.join(MARKER);
@@ -337,7 +338,7 @@ pub(super) fn check_whole(dir: &Path, id: u64, wanted: u128) -> Result<u64, Prob
         check_table(dir, id, true)?;
         return Err(Problem::damaged(
             &path,
-            "each of its parts is sound, and yet it is not the file that the list of tables \
+            "its blocks are intact, but it is not the file that the list of tables \
              names: it was brought from elsewhere, or written to a disk that was full at times",
         ));
     }
@@ -361,14 +362,14 @@ fn gone_or(path: PathBuf, error: io::Error) -> Problem {
     Problem { path, what: if is_gone { What::Gone } else { What::Io(error) } }
 }
 
-/// The way out after damage.
-pub(super) const WAY_OUT: &str = "bring the file back from a backup of this very state, or replace \
-                                  this member by a new one on an empty directory";
+/// The remedy for a damaged file.
+pub(super) const WAY_OUT: &str = "bring the file back from a backup of exactly this state, or \
+                                  replace this member by a new one on an empty directory";
 pub(super) const MARKER: &str = "FORMAT";
 pub(super) const MARKER_TEXT: &str = "libring store, format 2\n";
 pub(super) const MARKER_TEXT_VALUES: &str = "libring store, format 3, with value tables\n";
 pub(super) const LAST_LEVEL: u8 = 6;
-/// The section of a list that names the value tables.
+/// The section of a manifest that names the value tables.
 const VALUES: &str = "value_tables";
 /// The checksum's type in `current`.
 const XXH3: u8 = 0;

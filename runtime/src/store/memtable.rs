@@ -1,4 +1,4 @@
-//! What a store holds in memory and has not frozen, and how much memory that takes.
+//! The active memtable and its memory accounting.
 
 use bytes::Bytes;
 
@@ -6,15 +6,15 @@ use super::front::{Front, Write};
 use super::output;
 use super::tables::Recent;
 
-/// Recent writes. A write in `front` hides what `map` has of its key.
+/// The active memtable. A write in `front` hides the entry of its key in `map`.
 #[derive(Default)]
 pub(super) struct Memtable {
     front: Front,
     map: Recent,
-    /// About what `map` holds in memory.
+    /// The approximate memory that `map` holds.
     held: usize,
-    /// What it would hold if what was written over were gone. A write shares its memory with
-    /// others of its time, which all keep it.
+    /// The memory that `map` would hold without overwritten values. Writes that arrived together
+    /// share one buffer, which any of them keeps alive.
     live: usize,
 }
 
@@ -27,30 +27,30 @@ impl Memtable {
         }
     }
 
-    /// What the last write of a key has left, if there is one.
+    /// The last write of a key, if any.
     pub(super) fn get(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
         self.front.get(key).or_else(|| self.map.get(key)).cloned()
     }
 
-    /// All of them, in the order of their keys.
+    /// All writes, sorted by key.
     pub(super) fn sorted(&mut self) -> &Recent {
         self.sort_in(Vec::new());
         &self.map
     }
 
-    /// About how much memory they hold.
+    /// The approximate memory use in bytes.
     pub(super) fn held(&self) -> usize {
         self.held + self.front.bytes() + self.front.len() * ENTRY_BYTES
     }
 
-    /// About how many bytes they take in tables.
+    /// The approximate size in tables, in bytes.
     pub(super) fn flush_bytes(&mut self) -> usize {
         self.sort_in(Vec::new());
         self.live - self.map.len() * (ENTRY_BYTES - output::ENTRY_BYTES)
     }
 
-    /// Gives back the memory of what was written over, if at most `live_max` bytes are left then.
-    /// Keys that are written again and again need not go to the disk each time.
+    /// Frees the memory of overwritten values, if at most `live_max` bytes then remain. This keeps
+    /// frequently overwritten keys from causing flushes.
     pub(super) fn thin(&mut self, live_max: usize) {
         self.sort_in(Vec::new());
         if self.live > live_max {
@@ -64,14 +64,14 @@ impl Memtable {
         (self.map, self.held) = (map, self.live);
     }
 
-    /// Takes all of them out.
+    /// Removes and returns all writes.
     pub(super) fn take(&mut self) -> Recent {
         self.sort_in(Vec::new());
         (self.held, self.live) = (0, 0);
         std::mem::take(&mut self.map)
     }
 
-    /// Moves the front into the map, and then `later` writes.
+    /// Inserts the buffered writes into the map, followed by the `later` writes.
     fn sort_in(&mut self, later: Vec<Write>) {
         for (key, value) in self.front.drain().chain(later) {
             let (key_len, len) = (key.len(), value.as_ref().map_or(0, Bytes::len));
@@ -88,9 +88,9 @@ impl Memtable {
     }
 }
 
-/// Most writes in the front. To sort them in holds the store up for about half a millisecond.
+/// The maximum number of buffered writes. Inserting them stalls the store for about 0.5 ms.
 const FRONT_MAX: usize = 2048;
-/// What an entry takes beside its key and its value.
+/// The memory overhead of an entry.
 pub(super) const ENTRY_BYTES: usize = 112;
 
 #[cfg(test)]

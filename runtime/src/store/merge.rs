@@ -77,7 +77,8 @@ impl Merge {
         self.inputs.iter().flatten()
     }
 
-    /// How many files are read at once. With one, the tables change their level as they are.
+    /// The number of files read at once. With one run, the tables move to the new level without a
+    /// rewrite.
     pub(super) fn runs(&self) -> usize {
         self.inputs.len()
     }
@@ -101,7 +102,7 @@ impl Merge {
     }
 }
 
-/// All entries of a table, read past the block cache.
+/// Reads all entries of a table, bypassing the block cache.
 pub(super) fn read_through(table: &Table) -> impl Iterator<Item = lsm_tree::Result<InternalValue>> {
     let (entries, error) = match table.scan() {
         Ok(entries) => (Some(entries), None),

@@ -1,11 +1,14 @@
-//! The store on disk, and the thread that works on a store.
+//! The on-disk store, an LSM tree, and the store thread.
 //!
-//! What was written lately is in memory, in an ordered map ([`ring_core::store::Map`]). When the map has grown, or a
-//! sync is asked for, it is frozen as it is between two batches, and a thread of the store's own writes it out as
-//! one sorted run: to tables that are synced, then listed in a new version of the list of tables, which takes the
-//! old one's place. So what a crash leaves is always the state between two batches: all batches of the maps that
-//! were listed. There is no journal: what was not written out is applied again, from the member's own log. Keys that
-//! are written over again and again are copied in memory from time to time and never flushed before a sync.
+//! Recent writes go to the memtable, an ordered map ([`ring_core::store::Map`]). When it is large
+//! or a sync is requested, it is frozen between two batches, and the flush thread writes it as one
+//! sorted run. The run's tables are synced and then added to a new version of the manifest, which
+//! replaces the old one. A crash therefore always leaves the state at a batch boundary: all batches
+//! of the memtables in the manifest.
+//!
+//! The store has no journal: unflushed writes are applied again from the member's WAL. A memtable
+//! whose keys are overwritten repeatedly is compacted in memory from time to time, and is not
+//! flushed before a sync.
 //!
 //! | module | contents |
 //! |---|---|
@@ -27,11 +30,12 @@
 //! | `long` | keys that are too long for a table |
 //!
 //! # Limits
-//! - The filters and indexes of the tables stay in memory: some bytes a key.
-//! - A snapshot of everything keeps what was in memory when it was taken, and all its tables.
+//! - The filters and indexes of the tables stay in memory, at a few bytes per key.
+//! - A snapshot of the whole store pins the memtables and all tables as of its creation.
 //! - Up to about a quarter of a table may stay dead until a merge or a full compaction.
-//! - Value tables are never joined, so there may be one file for each large value.
-//! - All keys that are longer than [`long::HEAD`] bytes and begin with the same bytes are one entry of a table.
+//! - Value tables are never merged, so there may be one file for each large value.
+//! - All keys longer than [`long::HEAD`] bytes that share that prefix are stored in one table
+//!   entry.
 
 mod archive;
 mod compactor;
@@ -76,8 +80,8 @@ pub(crate) use read_only::ReadOnlyStore;
 use upkeep::Upkeep;
 pub(crate) use upkeep::Upkept;
 
-/// Works until the mailbox is closed and empty, or the store has failed. Nothing is done once the
-/// node is sealed.
+/// Runs until the mailbox is closed and empty, or the store fails. No task runs once the node is
+/// sealed.
 pub(crate) fn run<S: Upkept>(
     mut worker: Worker<S>,
     place: &Path,
@@ -115,7 +119,7 @@ pub(crate) fn run<S: Upkept>(
     }
 }
 
-/// Hands the answers over; false: the store has failed.
+/// Sends the results to core. Returns false if the store has failed.
 fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
     let mut well = true;
     for done in &mut done {
@@ -126,13 +130,13 @@ fn answer(mut done: Vec<StoreDone>, place: &Path, shared: &Shared) -> bool {
         }
     }
     if !done.is_empty() {
-        // The node may have ended meanwhile.
+        // The node may have stopped in the meantime.
         let _: Result<(), Closed> = shared.inbox.put_here(Item::Store(done), 0);
     }
     well
 }
 
-/// For `map_err` on something done to the store at `path` before a member runs.
+/// Returns a `map_err` adapter for a failed operation on the store at `path` before a member runs.
 pub(crate) fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError + use<> {
     let path = path.to_path_buf();
     move |StoreError(problem)| OpenError::Store {
@@ -141,7 +145,7 @@ pub(crate) fn store_error(path: &Path) -> impl FnOnce(StoreError) -> OpenError +
     }
 }
 
-/// A store without tasks drops some of its garbage this often.
+/// The interval at which an idle store removes some of its garbage.
 const TIDY_PAUSE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

@@ -5,8 +5,8 @@
 //! that generation, so a merge copies 12 bytes in place of the value. A value table can be
 //! rewritten without its dead values and keep its generation; no pointer changes then.
 //!
-//! The blob files of `lsm-tree` do not serve here: it cannot add them to an existing tree, and
-//! reads them only under the lock that it holds during a sync.
+//! The blob files of `lsm-tree` are unsuitable: it cannot add them to an existing tree, and reads
+//! them only under the lock that it holds during a sync.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -34,8 +34,8 @@ pub(super) struct Files {
     pub(super) table_bytes: u64,
     cache: Arc<Cache>,
     descriptors: Arc<DescriptorTable>,
-    /// Whether filters and indexes stay in memory. The cache is split by the number of processors
-    /// and keeps nothing larger than one part, so each read would load them again.
+    /// Whether filters and indexes stay in memory. The cache is sharded by CPU count and keeps
+    /// nothing larger than one shard, so each read would otherwise load them again.
     pins: bool,
 }
 
@@ -74,7 +74,7 @@ impl Files {
     }
 }
 
-/// New tables. Their files are removed when they are dropped, unless a list has taken them.
+/// New tables. Dropping them removes their files, unless a manifest lists them.
 #[derive(Default)]
 pub(super) struct Written {
     /// Sorted, without overlaps.
@@ -270,7 +270,7 @@ pub(super) const LARGE_BYTES: usize = 64 << 10;
 const OWN_BLOCK_BYTES: usize = 16 << 10;
 /// The default of the crate.
 const BLOCK_BYTES: u32 = 4096;
-/// What an entry takes in a table beside its key and value, with its share of the filter.
+/// The overhead of an entry in a table, including its share of the filter.
 pub(super) const ENTRY_BYTES: usize = 8;
 const TABLE_BYTES: u64 = 16 << 20;
 const CACHE_BYTES: u64 = 4 << 20;

@@ -1,9 +1,9 @@
-//! Snapshots, and how one of a range releases everything outside it.
+//! Snapshots of the store, and how a range snapshot releases the data outside its range.
 //!
-//! Such a snapshot has only the tables of its range. It shares the store's maps, which costs
-//! nothing while the store holds them too. When the store replaces its recent writes, the flush
-//! thread copies the range of each snapshot that is still open. So a short scan copies nothing, and
-//! the store thread never does.
+//! A range snapshot holds only the tables of its range. It shares the store's memtables, which
+//! costs nothing while the store also holds them. When the store replaces its active memtable, the
+//! flush thread copies the range of each snapshot that is still open. A short scan therefore copies
+//! nothing, and the store thread never does.
 
 use std::sync::{Arc, Weak};
 
@@ -93,8 +93,8 @@ impl Ranged {
         self.forget_closed();
     }
 
-    /// Lets each snapshot keep only its range. Once the copies would take more than [`COPY_BYTES`],
-    /// the remaining snapshots go on sharing the maps, which is cheaper then.
+    /// Narrows each snapshot to its range. Once the copies would exceed [`COPY_BYTES`], the
+    /// remaining snapshots keep sharing the memtables, which is then cheaper.
     pub(super) fn narrow(self) {
         let mut room = Some(COPY_BYTES);
         for Open { snapshot, from, to } in self.0 {
@@ -129,5 +129,5 @@ fn copy(oldest_first: &[Arc<Recent>], from: &[u8], to: &[u8]) -> Recent {
     copy
 }
 
-/// The size of the recent writes when they are frozen.
+/// The size of a memtable when it is frozen.
 const COPY_BYTES: usize = 16 << 20;

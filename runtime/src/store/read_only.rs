@@ -1,4 +1,4 @@
-//! A store that is read and not changed.
+//! Read-only access to a store.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -56,7 +56,7 @@ impl Drop for Aside {
     }
 }
 
-/// Tables as a store that refuses writes.
+/// A read-only store, which rejects writes.
 #[derive(Clone)]
 pub(crate) struct ReadOnlyStore {
     levels: Arc<Levels>,
@@ -112,7 +112,7 @@ impl Store for ReadOnlyStore {
     type Snapshot = Self;
 
     fn write(&mut self, _: WriteBatch) -> Result<(), StoreError> {
-        Err(StoreError(String::from("it is only looked at")))
+        Err(StoreError(String::from("it is opened read-only")))
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {

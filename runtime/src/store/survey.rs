@@ -1,8 +1,8 @@
 //! Finds the tables that are worth a sweep.
 //!
 //! A few keys of each table, sampled by bytes, estimate its dead share. Long streaks of tombstones
-//! slow scans down even when they are a small share, so they are searched separately.
-//! Nothing of this is stored, so it also works after a restart and on tables of older releases.
+//! slow scans down even when they are a small share, so they are searched for separately. None of
+//! this is persisted, so it also works after a restart and on tables of older releases.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,21 +19,21 @@ use super::sweep::{Placed, blocks};
 use super::tables::{Recent, Tables};
 use super::version::{Version, entries, find_in};
 
-/// What a survey looks for.
+/// The parameters of a survey.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Goal {
-    /// The store gets few writes. Otherwise merges will soon drop much of what is dead.
+    /// Whether the store gets few writes. Otherwise merges will soon drop many dead entries.
     pub(super) is_quiet: bool,
-    /// Streaks of tombstones are to be removed.
+    /// Whether to remove streaks of tombstones.
     pub(super) streaks: bool,
 }
 
-/// What a survey has found.
+/// The result of a survey.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     /// The tables to sweep, in order, each with an estimate of its live bytes.
     pub(super) sweeps: Vec<(TableId, u64)>,
-    /// A flush of the recent writes would allow more sweeps.
+    /// Whether a flush of the memtable would allow more sweeps.
     pub(super) wants_flush: bool,
     /// How long the survey took, without the work that is done once for each table.
     pub(super) took: Duration,
@@ -45,7 +45,7 @@ pub(super) struct Survey {
     tables: BTreeMap<TableId, Sampled>,
     /// The version against which the samples were checked.
     checked: Option<u64>,
-    /// The tables that hold keys of streaks, and the version in which they do.
+    /// A version number, and the tables that hold keys of streaks in that version.
     streaks: Option<(u64, BTreeSet<TableId>)>,
 }
 

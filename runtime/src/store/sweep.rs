@@ -85,7 +85,7 @@ impl<'a> Placed<'a> {
         Ok(())
     }
 
-    /// Shows each entry and whether it is dead. Returns false as soon as `visit` does.
+    /// Calls `visit` with each entry and whether it is dead. Returns false as soon as `visit` does.
     fn visit(
         self,
         run: usize,
@@ -94,7 +94,7 @@ impl<'a> Placed<'a> {
     ) -> lsm_tree::Result<bool> {
         let (runs, range) = (&self.version.runs, &self.table.metadata.key_range);
         let span = (Bound::Included(range.min().clone()), Bound::Included(range.max().clone()));
-        // Newer runs are smaller, so they are read alongside. Older ones are asked key by key.
+        // Newer runs are smaller, so they are read alongside. Older ones are searched key by key.
         let mut newer = entries(&runs[..run], &span, false);
         let mut next = newer.next().transpose()?;
         // A table of release 0.1.0 may hold older versions of a key, after the newest.

@@ -1,4 +1,4 @@
-//! The tables of a store, and all changes to their list.
+//! The tables of a store, and all changes to its manifest.
 //!
 //! The crate `lsm-tree` writes and reads single tables. Its tree is not used, because it accepts no
 //! compaction strategy from outside, and none of its own frees space in small steps.
@@ -31,7 +31,7 @@ use crate::sys::fd_retry::{FdRetry, IsFdExhausted, RAISE};
 use crate::sys::locks::Mutex;
 use crate::sys::panics::panic_text;
 
-/// Recent writes: keys with their values; none: removed.
+/// A memtable: keys with their values, or `None` for deletions.
 pub(super) type Recent = Map<Option<Bytes>>;
 
 /// The tables of a store, and all changes to them. Reads go through [`Version`].
@@ -40,9 +40,9 @@ pub(super) type Recent = Map<Option<Bytes>>;
 pub(super) struct Tables {
     dir: PathBuf,
     pub(super) files: Files,
-    /// The version in force.
+    /// The current version.
     present: Mutex<Arc<Version>>,
-    /// Held while the list changes. Readers never wait for it.
+    /// Held while the manifest changes. Readers never wait for it.
     listing: Mutex<Listing>,
     separates: AtomicBool,
     stopping: AtomicBool,
@@ -57,7 +57,8 @@ pub(super) struct Tables {
 struct Listing {
     /// The format marker allows value tables.
     is_marked: bool,
-    /// A change has failed, so either list may be in force. No other change may follow.
+    /// Whether a change has failed. Either manifest may then be current, so no other change may
+    /// follow.
     is_broken: bool,
 }
 
@@ -73,7 +74,7 @@ pub(super) enum Swept {
 }
 
 impl Tables {
-    /// Makes an empty set of tables, durably.
+    /// Durably creates an empty set of tables.
     pub(super) fn make(dir: &Path) -> Result<(), OpenError> {
         create_private(dir).map_err(OpenError::directory(dir, "create"))?;
         let tables = dir.join(TABLES);
@@ -92,7 +93,7 @@ impl Tables {
         Self::open_pinning(dir, fd_retry, true)
     }
 
-    /// The same without filters and indexes in memory, for one pass over all keys.
+    /// Opens the tables without pinning filters and indexes, for one pass over all keys.
     pub(super) fn open_lean(dir: &Path, fd_retry: Arc<FdRetry>) -> Result<Self, OpenError> {
         Self::open_pinning(dir, fd_retry, false)
     }
@@ -155,7 +156,7 @@ impl Tables {
         self.separates.store(true, Ordering::Relaxed);
     }
 
-    /// The free space of the disk; no limit if the system does not say.
+    /// The free space of the disk, or no limit if the system does not report it.
     pub(super) fn free_bytes(&self) -> u64 {
         let disk = rustix::fs::fstatvfs(&self.handle).ok().filter(|disk| disk.f_blocks > 0);
         let free = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
@@ -166,12 +167,13 @@ impl Tables {
         free
     }
 
-    /// Bytes that a merge or a sweep may write. The rest of the free space is left to the WAL.
+    /// The bytes that a merge or a sweep may write. The remaining free space is left to the WAL.
     pub(super) fn room(&self) -> u64 {
         self.free_bytes().saturating_sub(RESERVE_BYTES)
     }
 
-    /// The same for work that frees nothing soon. It leaves room for flushes and WAL segments too.
+    /// Like `room`, for work that frees no space soon. It also leaves room for flushes and WAL
+    /// segments.
     pub(super) fn spare_room(&self) -> u64 {
         self.room().saturating_sub(SPARE_TABLES * self.files.table_bytes)
     }
@@ -182,7 +184,7 @@ impl Tables {
         added.map_err(|e| StoreError(format!("cannot flush: {}", text(&e))))
     }
 
-    /// Writes a sorted run to tables, which count for nothing yet.
+    /// Writes a sorted run to new tables, without listing them.
     fn write(&self, run: &Recent) -> lsm_tree::Result<Written> {
         let point = self.files.seqnos.next();
         let mut run = Run { before: self.present(), pairs: run.iter().peekable(), point };
@@ -199,7 +201,7 @@ impl Tables {
         })
     }
 
-    /// Writes rising keys, none of them long, to tables that count for nothing yet.
+    /// Writes ascending keys, none of them long, to new tables, without listing them.
     pub(super) fn write_sorted(
         &self,
         pairs: impl Iterator<Item = (Bytes, Bytes)>,
@@ -211,7 +213,8 @@ impl Tables {
         Ok(written.map_err(|e| not_opened(&self.dir, "write to", e))?.keys)
     }
 
-    /// Adds such tables as one run, durably. They do not overlap, and no other table has their keys.
+    /// Durably adds tables from `write_sorted` as one run. They must not overlap, and no other
+    /// table may have their keys.
     pub(super) fn add_written(&self, tables: Vec<Table>) -> Result<(), StoreError> {
         let listed = self.change(|version| {
             version.runs.iter_mut().for_each(|run| run.level = 0);
@@ -220,7 +223,7 @@ impl Tables {
         listed.map_err(|e| StoreError(format!("cannot list tables: {}", text(&e))))
     }
 
-    /// Merges some tables, if there is something to merge; then there may be more.
+    /// Runs one merge if any is due. Returns true if it did, in which case another may be due.
     pub(super) fn merge(&self) -> Result<bool, StoreError> {
         let version = self.present();
         let Some(merge) = Merge::due(&version, self.files.table_bytes) else { return Ok(false) };
@@ -292,8 +295,8 @@ impl Tables {
         })
     }
 
-    /// Puts a changed list in force, durably. A table that leaves it is removed from the disk when
-    /// its last reader is done.
+    /// Durably switches to a changed manifest. A table that is no longer listed is removed from the
+    /// disk when its last reader is done.
     fn change(&self, edit: impl FnOnce(&mut Version)) -> lsm_tree::Result<()> {
         let mut listing = self.listing.lock();
         if std::mem::replace(&mut listing.is_broken, true) {
@@ -307,7 +310,7 @@ impl Tables {
             self.fd_retry.run(|| manifest::write_marker(&self.dir, MARKER_TEXT_VALUES))?;
             listing.is_marked = true;
         }
-        // Before the write: the list may be in force even if the write fails.
+        // Before the write, because the manifest may become current even if the write fails.
         version.tables().for_each(|table| table.is_deleted.store(false, Ordering::Release));
         let layout = version.layout();
         self.fd_retry.run(|| manifest::write(&self.dir, version.number, &layout))?;
@@ -334,7 +337,7 @@ impl Tables {
         StoreError(format!("cannot merge tables: {why}"))
     }
 
-    /// Ends a merge or sweep that is under way, and those to come.
+    /// Aborts the current merge or sweep, and all later ones.
     pub(super) fn stop_merging(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }
@@ -347,14 +350,14 @@ impl Tables {
         Ok(())
     }
 
-    /// Blocks all changes to the list of tables, as a slow disk does.
+    /// Blocks all changes to the manifest, as a slow disk does.
     #[cfg(test)]
     pub(super) fn hold_list(&self) -> impl Sized {
         self.listing.lock()
     }
 }
 
-/// A frozen map on its way into tables.
+/// An iterator over the table entries of a frozen memtable.
 struct Run<'a> {
     /// The tables before this run.
     before: Arc<Version>,
@@ -364,7 +367,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// A bundle with what this run changes in it.
+    /// Returns a bundle with this run's changes applied.
     fn bundle(&mut self, head: &[u8]) -> Result<InternalValue, StoreError> {
         let mut map = self.before.bundle(head)?;
         while let Some((key, value)) = self.pairs.next_if(|(key, _)| key.starts_with(head)) {
@@ -405,7 +408,7 @@ fn entry(key: Bytes, value: Option<Bytes>, point: SeqNo) -> InternalValue {
     }
 }
 
-/// What an error of the crate says.
+/// The message for an `lsm-tree` error.
 pub(super) fn text(error: &lsm_tree::Error) -> String {
     let what = if let lsm_tree::Error::Io(e) = error {
         if error.is_fd_exhausted() {
@@ -420,7 +423,7 @@ pub(super) fn text(error: &lsm_tree::Error) -> String {
     format!("it is damaged ({what}): replace this member by a new one on an empty directory")
 }
 
-/// True when an error of the crate means damage.
+/// Whether an `lsm-tree` error means damage.
 fn is_damage(error: &lsm_tree::Error) -> bool {
     let cut_short = [io::ErrorKind::UnexpectedEof, io::ErrorKind::InvalidData];
     !matches!(error, lsm_tree::Error::Io(e) if !cut_short.contains(&e.kind()))
@@ -433,7 +436,7 @@ impl IsFdExhausted for lsm_tree::Error {
 }
 
 impl Problem {
-    /// The error of a start that meets this problem.
+    /// Converts the problem into a startup error.
     pub(super) fn into_error(self, dir: &Path) -> OpenError {
         match self.what {
             What::Io(source) => OpenError::Directory { path: self.path, attempt: "read", source },
@@ -444,7 +447,7 @@ impl Problem {
     }
 }
 
-/// The error when the system refuses the crate something. The crate does not name the file.
+/// The startup error for an I/O error in `lsm-tree`, which does not name the file.
 fn not_opened(dir: &Path, attempt: &'static str, error: lsm_tree::Error) -> OpenError {
     let lsm_tree::Error::Io(source) = error else {
         return OpenError::Store { path: dir.into(), problem: text(&error) };
@@ -452,7 +455,8 @@ fn not_opened(dir: &Path, attempt: &'static str, error: lsm_tree::Error) -> Open
     OpenError::directory(dir, attempt)(source)
 }
 
-/// The error when the crate meets damage. The crate does not name the file, so all are checked.
+/// The startup error for damage that `lsm-tree` found. It does not name the file, so all are
+/// checked.
 fn why_not_opened(dir: &Path, list: &List, problem: &str) -> OpenError {
     let found = list.tables.keys().find_map(|id| manifest::check_table(dir, *id, false).err());
     match found {

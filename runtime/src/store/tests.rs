@@ -26,7 +26,7 @@ fn open(dir: &Path) -> DiskStore {
     DiskStore::of(tables, Box::new(|| ()), &Logger::new(None)).unwrap()
 }
 
-/// Lets a full compaction begin or go on, beside what the test does next.
+/// Starts or advances a full compaction, concurrently with the test's next steps.
 fn compact(store: &DiskStore) {
     store.control().compact();
     Upkeep::new(Instant::now()).step(store, Instant::now(), false, |_| ()).unwrap();
@@ -68,7 +68,7 @@ fn everything(view: &impl View) -> Vec<(Bytes, Bytes)> {
 }
 
 #[test]
-fn a_scan_shows_a_half_open_range_both_ways_until_it_is_told_to_stop() {
+fn a_scan_visits_a_half_open_range_both_ways_until_stopped() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     // In tables, in recent writes, in both, and removed above the tables.
@@ -104,7 +104,7 @@ fn a_later_write_of_a_batch_wins_and_a_snapshot_does_not_move() {
 }
 
 #[test]
-fn what_was_synced_is_there_when_it_is_opened_again() {
+fn synced_writes_survive_a_reopen() {
     let dir = tempfile::tempdir().unwrap();
     for round in 0_u32..3 {
         let mut store = open(dir.path());
@@ -213,7 +213,7 @@ fn the_longest_keys_and_values_are_kept() {
 }
 
 #[test]
-fn a_sync_is_done_beside_the_writes_and_wakes_who_waits() {
+fn a_sync_runs_beside_the_writes_and_calls_the_waker() {
     let dir = tempfile::tempdir().unwrap();
     DiskStore::make(dir.path()).unwrap();
     let (channel, wakes) = mpsc::channel();
@@ -327,7 +327,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..80)
 }
 
-/// A store on disk beside the same in memory.
+/// An on-disk store and an in-memory reference model.
 struct Pair {
     dir: tempfile::TempDir,
     room: usize,
@@ -415,7 +415,7 @@ impl Pair {
     }
 }
 
-/// A snapshot, its twin, and the range that may be read.
+/// A snapshot, its reference model, and the range that may be read.
 type Snapshot = (pinned::DiskSnapshot, MemoryStore, (Bytes, Bytes));
 
 fn check_snapshots(snapshots: &[Snapshot]) -> Result<(), TestCaseError> {
@@ -436,7 +436,7 @@ proptest! {
     })]
 
     #[test]
-    fn it_does_what_the_store_in_memory_does(steps in steps(), room in 500..100_000_usize) {
+    fn the_disk_store_matches_the_memory_store(steps in steps(), room in 500..100_000_usize) {
         let dir = tempfile::tempdir().unwrap();
         let mut pair = Pair { dir, room, disk: None, states: vec![MemoryStore::new()] };
         pair.run(steps)?;
@@ -519,7 +519,7 @@ fn count(store: &impl View) -> u64 {
     count.map_or(0, |count| u64::from_be_bytes(count[..].try_into().unwrap()))
 }
 
-/// What the child writes as its batch of this number.
+/// The child's batch with this number.
 fn batch(number: u64) -> WriteBatch {
     let mut rng = ring_core::rng::Rng::new(number);
     let mut writes = vec![(b("count"), Some(Bytes::copy_from_slice(&number.to_be_bytes())))];

@@ -21,7 +21,7 @@ use crate::sys::mailbox::Closed;
 
 /// A store that the store thread can run.
 pub(crate) trait Upkept: Store {
-    /// None: it needs no compaction.
+    /// The on-disk store, or `None` if the store needs no compaction.
     fn on_disk(&self) -> Option<&DiskStore>;
 }
 
@@ -40,12 +40,12 @@ impl Upkept for MemoryStore {
 /// The timer of a store's surveys.
 pub(super) struct Upkeep {
     next: Option<Instant>,
-    /// Keys and bytes written, and maps frozen, until the last survey.
+    /// The keys and bytes written, and the memtables frozen, as of the last survey.
     seen: (u64, u64, SyncNumber),
 }
 
 impl Upkeep {
-    /// The first survey finds what an earlier run has left.
+    /// Schedules a first survey, which finds dead data left from before this start.
     pub(super) fn new(now: Instant) -> Self {
         Self { next: Some(now + PERIOD), seen: (0, 0, SyncNumber(0)) }
     }
@@ -57,7 +57,7 @@ impl Upkeep {
         Some(Self::new(Instant::now()))
     }
 
-    /// Follows each run of the worker, with its results.
+    /// Called after each run of the worker, with its results.
     pub(super) fn after_run(
         &mut self,
         worker: &Worker<impl Upkept>,
@@ -75,7 +75,7 @@ impl Upkeep {
             }
         }
         let compact_wal = |bytes_min| {
-            // The node may have ended meanwhile.
+            // The node may have stopped in the meantime.
             let _: Result<(), Closed> = shared.inbox.put(Item::CompactWal { bytes_min }, 0);
         };
         let stepped = self.step(store, Instant::now(), worker.has_garbage(), compact_wal);
@@ -87,8 +87,8 @@ impl Upkeep {
         self.next
     }
 
-    /// Does what is due. `has_garbage`: the worker has keys yet to delete. `compact_wal` asks core
-    /// to compact the WAL if it has more than the given bytes.
+    /// Runs the work that is due. `has_garbage` means that the worker still has keys to delete.
+    /// `compact_wal` asks core to compact the WAL if it exceeds the given size.
     pub(super) fn step(
         &mut self,
         store: &DiskStore,
@@ -142,7 +142,7 @@ impl Upkeep {
         if streaks {
             skipped.store(0, Ordering::Relaxed);
         }
-        // Writes that fill a map in each period need no early flush.
+        // Writes that fill a memtable in each period need no early flush.
         let recent = if frozen == self.seen.2 { store.sorted() } else { Recent::new() };
         let request = Request { goal: Goal { is_quiet, streaks }, recent, after: frozen };
         drop(flusher.order(|orders| orders.survey.replace(request)));
@@ -158,7 +158,7 @@ fn learn_format(store: &DiskStore, format: u8) {
     }
 }
 
-/// Tells the merge thread which flush has begun. None: the disk has no room.
+/// Reports to the merge thread which flush has started, or `None` if the disk has no room.
 fn answer(flusher: &Flusher, number: Option<SyncNumber>, is_full_due: bool) {
     flusher.order(|orders| {
         if let (Some(goal), Some(after)) = (orders.flush.take(), number) {
@@ -210,6 +210,6 @@ pub(super) const SKIPPED_MAX: usize = 1 << 20;
 const FLUSH_MARGIN_BYTES: u64 = 256 << 10;
 /// A WAL up to this size is never compacted early.
 const WAL_BYTES_MIN: u64 = 8 << 20;
-/// The same where little is deleted. Compacting the WAL flushes the recent writes, and reads of
-/// tables are slower than reads of memory.
+/// The same threshold for a store with few deletions. Compacting the WAL flushes the memtable, and
+/// reads from tables are slower than reads from memory.
 const LIVE_WAL_BYTES_MIN: u64 = 64 << 20;

@@ -32,7 +32,7 @@ use crate::sys::fd_retry::{FdRetry, IsFdExhausted};
 #[derive(Clone)]
 pub(super) struct Version {
     dir: PathBuf,
-    /// The number of its list on disk.
+    /// The number of its manifest on disk.
     pub(super) number: u64,
     /// The newest run comes first.
     pub(super) runs: Vec<Run>,
@@ -72,7 +72,7 @@ impl Value<Bytes> {
 }
 
 impl Version {
-    /// Opens the tables of a list.
+    /// Opens the tables of a manifest.
     pub(super) fn open(
         dir: &Path,
         (number, layout): (u64, &Layout),
@@ -204,7 +204,8 @@ impl Version {
         })
     }
 
-    /// The keys in `from..to`, rising or falling, with tombstones. `from` is less than `to`.
+    /// The keys in `from..to`, ascending or descending, with tombstones. `from` must be less than
+    /// `to`.
     pub(super) fn scan<'a>(&'a self, from: &'a [u8], to: &'a [u8], reverse: bool) -> Scan<'a> {
         let span = span(from, to);
         let entries = entries(&self.runs, &span, reverse);
@@ -230,8 +231,9 @@ impl Version {
         long::open(bundle).ok_or_else(|| StoreError(problem()))
     }
 
-    /// What to say about a read that failed: between these keys, or at the first. The crate does
-    /// not tell which file was damaged, so all that may be are read once more, for a while.
+    /// The error for a failed read of the range `from..to`, or of the key `from` if `to` is `None`.
+    /// `lsm-tree` does not name the damaged file, so the candidates are read again, for a limited
+    /// time.
     pub(super) fn why_not_read(
         &self,
         error: &lsm_tree::Error,
@@ -334,16 +336,16 @@ fn overlap(run: &[Table], (from, to): &Span) -> Range<usize> {
 /// A range of keys.
 pub(super) type Span = (Bound<UserKey>, Bound<UserKey>);
 pub(super) type Entries = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>>>;
-/// As [`Entries`], from both ends.
+/// Like [`Entries`], but double-ended.
 type Both = Box<dyn DoubleEndedIterator<Item = lsm_tree::Result<InternalValue>>>;
 
-/// What [`Version::scan`] shows.
+/// The iterator of [`Version::scan`].
 pub(super) struct Scan<'a> {
     version: &'a Version,
     entries: Entries,
-    /// The part that `entries` has not shown yet.
+    /// The range that `entries` has not yet returned.
     span: Span,
-    /// What is left of a bundle, the next one last.
+    /// The remaining pairs of a bundle, in reverse order.
     bundle: Vec<(Bytes, Bytes)>,
     from: &'a [u8],
     to: &'a [u8],
@@ -351,7 +353,8 @@ pub(super) struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// The next entry. A scan that lacks a descriptor waits, and goes on where it stopped.
+    /// Returns the next entry. A scan that lacks a descriptor waits, and then resumes at its
+    /// position.
     fn next_entry(&mut self) -> Option<Result<Pair, StoreError>> {
         loop {
             let entry = self.entries.next()?;

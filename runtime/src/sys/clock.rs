@@ -4,12 +4,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ring_core::time::{Instant, Now};
 
-/// Monotonic time since the clock was made, and the wall clock.
+/// The wall clock, and monotonic time since this value was created.
 ///
-/// Where the system has one, the monotonic clock runs on while the machine sleeps, so that a member
-/// that slept knows that its peers have given it up. It does not count the time in which a
-/// hypervisor holds the machine. Elections and linearizable reads do not rest on it; how long a
-/// node relies on a lease does.
+/// Where the system supports it, the monotonic clock keeps running during suspend, so that a
+/// resumed member knows that its peers have declared it dead. It does not count time during which a
+/// hypervisor pauses the machine. Elections and linearizable reads do not depend on it; the local
+/// validity of a lease does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: u64,
@@ -20,7 +20,7 @@ impl Clock {
         Self { origin: raw() }
     }
 
-    /// What the clocks say.
+    /// Reads both clocks.
     pub(crate) fn now(self) -> Now {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH);
         Now {
@@ -29,7 +29,7 @@ impl Clock {
         }
     }
 
-    /// The monotonic clock alone.
+    /// Reads the monotonic clock.
     pub(crate) fn instant(self) -> Instant {
         Instant(raw().saturating_sub(self.origin))
     }
@@ -44,7 +44,7 @@ fn raw() -> u64 {
     s.unwrap_or(0).saturating_mul(1_000_000_000) + ns.unwrap_or(0)
 }
 
-/// Nanoseconds since some fixed moment. This one runs on while a Mac sleeps; std's does not.
+/// Nanoseconds since some fixed moment. Unlike std's clock, this one runs while a Mac sleeps.
 #[cfg(target_vendor = "apple")]
 fn raw() -> u64 {
     use rustix::time::{ClockId, clock_gettime};

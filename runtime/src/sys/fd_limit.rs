@@ -1,65 +1,66 @@
-//! File descriptors: how many this process may have open, and who gets the last of them.
+//! The file descriptor limit, and the reserves below it.
 //!
-//! Each connection takes a descriptor, and so does each open file of log and store. A member that
-//! has none left can neither write its data nor reach other members. So the last ones are kept:
+//! Each connection and each open file of the WAL and the store needs a descriptor. A member without
+//! a free descriptor can neither write its data nor reach other members, so the highest numbers are
+//! reserved:
 //!
-//! | numbers, from the lowest | who may have them |
+//! | descriptor numbers, lowest first | available to |
 //! |---|---|
-//! | up to the reserve | everybody |
-//! | the reserve | members, and the files |
-//! | the last of it | log and store alone |
+//! | below the reserve | clients, members and files |
+//! | the reserve | members and files |
+//! | the top of the reserve | files of the WAL and the store |
 //!
-//! The system gives the lowest number that is free. A connection whose number is not for it is closed
-//! at once, so what is kept is always there for its owners, whatever else the process has open.
-//! Nothing is counted, and a limit that changes counts from then on.
+//! The operating system assigns the lowest free number. A connection that receives a number
+//! reserved for another use is closed immediately, so the reserves hold whatever else the process
+//! has open. No counting is needed, and a change of the limit takes effect immediately.
 
 use std::io;
 
 use ring_core::ids::{len_u64, len_usize};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Lets this process have as many files and connections open as its system allows it: raises the
-/// soft limit of file descriptors to the hard one. `ring serve` does this when it starts; a program
-/// with members of its own should do so, too, unless it uses `select`, which fails for descriptors
-/// from 1024 on.
+/// Raises the process's soft limit on file descriptors to the hard limit.
+///
+/// `ring serve` does this at startup. A program that embeds a member should do the same, unless it
+/// uses `select`, which fails for descriptors from 1024 up.
 ///
 /// # Errors
-/// The system refuses. The limit is as it was.
+/// The operating system rejects the change. The limit is unchanged.
 pub fn raise_descriptor_limit() -> io::Result<()> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current == maximum {
         return Ok(());
     }
     let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
-    // Some systems say that there is no hard limit, and refuse to be taken at their word.
+    // Some systems report no hard limit but reject an unlimited soft limit.
     let most = current.max(Some(OPEN_MAX));
     raise(maximum).or_else(|_| raise(most)).map_err(io::Error::from)
 }
 
-/// For whom there is room when a connection has got its descriptor.
+/// The users that may keep a given descriptor number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Room {
     All,
     Members,
-    /// For no connection.
+    /// Files only, no connections.
     Files,
 }
 
-/// How the descriptors of a process are shared out.
+/// The division of a process's descriptors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shares {
-    /// How many there are; none: there is no limit.
+    /// The descriptor limit, if any.
     pub(crate) limit: Option<u64>,
     /// How many tables a store may keep open.
     tables: u64,
-    /// How many members may be connected beyond what everybody may take.
+    /// The number of descriptors reserved for connections to members.
     members: u64,
-    /// How many sorted runs a store may gather for one merge, which opens them all.
+    /// How many sorted runs a store may accumulate for one merge, which opens them all.
     runs: u64,
 }
 
 impl Shares {
-    /// At the present limit.
+    /// The shares at the current limit.
     pub(crate) fn now() -> Self {
         Self::of(getrlimit(Resource::Nofile).current)
     }
@@ -75,17 +76,17 @@ impl Shares {
         len_usize(self.tables)
     }
 
-    /// How many members may be connected beyond what everybody may take.
+    /// The number of descriptors reserved for connections to members.
     pub(crate) fn members(self) -> usize {
         len_usize(self.members)
     }
 
-    /// How many sorted runs a store may gather for one merge.
+    /// How many sorted runs a store may accumulate for one merge.
     pub(crate) fn postponed_runs(self) -> usize {
         len_usize(self.runs)
     }
 
-    /// For whom there is room at this descriptor.
+    /// The users that may keep this descriptor number.
     pub(crate) fn room(self, descriptor: u64) -> Room {
         let left = self.limit.map_or(u64::MAX, |limit| limit.saturating_sub(descriptor));
         if left <= self.runs + LAST {
@@ -97,7 +98,7 @@ impl Shares {
         }
     }
 
-    /// What to say if a member has so few that it will not work for long.
+    /// A warning if the limit is too low for a member.
     pub(crate) fn too_few(self) -> Option<String> {
         let limit = self.limit.filter(|limit| *limit < LEAST)?;
         Some(format!(
@@ -107,17 +108,17 @@ impl Shares {
     }
 }
 
-/// A member works from so many descriptors on.
+/// The minimum descriptor limit for a member.
 const LEAST: u64 = 80;
-/// From so many descriptors on, a store may postpone merges.
+/// The minimum descriptor limit at which a store may postpone merges.
 const PLENTY: u64 = 4096;
-/// Most sorted runs that wait for a postponed merge.
+/// The maximum number of sorted runs that wait for a postponed merge.
 pub(crate) const POSTPONED_MAX: usize = 64;
-/// Files of a member that are no tables: its log, and what is written or merged.
+/// A member's open files other than cached tables: the WAL, and the files of flushes and merges.
 const BESIDE_TABLES: u64 = 16;
-/// So many are for files alone.
+/// The number of descriptors reserved for files.
 const LAST: u64 = 24;
-/// What macOS allows where it names no limit.
+/// The maximum that macOS allows when it reports no hard limit.
 const OPEN_MAX: u64 = 10_240;
 
 #[cfg(test)]
@@ -144,9 +145,9 @@ mod tests {
         assert_eq!((plenty.room(4007), plenty.room(4008)), (Room::Members, Room::Files));
     }
 
-    /// Most of a process's descriptors are for whoever wants them, and a member is told when it has too few.
+    /// Most descriptors are unreserved, and a limit that is too low causes a warning.
     #[test]
-    fn what_is_kept_is_less_than_half() {
+    fn less_than_half_is_reserved() {
         for limit in [0, 1, 20, 79, 80, 256, 1024, 4096, 1 << 20, u64::MAX] {
             let shares = Shares::of(Some(limit));
             let middle = shares.room(limit / 2);

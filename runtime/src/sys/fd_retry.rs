@@ -1,8 +1,8 @@
-//! Waiting for file descriptors.
+//! Retries after file descriptor exhaustion.
 //!
-//! A process that reaches its limit of open files, or the system's, has no disk error, and the
-//! shortage passes when files or connections are closed. So log and store wait and try again while
-//! they have written nothing, and log a warning.
+//! Reaching the process's or the system's limit of open files is not a disk error, and passes when
+//! files or connections are closed. The WAL and the store therefore log a warning and retry,
+//! provided that the operation has written nothing yet.
 
 use std::io;
 use std::thread;
@@ -35,12 +35,12 @@ impl IsFdExhausted for io::Error {
 }
 
 impl FdRetry {
-    /// Waits until `is_over` returns true.
+    /// Creates a policy that retries until `is_over` returns true.
     pub(crate) fn until(is_over: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self { is_over: Box::new(is_over), said: Mutex::new(None) }
     }
 
-    /// Repeats `act` while it fails for want of a descriptor. `act` must open its files before it
+    /// Retries `act` while it fails for lack of a descriptor. `act` must open its files before it
     /// writes anything.
     pub(crate) fn run<T, E: IsFdExhausted>(
         &self,
@@ -54,7 +54,7 @@ impl FdRetry {
         }
     }
 
-    /// Pauses before the next attempt. False when the node has ended.
+    /// Pauses before the next attempt. Returns false if the node has stopped.
     pub(crate) fn wait(&self) -> bool {
         if (self.is_over)() {
             return false;
@@ -77,7 +77,7 @@ impl FdRetry {
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
 
-/// The way out.
+/// The remedy for descriptor exhaustion.
 pub(crate) const RAISE: &str =
     "raise the limit of open files (`ulimit -n`, `LimitNOFILE=` of systemd)";
 
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_lacks_a_descriptor_is_tried_again_and_nothing_else_is() {
+    fn only_descriptor_exhaustion_is_retried() {
         let fd_retry = FdRetry::until(|| false);
         let mut answers = vec![Ok(7), Err(EMFILE), Err(ENFILE)];
         let act = || answers.pop().unwrap().map_err(io::Error::from_raw_os_error);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_descriptor_once_the_node_ends() {
+    fn retries_stop_when_the_node_stops() {
         let ended = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&ended);
         let fd_retry = FdRetry::until(move || seen.load(Ordering::Relaxed));

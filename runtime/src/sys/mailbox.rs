@@ -1,4 +1,4 @@
-//! A queue into a thread: many push, one takes everything that waits at once.
+//! A multi-producer, single-consumer queue whose consumer takes all queued items at once.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use ring_core::ids::len_u64;
 
 use super::locks::{Condvar, Mutex};
 
-/// The queue. Its taker swaps the whole vector, so that a full queue costs it one lock.
+/// The queue. The consumer swaps out the whole vector, so it takes the lock only once per batch.
 #[derive(Debug)]
 pub(crate) struct Mailbox<T> {
     state: Mutex<State<T>>,
@@ -21,28 +21,28 @@ struct State<T> {
     closed: bool,
 }
 
-/// A mailbox takes nothing any more.
+/// The mailbox is closed and accepts no more items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Closed;
 
-/// Why a mailbox did not take something.
+/// Why a mailbox rejected an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PushError {
-    /// So many bytes wait.
+    /// The queued bytes have reached `limit`.
     Full {
         limit: u64,
     },
     Closed,
 }
 
-/// What a taker is told.
+/// The result of taking from a mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// The items that waited, which held so many bytes.
+    /// Items were taken, with this total size in bytes.
     Items(usize),
-    /// Nothing came in time.
+    /// No item arrived in time.
     Late,
-    /// Nothing waits and nothing will come.
+    /// The mailbox is empty and closed.
     Closed,
 }
 
@@ -52,7 +52,7 @@ impl<T> Mailbox<T> {
         Self { state: Mutex::new(state), ready: Condvar::new() }
     }
 
-    /// Puts something in.
+    /// Queues an item and wakes the consumer.
     pub(crate) fn push(&self, item: T, bytes: usize) -> Result<(), Closed> {
         let mut state = self.state.lock();
         if state.closed {
@@ -65,7 +65,8 @@ impl<T> Mailbox<T> {
         Ok(())
     }
 
-    /// As `push`, but wakes nobody: who pushes looks after the mailbox itself, or calls [`Mailbox::nudge`].
+    /// Like `push`, but does not wake the consumer. The caller must drain the mailbox itself or
+    /// call [`Mailbox::nudge`].
     pub(crate) fn push_quietly(&self, item: T, bytes: usize) -> Result<(), Closed> {
         let mut state = self.state.lock();
         if state.closed {
@@ -76,7 +77,7 @@ impl<T> Mailbox<T> {
         Ok(())
     }
 
-    /// Puts something in, unless so many bytes wait already. Wakes nobody, as `push_quietly`.
+    /// Like `push_quietly`, but fails if at least `most` bytes are already queued.
     pub(crate) fn push_quietly_if_room(
         &self,
         item: T,
@@ -95,8 +96,7 @@ impl<T> Mailbox<T> {
         Ok(())
     }
 
-    /// Puts all of them in, in order, and leaves `items` empty; drops them when the mailbox is
-    /// closed.
+    /// Queues all items in order and leaves `items` empty. Drops them if the mailbox is closed.
     pub(crate) fn push_all(&self, items: &mut Vec<T>) {
         if items.is_empty() {
             return;
@@ -115,24 +115,24 @@ impl<T> Mailbox<T> {
         self.ready.notify_one();
     }
 
-    /// Wakes the taker for what was put in quietly.
+    /// Wakes the consumer after a quiet push.
     pub(crate) fn wake(&self) {
         self.ready.notify_one();
     }
 
-    /// Lets the taker look, even if there is nothing to take.
+    /// Makes the consumer's wait return even if the mailbox is empty.
     pub(crate) fn nudge(&self) {
         self.state.lock().nudged = true;
         self.ready.notify_one();
     }
 
-    /// Bytes that wait.
+    /// The total size of the queued items.
     pub(crate) fn bytes(&self) -> usize {
         self.state.lock().bytes
     }
 
-    /// Moves everything that waits into `into`, which is empty. Waits until there is something, or
-    /// until `until`, or until it is nudged: then there may be nothing.
+    /// Moves all queued items into `into`, which must be empty. Waits for an item, the deadline
+    /// `until`, or a nudge. After a nudge there may be no item.
     pub(crate) fn take(&self, into: &mut Vec<T>, until: Option<Instant>) -> Taken {
         let mut state = self.state.lock();
         loop {
@@ -147,12 +147,12 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// As `take`, without waiting: [`Taken::Late`] if there is nothing.
+    /// Like `take`, but returns [`Taken::Late`] instead of waiting.
     pub(crate) fn take_now(&self, into: &mut Vec<T>) -> Taken {
         self.state.lock().take(into)
     }
 
-    /// Waits until there is something to take, or until `until`, or until it is nudged or closed.
+    /// Waits for an item, the deadline `until`, a nudge, or the closing of the mailbox.
     pub(crate) fn wait(&self, until: Option<Instant>) {
         let mut state = self.state.lock();
         while !std::mem::take(&mut state.nudged) && state.items.is_empty() && !state.closed {
@@ -163,17 +163,15 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// True when there is nothing to take.
     pub(crate) fn is_empty(&self) -> bool {
         self.state.lock().items.is_empty()
     }
 
-    /// True when the mailbox takes nothing more.
     pub(crate) fn is_closed(&self) -> bool {
         self.state.lock().closed
     }
 
-    /// Lets nothing more in. What waits is still taken.
+    /// Rejects further items. Those already queued can still be taken.
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.ready.notify_all();
@@ -209,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taker_waits_no_longer_than_asked() {
+    fn a_consumer_waits_only_until_its_deadline() {
         let mailbox = Mailbox::<u8>::new();
         let until = Instant::now() + Duration::from_millis(5);
         assert_eq!(mailbox.take(&mut Vec::new(), Some(until)), Taken::Late);
@@ -217,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nudge_is_told_once() {
+    fn a_nudge_wakes_once() {
         let mailbox = Mailbox::<u8>::new();
         mailbox.nudge();
         assert_eq!(mailbox.take(&mut Vec::new(), None), Taken::Items(0));
@@ -227,9 +225,10 @@ mod tests {
         assert_eq!(mailbox.take(&mut Vec::new(), None), Taken::Closed);
     }
 
-    /// What was put in quietly is found by who looks, and keeps nobody asleep who is about to wait.
+    /// A quietly pushed item is visible, and a consumer that starts waiting afterwards does not
+    /// sleep.
     #[test]
-    fn what_comes_quietly_is_there() {
+    fn a_quiet_push_is_visible() {
         let mailbox = Mailbox::new();
         let mut taken = Vec::new();
         assert_eq!(mailbox.take_now(&mut taken), Taken::Late);
@@ -251,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_mailbox_takes_nothing_that_can_be_refused() {
+    fn a_full_mailbox_rejects_only_bounded_pushes() {
         let mailbox = Mailbox::new();
         mailbox.push_quietly_if_room(1, 10, 10).unwrap();
         assert_eq!(mailbox.push_quietly_if_room(2, 0, 10), Err(PushError::Full { limit: 10 }));
@@ -261,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_mailbox_gives_out_what_it_has_and_takes_nothing() {
+    fn a_closed_mailbox_drains_and_rejects_new_items() {
         let mailbox = Mailbox::new();
         mailbox.push(1, 0).unwrap();
         mailbox.close();

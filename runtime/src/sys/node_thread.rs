@@ -1,5 +1,5 @@
-//! Which threads are a node's own. Such a thread must not wait for a node to stop: it might wait
-//! for itself.
+//! Marks the threads that belong to a node. Such a thread must not wait for a node to stop, because
+//! it might wait for itself.
 
 use std::cell::Cell;
 
@@ -7,17 +7,17 @@ thread_local! {
     static IS_NODE_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// From now on this thread is a node's own.
+/// Marks this thread as a node's thread.
 pub(crate) fn mark_node_thread() {
     IS_NODE_THREAD.set(true);
 }
 
-/// Whether this thread is a node's own.
+/// Whether this thread is a node's thread.
 pub(crate) fn is_node_thread() -> bool {
     IS_NODE_THREAD.get()
 }
 
-/// Runs `act` as on a thread of a node.
+/// Runs `act` with this thread temporarily marked as a node's thread.
 pub(crate) fn as_node_thread<T>(act: impl FnOnce() -> T) -> T {
     let before = IS_NODE_THREAD.replace(true);
     let done = act();

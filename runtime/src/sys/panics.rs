@@ -1,4 +1,4 @@
-//! Panics of code that must not take a thread of the node with it.
+//! Catches panics that must not kill a node's thread.
 
 use std::any::Any;
 use std::future::poll_fn;
@@ -6,13 +6,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::Poll;
 
-/// What a panic said.
+/// The message of a panic.
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("a panic")
 }
 
-/// Polls a future of the application's; what it panics with is its end.
+/// Awaits an application's future, and returns a panic as an error.
 pub(crate) async fn catch<T>(
     mut future: Pin<Box<dyn Future<Output = T> + Send + '_>>,
 ) -> Result<T, Box<dyn Any + Send>> {

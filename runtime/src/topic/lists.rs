@@ -1,4 +1,4 @@
-//! What concerns all topics, or all procs.
+//! Operations on all topics or all procs (durable consumers).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -24,7 +24,7 @@ use crate::shared::calls::Answer;
 use crate::sys::coop::on_any_executor;
 
 impl Node {
-    /// All topics, by name. The list is not of one moment.
+    /// Lists all topics, sorted by name. The list is not a consistent snapshot.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -42,7 +42,8 @@ impl Node {
         Ok(all)
     }
 
-    /// All procs and subscriptions, by topic and name. The list is not of one moment.
+    /// Lists all procs (durable consumers) and subscriptions, sorted by topic and name. The list is
+    /// not a consistent snapshot.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -50,8 +51,8 @@ impl Node {
         Ok(self.list_procs(None).await?.0)
     }
 
-    /// As [`Node::procs`], for monitoring: the procs that are listed within this time, and the
-    /// shards that have not answered in full by then.
+    /// Like [`Node::procs`], for monitoring. Returns the procs that could be listed in the time
+    /// `within`, and the shards that had not responded in full by then.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -78,10 +79,10 @@ impl Node {
         Ok((all, late))
     }
 
-    /// As [`Topic::gc`], for every topic.
+    /// Runs [`Topic::gc`] on every topic.
     ///
     /// # Errors
-    /// See [`Topic`]. Some topics may be done by then.
+    /// See [`Topic`]. Some topics may already have been pruned.
     pub async fn gc(&self, prune: Prune) -> Result<u64, Error> {
         let mut removed = 0;
         for info in self.topics().await? {
@@ -90,13 +91,15 @@ impl Node {
         Ok(removed)
     }
 
-    /// Waits for a moment at which each of these procs has acked the last log of its topic, so also
-    /// the logs that they give to each other. Without names it waits for all procs. One that is
-    /// disabled or does not exist counts as done, with a warning if a named proc is missing or a
-    /// disabled one has records left. It waits through an outage.
+    /// Waits until the named procs have all acked the last record of their topics at the same
+    /// moment. This includes records that they produce for each other. With no names, it waits for
+    /// all procs.
+    ///
+    /// A disabled or missing proc counts as done. A warning is logged if a named proc is missing or
+    /// a disabled one has records left. The call waits through outages.
     ///
     /// # Errors
-    /// [`Failure::Deadline`] after `within`; see [`Topic`].
+    /// [`Failure::Deadline`] once `within` has elapsed. See also [`Topic`].
     pub async fn wait_for_procs(&self, names: &[&str], within: Duration) -> Result<(), Error> {
         let end = self.inner.shared.clock.instant() + within;
         loop {
@@ -112,7 +115,8 @@ impl Node {
     async fn wait_for_procs_until(&self, names: &[&str], end: Instant) -> Result<(), Error> {
         let mut procs = self.procs_named(names).await?;
         let mut before = None;
-        // Two rounds that find all done, and at the same places, have such a moment between them.
+        // If two rounds find all procs done at the same positions, all were done at once between
+        // them.
         loop {
             let mut found = Vec::new();
             for proc in &mut procs {
@@ -167,8 +171,8 @@ impl Node {
         Ok(procs)
     }
 
-    /// Asks all shards. `take` gets each page, and answers topic and question for the next one.
-    /// With an `end`, shards that are late cause no error, and are returned.
+    /// Queries all shards. `take` receives each page, and returns the topic and query for the next
+    /// one. With an `end`, late shards are returned instead of causing an error.
     async fn list(
         &self,
         first: TopicQuery,
@@ -200,7 +204,7 @@ impl Node {
 }
 
 impl Topic {
-    /// Its procs and subscriptions, by name.
+    /// Lists the topic's procs and subscriptions, sorted by name.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -219,7 +223,8 @@ impl Topic {
     }
 }
 
-/// Removes the first call that ends, so that a silent shard delays the next page of no other.
+/// Removes and returns the first call to complete, so that an unresponsive shard does not delay the
+/// others.
 async fn take_answered(
     asked: &mut VecDeque<(GroupId, oneshot::Receiver<Answer>)>,
 ) -> (GroupId, Answer) {

@@ -1,4 +1,4 @@
-//! Topics: ordered, replicated logs.
+//! Topics: ordered, replicated sequences of records.
 //!
 //! | file | contents |
 //! |---|---|
@@ -35,10 +35,10 @@ use crate::error::proc_warnings;
 use crate::node::Node;
 use crate::shared::calls::wrong;
 
-/// An ordered, replicated log. It begins with its first commit. Cheap to clone.
+/// An ordered, replicated sequence of records. The first commit creates the topic. Cheap to clone.
 ///
-/// Calls are linearizable, but lists and removals may miss an ack of a moment ago. Errors are those
-/// of [`Error`]; what the topic itself says is [`Error::Topic`].
+/// Calls are linearizable, except that listing and pruning may miss a very recent ack. They fail
+/// with an [`Error`]; errors specific to topics are [`Error::Topic`].
 #[derive(Clone, Debug)]
 pub struct Topic {
     node: Node,
@@ -46,29 +46,30 @@ pub struct Topic {
     deadline: Duration,
 }
 
-/// Which logs are removed: those that pass any of these limits, unless a proc has yet to ack them.
+/// A pruning rule. A record is pruned if it exceeds any of these limits, unless a proc has yet to
+/// ack it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Prune {
-    /// Logs that are at least this old. Time counts while their shard has a leader.
+    /// Prunes records that are at least this old. Time counts only while the shard has a leader.
     pub age: Option<Duration>,
-    /// The oldest logs, until the bodies of the others have this many bytes at most.
+    /// Prunes the oldest records until the remaining bodies total at most this number of bytes.
     pub bytes: Option<u64>,
-    /// All but so many of the newest logs.
+    /// Prunes all but this number of the newest records.
     pub count: Option<u64>,
 }
 
-/// The logs of one commit, gathered by topic. For a binding, which submits operations.
+/// The records of one commit, grouped by topic. Used by bindings, which submit raw operations.
 #[derive(Clone, Debug, Default)]
 pub struct Appends {
     topics: Vec<(Bytes, Vec<Bytes>)>,
     places: HashMap<Bytes, usize>,
-    /// Of each log its topic's place, and its own among that topic's.
+    /// For each record, the index of its topic and its index within that topic.
     order: Vec<(usize, u64)>,
 }
 
 impl Node {
-    /// A topic. Its name is `[a-zA-Z0-9_-]+`. With `{partition}` in front it lives in the shard of
-    /// that partition.
+    /// Returns a handle to a topic. The name must match `[a-zA-Z0-9_-]+`. With the prefix
+    /// `{partition}`, the topic is stored in the shard of that partition.
     #[must_use]
     pub fn topic(&self, name: &str) -> Topic {
         Topic {
@@ -78,11 +79,11 @@ impl Node {
         }
     }
 
-    /// Adds logs to any topics, all of them or none. Answers their ids, in the same order. A commit
-    /// over several topics may overtake others that are under way.
+    /// Appends records to any topics atomically, and returns their ids in the same order. A commit
+    /// to several topics may overtake other commits in flight.
     ///
     /// # Errors
-    /// As [`crate::Transaction::commit`].
+    /// The same as [`crate::Transaction::commit`].
     pub async fn commit(
         &self,
         logs: impl IntoIterator<Item = (impl AsRef<str>, impl Into<Bytes>)>,
@@ -108,19 +109,19 @@ impl Node {
 }
 
 impl Topic {
-    /// The same topic with another deadline for each call.
+    /// Sets the deadline of each call.
     #[must_use]
     pub fn with_deadline(self, deadline: Duration) -> Self {
         Self { deadline, ..self }
     }
 
-    /// Its name.
+    /// The topic's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Adds a log. Commits of one node to one topic keep the order in which they began.
+    /// Appends a record. One node's commits to one topic apply in the order in which they started.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -128,7 +129,7 @@ impl Topic {
         self.append(vec![body.into()]).await
     }
 
-    /// Adds logs, all of them or none, with no other log between them.
+    /// Appends records atomically and contiguously.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -142,35 +143,36 @@ impl Topic {
         Ok((0..count).map(|place| first.plus(place)).collect())
     }
 
-    /// How many logs it keeps.
+    /// Returns the number of retained records.
     ///
     /// # Errors
-    /// As [`Topic::info`].
+    /// The same as [`Topic::info`].
     pub async fn length(&self) -> Result<u64, Error> {
         Ok(self.info().await?.length)
     }
 
-    /// Its length, size, last id and retention.
+    /// Returns the topic's length, size, last id and retention rule.
     ///
     /// # Errors
-    /// [`TopicError::NoTopic`](crate::TopicError::NoTopic) before its first log; see [`Topic`].
+    /// [`TopicError::NoTopic`](crate::TopicError::NoTopic) before the first record. See also
+    /// [`Topic`].
     pub async fn info(&self) -> Result<TopicInfo, Error> {
         let answer = self.ask(TopicQuery::Info).await?;
         if let TopicAnswer::Topic(info) = answer { Ok(info) } else { wrong_answer(answer) }
     }
 
-    /// Removes logs once, and says how many.
+    /// Prunes the topic once, and returns the number of records removed.
     ///
     /// # Errors
-    /// As [`Topic::info`].
+    /// The same as [`Topic::info`].
     pub async fn gc(&self, prune: Prune) -> Result<u64, Error> {
         let reply = self.call(TopicAction::Write(TopicCommand::Collect(prune.into()))).await?;
         let Reply::Topic(TopicOutcome::Collected(count)) = reply else { return wrong(&reply) };
         Ok(count)
     }
 
-    /// Lets the cluster remove logs from now on, each within `interval` (100 ms or more). The rule
-    /// is stored with the topic. A `prune` without limits takes it away.
+    /// Sets a retention rule, which is stored with the topic. The cluster then prunes each excess
+    /// record within `interval` (100 ms or more). A `prune` without limits removes the rule.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -197,7 +199,7 @@ impl Topic {
 }
 
 impl Appends {
-    /// Adds a log.
+    /// Adds a record.
     pub fn push(&mut self, topic: &[u8], body: Bytes) {
         let place = self.places.get(topic).copied().unwrap_or(self.topics.len());
         if place == self.topics.len() {
@@ -210,17 +212,18 @@ impl Appends {
         bodies.push(body);
     }
 
-    /// Takes the logs out, as one operation for each topic.
+    /// Takes the records as one operation per topic.
     pub fn take_ops(&mut self) -> impl Iterator<Item = Op<Bytes>> {
         self.places.clear();
         let topics = self.topics.drain(..);
         topics.map(|(topic, bodies)| Op::Topic { topic, op: TopicOp::Append { ms: None, bodies } })
     }
 
-    /// The id of each log in the order of `push`, given those of [`Reply::Appended`].
+    /// Returns the id of each record in `push` order, given the first ids from [`Reply::Appended`].
     ///
     /// # Errors
-    /// [`Failure::OutcomeUnknown`] if the reply has too few: a defect of the member that gave it.
+    /// [`Failure::OutcomeUnknown`] if the reply has too few ids, which is a bug in the member that
+    /// sent it.
     pub fn ids(&self, firsts: &[LogId]) -> Result<Vec<LogId>, Error> {
         let ids = self.order.iter().map(|&(topic, place)| Some(firsts.get(topic)?.plus(place)));
         ids.collect::<Option<_>>().ok_or(Failure::OutcomeUnknown.into())
@@ -233,7 +236,7 @@ impl From<Prune> for Excess {
     }
 }
 
-/// A reply, unless it is the refusal of a topic or a proc.
+/// Converts a rejection by a topic or a proc into an error.
 pub(crate) fn accepted(reply: Reply) -> Result<Reply, Error> {
     if let Reply::Topic(TopicOutcome::Refused(error)) = reply {
         Err(error.into())

@@ -1,4 +1,4 @@
-//! Procs, their claims, and subscriptions.
+//! Procs (durable consumers), their claims, and subscriptions.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::node::Node;
 use crate::shared::calls::{Answer, wrong};
 use crate::sys::coop::on_any_executor;
 
-/// A named reader of a topic. It hands out the next logs to one holder at a time, and remembers
+/// A durable consumer of a topic. It delivers the next records to one holder at a time and tracks
 /// which are acked. Its name is unique in the cluster. Cheap to clone.
 #[derive(Clone, Debug)]
 #[doc(alias("consumer", "DurableConsumer"))]
@@ -30,50 +30,52 @@ pub struct Proc {
     source: Source,
 }
 
-/// The options of a proc.
+/// The options of a proc (durable consumer).
 ///
-/// A claim or a processor applies the fields that differ from their defaults to a proc that exists,
-/// and the proc keeps its other options. A field that has its default value counts as not given.
-/// To restore a default, use [`Proc::create`].
+/// If the proc already exists, a claim or a processor applies only the fields that differ from
+/// their defaults, and the proc keeps its other options. To reset an option to its default, use
+/// [`Proc::create`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcOptions {
-    /// Where a new proc begins. Default: at the first log.
+    /// Where a new proc starts. Default: at the first record.
     pub offset: Offset,
-    /// After how many failed claims in a row `on_max_reclaims` applies. Default: 10.
+    /// The number of consecutive failed claims after which `on_max_reclaims` applies. Default: 10.
     pub max_reclaims: u32,
-    /// When a claim fails by itself, 100 ms or more; none: never. Default: 10 s.
+    /// The timeout after which an open claim fails, at least 100 ms. `None` disables it. Default:
+    /// 10 s.
     pub reclaim_timeout: Option<Duration>,
-    /// What happens to logs that always fail. Default: the proc is disabled.
+    /// The policy for records that keep failing. Default: disable the proc.
     pub on_max_reclaims: OnMaxReclaims<Bytes>,
 }
 
-/// Logs that the caller alone holds, until it acks or reclaims them, or their time is over. To drop
-/// it does nothing: its token may have gone to another process.
+/// Records that the caller holds exclusively until it acks or reclaims them, or the claim times
+/// out. Dropping a claim has no effect, because its token may have been passed to another process.
 #[derive(Clone, Debug)]
 #[must_use = "the proc hands out nothing more until the claim has ended"]
 pub struct Claim {
-    /// One at least, in order.
+    /// The records, in order. There is at least one.
     pub logs: Vec<Log>,
-    /// What ends the claim, from any node.
+    /// The token with which any node can ack or reclaim the claim.
     pub token: ClaimToken,
-    /// How many claims in a row have failed before this one.
+    /// The number of consecutive failed claims before this one.
     pub reclaims: u32,
     until: Option<Instant>,
     node: Node,
 }
 
-/// A proc without a name of its own, for as long as this value lives. If the process dies or is cut
-/// off, it ends after a minute.
+/// An anonymous proc that lasts as long as this value. If the process dies or is disconnected, the
+/// proc expires after 60 s.
 #[derive(Debug)]
 pub struct Subscription {
     proc: Proc,
     count: u32,
-    /// The call under way. It outlives a future of `next`, so that a busy `select!` gets logs, too.
+    /// The call in flight. It outlives a future of `next`, so that a busy `select!` still makes
+    /// progress.
     claiming: Mutex<Option<Claiming>>,
     is_cancelled: bool,
 }
 
-/// A call for a claim. If this is dropped, the call ends and its claim is given back.
+/// A claim call in flight. Dropping it cancels the call and returns its claim to the proc.
 #[derive(Debug)]
 struct Claiming {
     node: Node,
@@ -82,8 +84,8 @@ struct Claiming {
 }
 
 impl Topic {
-    /// A proc of this topic. Its first claim makes it with these options, if it does not exist.
-    /// For a proc that exists see [`ProcOptions`].
+    /// Returns a handle to a proc (durable consumer) of this topic. If the proc does not exist, the
+    /// first claim creates it with these options. For an existing proc, see [`ProcOptions`].
     #[must_use]
     pub fn proc(&self, name: &str, options: ProcOptions) -> Proc {
         let mut proc = self.existing_proc(name);
@@ -91,15 +93,15 @@ impl Topic {
         proc
     }
 
-    /// A proc of this topic that no claim makes.
+    /// Returns a handle to an existing proc of this topic. Claims do not create the proc.
     #[must_use]
     pub fn existing_proc(&self, name: &str) -> Proc {
         let [topic, name] = [self.name(), name].map(|name| Bytes::from(name.to_owned()));
         Proc { topic: self.clone(), source: Source { topic, name, create: None } }
     }
 
-    /// Follows the topic from an offset, in claims of up to `count` logs. Logs that are not acked
-    /// within 10 s come again, without a limit.
+    /// Subscribes to the topic from `offset`, in claims of up to `count` records. Records that are
+    /// not acked within 10 s are redelivered, any number of times.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -109,7 +111,7 @@ impl Topic {
         self.subscribe_with(options, count).await
     }
 
-    /// As [`Topic::subscribe`], with all options of a proc.
+    /// Like [`Topic::subscribe`], with all the options of a proc.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -128,21 +130,21 @@ impl Topic {
 }
 
 impl Node {
-    /// The proc with this name, of whichever topic.
+    /// Looks up a proc by name, in any topic.
     ///
     /// # Errors
-    /// [`TopicError::NoProc`]; see [`Topic`].
+    /// [`TopicError::NoProc`] if the proc does not exist. See also [`Topic`].
     pub async fn find_proc(&self, name: &str) -> Result<Proc, Error> {
         let answer = self.topic(name).ask(TopicQuery::Find).await?;
         let TopicAnswer::Found(topic) = answer else { return wrong_answer(answer) };
         Ok(self.topic(&show_name(&topic)).existing_proc(name))
     }
 
-    /// As [`Proc::claim`], from any of these procs. Those that have logs take turns. One that has
-    /// none, is disabled or cannot be reached holds up no other.
+    /// Like [`Proc::claim`], but claims from any of these procs, rotating among those that have
+    /// records. A proc that is empty, disabled or unreachable does not block the others.
     ///
     /// # Errors
-    /// As [`Proc::claim`].
+    /// The same as [`Proc::claim`].
     pub async fn available(
         &self,
         procs: &[Proc],
@@ -154,18 +156,18 @@ impl Node {
         self.claim(ClaimWish { procs, count, wait, skips_disabled: true }, deadline)?.answer().await
     }
 
-    /// As [`Claim::ack`], by token.
+    /// Like [`Claim::ack`], given only the token.
     ///
     /// # Errors
-    /// As [`Claim::ack`].
+    /// The same as [`Claim::ack`].
     pub async fn ack(&self, token: &ClaimToken) -> Result<(), Error> {
         self.ack_commit(token, None::<(&str, Bytes)>).await.map(|_| ())
     }
 
-    /// As [`Claim::ack_commit`], by token.
+    /// Like [`Claim::ack_commit`], given only the token.
     ///
     /// # Errors
-    /// As [`Claim::ack`].
+    /// The same as [`Claim::ack`].
     pub async fn ack_commit(
         &self,
         token: &ClaimToken,
@@ -180,29 +182,29 @@ impl Node {
         }
     }
 
-    /// As [`Claim::reclaim`], by token.
+    /// Like [`Claim::reclaim`], given only the token.
     ///
     /// # Errors
-    /// As [`Claim::reclaim`].
+    /// The same as [`Claim::reclaim`].
     pub async fn reclaim(&self, token: &ClaimToken) -> Result<(), Error> {
         let action = TopicAction::Proc { name: token.name.clone(), op: ProcOp::Reclaim(token.id) };
         self.topic(&show_name(&token.topic)).call(action).await.map(|_| ())
     }
 
-    /// Ends a claim whose logs nobody has tried. It counts as no failure. It does not wait.
+    /// Releases a claim whose records have not been processed, without counting a failure. Does not
+    /// wait for the result.
     #[doc(alias("release", "nack"))]
     pub fn give_back(&self, token: &ClaimToken) {
         self.inner.shared.calls.return_claim(token);
     }
 
-    /// A name that no other subscription has. For a binding.
+    /// Generates a unique subscription name. Used by bindings.
     #[must_use]
     pub fn new_subscription(&self) -> String {
         format!("~{:016x}", RandomState::new().hash_one(self.new_holder()))
     }
 
-    /// How long it is until a moment of this node's clock, such as the end of a claim.
-    /// For a binding.
+    /// The time until an instant of this node's clock, such as a claim's expiry. Used by bindings.
     #[must_use]
     pub fn time_until(&self, moment: Instant) -> Duration {
         moment.since(self.inner.shared.clock.instant())
@@ -240,69 +242,70 @@ impl Claiming {
 }
 
 impl Proc {
-    /// Its name.
+    /// The proc's name.
     #[must_use]
     pub fn name(&self) -> &str {
         str::from_utf8(&self.source.name).expect("it was made of text")
     }
 
-    /// Its topic.
+    /// The proc's topic.
     #[must_use]
     pub fn topic(&self) -> &Topic {
         &self.topic
     }
 
-    /// Makes it now, so that it keeps logs from being removed. One that exists keeps its place, and
-    /// takes all other options, including those that have their default values.
+    /// Creates the proc now, so that it protects unacked records from pruning. An existing proc
+    /// keeps its position and takes all the other options, including those with default values.
     ///
     /// # Errors
-    /// [`TopicError::NameTaken`]; see [`Topic`].
+    /// [`TopicError::NameTaken`] if another topic has a proc with this name. See also [`Topic`].
     pub async fn create(&self) -> Result<(), Error> {
         let (offset, rules) = self.options()?;
         self.change(ProcOp::Create { offset, rules, updates: true }).await
     }
 
-    /// Claims the next logs: up to `count`, and no more than a page of a scan (4,096 logs, 1 MiB).
-    /// If there are none, or another claim is open, it waits for up to `wait`.
-    /// To drop the future gives its claim back.
+    /// Claims the next records: up to `count`, and at most one scan page (4,096 records or 1 MiB).
+    /// If there is no record or another claim is open, the call waits for up to `wait`. Dropping
+    /// the future releases its claim.
     ///
     /// # Errors
-    /// [`TopicError::Disabled`], [`TopicError::NameTaken`], [`TopicError::NoProc`]; see [`Topic`].
+    /// [`TopicError::Disabled`], [`TopicError::NameTaken`] or [`TopicError::NoProc`]. See also
+    /// [`Topic`].
     pub async fn claim(&self, count: u32, wait: Duration) -> Result<Option<Claim>, Error> {
         let wish =
             ClaimWish { procs: vec![self.source.clone()], count, wait, skips_disabled: false };
         self.topic.node.claim(wish, self.topic.deadline)?.answer().await
     }
 
-    /// Its state.
+    /// Returns the proc's state.
     ///
     /// # Errors
-    /// [`TopicError::NoProc`]; see [`Topic`].
+    /// [`TopicError::NoProc`] if the proc does not exist. See also [`Topic`].
     pub async fn inspect(&self) -> Result<ProcInfo, Error> {
         let answer = self.topic.ask(self.question(false)).await?;
         if let TopicAnswer::Proc(info) = answer { Ok(info) } else { wrong_answer(answer) }
     }
 
-    /// It hands out no more logs, and keeps those that it has not acked. An open claim goes on.
+    /// Stops delivery. Unacked records are retained, and an open claim stays valid.
     ///
     /// # Errors
-    /// As [`Proc::inspect`].
+    /// The same as [`Proc::inspect`].
     pub async fn disable(&self) -> Result<(), Error> {
         self.change(ProcOp::Disable).await
     }
 
-    /// It hands out logs again, and counts failures from 0.
+    /// Resumes delivery and resets the failure count.
     ///
     /// # Errors
-    /// As [`Proc::inspect`].
+    /// The same as [`Proc::inspect`].
     pub async fn resume(&self) -> Result<(), Error> {
         self.change(ProcOp::Resume).await
     }
 
-    /// Removes it, ends its claim, and frees its name.
+    /// Removes the proc, ends its claim, and frees its name.
     ///
     /// # Errors
-    /// As [`Proc::inspect`].
+    /// The same as [`Proc::inspect`].
     pub async fn destroy(&self) -> Result<(), Error> {
         self.change(ProcOp::Destroy).await
     }
@@ -311,7 +314,8 @@ impl Proc {
         TopicQuery::Proc { name: self.source.name.clone(), waits }
     }
 
-    /// Creates the proc of a processor. If it was `found`, it takes only the given options.
+    /// Creates the proc of a processor. An existing proc (`found`) takes only the non-default
+    /// options.
     pub(super) async fn prepare(&self, found: Option<&ProcInfo>) -> Result<(), Error> {
         let (offset, rules) = self.options()?;
         let given = GivenOptions::non_default(offset, rules);
@@ -325,7 +329,7 @@ impl Proc {
 
     fn options(&self) -> Result<(Offset, ProcRules<Bytes>), Refused> {
         let create = self.source.create.clone().filter(|_| !is_subscription(&self.source.name));
-        let what = "a proc that is to be made without options, or with a name that begins with ~";
+        let what = "creating a proc without options, or with a name that begins with ~";
         create.ok_or(Refused::Invalid { what })
     }
 
@@ -335,25 +339,26 @@ impl Proc {
 }
 
 impl Claim {
-    /// How much longer it lasts at least; none: it has no time-out.
+    /// A lower bound on the time until the claim expires, or `None` if it has no timeout.
     #[must_use]
     pub fn left(&self) -> Option<Duration> {
         self.until.map(|until| self.node.time_until(until))
     }
 
-    /// The logs are done, and the proc goes on. After an unknown outcome it is safe to ask again.
+    /// Acknowledges the records as processed, which advances the proc. It is safe to retry after an
+    /// unknown outcome.
     ///
     /// # Errors
-    /// [`TopicError::Fenced`] when the claim has ended; see [`Topic`].
+    /// [`TopicError::Fenced`] if the claim has ended. See also [`Topic`].
     pub async fn ack(&self) -> Result<(), Error> {
         self.node.ack(&self.token).await
     }
 
-    /// Acks the claim and adds logs to any topics, in one atomic step. Answers their ids. If the
-    /// claim was acked before, it adds nothing and answers no ids, so it is safe to ask again.
+    /// Atomically acks the claim and appends records to any topics, and returns their ids. The call
+    /// is idempotent: if the claim was already acked, it appends nothing and returns no ids.
     ///
     /// # Errors
-    /// As [`Claim::ack`].
+    /// The same as [`Claim::ack`].
     pub async fn ack_commit(
         &self,
         logs: impl IntoIterator<Item = (impl AsRef<str>, impl Into<Bytes>)>,
@@ -361,21 +366,22 @@ impl Claim {
         self.node.ack_commit(&self.token, logs).await
     }
 
-    /// The claim has failed: its logs are handed out again, and it counts towards `max_reclaims`.
+    /// Marks the claim as failed. Its records are redelivered, and the failure counts towards
+    /// `max_reclaims`.
     ///
     /// # Errors
-    /// [`TopicError::Acked`]; see [`Claim::ack`].
+    /// [`TopicError::Acked`] if the claim was already acked. See also [`Claim::ack`].
     pub async fn reclaim(&self) -> Result<(), Error> {
         self.node.reclaim(&self.token).await
     }
 }
 
 impl Subscription {
-    /// Waits for the next logs. They come once the last claim has ended. The future may be dropped
-    /// without loss. It waits through an outage.
+    /// Waits for the next records, which are delivered once the previous claim has ended. The call
+    /// is cancel safe and waits through outages.
     ///
     /// # Errors
-    /// [`TopicError::NoProc`] when the subscription has ended; otherwise as [`Logs::next`].
+    /// [`TopicError::NoProc`] if the subscription has ended. Otherwise the same as [`Logs::next`].
     ///
     /// [`Logs::next`]: crate::Logs::next
     pub async fn next(&self) -> Result<Claim, Error> {
@@ -404,16 +410,16 @@ impl Subscription {
         }
     }
 
-    /// Its proc, to inspect, disable or resume.
+    /// The subscription's proc, which can be inspected, disabled or resumed.
     #[must_use]
     pub fn proc(&self) -> &Proc {
         &self.proc
     }
 
-    /// Removes it, and waits for that. To drop it removes it, too.
+    /// Removes the subscription and waits for the result. Dropping it also removes it.
     ///
     /// # Errors
-    /// See [`Topic`]. It then ends after a minute.
+    /// See [`Topic`]. After an error, the subscription expires in 60 s.
     pub async fn cancel(mut self) -> Result<(), Error> {
         let result = self.proc.destroy().await;
         self.is_cancelled = matches!(result, Ok(()) | Err(Error::Topic(TopicError::NoProc)));
@@ -456,5 +462,5 @@ impl From<ProcOptions> for ProcRules<Bytes> {
     }
 }
 
-/// How long one call waits where logs are awaited without end.
+/// The duration of one long poll in an unbounded wait for records.
 pub(super) const LONG_WAIT: Duration = Duration::from_secs(30);

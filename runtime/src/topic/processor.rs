@@ -1,7 +1,7 @@
-//! Processors: handlers that claim logs by themselves, and commit their output with the ack.
+//! Processors: loops that claim records, run a handler, and commit its output with the ack.
 //!
-//! The loops run on the node's own threads, and each run of a handler is a task of its own. So a
-//! handler that panics or hangs cannot keep its claim from being ended.
+//! The loops run on the node's own threads, and each run of a handler is a separate task. A handler
+//! that panics or hangs therefore cannot keep its claim open.
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
@@ -24,35 +24,37 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::request::HandlerError;
 
-/// What a processor reads and writes.
+/// The inputs, outputs and limits of a processor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessorOptions {
-    /// The topics that it reads. With one its proc has the processor's name. With several each has
-    /// a proc `{name}__{topic}`. A topic that has the other of these two procs goes on with it.
+    /// The input topics. With one topic, the proc has the processor's name. With several, each has
+    /// a proc named `{name}__{topic}`. If a topic already has only the proc with the other of these
+    /// two names, the processor keeps using that one.
     pub from: Vec<String>,
-    /// The topics that get its output, each all of it.
+    /// The output topics. Each receives all of the output.
     pub to: Vec<String>,
-    /// Most logs in one run of the handler. Default: 1.
+    /// The maximum number of records per run of the handler. Default: 1.
     pub count: u32,
-    /// Most runs at once on this node. A proc has one at a time. Default: no other limit.
+    /// The maximum number of concurrent runs on this node. Each proc has at most one run at a time.
+    /// Default: no further limit.
     pub concurrency: usize,
-    /// The options of its procs. For procs that exist see [`ProcOptions`].
+    /// The options of the procs. For existing procs, see [`ProcOptions`].
     pub proc: ProcOptions,
 }
 
-/// A handler at work on this node. To drop it is to stop it, without waiting. Its procs stay.
+/// A processor running on this node. Dropping it stops it without waiting. Its procs remain.
 #[derive(Debug)]
 #[must_use = "a processor stops when it is dropped"]
 pub struct Processor {
     procs: Vec<Proc>,
     stop: watch::Sender<bool>,
-    /// Why loops have ended by themselves. It closes with the last loop.
+    /// The errors that ended loops. The channel closes when the last loop ends.
     ended: mpsc::UnboundedReceiver<Error>,
 }
 
 type Run = Pin<Box<dyn Future<Output = Result<Vec<Bytes>, HandlerError>> + Send>>;
 
-/// What the loops of one processor share.
+/// The state shared by the loops of one processor.
 struct Work {
     node: Node,
     options: ProcessorOptions,
@@ -63,15 +65,16 @@ struct Work {
 }
 
 impl Node {
-    /// Runs `handler` on the logs of some topics. The bodies that it answers are committed together
-    /// with the ack, so each log has its output exactly once. Any nodes may run the same processor.
+    /// Starts a processor that runs `handler` on the records of the input topics. The bodies that
+    /// the handler returns are committed atomically with the ack, so each record produces its
+    /// output exactly once. Any number of nodes may run the same processor.
     ///
-    /// After an error, a panic or the claim's time-out the logs are handed out again, and a handler
-    /// that still runs is dropped where it waits. Its other effects may therefore happen twice. It
-    /// runs where the handlers of requests do, and must not block.
+    /// After an error, a panic or a claim timeout, the records are redelivered, and a handler that
+    /// is still running is cancelled by dropping its future. Its other side effects may therefore
+    /// happen twice. The handler runs on the same executor as request handlers, and must not block.
     ///
     /// # Errors
-    /// Those of [`Proc::create`]; [`Refused::Invalid`] for options that cannot work.
+    /// [`Refused::Invalid`] for invalid options, and the errors of [`Proc::create`].
     pub async fn processor<F>(
         &self,
         name: &str,
@@ -114,7 +117,7 @@ impl Node {
 }
 
 impl ProcessorOptions {
-    /// From these topics to those, with all defaults.
+    /// Returns the default options for these input and output topics.
     #[must_use]
     pub fn new(from: &[&str], to: &[&str]) -> Self {
         let [from, to] = [from, to].map(|names| names.iter().map(|&name| name.into()).collect());
@@ -141,19 +144,20 @@ impl ProcessorOptions {
 }
 
 impl Processor {
-    /// Its procs, in the order of `from`.
+    /// The processor's procs, in the order of `from`.
     #[must_use]
     pub fn procs(&self) -> &[Proc] {
         &self.procs
     }
 
-    /// Claims no more logs, and waits for the runs under way.
+    /// Stops claiming records and waits for the runs in progress.
     pub async fn stop(mut self) {
         self.stop.send_replace(true);
         while self.ended.recv().await.is_some() {}
     }
 
-    /// Resolves when it stops by itself: one of its procs was destroyed, or the node has ended.
+    /// Resolves if the processor stops by itself, because one of its procs was destroyed or the
+    /// node has stopped.
     pub async fn ended(&mut self) -> Error {
         self.ended.recv().await.unwrap_or(Failure::Closed { maybe: false }.into())
     }
@@ -193,21 +197,22 @@ impl Work {
         }
         let Err(problem) = self.run(&claim).await else { return };
         tracing::warn!(claim = %claim.token, log = %claim.logs[0].id, problem, "a processor failed");
-        // The claim is kept through the pause, so that other nodes do not use up the tries at once.
+        // Keep the claim during the backoff, so that other nodes do not exhaust the retries at
+        // once.
         let pause = PAUSE_FIRST * (1 << claim.reclaims.min(DOUBLINGS_MAX));
         sleep(claim.left().map_or(pause, |left| left.min(pause))).await;
-        // Whatever else it meets has ended the claim, or the node.
+        // Any remaining error means that the claim has ended or the node has stopped.
         drop(self.retry(|| claim.reclaim()).await);
     }
 
-    /// Runs the handler and commits its output. An error says what went wrong.
+    /// Runs the handler and commits its output.
     async fn run(&self, claim: &Claim) -> Result<(), String> {
         let (handler, given) = (Arc::clone(&self.handler), claim.clone());
-        let mut task = JoinSet::new(); // It aborts its task when it is dropped.
+        let mut task = JoinSet::new(); // Aborts its task when dropped.
         task.spawn_on(async move { handler(given).await }, &self.executor);
         let bodies = match timeout(claim.left().unwrap_or(Duration::MAX), task.join_next()).await {
             Ok(Some(Ok(output))) => output.map_err(|error| error.text)?,
-            // The application's runtime has ended. That is no fault of the logs.
+            // The application's runtime has shut down. This does not count as a failed claim.
             Ok(Some(Err(ended))) if ended.is_cancelled() => {
                 self.node.give_back(&claim.token);
                 self.stop.send_replace(true);
@@ -225,7 +230,8 @@ impl Work {
         let result = match timeout(time_limit, &mut acked).await {
             Ok(result) => result,
             Err(_) => {
-                // Nor is an outage of the output's shard. The first of ack and return counts.
+                // An outage of the output's shard does not count as a failed claim. Whichever of
+                // the ack and the release commits first takes effect.
                 self.node.give_back(&claim.token);
                 acked.await
             }
@@ -245,7 +251,7 @@ impl Work {
         }
     }
 
-    /// Repeats a call on a claim until it has a clear outcome, or the processor stops.
+    /// Retries a call on a claim until it has a definite outcome or the processor stops.
     async fn retry<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -259,7 +265,7 @@ impl Work {
     }
 }
 
-/// Whether an error comes of an outage or of load.
+/// Whether an error is transient: caused by an outage or by load.
 fn may_pass(error: &Error) -> bool {
     matches!(
         error,
@@ -280,6 +286,6 @@ fn is_fault_of_output(error: &Error) -> bool {
     !has_ended && !may_pass(error)
 }
 
-/// The pause after a first failure. It doubles with each, up to 2.56 s.
+/// The backoff after the first failure. It doubles with each failure, up to 2.56 s.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const DOUBLINGS_MAX: u32 = 7;

@@ -1,4 +1,4 @@
-//! Ranges and tails: the logs of a topic, page by page.
+//! Ranges and tails: paged reads of a topic's records.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, Range, RangeBounds};
@@ -25,8 +25,8 @@ pub type RecordId = ring_core::shard::topic::id::LogId;
 /// A reader of the records in a range or tail of a topic. This is an alias of [`Logs`].
 pub type Records = Logs;
 
-/// Logs of one topic, each once and in order. It holds one page at a time. A future of
-/// [`Logs::next`] may be dropped and called again without loss.
+/// A stream of one topic's records, in order and without duplicates. It buffers one page at a time.
+/// [`Logs::next`] is cancel safe: dropping its future loses no record.
 #[derive(Debug)]
 #[must_use = "nothing is read before `next`"]
 pub struct Logs {
@@ -35,37 +35,38 @@ pub struct Logs {
     reverse: bool,
     /// Whether a fetch is repeated after a transient error.
     resumes: bool,
-    /// How many may still be given out.
+    /// The number of records that may still be returned.
     left: u64,
     page: VecDeque<Log>,
     waiting: Option<oneshot::Receiver<Answer>>,
 }
 
-/// What is not fetched yet.
+/// The records not yet fetched.
 #[derive(Debug)]
 enum Rest {
     Between(Bound<Position>, Bound<Position>),
-    /// The first page has settled which logs the range has.
+    /// The remaining sequence numbers of a range, fixed by its first page.
     Seqs(Range<u64>),
-    /// All from this `seq` on that come after the offset, which may lie in the future.
+    /// All records from this `seq` on that come after the offset, which may lie in the future.
     Tail(u64, Offset),
 }
 
 impl Topic {
-    /// The logs between two places, the oldest first: those that were committed when the first of
-    /// them is read. `..` is all. A range that ends before it begins is empty.
+    /// Reads the records between two positions, oldest first. The range covers the records
+    /// committed before its first read. `..` selects all records, and a range that ends before it
+    /// begins is empty.
     pub fn range(&self, bounds: impl RangeBounds<Position>) -> Logs {
         self.logs(Rest::Between(bounds.start_bound().cloned(), bounds.end_bound().cloned()))
     }
 
-    /// The same logs as [`Topic::range`] with the same bounds, the newest first.
+    /// Reads the same records as [`Topic::range`] with the same bounds, newest first.
     pub fn revrange(&self, bounds: impl RangeBounds<Position>) -> Logs {
         Logs { reverse: true, ..self.range(bounds) }
     }
 
-    /// All logs from an offset on, also those to come. The topic need not exist yet. A tail keeps
-    /// no log from being removed, as a proc does. Once this call has returned, the tail waits
-    /// through an outage of any length, and resumes where it was.
+    /// Follows the topic from `offset`, including future records. The topic need not exist yet.
+    /// Unlike a proc, a tail does not prevent pruning. Once this call has returned, the tail waits
+    /// through an outage of any length and resumes at its position.
     ///
     /// # Errors
     /// See [`Topic`].
@@ -92,7 +93,7 @@ impl Topic {
         Ok(Logs { resumes: true, ..self.logs(Rest::Tail(from, offset)) })
     }
 
-    /// The `ms` of the first log which is kept.
+    /// The `ms` of the oldest retained record.
     async fn first_ms(&self) -> Result<u64, Error> {
         Ok(self.range(..).limit(1).next().await?.map_or(u64::MAX, |log| log.id.ms))
     }
@@ -104,23 +105,23 @@ impl Topic {
 }
 
 impl Logs {
-    /// The same, which ends after so many logs.
+    /// Limits the number of records returned.
     pub fn limit(self, left: u64) -> Self {
         Self { left, ..self }
     }
 
-    /// The same, which reports an outage as an error once the topic's deadline has passed, as a
-    /// range does. A tail otherwise waits through it.
+    /// Makes a tail report an outage as an error after the topic's deadline, as a range does,
+    /// instead of waiting through it.
     pub fn without_retry(self) -> Self {
         Self { resumes: false, ..self }
     }
 
-    /// The next log; none at the end. A tail waits for it.
+    /// Returns the next record, or `None` at the end. A tail waits for new records.
     ///
     /// # Errors
-    /// [`TopicError::NoTopic`] for a range of a topic that never had a log.
-    /// [`TopicError::Collected`] when logs were removed before their turn. After any error the next
-    /// call goes on.
+    /// [`TopicError::NoTopic`] for a range of a topic that has never had a record.
+    /// [`TopicError::Collected`] if records were pruned before they were read. After any error, the
+    /// next call continues.
     pub async fn next(&mut self) -> Result<Option<Log>, Error> {
         while self.left > 0 {
             if let Some(log) = self.page.pop_front() {
@@ -136,16 +137,16 @@ impl Logs {
         Ok(None)
     }
 
-    /// Whether [`Logs::next`] has a log at hand.
+    /// Whether [`Logs::next`] can return a buffered record without waiting.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.left > 0 && !self.page.is_empty()
     }
 
-    /// All that are left, in memory.
+    /// Reads all remaining records into memory.
     ///
     /// # Errors
-    /// As [`Logs::next`].
+    /// The same as [`Logs::next`].
     pub async fn collect(mut self) -> Result<Vec<Log>, Error> {
         let mut all = Vec::new();
         while let Some(log) = self.next().await? {
@@ -185,13 +186,13 @@ impl Logs {
         if self.take_page(logs, rest) { Ok(()) } else { Err(TopicError::Collected.into()) }
     }
 
-    /// False if logs are missing before the page.
+    /// Returns false if records are missing before the page.
     fn take_page(&mut self, mut logs: Vec<Log>, mut rest: Range<u64>) -> bool {
         let first = logs.first().map(|log| log.id.seq);
         let due = match self.rest {
             Rest::Between(..) => first,
             Rest::Seqs(ref seqs) if self.reverse => {
-                // Logs that were removed meanwhile are missed when their turn comes.
+                // Records pruned in the meantime are reported when the read reaches them.
                 rest.start = if logs.is_empty() { rest.end } else { seqs.start };
                 Some(seqs.end - 1)
             }

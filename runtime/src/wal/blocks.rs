@@ -1,29 +1,32 @@
-//! The end of a segment in whole blocks, as a write past the page cache needs it.
+//! Buffers the tail of a segment in whole blocks, as direct I/O requires.
 //!
-//! A write begins with the block in which the last one ended, and is filled up with zeros. A small
-//! write that makes the file longer takes more zeros along. The next writes go into these
-//! *prepared* blocks, so their syncs need not store a new length of the file.
+//! A write starts with the block in which the previous one ended, and is padded with zeros. A small
+//! write that extends the file appends additional zeros. The next writes go into these *prepared*
+//! blocks, so their syncs need not update the file's length.
 //!
-//! Zeros are prepared in proportion to recent small writes, [`AHEAD_MAX`] at most. An idle member
-//! prepares nothing. Nor do large writes: writing their bytes twice costs more than the length.
-//! No other thread prepares: file systems lock a file while it grows, so the log would wait anyway.
+//! Zeros are prepared in proportion to recent small writes, up to [`AHEAD_MAX`]. An idle member
+//! prepares nothing. Neither do large writes, because writing their bytes twice costs more than
+//! updating the length. Preparing on another thread would not help: file systems lock a file while
+//! it grows, so the WAL would wait anyway.
 //!
 //! # Power cuts
 //!
-//! Durable bytes of the last block are written again, unchanged. They survive if a power cut leaves
-//! each byte of a sector old or new. No sector has to be atomic, and sectors may land in any order.
-//! An append through the page cache rests on the same: the system writes its last page again.
+//! The durable bytes of the last block are rewritten unchanged. They survive if a power cut leaves
+//! each byte of a sector either old or new. Sector writes need not be atomic or ordered. A buffered
+//! append depends on the same assumption, because the kernel rewrites the last page.
 //!
-//! A disk that garbles the last block loses all its batches, some 30 small writes, with those that
-//! prove them durable. Recovery takes that for a torn end, and [`super::torn_end`] warns of it.
+//! A disk that corrupts the last block loses all batches in it (about 30 small writes), including
+//! those that prove earlier ones durable. Recovery treats that as a torn write, and
+//! [`super::torn_end`] logs a warning.
 //!
-//! Zeros are no batch. Recovery ends at them as at any torn end ([`ring_core::wal`]).
+//! Zeros are not a valid batch, so recovery stops at them as at any torn write
+//! ([`ring_core::storage`]).
 
 use std::io;
 
 use ring_core::ids::{len_u64, len_usize};
 
-/// What a segment's next write consists of.
+/// The buffer for a segment's next write.
 ///
 /// Invariants:
 /// 1. `buffer[start..]` are the segment's bytes from `offset` on.
@@ -37,12 +40,12 @@ pub(super) struct Blocks {
     unwritten: usize,
     /// The file's length, zeros included.
     file_len: u64,
-    /// Bytes of recent small writes less those of large ones: how far to prepare.
+    /// How far to prepare: the bytes of recent small writes minus those of large ones.
     ahead: usize,
 }
 
 impl Blocks {
-    /// The segment's length: with unwritten bytes, without zeros.
+    /// The segment's length, including unwritten bytes and excluding padding.
     pub(super) fn len(&self) -> u64 {
         self.offset + len_u64(self.held())
     }
@@ -61,7 +64,8 @@ impl Blocks {
         self.unwritten += len;
     }
 
-    /// Gives `write` the blocks with unwritten bytes, and their offset. An error ends the segment.
+    /// Passes the blocks with unwritten bytes, and their offset, to `write`. After an error the
+    /// segment is unusable.
     pub(super) fn write(
         &mut self,
         write: impl FnOnce(&[u8], u64) -> io::Result<()>,
@@ -89,7 +93,7 @@ impl Blocks {
         Ok(())
     }
 
-    /// Gives back the memory that large writes took.
+    /// Frees the memory that large writes allocated.
     pub(super) fn shrink(&mut self) {
         if self.buffer.capacity() > BUFFER_KEPT {
             self.reallocate(self.held());
@@ -100,7 +104,7 @@ impl Blocks {
         self.buffer.len() - self.start
     }
 
-    /// Makes room for `len` bytes in all. A vector that grew by itself would lose its alignment.
+    /// Reserves a total of `len` bytes. Letting the vector grow by itself would lose its alignment.
     fn reserve(&mut self, len: usize) {
         if self.start + len > self.buffer.capacity() {
             self.reallocate(len.max(2 * self.held()));
@@ -116,13 +120,13 @@ impl Blocks {
     }
 }
 
-/// A multiple of the sector of usual disks, and the block of usual file systems.
+/// A multiple of the common sector sizes, and the block size of common file systems.
 pub(super) const BLOCK: usize = 4 << 10;
-/// Most zeros that one write prepares.
+/// The maximum number of zeros that one write prepares.
 const AHEAD_MAX: usize = 256 << 10;
-/// A write of more bytes prepares nothing.
+/// A larger write prepares nothing.
 const SMALL_MAX: usize = 32 << 10;
-/// A buffer that grew past this is given back.
+/// A buffer with a larger capacity is shrunk.
 const BUFFER_KEPT: usize = 2 * AHEAD_MAX;
 
 #[cfg(test)]
@@ -131,7 +135,8 @@ mod tests {
 
     use super::*;
 
-    /// Writes pieces of these lengths. Answers how often the file grew, and all bytes written.
+    /// Writes pieces of these lengths. Returns how often the file grew, and the total bytes
+    /// written.
     fn cost(lens: &[usize]) -> (usize, usize) {
         let (mut blocks, mut grown, mut written) = (Blocks::default(), 0, 0);
         for len in lens {
@@ -167,7 +172,7 @@ mod tests {
         })]
 
         #[test]
-        fn the_file_is_what_appends_leave_and_zeros(
+        fn the_file_is_the_appended_bytes_followed_by_zeros(
             writes in prop::collection::vec(prop::collection::vec(prop_oneof![
                 8 => 1..300_usize,
                 8 => (1..9_usize).prop_map(|halves| halves * BLOCK / 2),

@@ -1,6 +1,6 @@
-//! A file that is written past the page cache where its file system can, else through it.
+//! A file that uses direct I/O if its file system supports it, and buffered I/O otherwise.
 //!
-//! Either way only a sync makes a write durable: the disk has a cache too.
+//! In both cases a write is durable only after a sync, because the disk has its own cache.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};

@@ -1,16 +1,17 @@
-//! The log thread: it writes what core appends and says what is durable.
+//! The WAL thread, which writes core's batches and reports when they are durable.
 //!
-//! Everything that waits is written together and made durable by one sync (group commit): while one
-//! sync runs, the next batches gather. A batch that opens a segment waits until the segment before
-//! it is durable.
+//! All queued batches are written together and made durable by one sync (group commit); the next
+//! batches accumulate during that sync. A batch that opens a segment waits until the previous
+//! segment is durable.
 //!
-//! Writes are whole [`blocks`], past the page cache where that is possible ([`direct`]). So the
-//! open segment ends with zeros. They are cut off when it is complete; a crash leaves them.
+//! Writes consist of whole [`blocks`] and bypass the page cache where possible ([`direct`]). The
+//! open segment therefore ends with zeros. They are truncated when the segment is closed, but
+//! remain after a crash.
 //!
-//! After a failed write or sync nothing is known about what is durable, and a later sync that
-//! succeeds proves nothing: the system may have dropped the data. So this node never touches the
-//! log again, and the next start rewrites the bytes in doubt ([`Files::secure`]). The one exception
-//! is a missing file descriptor: the log has written nothing then, and tries again.
+//! After a failed write or sync, durability is unknown, and a later successful sync proves nothing,
+//! because the kernel may have dropped the data. The node therefore never touches the WAL again,
+//! and the next start rewrites the bytes in doubt ([`Files::secure`]). The only exception is
+//! descriptor exhaustion: nothing has been written then, and the operation is retried.
 
 mod blocks;
 mod direct;
@@ -38,15 +39,15 @@ use crate::sys::panics::panic_text;
 use blocks::Blocks;
 use direct::DirectFile;
 
-/// What the log thread is asked to do.
+/// A task for the WAL thread.
 #[derive(Debug)]
 pub(crate) enum WalTask {
     Append(Batch),
     Discard { below: SegmentId },
 }
 
-/// Works until the mailbox is closed and empty, or the log has failed. Nothing is written once the
-/// node is sealed. True when everything that it was given is durable.
+/// Runs until the mailbox is closed and empty, or the WAL fails. Nothing is written once the node
+/// is sealed. Returns true if all submitted batches are durable.
 pub(crate) fn run(
     mut writer: Writer<impl Disk>,
     tasks: &Mailbox<WalTask>,
@@ -59,7 +60,7 @@ pub(crate) fn run(
                 return Ok(false);
             }
             if let Some(upto) = writer.work_off(&mut taken)? {
-                // The node may have ended meanwhile.
+                // The node may have stopped in the meantime.
                 let _: Result<(), Closed> = shared.inbox.put_here(Item::Stored { upto }, 0);
             }
         }
@@ -73,32 +74,32 @@ pub(crate) fn run(
         Ok(Err(problem)) => problem,
         Err(panic) => format!("a defect of libring: {}", panic_text(&*panic)),
     };
-    tracing::error!(problem, "the log failed");
+    tracing::error!(problem, "the WAL failed");
     shared.inbox.put_input(Input::LogFailed { problem });
     false
 }
 
-/// What the log needs of a disk.
+/// The disk operations that the WAL needs.
 pub(crate) trait Disk {
     /// An open segment.
     type File;
-    /// Makes a new, empty segment.
+    /// Creates an empty segment.
     fn create(&mut self, segment: SegmentId) -> io::Result<Self::File>;
     /// Writes whole blocks.
     fn write(&mut self, file: &mut Self::File, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Cuts off the zeros behind a segment's `len` bytes.
+    /// Truncates a segment to `len` bytes, removing its trailing zeros.
     fn trim(&mut self, file: Self::File, len: u64) -> io::Result<()>;
     /// Makes a segment's bytes durable.
     fn sync(&mut self, file: &mut Self::File) -> io::Result<()>;
-    /// Makes durable which segments there are.
+    /// Makes the creation and removal of segments durable.
     fn sync_names(&mut self) -> io::Result<()>;
     /// Removes every segment before this one, oldest first.
     fn remove(&mut self, below: SegmentId) -> io::Result<()>;
-    /// Names a segment, or the place of all, for messages.
+    /// Names a segment, or the WAL directory for `None`, in messages.
     fn show(&self, segment: Option<SegmentId>) -> String;
 }
 
-/// Writes batches exactly where core decided.
+/// Writes batches at the segment and offset that core assigned.
 #[derive(Debug)]
 pub(crate) struct Writer<D: Disk> {
     disk: D,
@@ -119,7 +120,7 @@ impl<D: Disk> Writer<D> {
         Self { disk, open: None }
     }
 
-    /// Carries out tasks, in order. Answers with the last batch, which is durable now.
+    /// Runs tasks in order. Returns the sequence number of the last batch, which is now durable.
     fn work_off(&mut self, tasks: &mut Vec<WalTask>) -> Result<Option<LogSeq>, String> {
         let mut last = None;
         for task in tasks.drain(..) {
@@ -149,7 +150,7 @@ impl<D: Disk> Writer<D> {
             self.close_segment()?;
             let file = self.disk.create(batch.segment);
             let file = file.map_err(|e| self.problem("create", Some(batch.segment), &e))?;
-            tracing::debug!(segment = batch.segment.0, "log segment opened");
+            tracing::debug!(segment = batch.segment.0, "WAL segment opened");
             self.open =
                 Some(Segment { id: batch.segment, file, blocks: Blocks::default(), dirty: false });
         }
@@ -166,15 +167,17 @@ impl<D: Disk> Writer<D> {
         Ok(())
     }
 
-    /// Makes the open segment durable, and its file as long as its batches: [`crate::data_dir::clean_shutdown`] notes
-    /// that length. It needs no sync, since zeros that come back do not count.
+    /// Makes the open segment durable and truncates it to the end of its batches, the length that
+    /// [`crate::data_dir::clean_shutdown`] records. The truncation needs no sync, because recovery
+    /// ignores trailing zeros.
     fn close_segment(&mut self) -> Result<(), String> {
         self.settle(false)?;
         let Some(Segment { id, file, blocks, .. }) = self.open.take() else { return Ok(()) };
         self.disk.trim(file, blocks.len()).map_err(|e| self.problem("truncate", Some(id), &e))
     }
 
-    /// Writes what is encoded and syncs the open segment; also its name when it is new.
+    /// Writes the encoded batches and syncs the open segment. For a `new` one, also syncs the
+    /// directory.
     fn settle(&mut self, new: bool) -> Result<(), String> {
         self.write()?;
         let Some(segment) = self.open.as_mut().filter(|segment| segment.dirty) else {
@@ -222,11 +225,11 @@ impl Files {
         Self { dir: dir.to_path_buf(), fd_retry }
     }
 
-    /// Makes durable what recovery has read. A killed process can leave bytes that are readable but
-    /// not on disk. Only the last segment can hold such bytes.
+    /// Makes the recovered bytes durable. A killed process can leave bytes that are readable but
+    /// not on disk, though only in the last segment.
     ///
-    /// After a failed sync the system marks such bytes clean: another sync would succeed without
-    /// writing them. So they are rewritten first, the same bytes at the same offset.
+    /// After a failed sync, the kernel marks such pages clean, so another sync would succeed
+    /// without writing them. The same bytes are therefore first rewritten at the same offset.
     pub(crate) fn secure(&self, tail: &Tail) -> Result<(), OpenError> {
         if let Some(last) = tail.last {
             let path = self.path(last);
@@ -276,11 +279,11 @@ impl Disk for Files {
     }
 
     fn remove(&mut self, below: SegmentId) -> io::Result<()> {
-        // Oldest first: after a crash in between there is no hole.
+        // Oldest first, so that a crash leaves no gap.
         let ids = self.fd_retry.run(|| segment_ids(&self.dir))?;
         for id in ids.into_iter().filter(|id| *id < below) {
             fs::remove_file(self.path(id))?;
-            tracing::debug!(segment = id.0, "log segment removed");
+            tracing::debug!(segment = id.0, "WAL segment removed");
         }
         Ok(())
     }
@@ -293,7 +296,7 @@ impl Disk for Files {
     }
 }
 
-/// More encoded bytes than this are written before the rest is encoded.
+/// The buffer is written out once it holds more than this number of encoded bytes.
 const BUFFER_MOST: usize = 4 << 20;
 
 #[cfg(test)]

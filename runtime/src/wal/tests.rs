@@ -9,7 +9,7 @@ use ring_core::wal::{Log, Tail};
 use super::*;
 use crate::data_dir::Segments;
 
-/// A disk that notes what is done to it, and fails the operation with a given number.
+/// A disk that records its operations, and fails the one with a given number.
 #[derive(Clone, Default)]
 struct Paper {
     done: Rc<RefCell<Vec<String>>>,
@@ -59,7 +59,7 @@ impl Disk for Paper {
     }
 }
 
-/// A log that opens a segment for each `true`, and appends to it for each `false`.
+/// Batches that open a segment for each `true`, and append to it for each `false`.
 fn batches(opens: &[bool]) -> Vec<Batch> {
     let mut log = Log::new(&Tail::default(), 1 << 20);
     let batch = |opens: &bool| {
@@ -78,7 +78,7 @@ fn appends(batches: &[Batch]) -> Vec<WalTask> {
 }
 
 #[test]
-fn what_waits_is_written_once_and_synced_once() {
+fn queued_batches_share_one_write_and_one_sync() {
     let disk = Paper::default();
     let mut writer = Writer::new(disk.clone());
     let made = batches(&[true, false, false, false]);
@@ -94,7 +94,7 @@ fn what_waits_is_written_once_and_synced_once() {
     assert_eq!(disk.done.take(), [wrote, "sync seg1"]);
 }
 
-/// A new segment says that everything before it is durable: so it is.
+/// A new segment implies that all earlier ones are durable.
 #[test]
 fn a_segment_is_durable_before_the_next_one_exists() {
     let disk = Paper::default();
@@ -121,7 +121,7 @@ fn a_segment_is_durable_before_the_next_one_exists() {
 }
 
 #[test]
-fn old_segments_go_after_what_was_asked_before_is_durable() {
+fn old_segments_are_removed_after_earlier_batches_are_durable() {
     let disk = Paper::default();
     let mut writer = Writer::new(disk.clone());
     let made = batches(&[true, false]);
@@ -136,7 +136,7 @@ fn old_segments_go_after_what_was_asked_before_is_durable() {
     assert_eq!(disk.done.take(), ["remove below seg1", "sync names"]);
 }
 
-/// Whatever fails is the last thing that is done, and no batch is called stored.
+/// A failed operation is the last one, and no batch is reported as stored.
 #[test]
 fn after_a_failure_nothing_is_done() {
     let made = batches(&[true, false, true]);
@@ -150,7 +150,7 @@ fn after_a_failure_nothing_is_done() {
 }
 
 #[test]
-fn a_full_disk_is_named_with_what_to_do() {
+fn a_full_disk_is_reported_with_the_remedy() {
     let disk = Paper { fails: Some((1, io::ErrorKind::StorageFull)), ..Paper::default() };
     let problem = Writer::new(disk).work_off(&mut appends(&batches(&[true]))).unwrap_err();
     assert_eq!(problem, "cannot write seg1: no storage space (free some space in log first)");
@@ -205,10 +205,10 @@ fn files_are_recovered_and_removed_oldest_first() {
     assert_eq!(again.tail.next_seq, LogSeq(6));
 }
 
-/// After a failed sync, bytes can be readable that are on no disk. A start rewrites them before it
-/// relies on them, and leaves alone what a later batch knew to be durable.
+/// After a failed sync, bytes can be readable without being on disk. Startup rewrites them before
+/// it relies on them, and skips those that a later batch proves durable.
 #[test]
-fn a_start_writes_anew_what_no_batch_knew_durable() {
+fn startup_rewrites_bytes_that_no_batch_proves_durable() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = Log::new(&Tail::default(), 1 << 20);
     log.open_segment(Checkpoint::default());
@@ -232,7 +232,7 @@ fn a_start_writes_anew_what_no_batch_knew_durable() {
 }
 
 #[test]
-fn a_log_that_ends_in_good_order_keeps_no_zeros_and_fits_its_mark() {
+fn a_cleanly_closed_wal_has_no_zeros_and_matches_its_marker() {
     let dir = tempfile::tempdir().unwrap();
     let (shared, mailbox) = (Shared::new(crate::Options::default()), Mailbox::new());
     mailbox.push_all(&mut appends(&batches(&[true, false, true, false])));
@@ -245,10 +245,10 @@ fn a_log_that_ends_in_good_order_keeps_no_zeros_and_fits_its_mark() {
     assert!(crate::data_dir::clean_shutdown::take(dir.path(), &tail).unwrap());
 }
 
-/// Any choice of a write's sectors is a torn end, also once the segment is not the last. A durable
-/// sector that reads as zeros is damage.
+/// Any subset of a write's sectors is a torn write, even once the segment is no longer the last. A
+/// durable sector that reads as zeros is damage.
 #[test]
-fn a_power_cut_in_prepared_blocks_is_told_from_damage() {
+fn a_power_cut_in_prepared_blocks_is_distinguished_from_damage() {
     const SECTOR: usize = 512;
     let dir = tempfile::tempdir().unwrap();
     let mut writer = Writer::new(Files::of(dir.path(), FdRetry::until(|| true)));

@@ -1,8 +1,8 @@
-//! Signs that the WAL once had more than recovery has read.
+//! Signs that the WAL once contained more than recovery has read.
 //!
 //! The batches that prove a batch durable often share its block. Damage to the last block therefore
-//! looks like a write that a power cut has torn, after which a member must start. So these signs
-//! are warnings, and never errors.
+//! looks like a write torn by a power cut, after which a member must be able to start. These signs
+//! are therefore warnings, never errors.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
@@ -21,7 +21,7 @@ pub(crate) fn warn(dir: &Path, tail: &Tail) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// One text for each sign in the data directory `dir`, whose WAL was recovered up to `tail`.
+/// One message for each sign in the data directory `dir`, whose WAL was recovered up to `tail`.
 pub(crate) fn warnings(dir: &Path, tail: &Tail) -> Result<Vec<String>, OpenError> {
     let (log, mut warnings) = (dir.join("log"), Vec::new());
     // Segments after the last one have no valid first batch, and the length 0.

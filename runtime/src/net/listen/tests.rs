@@ -12,7 +12,7 @@ fn options(listen: &str, others: &[&str]) -> Options {
 }
 
 #[test]
-fn an_own_name_is_none_that_means_this_machine_everywhere() {
+fn localhost_and_numeric_addresses_are_not_own_names() {
     for own in ["node-a:1", "node-a.example.:1", "web.1:1"] {
         assert!(is_own_name(own), "{own}");
     }
@@ -29,7 +29,7 @@ fn an_own_name_is_none_that_means_this_machine_everywhere() {
     }
 }
 
-/// No name is looked up here, and nothing is sent: the addresses are for documents (RFC 5737).
+/// No name is resolved here, and nothing is sent: these are documentation addresses (RFC 5737).
 #[tokio::test]
 async fn others_are_elsewhere_if_one_of_them_is() {
     let (here, there) = ("127.0.0.1:1", "192.0.2.1:1");
@@ -41,9 +41,9 @@ async fn others_are_elsewhere_if_one_of_them_is() {
     assert_eq!(Others::of(&joins).await, Others::At(there.parse().unwrap()));
 }
 
-/// An address that is written as a number is taken at its word, wherever the others are.
+/// A numeric address is used as given, wherever the other members are.
 #[tokio::test]
-async fn numbers_are_taken_at_their_word() {
+async fn numeric_addresses_are_used_as_given() {
     let found = options("127.0.1.1:4701", &["192.0.2.1:1"]).listening().await.unwrap().unwrap();
     assert_eq!(found.to_string(), "listens at 127.0.1.1:4701");
     assert_eq!(found.passed_over, None);
@@ -52,7 +52,7 @@ async fn numbers_are_taken_at_their_word() {
     assert!(matches!(open, OpenError::NotLoopback { .. }), "{open}");
 }
 
-/// `localhost` has an address of each version of IP, and clients take either.
+/// `localhost` has an IPv4 and an IPv6 address, and clients may use either.
 #[tokio::test]
 async fn a_member_listens_at_each_address_of_a_name() {
     let listeners = listen_at_name("localhost:0").await.unwrap();
@@ -60,7 +60,7 @@ async fn a_member_listens_at_each_address_of_a_name() {
     let mut entrance = Entrance::Tcp(listeners);
     for found in look_up("localhost:0").await.unwrap() {
         let at = SocketAddr::new(found.ip(), port);
-        // A machine may name addresses of a version of IP that it does not have.
+        // A name may resolve to an IP version that the machine does not support.
         if std::net::UdpSocket::bind((found.ip(), 0)).is_err() {
             continue;
         }

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::options::Options;
 
-/// A listening net without a core behind it: tests take its inbox themselves.
+/// A listening `Net` without a core. Tests read its inbox themselves.
 struct World {
     shared: Arc<Shared>,
     net: Arc<Net>,
@@ -31,7 +31,7 @@ impl World {
         Self { shared, net, gone, address, listening }
     }
 
-    /// The next things that core's thread would get; at least one.
+    /// Waits for the next items for core, at least one.
     async fn items(&self) -> Vec<Item> {
         let shared = Arc::clone(&self.shared);
         let take = move || {
@@ -45,7 +45,7 @@ impl World {
         items
     }
 
-    /// The next one thing.
+    /// Waits for the next item.
     async fn item(&self) -> Item {
         let mut items = self.items().await;
         assert_eq!(items.len(), 1);
@@ -111,7 +111,7 @@ fn frames(messages: &[Message]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn two_nets_shake_hands_and_talk_in_large_messages() {
+async fn two_nets_shake_hands_and_exchange_large_messages() {
     let (a, b) = (World::new(Options::default()).await, World::new(Options::default()).await);
     a.net.dial(Dial(5), b.address.to_string());
     let Item::Connected { link: to_b, dial: Some(Dial(5)) } = a.item().await else {
@@ -129,7 +129,7 @@ async fn two_nets_shake_hands_and_talk_in_large_messages() {
     let Item::Messages { conn, messages } = b.item().await else { panic!("bulk") };
     assert_eq!((conn, messages), (to_a.conn(), vec![bulk(5 << 20)]));
 
-    // What was queued before a close arrives, and then both sides end.
+    // Messages queued before a close still arrive, and then both sides end.
     to_a.send(bulk(3 << 20)).unwrap();
     to_a.close();
     to_a.send(Message::Ping).unwrap();
@@ -179,7 +179,7 @@ async fn garbage_is_counted_and_its_connection_closed() {
     ));
 }
 
-/// What came whole before the garbage still counts.
+/// Complete messages before the malformed data are delivered.
 #[tokio::test]
 async fn messages_before_garbage_arrive() {
     let world = World::new(Options::default()).await;
@@ -196,7 +196,7 @@ async fn messages_before_garbage_arrive() {
     }
 }
 
-/// A stranger that claims a long frame gets no memory for it.
+/// An unauthenticated peer that announces a long frame gets no memory for it.
 #[tokio::test]
 async fn a_stranger_may_not_send_long_frames() {
     let world = World::new(Options::default()).await;
@@ -208,7 +208,7 @@ async fn a_stranger_may_not_send_long_frames() {
 }
 
 #[tokio::test]
-async fn strangers_are_few_and_give_their_place_back() {
+async fn strangers_are_limited_and_release_their_permits() {
     let mut options = Options::default();
     options.limits.strangers = 2;
     let world = World::new(options).await;
@@ -249,7 +249,7 @@ async fn a_peer_that_never_reads_is_cut_off() {
     link.send(Message::Ping).unwrap(); // silently dropped
 }
 
-/// When core is slow its peers wait in their sockets.
+/// When core is slow, its peers' data stays in their sockets.
 #[tokio::test]
 async fn readers_wait_while_the_inbox_is_full() {
     let world = World::new(Options::default()).await;
@@ -325,7 +325,7 @@ fn open_link() -> (Link, DuplexStream) {
     (link, far)
 }
 
-/// Sends all that is queued, and returns what arrives.
+/// Sends all queued messages and returns those that arrive.
 async fn received(link: &Link, mut far: DuplexStream) -> Vec<Message> {
     while link.send_some().await.unwrap() == Sent::Some {}
     link.end();
@@ -353,7 +353,7 @@ async fn small_messages_of_other_flows_pass_large_ones() {
 }
 
 #[tokio::test]
-async fn what_is_awaited_is_confirmed_after_its_last_byte() {
+async fn an_awaited_message_is_confirmed_after_its_last_byte() {
     let (link, _far) = open_link();
     link.send(response(1, 900 << 10)).unwrap();
     link.await_sent();
@@ -367,7 +367,7 @@ async fn what_is_awaited_is_confirmed_after_its_last_byte() {
     assert!(is_confirmed().await, "later messages do not count");
 }
 
-/// Their sender repeats them, and its leases keep their connection.
+/// Their sender retransmits them, and its leases need the connection.
 #[test]
 fn large_writes_beyond_the_queue_are_dropped_and_the_connection_stays() {
     let (link, _far) = open_link();
@@ -381,10 +381,10 @@ fn large_writes_beyond_the_queue_are_dropped_and_the_connection_stays() {
     assert_eq!((queued.len(), queued.last()), (10, Some(&bulk(1))));
 }
 
-/// More than goes into one write: bulk messages keep their order, whatever their lengths, and what is urgent overtakes those
-/// that are in no frame yet.
+/// With more than one write's worth queued, bulk messages keep their order regardless of length,
+/// and urgent messages overtake those not yet framed.
 #[tokio::test]
-async fn what_waits_keeps_its_order_and_is_overtaken_by_what_is_urgent() {
+async fn bulk_messages_keep_their_order_and_urgent_ones_overtake() {
     let (link, far) = open_link();
     let lengths = [10, 700, 20_000, 65_000, 65_536, 3_000, 400_000];
     let numbered = |number: usize| {
@@ -415,9 +415,9 @@ async fn what_waits_keeps_its_order_and_is_overtaken_by_what_is_urgent() {
     }
 }
 
-/// Two vectors for messages go round between a connection's reader and core; what is longer than need be is not kept.
+/// A connection's reader and core reuse two message vectors. Oversized ones are not kept.
 #[test]
-fn vectors_for_messages_go_round() {
+fn message_vectors_are_reused() {
     let link = Link::new(ConnId(1), None, 1);
     assert_eq!(link.spare().capacity(), 0, "the first is new");
     let of = |capacity| Vec::<Message>::with_capacity(capacity);

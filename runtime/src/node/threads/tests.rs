@@ -42,15 +42,15 @@ fn wait_for(shared: &Shared, wanted: impl Fn(&Phase) -> bool) -> Phase {
     runtime.block_on(async { phase.wait_for(wanted).await.unwrap().clone() })
 }
 
-/// A panic on the core thread stops this member for good, answers everyone, and harms neither host
-/// nor directory.
+/// A panic on the core thread halts this member and ends all calls, without harming the host
+/// process or the data directory.
 #[test]
 fn a_defect_stops_the_member_and_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
     let (shared, threads, _) = start(options(dir.path()), None).unwrap();
     wait_for(&shared, |phase| *phase == Phase::Up);
     put(&shared).unwrap().blocking_recv().unwrap().unwrap();
-    // No world of ours says this: the core asserts that it was appended.
+    // An impossible input: core asserts that the batch was appended.
     shared.inbox.put(Item::Stored { upto: LogSeq(1 << 60) }, 0).unwrap();
     let halted = wait_for(&shared, |phase| matches!(phase, Phase::Halted(_)));
     let Phase::Halted(Halt::Defect { what }) = halted else { panic!("{halted:?}") };
@@ -67,13 +67,13 @@ fn a_defect_stops_the_member_and_nothing_else() {
     assert!(shared.is_sealed());
     threads.stop();
     assert_eq!(content(&log), before);
-    // The next start is none the worse.
+    // The next start is unaffected.
     let (shared, threads, _) = start(options(dir.path()), None).unwrap();
     wait_for(&shared, |phase| *phase == Phase::Up);
     threads.stop();
 }
 
-/// A call that is under way when the defect shows is answered too.
+/// A call in flight at the time of the panic also ends.
 #[test]
 fn a_defect_leaves_no_caller_waiting() {
     let (shared, threads, _) =

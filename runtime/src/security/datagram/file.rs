@@ -7,44 +7,45 @@ use aws_lc_rs::hkdf::Prk;
 
 use super::extract;
 
-/// The keys of a cluster's datagrams: one seals, all open. Cheap to clone.
+/// A cluster's datagram keys. One key seals, and all keys open. Cheap to clone.
 #[derive(Clone)]
 pub struct DatagramKeys {
-    /// By id; the first seals.
+    /// The keys with their ids. The first one seals.
     keys: Vec<(u32, Prk)>,
 }
 
-/// A file of datagram keys cannot be used. Says nothing of what is in it.
+/// Why a datagram key file is unusable. The error reveals no key material.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyFileError {
     /// This line, counted from 1, is not `seal ID KEY` or `open ID KEY`.
     Line(usize),
     /// There must be exactly one key that seals.
     Sealing,
-    /// Two keys have this id, or ids of which a datagram shows the same: the last eight bits.
+    /// Two keys have this id, or ids with the same low 8 bits, which is all that a datagram
+    /// carries.
     Twice(u32),
     /// More than [`KEYS_MAX`] keys.
     Many,
-    /// The system gave no random number.
+    /// The operating system provided no random numbers.
     Random,
 }
 
-/// What a rotation did.
+/// The step that a rotation took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// There is a new key, which opens.
+    /// A new key was added, for opening only.
     Added {
-        /// Its id.
+        /// The key's id.
         id: u32,
     },
-    /// The new key seals; the old one still opens.
+    /// The new key now seals, and the old one still opens.
     Promoted {
-        /// Its id.
+        /// The key's id.
         id: u32,
     },
-    /// The old key is gone.
+    /// The old key was removed.
     Dropped {
-        /// Its id.
+        /// The key's id.
         id: u32,
     },
 }
@@ -57,7 +58,7 @@ struct Line {
 }
 
 impl DatagramKeys {
-    /// Reads a file.
+    /// Parses the contents of a key file.
     ///
     /// # Errors
     /// See [`KeyFileError`].
@@ -78,7 +79,7 @@ impl DatagramKeys {
     }
 }
 
-/// Only the ids.
+/// Shows only the ids.
 impl fmt::Debug for DatagramKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.keys.iter().map(|(id, _)| id)).finish()
@@ -93,11 +94,11 @@ impl fmt::Display for KeyFileError {
                 "line {line} is not `seal ID KEY` or `open ID KEY` with a key of 64 hexadecimal \
                  digits"
             ),
-            Self::Sealing => write!(f, "exactly one key must be there that seals"),
+            Self::Sealing => write!(f, "exactly one key must be a `seal` key"),
             Self::Twice(id) => {
                 write!(f, "two keys have the id {id}, or ids that differ by a multiple of 256")
             }
-            Self::Many => write!(f, "at most {KEYS_MAX} keys may be there"),
+            Self::Many => write!(f, "at most {KEYS_MAX} keys are allowed"),
             Self::Random => write!(f, "the system gave no random number"),
         }
     }
@@ -105,7 +106,7 @@ impl fmt::Display for KeyFileError {
 
 impl std::error::Error for KeyFileError {}
 
-/// A file with one new key.
+/// Generates the contents of a key file with one new key.
 ///
 /// # Errors
 /// [`KeyFileError::Random`].
@@ -113,15 +114,16 @@ pub fn new_file() -> Result<String, KeyFileError> {
     generate_key().map(file_with)
 }
 
-/// A file with this key alone.
+/// The contents of a key file with only this key.
 pub(crate) fn file_with(secret: [u8; 32]) -> String {
     write(&[Line { seals: true, id: 1, secret }])
 }
 
-/// The next step of a rotation: the file as all members must have it before the step after.
+/// Takes the next step of a rotation and returns the new file. All members must have it before the
+/// following step.
 ///
-/// One key: a newer one is added, which opens. A newer one is there: it seals. Only older ones are
-/// there beside the one that seals: they go, the oldest first.
+/// If there is only one key, a newer one is added for opening. If there is a key newer than the
+/// sealing key, it becomes the sealing key. Otherwise the oldest key is removed.
 ///
 /// # Errors
 /// See [`KeyFileError`].
@@ -209,12 +211,12 @@ fn generate_key() -> Result<[u8; 32], KeyFileError> {
     Ok(secret)
 }
 
-/// What a datagram shows of a key's id.
+/// The part of a key id that a datagram carries.
 fn short(id: u32) -> u8 {
     id.to_le_bytes()[0]
 }
 
-/// The most keys in a file.
+/// The maximum number of keys in a file.
 pub const KEYS_MAX: usize = 4;
 const HEAD: &str = "# Keys of the cluster's datagrams: one seals, all open. Keep this file secret. `ring keys\n\
                     # rotate-datagram` makes the next version of it.\n";

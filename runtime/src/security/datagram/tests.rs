@@ -43,7 +43,7 @@ fn seal(sealer: &mut Sealer, plain: &[u8]) -> Vec<u8> {
     out
 }
 
-/// What an opener makes of a copy of a datagram.
+/// Opens a copy of a datagram.
 fn open(opener: &mut Opener, datagram: &[u8]) -> Result<Vec<u8>, Dropped> {
     let mut copy = datagram.to_vec();
     let opened = opener.open(NOW, &mut copy)?;
@@ -52,7 +52,7 @@ fn open(opener: &mut Opener, datagram: &[u8]) -> Result<Vec<u8>, Dropped> {
 }
 
 #[test]
-fn what_was_sealed_is_opened() {
+fn a_sealed_datagram_opens() {
     let mut sealer = sealer();
     let mut opener = opener(&sealer);
     for plain in [&b""[..], b"x", &[5; DATAGRAM_BYTES_MAX - OVERHEAD_BYTES]] {
@@ -77,9 +77,9 @@ fn a_datagram_looks_like_this() {
     assert_eq!(&hex[2 * HEADER_BYTES..], GOLDEN);
 }
 
-/// Nothing that was sealed shows, and the same twice does not look the same.
+/// The plaintext is not visible, and sealing it twice gives different bytes.
 #[test]
-fn what_is_sealed_does_not_show() {
+fn sealing_hides_the_plaintext() {
     let mut sealer = sealer();
     let (a, b) = (seal(&mut sealer, &[42; 64]), seal(&mut sealer, &[42; 64]));
     assert_ne!(a[HEADER_BYTES..], b[HEADER_BYTES..]);
@@ -112,7 +112,8 @@ fn order_does_not_matter_inside_the_window() {
     }
 }
 
-/// Each byte counts, and a datagram that was changed neither opens nor uses up the true one.
+/// Every byte is authenticated. A modified datagram neither opens nor uses up the original's
+/// counter.
 #[test]
 fn a_flipped_bit_is_noticed_wherever_it_is() {
     let mut sealer = sealer();
@@ -166,8 +167,8 @@ fn only_the_clusters_own_key_opens() {
     }
 }
 
-/// Two members with one key never use a nonce under the same derived key: each opens only as what
-/// it was sealed as.
+/// Two members with one key never use a nonce under the same derived key. A datagram opens only for
+/// the sender and start that sealed it.
 #[test]
 fn a_datagram_is_of_its_sender_and_its_start() {
     let sealed = seal(&mut sealer(), b"x");
@@ -181,7 +182,7 @@ fn a_datagram_is_of_its_sender_and_its_start() {
 }
 
 #[test]
-fn nobody_is_heard_before_the_introduction() {
+fn no_datagram_opens_before_the_introduction() {
     let mut sealer = sealer();
     let mut opener = Opener::new(one_key(), CLUSTER);
     let before = seal(&mut sealer, b"before");
@@ -194,10 +195,10 @@ fn nobody_is_heard_before_the_introduction() {
     assert_eq!(open(&mut opener, &after), Err(Dropped::UnknownSender));
 }
 
-/// Whoever kept all datagrams of a sender plays them to a receiver that has restarted, and after a
-/// restart of the sender: none is opened.
+/// Recorded datagrams are replayed after a restart of the receiver, and after a restart of the
+/// sender. None is opened.
 #[test]
-fn a_restart_of_either_side_makes_nothing_old_new() {
+fn a_restart_of_either_side_allows_no_replay() {
     let mut first = sealer();
     let kept: Vec<_> = (0..50).map(|_| seal(&mut first, b"old")).collect();
     let mut opener = opener(&first);
@@ -210,13 +211,13 @@ fn a_restart_of_either_side_makes_nothing_old_new() {
     for datagram in &kept {
         assert_eq!(open(&mut opener, datagram), Err(Dropped::Forged));
     }
-    // Nor does a late introduction bring the first start back.
+    // A late introduction does not restore the first start either.
     let late = opener.introduce(NOW, ANN, first.introduction());
     assert_eq!(late, Err(NotIntroduced::Older));
     assert!(open(&mut opener, &seal(&mut second, b"new")).is_ok());
 }
 
-/// The same introduction again forgets nothing.
+/// Repeating an introduction does not reset the window.
 #[test]
 fn an_introduction_again_keeps_the_window() {
     let mut sealer = sealer();
@@ -232,7 +233,7 @@ fn an_introduction_again_keeps_the_window() {
 }
 
 #[test]
-fn senders_are_bounded_and_the_silent_give_way() {
+fn senders_are_bounded_and_silent_ones_are_evicted() {
     let mut opener = Opener::new(one_key(), CLUSTER);
     let introduction = Introduction { start: start(1), next: 0 };
     for id in 0..4096 {
@@ -250,8 +251,8 @@ fn senders_are_bounded_and_the_silent_give_way() {
     assert_eq!(opener.senders.len(), SENDERS_MAX);
 }
 
-/// The three steps of a rotation, each brought to the members one after the other: whoever has
-/// which of two versions next to each other, all are opened. The last step shuts the old key out.
+/// Each of the three steps of a rotation reaches the members one at a time. Members with adjacent
+/// versions of the file open each other's datagrams. The last step invalidates the old key.
 #[test]
 fn a_rotation_loses_no_datagram() {
     let mut text = format!("seal 1 {}\n", key(7));
@@ -309,7 +310,7 @@ fn a_bad_file_is_refused() {
     assert_ne!(new_file().unwrap(), new_file().unwrap());
 }
 
-/// A counter twice under one key would give the key away.
+/// Reusing a counter under one key would compromise the key.
 #[test]
 fn no_counter_is_used_twice() {
     let mut sealer = sealer();
@@ -328,7 +329,7 @@ fn no_counter_is_used_twice() {
     assert_eq!(sealer.seal(COUNTER_END, b"y", &mut Vec::new()), Err(SealError::Counter));
 }
 
-/// The obvious twin of the window: it remembers every counter.
+/// Compares the window with a reference model that remembers every counter.
 #[derive(Default)]
 struct Slow {
     begin: u64,
@@ -347,7 +348,7 @@ impl Slow {
 
 proptest! {
     #[test]
-    fn the_window_is_as_its_slow_twin(
+    fn the_window_matches_its_reference_model(
         begin in 0..50u64,
         // Steps around the present end: near, far, and over the whole window.
         steps in prop::collection::vec((prop_oneof![-80..80i64, -2000..2000i64], 0..40u8), 1..300),
@@ -370,7 +371,7 @@ proptest! {
         }
     }
 
-    /// Whatever comes is dropped without a panic.
+    /// Arbitrary input is dropped without a panic.
     #[test]
     fn noise_is_dropped(mut bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut opener = opener(&sealer());

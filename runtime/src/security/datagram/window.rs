@@ -1,11 +1,12 @@
-//! Which counters of one start came already.
+//! The replay window: the counters already received from one start of a sender.
 
 use super::Dropped;
 
 /// A sliding window (as RFC 4303, 3.4.3.1, and appendix A2).
 ///
-/// 1. Bit `c % WINDOW` says of each counter `c` in `end - WINDOW .. end` whether it was taken.
-/// 2. No counter at or past `end` was taken; none before `end - WINDOW` or before `begin` is again.
+/// 1. For each counter `c` in `end - WINDOW .. end`, bit `c % WINDOW` is set if `c` was accepted.
+/// 2. No counter at or above `end` was accepted. Counters below `end - WINDOW` or `begin` are
+///    rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Window {
     begin: u64,
@@ -19,14 +20,14 @@ impl Window {
         Self { begin, end: begin, bits: [0; WORDS] }
     }
 
-    /// Moves the beginning, never back.
+    /// Raises `begin`; never lowers it.
     pub(super) fn begin_at(&mut self, begin: u64) {
         self.begin = self.begin.max(begin);
     }
 
-    /// Whether this counter may be taken.
+    /// Checks whether this counter may be accepted.
     pub(super) fn look(&self, counter: u64) -> Result<(), Dropped> {
-        // The last counter is never sealed with: `end` could not be past it.
+        // No sender uses the maximum counter, because `end` could not exceed it.
         if counter == u64::MAX || counter < self.begin {
             return Err(Dropped::TooOld);
         }
@@ -40,7 +41,7 @@ impl Window {
         if self.bits[word] & bit == 0 { Ok(()) } else { Err(Dropped::Replayed) }
     }
 
-    /// Takes a counter at which `look` has looked.
+    /// Records a counter that has passed `look`.
     pub(super) fn take(&mut self, counter: u64) {
         if counter >= self.end {
             if counter - self.end >= WINDOW {
@@ -64,6 +65,6 @@ fn place(counter: u64) -> (usize, u64) {
     (word, 1 << (within % 64))
 }
 
-/// A datagram may come after so many that were sealed later.
+/// The reordering tolerance: the number of later datagrams that may overtake one.
 pub(super) const WINDOW: u64 = 1024;
 const WORDS: usize = 16;

@@ -74,7 +74,7 @@ async fn a_revoked_intermediate_ends_everything_below_it_wherever_its_certificat
     let lower = upper.intermediate(9);
     let above = upper.issuer.pem();
     let spared = sibling.read(&sibling.chain("member/c", 7)).unwrap();
-    // What the peer sends after its own certificate, and what `ca.pem` has beside the root.
+    // The intermediates that the peer sends, and those in `ca.pem` beside the root.
     for (sent, trusted) in [
         (lower.issuer.pem() + &above, String::new()),
         (lower.issuer.pem(), above.clone()),
@@ -203,9 +203,9 @@ fn a_bundle_with_a_new_root_holds_up_no_renewal() {
     let follower = &mut old.follower(100);
     old.write(CA_FILE, &(old.issuer.pem() + &new.issuer.pem()));
     old.put(&old.pair("member/a", 200));
-    old.logs(follower, &["took the new certificate", "ca.pem: it adds or removes an authority"]);
+    old.logs(follower, &["took the new certificate", "ca.pem: it adds or removes a CA"]);
     old.put(&new.pair("member/a", 300));
-    old.logs(follower, &["not of the authority in ca.pem at this node's start"]);
+    old.logs(follower, &["not issued by the CA in ca.pem at this node's start"]);
 
     let restarted = &mut Follower::new(Keys::read(&old.dir).unwrap());
     old.write(CA_FILE, &(new.issuer.pem() + &old.issuer.pem()));

@@ -45,7 +45,7 @@ fn calls_are_bounded_in_number_whether_or_not_someone_waits() {
 }
 
 #[test]
-fn calls_are_bounded_in_bytes_and_core_judges_what_never_fits() {
+fn calls_are_bounded_in_bytes_and_oversized_ones_reach_core() {
     let calls = calls(9, 100);
     let waiting = calls.call("p", put(60), DEADLINE).unwrap();
     let request = last_request(&calls);
@@ -58,16 +58,16 @@ fn calls_are_bounded_in_bytes_and_core_judges_what_never_fits() {
 }
 
 #[test]
-fn an_answer_that_nobody_asked_for_is_dropped() {
+fn a_result_for_an_unknown_call_is_dropped() {
     let calls = calls(9, 100);
     let mut answers = vec![(RequestId(77), Ok(Reply::Value(None)))];
     calls.answer(&mut answers);
     assert!(answers.is_empty());
 }
 
-/// Even a stuck core thread leaves no caller waiting for ever.
+/// A stuck core thread blocks no caller forever.
 #[test]
-fn a_call_without_an_answer_is_given_up_after_its_deadline() {
+fn a_call_without_a_result_times_out_after_its_deadline() {
     let calls = calls(1, 100);
     let write = calls.call("p", put(1), Duration::ZERO).unwrap();
     calls.fail_overdue();

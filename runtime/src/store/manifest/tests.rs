@@ -97,7 +97,7 @@ fn flip_all() {
     let (mut rng, mut refused, mut harmless) = (Rng::new(1), 0, 0);
     for file in files(whole.path()) {
         let bytes = fs::read(whole.path().join(&file)).unwrap();
-        // The lists are short and matter most.
+        // The manifests are short and matter most.
         let stride = if file.starts_with(TABLES) { stride } else { 1 };
         let mut place = 0;
         while place < bytes.len() {
@@ -110,7 +110,8 @@ fn flip_all() {
                 fs::write(dir.path().join(&file), &rotten).unwrap();
 
                 let found = problems(dir.path()).problems;
-                // When list and checksum differ, either of the two files can be the damaged one.
+                // If the manifest and its checksum differ, either of the two files can be the
+                // damaged one.
                 let name = file.to_string_lossy();
                 let is_named = |found: &DirectoryProblem| {
                     found.path.ends_with(&file) || found.problem.contains(&*name)
@@ -142,9 +143,9 @@ fn flip_all() {
     assert!(refused > 1000, "{refused}");
 }
 
-/// A foreign file is named with the way out. Neither it nor a table is removed.
+/// A foreign file is reported with the remedy. Neither it nor a table is removed.
 #[test]
-fn what_does_not_belong_there_is_named() {
+fn a_foreign_file_is_named() {
     let (dir, held) = filled();
     let tables = dir.path().join(TABLES);
     for name in [".nfs0001", "2~", ".2.Ab12Cd", "02", "+2", "lost+found"] {
@@ -201,7 +202,7 @@ fn leftovers_of_a_crash_are_no_problem() {
     assert_eq!(files(dir.path()).len(), before - 3);
 }
 
-/// A table of another store is sound in itself.
+/// A table of another store passes its own checksums.
 #[test]
 fn another_table_under_the_same_name_is_noticed_by_a_check() {
     let (dir, _) = filled();

@@ -55,7 +55,7 @@ fn a_run_counts_as_a_whole_once_it_is_listed() {
 }
 
 #[test]
-fn a_version_stays_readable_and_merged_tables_go_when_it_is_given_up() {
+fn a_version_keeps_merged_tables_until_it_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
     Tables::make(dir.path()).unwrap();
     let tables = open(dir.path()).unwrap();
@@ -104,9 +104,10 @@ fn filters_and_indexes_of_all_tables_stay_in_memory() {
     check(&open(dir.path()).unwrap());
 }
 
-/// Every file, damaged at any place: what is read is right, or an error names the file.
+/// With any file damaged at any offset, a read is either correct or fails with an error that names
+/// the file.
 #[test]
-fn damage_is_told_with_the_file() {
+fn damage_is_reported_with_the_file() {
     let dir = tempfile::tempdir().unwrap();
     Tables::make(dir.path()).unwrap();
     let mut large = Recent::new();
@@ -152,9 +153,9 @@ fn damage_is_told_with_the_file() {
     assert!(found > files.len() * 20, "{found} in {} files", files.len());
 }
 
-/// Whether damage was noticed; panics if something else was read, or if the error does not help.
+/// Whether the damage was detected. Panics if wrong data was read or the error is unhelpful.
 fn is_told(dir: &Path, file: &Path, at: usize, whole: &[(Bytes, Bytes)]) -> bool {
-    // A copy: opening removes what the damaged list of tables does not name.
+    // Use a copy, because opening removes the tables that the damaged manifest does not name.
     let copy = tempfile::tempdir().unwrap();
     let to = copy.path().join("store");
     fs::create_dir_all(to.join(TABLES)).unwrap();
