@@ -1,4 +1,4 @@
-//! How a command ends without success.
+//! Errors and exit codes.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -15,27 +15,27 @@ use crate::text::{escape, escape_lines, json_text};
 /// Why a command ends early.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// Whoever read our stdout has gone: there is nothing left to do, and nothing wrong.
+    /// The reader closed stdout. There is nothing left to do, and this is not an error.
     Unread,
-    /// Nothing more to say than what stands on stdout or stderr already.
+    /// A failure that has already been printed.
     Silent(Code),
-    /// An error for people.
+    /// An error with a message for the user.
     Error {
         /// The exit code.
         code: Code,
-        /// One line: what, where, what to do.
+        /// One line with the cause, location and remedy.
         line: String,
     },
 }
 
-/// Exit codes; the table stands in the crate's documentation.
+/// Exit codes. The crate's documentation has the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
-    /// The answer is no.
+    /// A negative result, such as a missing key.
     No,
-    /// Wrong usage or a bad configuration.
+    /// Invalid usage or configuration.
     Usage,
-    /// No cluster, or no answer in time; nothing happened.
+    /// No cluster was found, or the call timed out without effect.
     Unreachable,
     /// A write may or may not have happened.
     Unknown,
@@ -76,7 +76,7 @@ impl Stop {
         }
     }
 
-    /// A call that was refused or failed. `what` says which call.
+    /// The error for a refused or failed call. `what` names the call.
     pub(crate) fn call(what: &str, error: &Error) -> Self {
         let code = match error {
             Error::Request(failure) => Self::code_of_request(failure),
@@ -111,7 +111,7 @@ impl Stop {
         Self::new(code, format!("{shown}{more}: {}", explain(error)))
     }
 
-    /// A node that could not be opened. `what` says which node.
+    /// The error for a node that could not be opened. `what` names the node.
     pub(crate) fn open(what: &str, error: &OpenError) -> Self {
         let code = if matches!(error, OpenError::Config(_) | OpenError::NotLoopback { .. }) {
             Code::Usage
@@ -123,12 +123,12 @@ impl Stop {
         Self::new(code, format!("{what}: {error}"))
     }
 
-    /// A file of the command itself that failed.
+    /// The error for a failed operation on one of the command's own files.
     pub(crate) fn io(what: impl AsRef<str>, error: &io::Error) -> Self {
         Self::new(Code::Io, format!("{}: {error}", what.as_ref()))
     }
 
-    /// Says it on stderr and gives the exit code.
+    /// Prints the error on stderr and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match self {
             Self::Unread => ExitCode::SUCCESS,
@@ -159,7 +159,7 @@ impl From<Code> for ExitCode {
     }
 }
 
-/// One line on stderr. A closed stderr is not worth a panic.
+/// Prints one line on stderr, without panicking if stderr is closed.
 pub(crate) fn say(line: &str) {
     say_at(Level::WARN, line);
 }
@@ -174,7 +174,7 @@ fn say_at(level: Level, line: &str) {
 /// The description of a call, with its names and keys, is truncated after this length.
 const CALL_BYTES_MAX: usize = 400;
 
-/// One line beside the answer, to stderr, if anyone reads it.
+/// Writes one line of commentary to stderr, ignoring errors.
 pub(crate) fn aside(text: &str) {
     drop(io::stderr().write_all(format!("{}\n", escape_lines(text)).as_bytes()));
 }
@@ -205,7 +205,7 @@ pub(crate) fn is_transient(error: &Error) -> bool {
     CLIENT.get().is_some_and(|client| client.is_transient(error))
 }
 
-/// A command has one client at most.
+/// A command has at most one client.
 pub(crate) static CLIENT: OnceLock<Diagnostics> = OnceLock::new();
 
 #[cfg(test)]
@@ -219,14 +219,14 @@ mod tests {
     }
 
     #[test]
-    fn an_error_has_nothing_that_a_terminal_obeys() {
+    fn an_error_has_no_terminal_control_characters() {
         let stop = Stop::new(Code::No, "\u{1b}[2J\r\u{202e}");
         let expected = r"\u{1b}[2J\u{d}\u{202e}";
         assert!(matches!(&stop, Stop::Error { line, .. } if line == expected), "{stop:?}");
     }
 
     #[test]
-    fn an_unknown_outcome_is_told_apart_from_a_call_that_did_not_happen() {
+    fn an_unknown_outcome_differs_from_a_call_without_effect() {
         let code = |failure| match Stop::call("put", &Error::Failed(failure)) {
             Stop::Error { code, .. } => code,
             other @ (Stop::Unread | Stop::Silent(_)) => panic!("{other:?}"),

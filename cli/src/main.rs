@@ -1,22 +1,22 @@
-//! The command `ring`: a cluster for development, single members, and a client of either.
+//! The `ring` command: runs a development cluster or a single member, or acts as a client.
 //!
 //! | exit code | meaning |
 //! |---|---|
-//! | 0 | done |
-//! | 1 | the answer is no: no such key, no match in compare-and-set, a leaderless shard, damage |
-//! | 2 | wrong usage or a bad configuration |
-//! | 3 | no cluster found, or no answer in time; the call did not happen |
+//! | 0 | success |
+//! | 1 | negative result: no such key, compare-and-set mismatch, a leaderless shard, damage |
+//! | 2 | invalid usage or configuration |
+//! | 3 | no cluster found, or timed out; the call had no effect |
 //! | 4 | the outcome of a write is not known |
 //! | 5 | the cluster refused the call: a limit, or an invalid argument |
 //! | 6 | a member cannot start or has halted: its port, its directory, its disk |
 //! | 7 | reading or writing a file or stream of the command itself failed |
-//! | 8 | the client's certificate does not give the right for the call |
+//! | 8 | the client's certificate does not grant the permission for the call |
 //! | 125 | a lock was lost, and the command under it was stopped |
 //! | 130 | a signal has cancelled a backup, a restore or a recovery |
 //!
-//! An error is one line on stderr that begins with `ring: `. A reader that closes our stdout early
-//! (`ring kv scan | head`) ends a client command quietly, with code 0. `ring lock` and `ring elect`
-//! end as the command that they run.
+//! An error is one line on stderr that begins with `ring: `. If the reader closes stdout early
+//! (`ring kv scan | head`), a client command exits quietly with code 0. `ring lock` and
+//! `ring elect` exit with the status of the command that they run.
 //!
 //! A module imports only from its own layer and from lower ones.
 //!
@@ -100,8 +100,7 @@ fn run(cli: Cli) -> Result<(), Stop> {
     }
 }
 
-/// Runs a command on a runtime of its own, which ends with it: a task that still reads stdin does
-/// not hold it up.
+/// Runs a command on its own tokio runtime. A task that still reads stdin does not delay the exit.
 fn on_tokio(command: impl Future<Output = Result<(), Stop>>) -> Result<(), Stop> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::exit::{Code, Stop, say};
 
-/// The two ways to be told to stop.
+/// The two stop signals, SIGINT and SIGTERM.
 #[derive(Debug)]
 pub(crate) struct Signals {
     interrupt: Signal,
@@ -16,7 +16,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// From now on they do not end the process by themselves.
+    /// Catches both signals, so that they no longer end the process.
     pub(crate) fn new() -> Result<Self, Stop> {
         let listen = |kind| signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e));
         Ok(Self {
@@ -33,9 +33,9 @@ impl Signals {
         }
     }
 
-    /// Resolves when a person does not want to wait for the stop that was asked for just now: at a
-    /// Ctrl-C that comes a while after it. A further SIGTERM changes nothing. `timeout` and
-    /// supervisors send the first signal twice, to a process and to its group.
+    /// Resolves when the user wants to skip the graceful shutdown, by pressing Ctrl-C some time
+    /// after the first signal. A further SIGTERM changes nothing. `timeout` and supervisors send
+    /// the first signal twice, to the process and to its group.
     pub(crate) async fn insist(&mut self) {
         let asked = Instant::now();
         while self.interrupt.recv().await.is_some() {
@@ -47,10 +47,10 @@ impl Signals {
     }
 }
 
-/// Signals that follow the first one within this time say the same.
+/// Signals within this time of the first one count as duplicates.
 const SAME_STOP: Duration = Duration::from_secs(1);
 
-/// Every client takes a descriptor; the usual limit is for programs that have few.
+/// Raises the file descriptor limit. Every client needs a descriptor, and the usual limit is low.
 pub(crate) fn raise_descriptor_limit() {
     if let Err(error) = libring::raise_descriptor_limit() {
         say(&format!("cannot raise the limit of open files and connections: {error}"));

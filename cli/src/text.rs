@@ -1,20 +1,20 @@
-//! The text of a configuration file, as editors, Windows and web pages leave it.
+//! Decodes configuration files, tolerating artifacts of editors, Windows and web pages.
 //!
 //! This module also escapes the characters that a terminal would interpret in output.
 
 use libring::is_hidden;
 use serde_json::Value;
 
-/// Reads a file's bytes: UTF-8 or UTF-16, with a mark that says so or without.
+/// Decodes UTF-8 or UTF-16, with or without a byte order mark.
 ///
 /// # Errors
-/// The line that is neither, counted from 1.
+/// The number of the first invalid line, counted from 1.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, usize> {
     match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => of_utf8(rest),
         [0xff, 0xfe, rest @ ..] => of_utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => of_utf16(rest, u16::from_be_bytes),
-        // No text has a zero byte, but for one of units of two bytes.
+        // Text contains zero bytes only in UTF-16.
         [_, 0, ..] => of_utf16(bytes, u16::from_le_bytes),
         [0, _, ..] => of_utf16(bytes, u16::from_be_bytes),
         _ => of_utf8(bytes),
@@ -40,11 +40,12 @@ fn of_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, usize> {
     if rest.is_empty() { Ok(text) } else { Err(1 + text.matches('\n').count()) }
 }
 
-/// The text with plain quotes around its strings and plain blanks between them. Outside of strings and comments TOML has
-/// no others, so that it is certain what they stand for; a text that TOML can read needs none of this. Lines stay.
+/// Replaces typographic quotes around strings, and unusual spaces between them, with ASCII. TOML
+/// allows neither outside strings and comments, so their meaning is unambiguous, and valid TOML
+/// needs no replacement. Line numbers are preserved.
 pub(crate) fn with_plain_marks(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
-    // What ends the string or comment that one is in: the plain quote, or the end of the line.
+    // The terminator of the current string or comment: its ASCII quote, or the end of the line.
     let mut end = None;
     let (mut is_typographic, mut is_escaped) = (false, false);
     for read in text.replace("\r\n", "\n").replace('\r', "\n").chars() {
@@ -76,7 +77,7 @@ pub(crate) fn with_plain_marks(text: &str) -> String {
     plain
 }
 
-/// The plain quote that a character is, or stands for.
+/// The ASCII quote that a character is or stands for.
 pub(crate) fn quote(read: char) -> Option<char> {
     match read {
         '"' | '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{ff02}' => Some('"'),
@@ -85,12 +86,12 @@ pub(crate) fn quote(read: char) -> Option<char> {
     }
 }
 
-/// Characters without a width that are no blanks for Unicode: they come with what is pasted.
+/// Zero-width characters that Unicode does not class as whitespace. Pasted text often has them.
 pub(crate) const INVISIBLE: [char; 5] =
     ['\u{200b}', '\u{200c}', '\u{200d}', '\u{2060}', '\u{feff}'];
 
-/// Text on one line, with `\u{…}` for each character that a terminal would obey. Text that is
-/// escaped already stays as it is.
+/// Formats text on one line, with `\u{…}` for each terminal control character. Escaped text is
+/// unchanged.
 pub(crate) fn escape(text: &str) -> String {
     replace(text, is_hidden, |c| c.escape_unicode().to_string())
 }
@@ -100,7 +101,7 @@ pub(crate) fn escape_lines(text: &str) -> String {
     replace(text, is_hidden_in_lines, |c| c.escape_unicode().to_string())
 }
 
-/// JSON in which the characters that a terminal would obey are escaped.
+/// Serializes JSON with terminal control characters escaped.
 pub(crate) fn json_text(value: &Value) -> String {
     replace(&value.to_string(), is_hidden, |c| format!("\\u{:04x}", u32::from(c)))
 }
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_of_other_programs_become_plain_ones() {
+    fn typographic_quotes_and_spaces_become_ascii() {
         for (written, plain) in [
             ("name\u{a0}=\u{3000}\u{201c}a\u{201d}", "name = \"a\""),
             (

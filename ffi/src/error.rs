@@ -1,4 +1,4 @@
-//! Why a call failed.
+//! The error type of the C ABI.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use libring::{
 
 use crate::header::status::{self, ring_status_t};
 
-/// A call's failure, on its way to a `ring_error_t` or an event.
+/// A call's failure, which becomes a `ring_error_t` or an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) code: ring_status_t,
@@ -29,12 +29,12 @@ impl Fault {
         Self::new(status::RING_FORKED, "made before fork(): open another one in this process")
     }
 
-    /// Of a defect of the library, by what it said.
+    /// The failure for a panic with this message.
     pub(crate) fn panicked(what: &str) -> Self {
         Self::new(status::RING_PANICKED, format!("a defect of libring: {what}"))
     }
 
-    /// The same, with the call and its subject before the text.
+    /// Prefixes the message with the call and its subject.
     pub(crate) fn of(self, operation: &Operation) -> Self {
         Self::new(self.code, format!("{operation}: {}", self.text))
     }

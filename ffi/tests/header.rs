@@ -1,4 +1,4 @@
-//! `include/ring.h` is what the sources say, and `exports.txt` what the header declares.
+//! Checks that `include/ring.h` matches the sources, and that `exports.txt` matches the header.
 
 use std::collections::BTreeSet;
 use std::env;

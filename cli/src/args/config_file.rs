@@ -1,7 +1,8 @@
-//! The configuration file of `ring serve`: TOML whose keys are the flags, each with what the flag takes.
+//! The configuration file of `ring serve`: TOML whose keys and values are those of the flags.
 //!
-//! A file becomes flags, which are read like those that were typed. So every flag is a word of the file, and both are
-//! checked by one parser. What was typed wins: over the same key, and over those that exclude it.
+//! The file is converted to flags and parsed like the command line. Every flag is therefore a key,
+//! and one parser checks both. A flag on the command line overrides the same key, and keys that
+//! conflict with it.
 
 use std::ffi::OsString;
 use std::fs;
@@ -22,7 +23,7 @@ use crate::flags::suggest::nearest;
 use crate::flags::{self, Origins};
 use crate::text;
 
-/// The command line with what the file adds to it that it names. `typed` is what was read of it.
+/// Merges the configuration file into the command line. `typed` is the parsed command line.
 pub(crate) fn add(path: &Path, words: Vec<OsString>, typed: &ArgMatches) -> Result<Cli, Stop> {
     let bytes = fs::read(path);
     let bytes = bytes.map_err(|e| Stop::new(Code::Usage, format!("{}: {e}", path.display())))?;
@@ -54,7 +55,7 @@ fn merge(source: &Source<'_>, mut words: Vec<OsString>, typed: &ArgMatches) -> R
     words.extend(entries.iter().flat_map(|entry| &entry.words).map(OsString::from));
     let matches = args::matches(words)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| args::refusal(&error))?;
-    // A typed limit overrules only the same limit of the file.
+    // A limit on the command line overrides only the same limit in the file.
     cli.common.limits.splice(..0, from_file);
     if let args::Command::Serve(serve) = &mut cli.command {
         for entry in &mut entries {
@@ -73,18 +74,18 @@ fn merge(source: &Source<'_>, mut words: Vec<OsString>, typed: &ArgMatches) -> R
     Ok(cli)
 }
 
-/// Names with what belongs to them, and the line of each.
+/// Name-value pairs, each with its line number.
 type Pairs = Vec<(usize, (String, String))>;
 
 /// One key of a file.
 #[derive(Debug, Default)]
 struct Entry {
-    /// The flag's, as the parser of the command line calls it.
+    /// The flag's id in the command-line parser.
     id: String,
-    /// As it is written.
+    /// The key as spelled in the file.
     key: String,
     line: usize,
-    /// What it would be on the command line.
+    /// The equivalent command-line arguments.
     words: Vec<String>,
     /// Members and tags.
     pairs: Pairs,
@@ -97,31 +98,31 @@ impl Entry {
     }
 }
 
-/// A file's text, for messages about it.
+/// A file's text, for error messages.
 struct Source<'a> {
     path: &'a Path,
     text: String,
-    /// Whose flags are the words.
+    /// The subcommand whose flags are the valid keys.
     command: Command,
 }
 
 impl<'a> Source<'a> {
     fn read(path: &'a Path, bytes: &[u8]) -> Result<Self, Stop> {
         let text = text::decode(bytes).map_err(|line| {
-            let problem = "this is no UTF-8: save the file in that encoding";
+            let problem = "this is not UTF-8: save the file in that encoding";
             Stop::new(Code::Usage, format!("{}:{line}: {problem}", path.display()))
         })?;
         let is_toml = |text: &String| DeTable::parse(text).is_ok();
         let plain = Some(&text).filter(|text| !is_toml(text));
         let plain = plain.map(|text| text::with_plain_marks(text));
         let mut all = Cli::command();
-        // Flags of all commands come to each of them.
+        // Building propagates the global flags to each subcommand.
         all.build();
         let command = all.find_subcommand("serve").expect("it is a command").clone();
         Ok(Self { path, text: plain.unwrap_or(text), command })
     }
 
-    /// Everything that the file says.
+    /// Parses all entries of the file.
     fn entries(&self) -> Result<Vec<Entry>, Stop> {
         let table = DeTable::parse(&self.text).map_err(|error| self.no_toml(&error))?;
         let mut entries: Vec<Entry> = Vec::new();
@@ -129,20 +130,20 @@ impl<'a> Source<'a> {
             let line = self.line(&key.span());
             let entry = self.entry(key.get_ref(), line, value.get_ref())?;
             if let Some(twice) = entries.iter().find(|other| other.id == entry.id) {
-                let problem = format!("it stands in line {} already, as {}", twice.line, twice.key);
+                let problem = format!("it is set in line {} already, as {}", twice.line, twice.key);
                 return Err(self.wrong(line, &entry.key, &problem));
             }
             entries.push(entry);
         }
-        // The rest says the same as if it were not there.
+        // An entry without arguments is equivalent to an absent one.
         entries.retain(|entry| entry.words.len() + entry.pairs.len() + entry.limits.len() > 0);
         entries.sort_by_key(|entry| entry.line);
         Ok(entries)
     }
 
-    /// What a key says.
+    /// Parses one key and its value.
     fn entry(&self, key: &str, line: usize, value: &DeValue<'_>) -> Result<Entry, Stop> {
-        // "gossip = false" was there before the flag's own word.
+        // "gossip = false" is accepted as another spelling of `no-gossip`.
         let (word, negates) = match key {
             "gossip" => (String::from("no-gossip"), true),
             "members" | "tags" => (String::from(key.trim_end_matches('s')), false),
@@ -247,14 +248,15 @@ impl<'a> Source<'a> {
         let Err(problem) = parse_address(text) else { return Ok(()) };
         let hint = match self.arg(&name.replace('_', "-")).is_some() {
             true => format!(
-                "what follows [members] are members: to set {name} write it above that line"
+                "every line below [members] names a member: to set {name} write it above that line"
             ),
             false => format!("write {name} = \"HOST:PORT\""),
         };
         Err(self.wrong(line, key, &format!("{problem}; {hint}")))
     }
 
-    /// Members and tags that are called like a key which the file does not have: TOML gives them to the table above them.
+    /// Finds members and tags that are named like a key missing from the file. TOML assigns such a
+    /// key to the table above it.
     fn misplaced(&self, entries: &[Entry]) -> Vec<String> {
         let is_set = |arg: &Arg| entries.iter().any(|entry| entry.id == arg.get_id().as_str());
         let mut lines = Vec::new();
@@ -265,13 +267,13 @@ impl<'a> Source<'a> {
                     let (path, key) = (self.path.display(), &entry.key);
                     lines.push(format!(
                         "{path}:{line}: {name} stands below [{key}] and sets no limit: if that is \
-                         not meant write it below [limits]"
+                         not intended, write it below [limits]"
                     ));
                 } else if arg.is_some_and(|arg| !is_set(arg)) {
                     let (path, key) = (self.path.display(), &entry.key);
                     lines.push(format!(
-                        "{path}:{line}: {name} stands below [{key}] and sets nothing else: if that is not meant write it \
-                         above that line"
+                        "{path}:{line}: {name} stands below [{key}] and sets nothing else: if that \
+                         is not intended, write it above that line"
                     ));
                 }
             }
@@ -279,7 +281,7 @@ impl<'a> Source<'a> {
         lines
     }
 
-    /// The flag of a word, if it may stand in a file.
+    /// The flag for a key, if a file may contain it.
     fn arg(&self, word: &str) -> Option<&Arg> {
         self.args().find(|arg| arg.get_long() == Some(word))
     }
@@ -299,7 +301,7 @@ impl<'a> Source<'a> {
         self.wrong(line, key, &problem)
     }
 
-    /// What is no TOML at all.
+    /// The error for a file that is not valid TOML.
     fn no_toml(&self, error: &toml::de::Error) -> Stop {
         let line = error.span().map_or(1, |span| self.line(&span));
         let written = self.text.lines().nth(line - 1).unwrap_or_default();
@@ -312,7 +314,7 @@ impl<'a> Source<'a> {
         };
         let (key, value) = (key.trim(), value.trim());
         let is_bare = !value.is_empty() && !value.starts_with(['"', '\'', '[', '{']);
-        // A secret that was written here by mistake must not reach a log.
+        // A secret that was written here by mistake must not reach the log output.
         let is_bare = is_bare && !key.to_lowercase().contains("secret");
         let hint = if is_bare { format!("; write {key} = {value:?}") } else { String::new() };
         self.wrong(line, key, &format!("{problem}{hint}"))
@@ -327,7 +329,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Whether two flags may not be given together.
+/// Whether two flags conflict.
 fn exclude(command: &Command, one: &str, other: &str) -> bool {
     let names = |from: &str, to: &str| {
         let arg = command.get_arguments().find(|arg| arg.get_id() == from);
@@ -337,7 +339,7 @@ fn exclude(command: &Command, one: &str, other: &str) -> bool {
     names(one, other) || names(other, one)
 }
 
-/// A value as one would type it; none for what is several.
+/// A string, decimal integer or boolean in command-line form; `None` for other values.
 fn text(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
@@ -351,7 +353,7 @@ fn text(value: &DeValue<'_>) -> Option<String> {
     }
 }
 
-/// What is wrong with one flag, in the words of its parser.
+/// Checks one flag, and returns its parser's error message.
 fn check(flag: &str, id: &str, value: &str) -> Result<(), String> {
     if id == "log" {
         EnvFilter::try_new(value).map_err(|error| error.to_string())?;
@@ -370,23 +372,23 @@ fn check(flag: &str, id: &str, value: &str) -> Result<(), String> {
     })
 }
 
-/// How to write a key.
+/// An example of a key with its value.
 fn example(id: &str) -> &'static str {
     let found = EXAMPLES.iter().find(|(key, _)| *key == id);
     found.map_or("it as the flag in `ring serve --help`", |(_, example)| example)
 }
 
-/// Keys of the addresses of nodes.
+/// The keys whose values are addresses.
 const ADDRESSES: [&str; 4] = ["advertise", "join", "listen", "metrics"];
 
 const LIMITS: &str = "limits";
 const MEMBERS: &str = "members";
 const TAGS: &str = "tags";
 
-/// Flags that say nothing about a member.
+/// Flags that do not configure a member, and so are not keys.
 const NO_WORDS: [&str; 5] = ["config", "help", "version", "connect", "timeout"];
 
-/// Each key as it may stand in a file.
+/// An example of each key.
 const EXAMPLES: [(&str, &str); 27] = [
     ("advertise", "advertise = \"10.0.0.1:4701\""),
     ("cluster", "cluster = \"shop\""),
@@ -423,7 +425,7 @@ mod tests {
     use crate::args::Command as Verb;
     use crate::command::serve::Serve;
 
-    /// What `ring serve` is told by a file of this text, and by these flags.
+    /// Parses `ring serve` with a file of this text and these flags.
     fn configured(text: &[u8], flags: &str) -> Result<(Cli, Serve), Stop> {
         let words = ["ring", "serve"].into_iter().chain(flags.split_whitespace());
         let words: Vec<OsString> = words.map(OsString::from).collect();
@@ -441,7 +443,8 @@ mod tests {
         configured(text.as_bytes(), "").unwrap_or_else(|stop| panic!("{text}: {stop:?}")).1
     }
 
-    /// Asserts that a file is refused, in one line that names it, the line, and each of these.
+    /// Asserts that a file is refused with one line that contains its name, `line` and all
+    /// `needles`.
     #[track_caller]
     fn refused(text: &str, line: usize, needles: &[&str]) {
         let stop = configured(text.as_bytes(), "").expect_err(text);
@@ -455,14 +458,14 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_is_a_word_of_the_file() {
+    fn every_flag_is_a_key_of_the_file() {
         let source = Source::read(Path::new("a.toml"), b"").expect("it is empty");
         let mut words = 0;
         for arg in source.args() {
             let example = example(arg.get_id().as_str());
             assert!(example.contains('='), "{arg} has no example");
             serve(example);
-            // As the flag has it, and with the hyphens that other keys have.
+            // The key is accepted with underscores as well as hyphens.
             let (key, value) = example.split_once(" = ").expect("KEY = VALUE");
             serve(&format!("{} = {value}", key.replace('-', "_")));
             let long = arg.get_long().expect("it has one");
@@ -475,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flags_own_words_are_taken() {
+    fn keys_spelled_like_the_flags_are_accepted() {
         let text = "no-gossip = true\nreplace-after = 300\nweight = \"2\"\njoin = \"h:1\"\n\
                     tag = \"zone=a\"\nlog = \"info\"\n";
         let configured = serve(text);
@@ -491,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_wins() {
+    fn the_command_line_overrides_the_file() {
         let text = b"data = 'd'\nkeys = 'k'\nlog = 'info'\n[members]\na = 'h:1'\n";
         let (cli, serve) = configured(text, "--memory --join h:2 --log debug").expect("good flags");
         assert_eq!((serve.data, serve.memory), (None, true));
@@ -500,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_place_and_the_way_out() {
+    fn an_error_names_its_position_and_the_remedy() {
         refused(
             "adress = 'h:1'",
             1,
@@ -564,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn what_landed_in_a_table_is_pointed_out() {
+    fn a_key_misplaced_in_a_table_is_reported() {
         let misplaced = |text: &str| {
             let source = Source::read(Path::new("a.toml"), text.as_bytes()).expect(text);
             source.misplaced(&source.entries().expect(text))

@@ -1,4 +1,4 @@
-//! What can be said on the command line.
+//! The command-line arguments.
 
 mod config_file;
 
@@ -16,12 +16,15 @@ use crate::exit::{Code, Stop};
 use crate::flags::Common;
 use crate::output;
 
-/// A library that makes a program a member of a cluster, and its command line.
+/// Run, use and administer libring clusters.
 #[derive(Debug, Parser)]
 #[command(name = "ring", version, arg_required_else_help = true)]
-#[command(after_help = "Exit codes: 0 done, 1 the answer is no, 2 wrong usage or configuration, \
-    3 no cluster or no answer in time, 4 outcome unknown, 5 refused, \
-    6 the member cannot start or has halted, 7 a file or stream failed, 125 a lock was lost.")]
+#[command(
+    after_help = "Exit codes: 0 success, 1 negative result, 2 invalid usage or configuration, \
+    3 no cluster or timed out, 4 outcome unknown, 5 refused, \
+    6 the member cannot start or has halted, 7 a file or stream failed, \
+    8 permission denied, 125 a lock was lost, 130 cancelled by a signal."
+)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) common: Common,
@@ -29,18 +32,18 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// The commands.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a whole local cluster in this process
     Dev(dev::Dev),
     /// Run one member of a cluster
     Serve(serve::Serve),
-    /// Say how the cluster does: what is wrong, and what to do
+    /// Show the cluster's health, its problems and their remedies
     Status(status::Status),
-    /// Show who is registered
+    /// List the registered members
     Members,
-    /// Let a member leave: what it holds moves elsewhere first
+    /// Remove a member from the cluster, after moving its replicas to other members
     Leave(members::Leave),
     /// Show or change how many replicas each shard has
     Replicas(replicas::Replicas),
@@ -50,33 +53,33 @@ pub(crate) enum Command {
     Kv(kv::Kv),
     /// Commit reads and changes of any partitions as one transaction
     Txn(txn::Txn),
-    /// Commit, read and remove logs of topics, and look after their procs
+    /// Append, read and prune topic records, and manage procs (durable consumers)
     Topic(topic::Topic),
-    /// Hold semaphores by hand, and see who holds and awaits what
+    /// Acquire, renew and release semaphore permits, and show holders and waiters
     Sem(sem::Sem),
-    /// Run a command while a lock is held
+    /// Run a command while holding a distributed lock
     Lock(lock::Lock),
-    /// Stand for election, and run a command while this process leads
+    /// Campaign in a leader election, and run a command while this process is the leader
     Elect(elect::Elect),
-    /// Show who leads
+    /// Show the leader of an election
     Leader(elect::Leader),
-    /// Show who owns a key, where requests for it run
+    /// Show the owner of a key: the member that handles requests for it
     Owner(owner::Owner),
-    /// Ask a handler: of the owner of a key, of a member, or of a partition's leader
+    /// Send a request to a key's owner, a member, or a partition's leader
     Request(request::Request),
-    /// Measure a cluster
+    /// Benchmark a cluster
     Bench(bench::Bench),
-    /// Copy a running cluster to a file
+    /// Back up a running cluster to a file
     Backup(backup::Backup),
-    /// Found a new cluster from a backup, or bring one partition back
+    /// Restore a backup as a new cluster, or restore one partition
     Restore(backup::restore::Restore),
-    /// Found a new cluster from the directories that are left after a majority was lost
+    /// Create a new cluster from the surviving data directories after the loss of a majority
     Recover(backup::restore::Recover),
     /// Check a data directory or a backup without changing it
     Fsck(fsck::Fsck),
-    /// Make the keys of a cluster, its members and its clients
+    /// Manage the TLS keys and certificates of a cluster, its members and its clients
     Keys(keys::Keys),
-    /// Print a script that completes this command line in a shell
+    /// Print a shell completion script
     Completions(Completions),
     /// Write the manual pages of this command to a directory
     Manual(Manual),
@@ -92,11 +95,12 @@ pub(crate) struct Completions {
 /// `ring manual`.
 #[derive(Debug, Args)]
 pub(crate) struct Manual {
-    /// Where to write them; made when it does not exist
+    /// Output directory; created if it does not exist
     pub(crate) dir: PathBuf,
 }
 
-/// Reads the command line, and the configuration file that it names. Help and version are printed here and end the command.
+/// Parses the command line and the configuration file that it names. Prints help or the version if
+/// requested, which ends the command.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Stop> {
     let words: Vec<OsString> = args.into_iter().collect();
     let matches = matches(words.clone())?;
@@ -108,31 +112,31 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Sto
     Cli::from_arg_matches(&matches).map_err(|error| refusal(&error))
 }
 
-/// What stands in these words, by the flags' names.
+/// Parses `words` into values keyed by flag name.
 pub(crate) fn matches(words: Vec<OsString>) -> Result<ArgMatches, Stop> {
     Cli::command().try_get_matches_from(words).map_err(|error| refusal(&error))
 }
 
-/// What the parser says against the command line.
+/// Converts a parser error into a `Stop`.
 pub(crate) fn refusal(error: &clap::Error) -> Stop {
     let kind = error.kind();
     let asked = matches!(kind, ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
     if asked || kind == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
-        // Its output goes where it can; a closed stdout is no error.
+        // Printing is best effort: a closed stdout is not an error.
         drop(error.print());
         return if asked { Stop::Unread } else { Stop::Silent(Code::Usage) };
     }
     Stop::new(Code::Usage, one_line(&error.render().to_string()))
 }
 
-/// The script that completes the command line in a shell.
+/// Prints the completion script for `shell`.
 pub(crate) fn completions(shell: clap_complete::Shell) -> Result<(), Stop> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "ring", &mut script);
     output::write(&script)
 }
 
-/// A page for the command line, and one for each command.
+/// Writes one manual page for `ring` and one for each subcommand.
 pub(crate) fn manual(dir: &Path) -> Result<(), Stop> {
     let write = || {
         std::fs::create_dir_all(dir)?;
@@ -155,7 +159,7 @@ fn one_line(message: &str) -> String {
     if let Some(rest) = line.strip_prefix("error: ") {
         line = String::from(rest);
     }
-    line.push_str(" (`ring --help` tells more)");
+    line.push_str(" (see `ring --help`)");
     line
 }
 
@@ -183,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_all_commands_may_stand_anywhere() {
+    fn global_flags_are_accepted_in_any_position() {
         for line in ["ring --connect a:1,b:2 kv get k", "ring kv get k --connect a:1,b:2"] {
             assert_eq!(parsed(line).expect(line).common.connect, ["a:1", "b:2"]);
         }
     }
 
     #[test]
-    fn a_mistake_is_one_line_that_says_what() {
+    fn a_usage_error_is_one_line_that_names_the_cause() {
         assert!(refusal("ring kv get k --tiemout 3").contains("--tiemout"));
         assert!(refusal("ring kv cas k v").contains("--absent"));
         assert!(refusal("ring kv put k").contains("<VALUE>"));

@@ -50,7 +50,7 @@ pub(crate) struct Reserve {
     pub(crate) interval: Duration,
 }
 
-/// What the guard reports. It writes nothing to stderr itself, because that could block it.
+/// A report from the guard. The guard never writes to stderr, because that could block it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Notice {
     /// The lease is ending, and the command is being stopped.
@@ -73,7 +73,7 @@ pub(crate) struct ToHolder {
     socket: Socket,
 }
 
-/// One socket, twice. Reads and writes that must not wait bypass tokio's cached readiness.
+/// Two handles to one socket. Reads and writes that must not wait bypass tokio's cached readiness.
 #[derive(Debug)]
 struct Socket {
     direct: net::UnixStream,

@@ -5,9 +5,9 @@
 //!
 //! 1. A process that is killed or suspended cannot stop what it has started. The guard knows when
 //!    the lease ends ([`super::countdown`]), and stops the group before that time.
-//! 2. Only a group that has the terminal can hand it on without being stopped for it. The guard
-//!    gives it back when the command has ended.
-//! 3. The group's number belongs to nobody else while its leader lives.
+//! 2. Only the foreground group can pass the terminal on without being stopped. The guard returns
+//!    the terminal when the command has exited.
+//! 3. The group's id cannot be reused while its leader is alive.
 //! 4. A shell dies of a signal at once, while its children clean up. The guard adopts them, and
 //!    exits after the last one.
 //!
@@ -36,17 +36,17 @@ use tokio::time::{sleep, timeout};
 use crate::child::countdown::{Notice, Schedule, ToHolder, now};
 use crate::exit::{Code, Stop};
 
-/// What a guard is called as.
+/// The program name under which a guard runs.
 pub(crate) const NAME: &str = "ring-guard";
 
-/// Starts a guard, and by it a command with these variables. `link` is the guard's end of the
-/// countdown. The guard's process is also the number of its group.
+/// Starts a guard, which runs the command with these variables. `link` is the guard's end of the
+/// countdown. The guard's process id is also the id of its group.
 pub(crate) fn start(
     command: &[OsString],
     variables: [(&str, String); 2],
     link: OwnedFd,
 ) -> Result<Pid, Stop> {
-    // While the lock was awaited a new release may have taken the place of this program's file.
+    // A new release may have replaced this program's file during the wait for the lock.
     let own = std::env::current_exe().ok().filter(|path| path.exists());
     let mut guard = Command::new(own.unwrap_or_else(|| PathBuf::from("/proc/self/exe")));
     guard.arg0(NAME).arg(getpgrp().as_raw_nonzero().to_string()).args(command).envs(variables);
@@ -55,7 +55,7 @@ pub(crate) fn start(
     Ok(Pid::from_child(&guard))
 }
 
-/// The guard's part: runs the command, and stops its group before the lease ends.
+/// The guard's main function: runs the command, and stops its group before the lease ends.
 pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|e| Stop::io("cannot watch a command", &e))?.block_on(guard(words))
@@ -67,7 +67,7 @@ async fn guard(mut words: impl Iterator<Item = OsString>) -> Result<(), Stop> {
     let (Some(program), Ok((holder, stdin))) = (words.next(), ToHolder::new()) else {
         return Err(Stop::new(Code::Usage, "this is a part of `ring lock`"));
     };
-    // They come to the whole group, and are for the command.
+    // Signals reach the whole group, but are meant for the command.
     let signals = Signals::catch()?;
     let changed = listen(Signal::CHILD)?;
     #[cfg(target_os = "linux")]
@@ -222,23 +222,25 @@ pub(crate) fn send(group: Pid, signal: Signal) {
     let _: rustix::io::Result<()> = kill_process_group(group, signal);
 }
 
-/// Hands the terminal from this process's group to another one. False: this group does not have it.
+/// Passes the terminal from this process's group to another. Returns false if this group does not
+/// have it.
 pub(crate) fn hand_terminal(to: Pid) -> bool {
     let Ok(terminal) = File::open("/dev/tty") else { return false };
     tcgetpgrp(&terminal) == Ok(getpgrp()) && tcsetpgrp(&terminal, to).is_ok()
 }
 
-/// The signals that a command should get that runs under a lock.
+/// The signals that are forwarded to a command under a lock.
 #[derive(Debug)]
 pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
-    /// From now on those that end a process do not end this one.
+    /// Catches the terminating signals, so that they no longer end this process.
     pub(crate) fn catch() -> Result<Self, Stop> {
         let mut signals = Self(Vec::new());
         let ignored = ignored();
         for signal in ENDING {
-            // `nohup`, and a shell's `&` in a script: so it stays, for the command too.
+            // A signal that is ignored (by `nohup`, or `&` in a script) stays ignored, also for the
+            // command.
             if ignored & (1 << (signal.as_raw() - 1)) == 0 {
                 signals.add(signal)?;
             }
@@ -246,13 +248,13 @@ impl Signals {
         Ok(signals)
     }
 
-    /// Catches another one.
+    /// Catches one more signal.
     pub(crate) fn add(&mut self, signal: Signal) -> Result<(), Stop> {
         self.0.push((signal, listen(signal)?));
         Ok(())
     }
 
-    /// The next one that comes.
+    /// Waits for the next signal.
     pub(crate) async fn next(&mut self) -> Signal {
         poll_fn(|context| {
             for (signal, stream) in &mut self.0 {
@@ -266,27 +268,27 @@ impl Signals {
     }
 }
 
-/// Tells of a signal, which does nothing else from now on.
+/// Returns a stream of a signal, and disables its default action.
 pub(crate) fn listen(signal: Signal) -> Result<unix::Signal, Stop> {
     let kind = SignalKind::from_raw(signal.as_raw());
     unix::signal(kind).map_err(|e| Stop::io("cannot listen for signals", &e))
 }
 
-/// Signals that this process was started to ignore, a bit each. None are known where the system
-/// does not say.
+/// A bit mask of the signals that were ignored when this process started; 0 if the system does not
+/// report them.
 fn ignored() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
 }
 
-/// What a shell adds to the number of a signal that ended a command.
+/// The offset that a shell adds to a fatal signal's number to form an exit code.
 pub(crate) const BY_SIGNAL: i32 = 128;
 /// The longest sleep. Timers stand still while the machine sleeps, and no signal reports a process
 /// that leaves its group.
 const NAP: Duration = Duration::from_secs(1);
 /// One turn of the runtime, in which it delivers a signal that has arrived.
 const SIGNAL_DELAY: Duration = Duration::from_millis(1);
-/// Signals that end a process which does nothing about them.
+/// Signals whose default action terminates a process.
 const ENDING: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];

@@ -1,8 +1,8 @@
-//! Runs a command for as long as this process holds something.
+//! Runs a command while this process holds a lease.
 //!
-//! The command is in a process group of its own, so that all of it can be stopped. A group without
-//! the terminal is stopped when it reads from there, and gets the terminal then. Until that happens
-//! Ctrl-C and Ctrl-Z come to this process, which passes them on.
+//! The command runs in its own process group, so that all its processes can be stopped. A
+//! background group is stopped when it reads from the terminal, and is then given the terminal.
+//! Until then, Ctrl-C and Ctrl-Z reach this process, which forwards them.
 
 mod countdown;
 pub(crate) mod guard;
@@ -25,7 +25,7 @@ use crate::child::guard::{BY_SIGNAL, Signals, exit_code, hand_terminal, listen, 
 use crate::exit::{Code, Stop, say};
 use crate::flags::time::parse_wait;
 
-/// The flag of the commands that run another one.
+/// The `--grace` flag of the subcommands that run a child command.
 #[derive(Debug, Args)]
 pub(crate) struct Grace {
     /// Time between SIGTERM and SIGKILL when the lease cannot be renewed, at most half of the
@@ -41,15 +41,15 @@ impl Grace {
     }
 }
 
-/// The flag of the commands that wait for a turn.
+/// The flag of the subcommands that wait for other holders.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Conflict {
-    /// The exit code when others hold it until the wait is over
+    /// The exit code if the wait for other holders times out
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
     conflict_exit_code: u8,
 }
 
-/// What a command waits for.
+/// The lock, semaphore or election that a subcommand waits for.
 pub(crate) struct Wanted<'a> {
     pub(crate) node: &'a Node,
     /// `lock`, `semaphore` or `election`.
@@ -65,7 +65,7 @@ impl Wanted<'_> {
     }
 }
 
-/// Waits for its turn, runs the command, and gives back what it held.
+/// Acquires the lease, runs the command, and releases the lease.
 pub(crate) async fn run(
     wanted: &Wanted<'_>,
     turn: impl Future<Output = Result<Lease, Error>>,
@@ -89,7 +89,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Waits for its turn. A signal ends that.
+/// Waits to acquire the lease. A signal cancels the wait.
 pub(crate) async fn take<T>(
     wanted: &Wanted<'_>,
     turn: impl Future<Output = Result<T, Error>>,
@@ -103,7 +103,7 @@ pub(crate) async fn take<T>(
         },
         signal = signals.next() => Err(signal),
     };
-    // A place that stays in the queue would be granted, and block the others for a whole lease.
+    // A waiter left in the queue would be granted the lease, and block others until it expires.
     let _: Result<(), Error> = wanted.node.clone().close().await;
     Err(failure.unwrap_or_else(|signal| {
         exit_as(u8::try_from(BY_SIGNAL + signal.as_raw()).unwrap_or(u8::MAX), false)
@@ -119,7 +119,7 @@ fn refusal(wanted: &Wanted<'_>, error: &Error) -> Stop {
     stop
 }
 
-/// Ends this process as a process with this exit code has ended.
+/// Exits in the same way as the command, whose exit code is `code`.
 fn exit_as(code: u8, had_terminal: bool) -> Stop {
     if i32::from(code) == BY_SIGNAL + Signal::INT.as_raw() && hand_terminal(getpgrp()) {
         end_by_interrupt(had_terminal);
@@ -127,7 +127,7 @@ fn exit_as(code: u8, had_terminal: bool) -> Stop {
     Stop::Silent(Code::Ended(code))
 }
 
-/// Gives a lease back, unless it ends before that has succeeded.
+/// Releases a lease, or stops trying when it expires.
 pub(crate) async fn release(lease: Lease) {
     let _ = timeout(lease.left(), lease.release()).await;
 }
@@ -144,7 +144,7 @@ struct Running<'a> {
 }
 
 impl Running<'_> {
-    /// Runs it to its end; gives its exit code.
+    /// Runs the command to completion and returns its exit code.
     async fn run(
         &mut self,
         command: &[OsString],
@@ -215,7 +215,7 @@ impl Running<'_> {
         });
     }
 
-    /// The terminal has stopped the command: because it does not have it, or at a Ctrl-Z.
+    /// Handles a stop of the command by Ctrl-Z, or by terminal access from the background.
     async fn on_stopped(&mut self, guard: Pid, signal: Signal, resumed: &mut unix::Signal) {
         if ![Signal::TSTP, Signal::TTIN, Signal::TTOU].contains(&signal) {
             return; // Somebody did it on purpose, and will let it go on.
@@ -223,14 +223,15 @@ impl Running<'_> {
         if signal != Signal::TSTP && hand_terminal(guard) {
             self.has_terminal = true;
         } else {
-            // The whole job stops, as it would without a group between, until its shell goes on
-            // with it. SIGTSTP would only be passed on.
+            // Stop the whole job until its shell resumes it, as would happen without the extra
+            // group. SIGTSTP would only be forwarded.
             self.has_terminal = false;
             let _: rustix::io::Result<()> = kill_current_process_group(Signal::TTOU);
-            // Without such a shell nothing stops.
+            // Without a shell with job control, the job does not stop.
             let _ = timeout(STOPPED, resumed.recv()).await;
         }
-        // While all was stopped nothing was renewed. The guard stops a command that is out of time.
+        // The lease was not renewed while the job was stopped. The guard terminates a command whose
+        // time is up.
         if now() < self.schedule().terminate {
             send(guard, Signal::CONT);
         } else {
@@ -239,16 +240,17 @@ impl Running<'_> {
     }
 }
 
-/// Ends this process as Ctrl-C does. A shell ends its loops and scripts only for a process that was
-/// ended by the signal, not for one with its exit code.
+/// Ends this process with SIGINT. A shell aborts its loops and scripts only if a process died of
+/// the signal, not if it exited with the equivalent code.
 fn end_by_interrupt(had_terminal: bool) {
     if had_terminal {
-        // The command alone got it; the rest of the job should, too.
+        // Only the command received the signal; the rest of the job should too.
         let _: rustix::io::Result<()> = kill_current_process_group(Signal::INT);
     }
-    // A new program has no handler for the signal. If there is none, the exit code must do.
+    // A newly executed program has no handler for the signal. If `exec` fails, the exit code must
+    // suffice.
     let _failed = Command::new("sh").args(["-c", "kill -s INT $$"]).exec();
 }
 
-/// Within this time a process stops that a signal stops.
+/// The time within which a stop signal takes effect.
 const STOPPED: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! `ring bench`: what a cluster does for one client process with many calls in flight.
+//! `ring bench`: measures a cluster from one client process with many calls in flight.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -23,16 +23,16 @@ use crate::output;
 /// `ring bench`.
 #[derive(Debug, Args)]
 pub(crate) struct Bench {
-    /// Calls in flight at once
+    /// Number of concurrent calls
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) callers: u32,
     /// How long to measure, in whole seconds
     #[arg(long, default_value_t = 10, value_name = "TIME", value_parser = parse_seconds_above_zero)]
     pub(crate) seconds: u64,
-    /// What to call: `put`, `get`, or `mixed:PERCENT` with that share of puts
+    /// Workload: `put`, `get`, or `mixed:PERCENT` with that percentage of puts
     #[arg(long, default_value = "put", value_parser = parse_mix)]
     pub(crate) mix: Mix,
-    /// Bytes of a value
+    /// Size of a value in bytes
     #[arg(long, default_value_t = 64)]
     pub(crate) value_size: usize,
     /// Number of keys
@@ -46,14 +46,14 @@ pub(crate) struct Bench {
     pub(crate) warmup: u64,
 }
 
-/// What `ring bench` calls.
+/// The workload of `ring bench`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mix {
-    /// How many of a hundred calls are puts; the others are gets.
+    /// The percentage of calls that are puts; the others are gets.
     pub(crate) puts_percent: u64,
 }
 
-/// Fills what is to be read, warms up, measures and tells.
+/// Writes the keys to be read, warms up, measures, and prints the results.
 pub(crate) async fn run(common: &Common, args: &Bench) -> Result<(), Stop> {
     let most = crate::flags::limits::value_bytes();
     if args.value_size > most {
@@ -90,27 +90,27 @@ pub(crate) async fn run(common: &Common, args: &Bench) -> Result<(), Stop> {
     load.report(common, args)
 }
 
-/// When calls count.
+/// The interval in which calls are measured.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     from: Instant,
     to: Instant,
 }
 
-/// The calls to make, and what became of them.
+/// The workload and its results.
 struct Load {
     partitions: Vec<Partition>,
     keys: u64,
     mix: Mix,
     value_size: usize,
-    /// Values are slices of this, so that making one costs nothing.
+    /// Values are slices of this buffer, so creating one costs nothing.
     noise: Bytes,
-    /// Several, so that callers do not wait for each other.
+    /// Several tallies, so that callers do not contend for one lock.
     tallies: Vec<Mutex<Tally>>,
     done: AtomicU64,
 }
 
-/// What became of calls.
+/// The results of calls.
 #[derive(Debug)]
 struct Tally {
     puts: Kind,
@@ -121,10 +121,10 @@ struct Tally {
 /// Calls of one kind.
 #[derive(Debug)]
 struct Kind {
-    /// Calls that ended well within the window.
+    /// Calls that succeeded within the window.
     count: u64,
-    /// Microseconds, of these and of those still under way when the window closed: a stall at its
-    /// end shows.
+    /// Latency in microseconds. Includes calls still in flight when the window closed, so that a
+    /// stall at its end is visible.
     latency: Histogram<u64>,
 }
 
@@ -181,7 +181,7 @@ impl Load {
         Ok(())
     }
 
-    /// One caller: one call after another. A call beyond the right ends the run.
+    /// Runs one caller, which makes calls in sequence. A denied call ends the run.
     async fn call_until_end(self: Arc<Self>, number: u32, window: Window) -> Result<(), Stop> {
         let mut rng = Rng::new(u64::from(number));
         let place = usize::try_from(number).unwrap_or(0) % self.tallies.len();
@@ -323,7 +323,7 @@ impl Tally {
 
 impl Kind {
     fn new() -> Self {
-        // Up to an hour, to three digits.
+        // Up to 1 hour, with three significant digits.
         let latency = Histogram::new_with_bounds(1, 3_600_000_000, 3);
         Self { count: 0, latency: latency.expect("the bounds are in order") }
     }
@@ -344,7 +344,7 @@ impl Kind {
     }
 }
 
-/// Draws how far it is, until the end.
+/// Draws a progress bar until `end`.
 async fn show_progress(load: &Load, start: Instant, end: Instant) {
     let seconds = (end - start).as_secs();
     let bar = bar(seconds, "{bar:40} {pos}/{len} s  {msg}");
@@ -360,7 +360,7 @@ async fn show_progress(load: &Load, start: Instant, end: Instant) {
     bar.finish_and_clear();
 }
 
-/// A progress bar on stderr; an invisible one when nobody looks.
+/// A progress bar on stderr; hidden if stderr is not a terminal.
 fn bar(len: u64, template: &str) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -420,7 +420,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_several_callers_saw_adds_up() {
+    fn tallies_of_several_callers_add_up() {
         let mut total = Tally::new();
         for took in [1, 3] {
             let mut tally = Tally::new();
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn dice_differ_by_stream_and_stay_below() {
+    fn random_numbers_differ_by_stream_and_stay_below_the_bound() {
         let (mut a, mut b) = (Rng::new(0), Rng::new(1));
         assert_ne!(a.next(), b.next());
         assert!((0..1000).all(|_| a.below(7) < 7));

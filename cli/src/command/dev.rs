@@ -26,7 +26,7 @@ use crate::process::{Signals, raise_descriptor_limit, read_keys};
 /// `ring dev`.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// Number of members [default: 3, or as the data directory was made]
+    /// Number of members [default: 3, or the number stored in the data directory]
     #[arg(
         short = 'n',
         long = "members",
@@ -34,27 +34,27 @@ pub(crate) struct Dev {
         value_parser = clap::value_parser!(u16).range(1..=9)
     )]
     pub(crate) members: Option<u16>,
-    /// Where the members keep their data
+    /// Directory for the members' data
     #[arg(long, value_name = "DIR", default_value = ".ring-dev", conflicts_with = "memory")]
     pub(crate) data: PathBuf,
-    /// Keep everything in memory; it is gone when the command ends
+    /// Keep all data in memory; it is lost when the command exits
     #[arg(long)]
     pub(crate) memory: bool,
-    /// Port of the first member, the others follow [default: 4701, or as the data directory was
-    /// made]
+    /// Port of the first member; the others use the following ports [default: 4701, or the port
+    /// stored in the data directory]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
-    /// Number of shards [default: 16, or as the data directory was made]
+    /// Number of shards [default: 16, or the number stored in the data directory]
     #[arg(long, value_name = "S")]
     pub(crate) shards: Option<u32>,
-    /// Encrypt all connections, with keys that are made and kept beside the data
+    /// Encrypt all connections, with keys that are generated and stored beside the data
     #[arg(long, conflicts_with = "memory")]
     pub(crate) tls: bool,
     #[command(flatten)]
     pub(crate) log: Log,
 }
 
-/// Runs a cluster until it is told to stop or all its members have halted.
+/// Runs a cluster until a signal arrives or all its members have halted.
 pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
     let mut report = Report::start(&args.log, common.json)?;
     raise_descriptor_limit();
@@ -100,18 +100,18 @@ pub(crate) async fn run(common: &Common, args: &Dev) -> Result<(), Stop> {
     Ok(())
 }
 
-/// What to start.
+/// The configuration of the cluster to start.
 #[derive(Debug)]
 struct Plan {
     shape: Shape,
-    /// Absolute; none: in memory.
+    /// An absolute path; `None` keeps the data in memory.
     data: Option<PathBuf>,
     /// The keys of all members, with `--tls`.
     keys: Option<PathBuf>,
     secret: Option<Secret>,
 }
 
-/// What a dev cluster is made with and keeps for as long as its data.
+/// The settings that are fixed when a dev cluster's data is created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Shape {
     cluster: String,
@@ -121,8 +121,8 @@ struct Shape {
 }
 
 impl Plan {
-    /// From the command line and what the data directory was made with. Writes the directory only
-    /// once the ports are known to be free.
+    /// Combines the command line with the settings stored in the data directory. Writes the
+    /// directory only once the ports are known to be free.
     fn new(common: &Common, args: &Dev) -> Result<Self, Stop> {
         if args.tls && common.secret_file.is_some() {
             let problem = "--tls makes keys, which exclude --secret-file: give one of the two";
@@ -217,7 +217,8 @@ impl Plan {
         )
     }
 
-    /// Lines to paste into another shell. `found`: other commands find this cluster by themselves.
+    /// Example commands to paste into another shell. `found` is true if they find this cluster
+    /// without flags.
     fn usage_hint(&self, found: bool, secret_file: Option<&Path>) -> String {
         let ring = command_name();
         let mut flags = String::new();
@@ -250,7 +251,7 @@ impl Plan {
 }
 
 impl Shape {
-    /// What the directory was made with; none if it is new or empty.
+    /// Reads the stored settings; `None` if the directory is new or empty.
     fn read(data: &Path) -> Result<Option<Self>, Stop> {
         let path = data.join(SHAPE_FILE);
         let refuse = |why: String| {
@@ -277,7 +278,7 @@ impl Shape {
         }
     }
 
-    /// Whole or not at all; before any member writes.
+    /// Stores the settings atomically, before any member writes.
     fn write(&self, data: &Path) -> io::Result<()> {
         fs::create_dir_all(data)?;
         let path = data.join(SHAPE_FILE);
@@ -289,7 +290,7 @@ impl Shape {
         fs::File::open(data)?.sync_all()
     }
 
-    /// The keys beside the data; made when they are not there.
+    /// Returns the key directory beside the data, and creates the keys if they are missing.
     fn keys(&self, data: &Path) -> Result<PathBuf, Stop> {
         let dir = data.join(KEYS_DIR);
         if !dir.exists() {
@@ -304,7 +305,7 @@ impl Shape {
         Ok(dir)
     }
 
-    /// A cluster keeps what it was made with.
+    /// Checks that the settings match the stored ones, which cannot change.
     fn check_against(&self, kept: &Self, data: &Path) -> Result<(), Stop> {
         let differing = [
             ("-n", kept.members.to_string(), self.members.to_string()),
@@ -325,8 +326,7 @@ impl Shape {
         }
     }
 
-    /// Each port of the members must be free. Tried here so that one line can name all that are
-    /// not.
+    /// Checks that every member's port is free, so that one message can name all busy ports.
     fn check_ports(&self) -> Result<(), Stop> {
         if self.port.checked_add(self.members - 1).is_none() {
             return Err(Stop::new(
@@ -369,12 +369,12 @@ impl Shape {
     }
 }
 
-/// The state file, as long as it is ours.
+/// The state file, while this process owns it.
 #[derive(Debug)]
 struct Published(Option<(DevState, PathBuf)>);
 
 impl Published {
-    /// Tells other shells where the cluster is; tells the user when that cannot be.
+    /// Publishes the cluster's addresses for other shells, and warns the user if that fails.
     fn new(plan: &Plan) -> Self {
         let Some(path) = dev_state::path() else {
             say("neither XDG_STATE_HOME nor HOME is set: other commands need --connect");
@@ -422,7 +422,7 @@ impl Drop for Published {
     }
 }
 
-/// Opens all members at once: none is up before a majority is there.
+/// Opens all members concurrently, because none is up before a majority is present.
 async fn open_all(plan: &Plan) -> Result<Vec<(String, Node)>, Stop> {
     let mut opening = JoinSet::new();
     for options in plan.options()? {
@@ -458,15 +458,15 @@ async fn close_all(nodes: Vec<(String, Node)>) -> Result<(), Stop> {
     result
 }
 
-/// What a member's follower tells.
+/// A message from the task that follows a member's events.
 #[derive(Debug)]
 enum News {
     Event { node_name: String, event: Event },
     Halted { node_name: String, halt: Halt },
 }
 
-/// Tells what happens to the members, until all have halted. Says that the cluster is `ready` when
-/// every shard has a leader, so that what one types next works.
+/// Prints the members' events until all have halted. Prints `ready` once every shard has a leader,
+/// so that the user's next command works.
 async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report: &mut Report) {
     let names = nodes.first().map_or_else(Names::default, |(_, node)| Names::of(&node.members()));
     let (emit, mut news) = mpsc::channel(256);
@@ -478,7 +478,7 @@ async fn follow_all(nodes: &[(String, Node)], shards: u32, ready: String, report
     drop(emit);
     let mut leaders = Leaders::default();
     let mut ready = Some(ready);
-    // The first look is now: there were elections before anyone listened.
+    // The first check is immediate: elections may have ended before the subscription.
     let mut looked = false;
     let mut looks = tokio::time::interval(LOOK_AGAIN);
     let mut repeats = events::Repeats::default();
@@ -531,7 +531,7 @@ fn indented(line: Line) -> Line {
     Line { text: format!("  {}", line.text), ..line }
 }
 
-/// Says that the cluster is ready, if it is.
+/// Prints `ready` if every shard has a leader.
 fn announce(ready: &str, leaders: &Leaders, shards: u32, report: &mut Report) -> bool {
     let all = u32::try_from(leaders.count()) == Ok(shards);
     if all {
@@ -540,10 +540,10 @@ fn announce(ready: &str, leaders: &Leaders, shards: u32, report: &mut Report) ->
     all
 }
 
-/// Who leads at present.
+/// Records the current leaders.
 async fn note_present(nodes: &[(String, Node)], leaders: &mut Leaders) {
     for (_, node) in nodes {
-        // A member that has halted since says so by itself.
+        // A member that has halted since reports that separately.
         if let Ok(status) = node.status(node.whoami()).await {
             for replica in &status.groups {
                 leaders.note(replica.group, replica.term, replica.leader);
@@ -566,22 +566,22 @@ async fn follow_one(node_name: String, node: Node, mut events: Events, emit: mps
             return;
         }
     };
-    // Nobody listens any more only when the whole cluster is being stopped.
+    // The receiver is gone only when the whole cluster is being stopped.
     drop(emit.send(News::Halted { node_name, halt }).await);
 }
 
-/// How the user called this command, so that pasted lines work.
+/// The name by which the user ran this command, so that pasted lines work.
 fn command_name() -> String {
     let called = env::args().next().unwrap_or_default();
     if called.contains('/') { called } else { String::from("ring") }
 }
 
-/// How often leaders are looked for, and the wait explained, before the cluster is ready.
+/// The interval at which leaders are checked, and the wait explained, until the cluster is ready.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// Where the keys are, in the data directory.
+/// The key directory, inside the data directory.
 const KEYS_DIR: &str = "keys";
-/// The client that has keys.
+/// The name of the client that gets keys.
 const CLIENT: &str = "dev";
-/// Long enough that nobody meets their end: they are for this machine only.
+/// Long enough never to expire in practice; the certificates are for this machine only.
 const DEV_DAYS: u32 = 3650;
 const SHAPE_FILE: &str = "ring-dev.json";

@@ -1,4 +1,4 @@
-//! `ring elect` and `ring leader`: one leader among many processes, and who it is.
+//! `ring elect` and `ring leader`: leader election among processes.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -20,20 +20,20 @@ use crate::output;
 pub(crate) struct Elect {
     /// The election
     name: String,
-    /// What `ring leader` shows while this process leads, like an address
+    /// The value that `ring leader` shows while this process leads, like an address
     value: OsString,
-    /// How long a leader may be silent before another one can lead
+    /// How long a leader may be unresponsive before another candidate can take over
     #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
     lease: Duration,
-    /// How long to stand for election; 0 leads at once or not at all [default: until it leads]
+    /// How long to campaign; 0 does not wait [default: until elected]
     #[arg(long, value_name = "TIME", value_parser = parse_wait)]
     wait: Option<Duration>,
     #[command(flatten)]
     grace: Grace,
     #[command(flatten)]
     conflict: Conflict,
-    /// What to run while this process leads, with its arguments; without it, it leads until it is
-    /// interrupted
+    /// The command to run while this process leads, with its arguments; without one, the process
+    /// leads until interrupted
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Leader {
     watch: bool,
 }
 
-/// Stands for election, and leads until the command ends or it is told to stop.
+/// Campaigns, then leads until the command exits or a signal arrives.
 pub(crate) async fn elect(common: &Common, args: &Elect) -> Result<(), Stop> {
     let reserve = args.grace.reserve(args.lease)?;
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
@@ -80,7 +80,7 @@ pub(crate) async fn elect(common: &Common, args: &Elect) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Shows who leads, once or at each change.
+/// Prints the leader, once or at each change.
 pub(crate) async fn leader(common: &Common, args: &Leader) -> Result<(), Stop> {
     let time_limit = common.timeout_or(DEADLINE);
     let node = connect(common, time_limit).await?;

@@ -1,4 +1,4 @@
-//! `ring fsck`: checks a member's data directory, log and store, and changes nothing.
+//! `ring fsck`: checks a member's data directory, WAL and store, without changing them.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read};
@@ -24,7 +24,7 @@ pub(crate) struct Fsck {
 
 /// Checks a data directory.
 pub(crate) fn run(common: &Common, args: &Fsck) -> Result<(), Stop> {
-    // Held to the end: nobody writes while we read.
+    // Held to the end, so that no member writes during the check.
     let _lock = lock(&args.dir)?;
     let mut files = Files::of(&args.dir.join("log"))?;
     files.check_access()?;
@@ -40,7 +40,7 @@ pub(crate) fn run(common: &Common, args: &Fsck) -> Result<(), Stop> {
         [] => match directory.unchecked {
             None => Ok(()),
             Some(why) => {
-                let what = "cannot see whether store and log belong together";
+                let what = "cannot check whether the store and the WAL match";
                 Err(Stop::new(Code::Io, format!("{what}: {why}")))
             }
         },
@@ -51,11 +51,11 @@ pub(crate) fn run(common: &Common, args: &Fsck) -> Result<(), Stop> {
     }
 }
 
-/// All problems, each with its file and the way out. The log's damage comes first.
+/// All problems, each with its file and remedy. WAL damage comes first.
 fn problems(log: &Path, report: &Report, directory: &DirectoryReport) -> Vec<String> {
     let unread = report.segments.iter().find_map(|segment| segment.problem.clone());
     let damage = report.damage.as_ref().map(ToString::to_string).or(unread);
-    let of_wal = damage.map(|damage| format!("the log in {}: {damage}", log.display()));
+    let of_wal = damage.map(|damage| format!("the WAL in {}: {damage}", log.display()));
     let of_directory = directory
         .problems
         .iter()
@@ -63,7 +63,7 @@ fn problems(log: &Path, report: &Report, directory: &DirectoryReport) -> Vec<Str
     of_wal.into_iter().chain(of_directory).collect()
 }
 
-/// Makes sure that the directory is a member's and that the member does not run.
+/// Checks that `dir` is a member's data directory and that the member is not running.
 fn lock(dir: &Path) -> Result<Option<File>, Stop> {
     let refuse = |why: String| Stop::new(Code::Member, format!("{}: {why}", dir.display()));
     let is_ours = dir.join("LIBRING").try_exists();
@@ -86,7 +86,7 @@ fn lock(dir: &Path) -> Result<Option<File>, Stop> {
     }
 }
 
-/// The segments of a log.
+/// The segments of a WAL.
 #[derive(Debug)]
 struct Files {
     dir: PathBuf,
@@ -107,7 +107,7 @@ impl Files {
         Ok(Self { dir: dir.to_path_buf(), ids })
     }
 
-    /// A file that this process may not read is not damaged.
+    /// Checks read permission, so that an unreadable file is not reported as damaged.
     fn check_access(&self) -> Result<(), Stop> {
         for segment in &self.ids {
             let path = self.dir.join(wal::segment_name(*segment));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_log_is_called_so() {
+    fn an_empty_wal_is_reported_as_empty() {
         let (report, directory) = (Report::default(), DirectoryReport::default());
         assert!(text(&report, &directory).contains("the log is empty\n"));
         assert_eq!(json(&report, &directory, None)["damage"], Value::Null);

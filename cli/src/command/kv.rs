@@ -29,7 +29,7 @@ pub(crate) struct Kv {
     pub(crate) verb: KvVerb,
 }
 
-/// What to do with a partition.
+/// The subcommands of `ring kv`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KvVerb {
     /// Print the value of a key
@@ -59,28 +59,28 @@ pub(crate) enum KvVerb {
         /// The key
         key: OsString,
     },
-    /// Set and remove several keys, all of them or none
+    /// Set and remove several keys atomically
     Batch(KvBatch),
     /// Print keys and values in order
     Scan(KvScan),
     /// Print changes as they are committed, until interrupted
     Watch(KvWatch),
-    /// Set or remove a key if it is as expected
+    /// Compare-and-set: set or remove a key if it has the expected value or revision
     Cas(KvCas),
-    /// Show where a partition is and how large
+    /// Show the location and size of a partition
     Info,
 }
 
 /// A range of keys.
 #[derive(Debug, Args)]
 pub(crate) struct KvRange {
-    /// Only keys that begin with this
+    /// Only keys with this prefix
     #[arg(long, conflicts_with_all = ["from", "to"])]
     pub(crate) prefix: Option<OsString>,
-    /// First key
+    /// First key (inclusive)
     #[arg(long)]
     pub(crate) from: Option<OsString>,
-    /// End; this key is no longer shown
+    /// End key (exclusive)
     #[arg(long)]
     pub(crate) to: Option<OsString>,
 }
@@ -90,16 +90,16 @@ pub(crate) struct KvRange {
 pub(crate) struct KvScan {
     #[command(flatten)]
     pub(crate) keys: KvRange,
-    /// From the last key to the first
+    /// Print keys in descending order
     #[arg(long)]
     pub(crate) reverse: bool,
-    /// At most this many keys
+    /// Maximum number of keys
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<u64>,
-    /// Without values
+    /// Omit values
     #[arg(long)]
     pub(crate) keys_only: bool,
-    /// Do not wait for a majority; what is shown may be stale
+    /// Do not wait for a majority; the results may be stale
     #[arg(long)]
     pub(crate) local: bool,
 }
@@ -121,13 +121,14 @@ pub(crate) struct KvBatch {
 pub(crate) struct KvWatch {
     #[command(flatten)]
     pub(crate) keys: KvRange,
-    /// Only changes after this revision, as a scan tells it; without it, changes from now on
+    /// Only changes after this revision, such as one that a scan reports [default: changes from now
+    /// on]
     #[arg(long, value_name = "REVISION", value_parser = parse_revision)]
     pub(crate) after: Option<u64>,
-    /// End after so many changes
+    /// Exit after this number of changes
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<u64>,
-    /// Without values
+    /// Omit values
     #[arg(long)]
     pub(crate) keys_only: bool,
 }
@@ -151,7 +152,7 @@ pub(crate) struct KvCas {
     pub(crate) expect: KvExpect,
 }
 
-/// What a compare-and-set expects.
+/// The condition of a compare-and-set.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct KvExpect {
@@ -168,7 +169,7 @@ pub(crate) struct KvExpect {
 
 /// One call on one partition.
 pub(crate) async fn run(common: &Common, args: &Kv) -> Result<(), Stop> {
-    // Read before connecting: whoever types the value may take longer than a call.
+    // Read before connecting: typing the value may take longer than a call's timeout.
     let value = given_value(args, io::stdin)?;
     let node = connect(common, common.timeout_or(Duration::from_secs(10))).await?;
     let kv = Caller {
@@ -192,7 +193,7 @@ pub(crate) async fn run(common: &Common, args: &Kv) -> Result<(), Stop> {
     }
 }
 
-/// A partition, and how to tell about it.
+/// A partition and the output format.
 struct Caller<'a> {
     node: &'a Node,
     json: bool,
@@ -213,7 +214,7 @@ impl Caller<'_> {
             (found.map_err(|e| Stop::call(&what, &e))?, None)
         };
         if let Some(staleness) = staleness.filter(|_| !self.json) {
-            // Beside the value, which may go into a pipe.
+            // On stderr, because the value may be piped.
             exit::aside(&stale(staleness));
         }
         let Some(found) = found else {
@@ -322,9 +323,10 @@ impl Caller<'_> {
                     exit::aside(&stale(scan.staleness()));
                 }
                 if let Some(Revision(revision)) = scan.revision() {
-                    // Beside the keys, which may go into a pipe.
+                    // On stderr, because the keys may be piped.
                     exit::aside(&format!(
-                        "(as of revision {revision}: `watch --after {revision}` tells what follows)"
+                        "(as of revision {revision}: `watch --after {revision}` shows later \
+                         changes)"
                     ));
                 }
                 return Ok(());
@@ -360,7 +362,7 @@ impl Caller<'_> {
         }
     }
 
-    /// Shows changes until interrupted, or until there were enough.
+    /// Prints changes until interrupted or until `--limit` is reached.
     async fn watch(&self, args: &KvWatch) -> Result<(), Stop> {
         let what = format!("watch of partition \"{}\"", self.name);
         let range = keys(&args.keys);
@@ -449,7 +451,7 @@ impl Caller<'_> {
         )
     }
 
-    /// Who leads a shard, in the words of the first replica that knows.
+    /// A shard's leader, according to the first replica that knows one.
     async fn leader(&self, shard: GroupId, replicas: &[MemberId]) -> Option<MemberId> {
         let mut asked = JoinSet::new();
         for replica in replicas {
@@ -523,7 +525,7 @@ fn item(key: &[u8], value: Option<&[u8]>, revision: Revision) -> Value {
     Value::from(object)
 }
 
-/// How stale a local read can be.
+/// Describes the staleness bound of a local read.
 fn stale(staleness: Option<Duration>) -> String {
     match staleness {
         Some(age) if age < Duration::from_secs(1) => {
@@ -531,7 +533,8 @@ fn stale(staleness: Option<Duration>) -> String {
         }
         Some(age) => format!("(what was written up to {} ago may be missing)", output::span(age)),
         None => String::from(
-            "(how old this is cannot be said: the replica has not reached its leader since it was started)",
+            "(the age of this value is unknown: the replica has not reached its leader since it \
+             was started)",
         ),
     }
 }
@@ -572,7 +575,7 @@ fn bytes_of(text: &OsStr) -> Bytes {
     Bytes::copy_from_slice(text.as_encoded_bytes())
 }
 
-/// A revision: its number, or that as logs show it.
+/// Parses a revision: `5`, or `v5` as in log output.
 fn parse_revision(text: &str) -> Result<u64, String> {
     let number = text.strip_prefix('v').unwrap_or(text);
     number.parse().map_err(|_| String::from("not a revision like 5"))

@@ -14,10 +14,10 @@ use crate::flags::{Common, DEADLINE, Times, parse_permits};
 pub(crate) struct Lock {
     /// The lock
     name: String,
-    /// Hold the lock beside others that share it
+    /// Acquire the lock in shared mode
     #[arg(long, conflicts_with = "permits")]
     shared: bool,
-    /// Hold one of N permits of the semaphore NAME, and no lock
+    /// Hold one of N permits of the semaphore NAME instead of a lock
     #[arg(long, value_name = "N", value_parser = parse_permits())]
     permits: Option<u32>,
     #[command(flatten)]
@@ -26,12 +26,12 @@ pub(crate) struct Lock {
     grace: Grace,
     #[command(flatten)]
     conflict: Conflict,
-    /// What to run, with its arguments. It finds its fencing token in RING_LOCK_TOKEN
+    /// The command to run, with its arguments. RING_LOCK_TOKEN holds its fencing token
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
 
-/// Runs the command, and ends with its exit code.
+/// Runs the command and exits with its exit code.
 pub(crate) async fn run(common: &Common, args: &Lock) -> Result<(), Stop> {
     let reserve = args.grace.reserve(args.times.lease)?;
     let node = connect(common, common.timeout_or(DEADLINE)).await?;

@@ -1,4 +1,4 @@
-//! `ring members` and `ring leave`: who is registered, and how to let one go.
+//! `ring members` and `ring leave`: list and remove members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use crate::output::{self, events};
 pub(crate) struct Leave {
     /// Name of the member
     pub(crate) name: String,
-    /// Leave also when too many other members are away: they are given up at once, and what they and
-    /// this one hold stays on the members that are left, on a single one at worst
+    /// Leave even if too many other members are down: they are removed at once, and their data and
+    /// this member's stay on the remaining members, at worst on a single one
     #[arg(long)]
     pub(crate) force: bool,
 }
 
-/// Shows the registered members, from the directory itself.
+/// Prints the members from the registry.
 pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
     let members = node.members();
@@ -76,8 +76,8 @@ pub(crate) async fn run(common: &Common) -> Result<(), Stop> {
     output::write(output::table(&head, rows.collect()).as_bytes())
 }
 
-/// Tells a member to leave, and waits until it has left. It is told at once what cannot be: nobody waits for members that
-/// are away.
+/// Requests that a member leave, and waits until it has left. An impossible leave fails at once,
+/// without waiting for members that are down.
 pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
     let mut events = node.events();
@@ -122,7 +122,7 @@ pub(crate) async fn leave(common: &Common, args: &Leave) -> Result<(), Stop> {
             Some(Event::DirectoryChanged { table }) if !common.json => {
                 leave.report_declared_dead()?;
                 output::line(format!(
-                    "directory {}: {} on the move",
+                    "registry {}: {} on the move",
                     table.version,
                     table.moving()
                 ))?;
@@ -163,19 +163,20 @@ pub(crate) fn find(members: &[Member], name: &str) -> Result<Member, Stop> {
     })
 }
 
-/// A member that was told to leave.
+/// A leave in progress.
 struct Leaving<'a> {
     node: &'a Node,
     member: Member,
-    /// Who was away then, and is given up for it by force; told once that has happened.
+    /// The members that were down at the start and that `--force` removes. They are reported once
+    /// that has happened.
     gives_up: Vec<Member>,
 }
 
 impl Leaving<'_> {
-    /// Whether it is on its way and nothing holds it up.
+    /// Whether the leave has been accepted and is not blocked.
     ///
     /// # Errors
-    /// It stays, and why.
+    /// The reason why the member stays.
     async fn goes_on(&self) -> Result<bool, Stop> {
         let status = self.node.status(self.member.id).await.unwrap_or_default();
         let here = here(self.node, &status);
@@ -187,13 +188,13 @@ impl Leaving<'_> {
         Ok(self.is_taken_up() && self.node.directory().is_some_and(is_free))
     }
 
-    /// The directory lets it go, or has already.
+    /// Whether the registry has accepted or completed the leave.
     fn is_taken_up(&self) -> bool {
         let listed = standing_of(self.node, self.member.id);
         listed.is_none_or(|standing| standing == Standing::Leaving)
     }
 
-    /// Says who was given up, once that is so.
+    /// Reports the members that `--force` removed, once that has happened.
     fn report_declared_dead(&mut self) -> Result<(), Stop> {
         if self.gives_up.is_empty() || !self.is_taken_up() {
             return Ok(());
@@ -205,11 +206,12 @@ impl Leaving<'_> {
         }
         let (names, name) = (names(&given_up), &self.member.name);
         output::line(format!(
-            "given up: {names}; what they and {name} hold is left to the members that are there"
+            "given up: {names}; the replicas that they and {name} hold are left to the reachable \
+             members"
         ))
     }
 
-    /// It was told, and for this long nothing has come of it.
+    /// The error for a leave that has made no progress within `patience`.
     fn stuck(&self, time_limit: Duration) -> Stop {
         let (name, time_limit) = (&self.member.name, output::span(time_limit));
         let here = here(self.node, &MemberStatus::default());
@@ -217,14 +219,15 @@ impl Leaving<'_> {
         let start = match majority_lost(self.node, &self.member, &here) {
             Some(lost) => lost,
             None if away.is_empty() => String::from("look at `ring status`"),
-            None => format!("{} cannot be reached: start what is away", names(&away)),
+            None => format!("{} cannot be reached: start the missing members", names(&away)),
         };
         let line = match self.is_taken_up() {
             true => format!(
                 "\"{name}\" leaves when it can, but nothing has moved for {time_limit}: {start}"
             ),
             false => format!(
-                "\"{name}\" was told to leave, and nobody has decided about it within {time_limit}: {start}"
+                "\"{name}\" was asked to leave, and the cluster has not decided within \
+                 {time_limit}: {start}"
             ),
         };
         Stop::new(Code::Unknown, line)
@@ -235,14 +238,14 @@ fn standing_of(node: &Node, id: MemberId) -> Option<Standing> {
     node.members().into_iter().find(|member| member.id == id).map(|member| member.standing)
 }
 
-/// Who is there, as this client and the member that said this see it together.
+/// The members that are reachable, according to this client and `status` combined.
 pub(crate) fn here(node: &Node, status: &MemberStatus) -> BTreeSet<MemberId> {
     let connected = node.members().into_iter().filter(|member| member.connected);
     let said = status.connected.iter().copied().chain([status.member]);
     connected.map(|member| member.id).chain(said).collect()
 }
 
-/// The registered members that are not there.
+/// The registered members that are not in `here`.
 pub(crate) fn away(node: &Node, here: &BTreeSet<MemberId>) -> Vec<Member> {
     node.members().into_iter().filter(|member| !here.contains(&member.id)).collect()
 }
@@ -251,7 +254,7 @@ pub(crate) fn names(members: &[Member]) -> String {
     health::all_of(&members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>())
 }
 
-/// What holds a member back where too many others are away: neither force nor time helps.
+/// Describes a lost majority that blocks the leave. Neither `--force` nor waiting helps then.
 fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Option<String> {
     let away = away(node, here);
     let lost = match node.directory() {
@@ -259,7 +262,7 @@ fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Opt
             let groups = health::holding_up(&table, here, member.id);
             (!groups.is_empty()).then(|| format!("{} have", events::shards(&groups)))
         }
-        // A cluster that was made a moment ago.
+        // The cluster has only just been bootstrapped.
         None => (away.len() * 2 >= node.members().len()).then(|| String::from("the cluster has")),
     };
     let away = names(&away);
@@ -270,7 +273,7 @@ fn majority_lost(node: &Node, member: &Member, here: &BTreeSet<MemberId>) -> Opt
     })
 }
 
-/// Why a member stays.
+/// The error for a leave that the registry refused.
 fn refused(node: &Node, member: &Member, reason: ChangeRefused, here: &BTreeSet<MemberId>) -> Stop {
     let name = &member.name;
     let why = match (reason, majority_lost(node, member, here)) {
@@ -278,9 +281,9 @@ fn refused(node: &Node, member: &Member, reason: ChangeRefused, here: &BTreeSet<
         (ChangeRefused::NoMajority, None) => {
             let away = names(&away(node, here));
             format!(
-                "with {away} away there would be no majority without \"{name}\" for what they hold: start {away} \
-                 first, or use --force, which gives up {away}: what they hold is then left to the members that \
-                 are there, to a single one at worst"
+                "with {away} away there would be no majority without \"{name}\" for what they \
+                 hold: start {away} first, or use --force, which gives up {away}: their data is \
+                 then left to the reachable members, to a single one at worst"
             )
         }
         (
@@ -294,7 +297,8 @@ fn refused(node: &Node, member: &Member, reason: ChangeRefused, here: &BTreeSet<
     Stop::new(Code::Refused, format!("\"{name}\" cannot leave: {why}"))
 }
 
-/// A member that does not answer cannot be told to leave. What becomes of what it holds depends on who is there.
+/// The error for a member that is unreachable, and so cannot be asked to leave. The fate of its
+/// replicas depends on which members are up.
 fn silent(node: &Node, member: &Member) -> Stop {
     let here = here(node, &MemberStatus::default());
     let replicas = usize::try_from(node.replication()).unwrap_or(usize::MAX);
@@ -304,19 +308,21 @@ fn silent(node: &Node, member: &Member) -> Stop {
         lost
     } else if others.count() >= replicas {
         String::from(
-            "start it, or wait: what it holds moves to others by itself, after its --replace-after",
+            "start it, or wait: its replicas move to other members automatically, after its \
+             --replace-after",
         )
     } else {
         String::from(
-            "start it, or another member in its place, which gets what it holds after its --replace-after",
+            "start it, or another member in its place, which gets its replicas after its \
+             --replace-after",
         )
     };
     let line =
-        format!("\"{}\" does not answer, so it cannot be told to leave: {way_out}", member.name);
+        format!("\"{}\" does not answer, so it cannot be asked to leave: {way_out}", member.name);
     Stop::new(Code::Unreachable, line)
 }
 
-/// A client that knows the directory, if a member can tell it within its patience.
+/// Connects a client, and waits up to the timeout for a member to send it the registry.
 pub(crate) async fn connect_and_learn(common: &Common) -> Result<Node, Stop> {
     let time_limit = common.timeout_or(Duration::from_secs(3));
     let node = connect(common, time_limit).await?;
@@ -324,12 +330,12 @@ pub(crate) async fn connect_and_learn(common: &Common) -> Result<Node, Stop> {
     Ok(node)
 }
 
-/// Waits until this node was told of the directory. Members that have just been started know none before its leader is
-/// elected.
+/// Waits until this node has received the registry. Members that have just started have none until
+/// its leader is elected.
 pub(crate) async fn await_registry(node: &Node, time_limit: Duration) {
     let mut events = node.events();
     let told = async { while node.directory().is_none() && events.next().await.is_some() {} };
-    // Without it the founders are shown, as the genesis names them.
+    // Without the registry, the initial members from the genesis are shown.
     let _ = tokio::time::timeout(time_limit, told).await;
 }
 
@@ -337,8 +343,8 @@ fn is_listed(node: &Node, member: &Member) -> bool {
     node.members().iter().any(|listed| listed.id == member.id)
 }
 
-/// What the member that answers first thinks of all of them, for a client does not gossip; and what those that are alive
-/// say of themselves.
+/// Returns all members' states as seen by the first member to respond, because a client does not
+/// gossip. Also returns the tags that live members report.
 pub(crate) async fn states(
     node: &Node,
     members: &[Member],
@@ -356,7 +362,7 @@ pub(crate) async fn states(
             let own = (status.member, MemberState::Alive);
             states = status.members.into_iter().chain([own]).collect();
         }
-        // Who is away would only be waited for.
+        // Waiting for a member that is down would only time out.
         let is_owed = |(id, state): (&MemberId, &MemberState)| {
             *state == MemberState::Alive && !tags.contains_key(id)
         };
@@ -392,5 +398,5 @@ fn standing(standing: Standing) -> &'static str {
     }
 }
 
-/// How often a command that waits for replicas to move looks whether they can.
+/// The interval at which a command that waits for replicas to move checks that they can.
 pub(crate) const LOOK: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! `ring owner`: whose a key is.
+//! `ring owner`: finds the owner of a key.
 
 use std::ffi::OsString;
 
@@ -17,12 +17,12 @@ use crate::output;
 pub(crate) struct Owner {
     /// The key
     pub(crate) key: OsString,
-    /// Show so many: the owner, and who would be next
+    /// Number of members to show: the owner, then its successors
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) count: u16,
 }
 
-/// Shows who owns a key, and who would be next.
+/// Prints a key's owner and its successors.
 pub(crate) async fn run(common: &Common, args: &Owner) -> Result<(), Stop> {
     let node = connect_and_learn(common).await?;
     let key = args.key.as_encoded_bytes();
@@ -33,12 +33,12 @@ pub(crate) async fn run(common: &Common, args: &Owner) -> Result<(), Stop> {
     let owners: Vec<&Member> =
         owners.iter().filter_map(|id| members.iter().find(|member| member.id == *id)).collect();
     if owners.is_empty() {
-        return Err(Stop::new(Code::No, "no member with a weight is alive: nobody owns a key"));
+        return Err(Stop::new(Code::No, "no member with a weight is alive: no key has an owner"));
     }
     emit(common, (key, slot), &owners)
 }
 
-/// Who owns keys, as a member sees it: this client knows only whom it is connected to.
+/// The members that own keys, as a member sees them. This client knows only its own connections.
 async fn owning(node: &Node, members: &[Member]) -> Vec<(MemberId, u16)> {
     let (states, _) = states(node, members).await;
     let is_present = |id| states.get(&id).is_some_and(|state: &MemberState| state.is_present());

@@ -1,4 +1,4 @@
-//! `ring replicas`: how many replicas each shard has, and how to change that.
+//! `ring replicas`: shows or changes the replication factor.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,8 @@ pub(crate) struct Replicas {
     number: Option<u32>,
 }
 
-/// Shows the number, after it was set and reached if one is given.
+/// Prints the replication factor. If a number is given, first sets it and waits until it is
+/// reached.
 pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
     let time_limit = common.timeout_or(Duration::from_secs(10));
     let node = connect(common, time_limit).await?;
@@ -61,9 +62,9 @@ pub(crate) async fn run(common: &Common, args: &Replicas) -> Result<(), Stop> {
     output::line(line)
 }
 
-/// Waits as long as the data needs, but only for `patience` where members that are away may be the
-/// reason that no shard gets done. It waits for the registry too: until that has moved, the loss of
-/// one member may cost its majority.
+/// Waits until the replicas have moved. If members that are down may be the reason that no shard
+/// completes, it waits only for `patience`. It also waits for the registry: until that has moved,
+/// the loss of one member may cost its majority.
 async fn await_moves(
     common: &Common,
     node: &Node,
@@ -104,7 +105,7 @@ async fn await_moves(
     }
 }
 
-/// The names of the members that are away, if moves may wait for them.
+/// The names of the members that are down, if they may block moves.
 fn awaited(node: &Node) -> Option<String> {
     let here = here(node, &MemberStatus::default());
     let away = away(node, &here);
@@ -112,13 +113,14 @@ fn awaited(node: &Node) -> Option<String> {
     (is_stuck || away.iter().any(|member| member.standing != Standing::Lost)).then(|| names(&away))
 }
 
-/// How far the shards are on their way to a number of replicas.
+/// The shards' progress towards a replication factor.
 #[derive(Clone, Copy)]
 struct Progress {
     shards: usize,
-    /// Shards that have the number, or a replica on each member if those are fewer.
+    /// Shards that have the target number of replicas, or one on each member if there are fewer
+    /// members.
     done: usize,
-    /// Members that the number lacks.
+    /// The number of additional members that the target needs.
     missing: usize,
     /// No replica moves, those of the registry included.
     is_settled: bool,
@@ -126,12 +128,12 @@ struct Progress {
 
 impl Progress {
     fn of(node: &Node, replicas: u32) -> Result<Self, Stop> {
-        let unknown = || Stop::new(Code::Unreachable, "no member has said who holds the shards");
+        let unknown = || Stop::new(Code::Unreachable, "no member has reported shard placement");
         let table = node.directory().ok_or_else(unknown)?;
         let most = len_usize(replicas.into());
         let least = health::holders(&table).min(most);
         let shards = table.groups.iter().filter(|group| group.group != GroupId::DIRECTORY);
-        // Where no member has a weight, shards stay as they are.
+        // If no member has a weight, shards do not move.
         let fits = |voters| least == 0 || (least..=most).contains(&voters);
         let is_done = |shard: &&Assignment| shard.settled && fits(shard.voters.len());
         let done = shards.clone().filter(is_done).count();

@@ -1,4 +1,4 @@
-//! `ring request`: asks a handler of the cluster.
+//! `ring request`: sends a request to a handler.
 
 use std::ffi::OsString;
 use std::fs;
@@ -20,15 +20,15 @@ use crate::{output, text};
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("whom").required(true).args(["key", "member", "partition"]))]
 pub(crate) struct Request {
-    /// What is asked for, like `monitoring/info`, `monitoring/memory` or `monitoring/trace`
+    /// The route, like `monitoring/info`, `monitoring/memory` or `monitoring/trace`
     pub(crate) route: String,
-    /// Ask the owner of this key
+    /// Send the request to the owner of this key
     #[arg(long)]
     pub(crate) key: Option<String>,
-    /// Ask the member of this name
+    /// Send the request to the member with this name
     #[arg(long, value_name = "NAME")]
     pub(crate) member: Option<String>,
-    /// Ask the leader of this partition
+    /// Send the request to the leader of this partition
     #[arg(long, value_name = "NAME")]
     pub(crate) partition: Option<String>,
     /// The body; `@FILE` reads it from a file, `-` from stdin
@@ -37,26 +37,26 @@ pub(crate) struct Request {
     /// A header; may be given several times
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
     pub(crate) headers: Vec<(String, String)>,
-    /// Print the answer's headers before its body
+    /// Print the response's headers before its body
     #[arg(long)]
     pub(crate) show_headers: bool,
     /// Send a stream with the request: `NAME=@FILE`, or `NAME=-` for stdin
     #[arg(long, value_name = "NAME=@FILE", value_parser = parse_upload)]
     pub(crate) upload: Option<(String, PathBuf)>,
-    /// Print this stream of the answer, too (`keys` of `monitoring/trace`)
+    /// Also print this stream of the response (such as `keys` of `monitoring/trace`)
     #[arg(long, value_name = "NAME")]
     pub(crate) stream: Option<String>,
-    /// Never ask twice: say instead when it is not known whether it was handled
+    /// Never retry; report an unknown outcome if the request may have been handled
     #[arg(long)]
     pub(crate) once: bool,
-    /// Do not wait for an answer
+    /// Do not wait for a response
     #[arg(long, conflicts_with_all = ["stream", "upload", "member", "partition"])]
     pub(crate) fire: bool,
 }
 
-/// One request, and what it answers.
+/// Sends one request and prints the response.
 pub(crate) async fn run(common: &Common, args: &Request) -> Result<(), Stop> {
-    // Read before connecting: whoever types it may take longer than a call.
+    // Read before connecting: typing the body may take longer than a call's timeout.
     let body = body(args)?;
     let node = connect(common, common.timeout_or(Duration::from_secs(10))).await?;
     let mut request = libring::Request::new(args.route.as_str()).body(body);
@@ -84,7 +84,7 @@ pub(crate) async fn run(common: &Common, args: &Request) -> Result<(), Stop> {
     if let Some((name, path, from)) = upload
         && let Some(stream) = call.writer(name)
     {
-        // Beside the answer, which may come before all of it was read.
+        // Upload concurrently: the response may arrive before the whole input is read.
         tokio::spawn(send(from, path.clone(), stream));
     }
     let mut response = call.response().await.map_err(failed)?;
@@ -136,7 +136,7 @@ fn show(json: bool, response: &Response) -> Result<(), Stop> {
     output::json(&Value::from(object))
 }
 
-/// Prints what comes, as it comes, until its end or an interrupt.
+/// Prints a stream as it arrives, until it ends or the user interrupts.
 async fn follow(mut stream: StreamReader, what: &str) -> Result<(), Stop> {
     loop {
         let next = tokio::select! {
@@ -162,10 +162,11 @@ fn source(path: &Path) -> Result<Source, Stop> {
     Ok(Box::new(tokio::fs::File::from_std(file)))
 }
 
-/// Sends what is read as it comes. What cannot be read to its end breaks the stream at its reader.
+/// Uploads the input as it is read. A read error resets the stream.
 async fn send(mut from: Source, path: PathBuf, mut stream: StreamWriter) {
     match tokio::io::copy(&mut from, &mut stream).await {
-        // Broken meanwhile: whoever reads it has answered or gone, and the answer says so.
+        // If the stream was reset, the handler has responded or is gone, and the response shows
+        // that.
         Ok(_) => drop(stream.finish().await),
         Err(error) => exit::aside(&format!("({}: {error}: not all was sent)", path.display())),
     }
@@ -193,7 +194,7 @@ fn body(args: &Request) -> Result<Bytes, Stop> {
     }
 }
 
-/// A stream's name and the file with its bytes; `-` is stdin.
+/// Parses a stream's name and the file with its bytes; `-` is stdin.
 fn parse_upload(text: &str) -> Result<(String, PathBuf), String> {
     let wanted = "NAME=@FILE or NAME=- is wanted";
     let (name, from) = text.split_once('=').ok_or(wanted)?;

@@ -1,4 +1,4 @@
-//! `ring sem`: semaphores by hand, and what there is to see of them, of locks and of elections.
+//! `ring sem`: manual operations on semaphores, and inspection of semaphores, locks and elections.
 
 use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
@@ -23,40 +23,40 @@ pub(crate) struct Sem {
     verb: Verb,
 }
 
-/// What to do with semaphores.
+/// The subcommands of `ring sem`.
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Make a semaphore, unless it exists with as many permits
+    /// Create a semaphore, unless it exists with the same number of permits
     Create {
         /// The semaphore
         name: String,
-        /// How many can hold it at once
+        /// Maximum number of concurrent holders
         #[arg(value_parser = parse_permits())]
         permits: u32,
     },
-    /// Take a permit by hand, and print its token and holder
+    /// Acquire a permit without automatic renewal, and print its token and holder
     Acquire(Acquire),
-    /// Make a permit last from now on
+    /// Renew the lease of a permit
     Renew {
         #[command(flatten)]
         held: Held,
-        /// How long it lasts from now on; it is never shortened
+        /// Duration of the lease from now; a lease is never shortened
         #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
         lease: Duration,
     },
-    /// Give a permit back
+    /// Release a permit
     Release(Held),
-    /// Show who holds a semaphore, a lock or an election, and how many wait
+    /// Show the holders of a semaphore, lock or election, and the number of waiters
     Read {
-        /// Its name
+        /// The semaphore, lock or election
         name: String,
     },
-    /// Remove a semaphore; permits that are out count until they end
+    /// Remove a semaphore; held permits still count until they are released or expire
     Destroy {
         /// The semaphore
         name: String,
     },
-    /// Show the semaphores, locks and elections for which most wait
+    /// List the semaphores, locks and elections with the most waiters
     List,
 }
 
@@ -65,10 +65,11 @@ enum Verb {
 struct Acquire {
     /// The semaphore
     name: String,
-    /// Make the semaphore with N permits if there is none
+    /// Create the semaphore with N permits if it does not exist
     #[arg(long, value_name = "N", value_parser = parse_permits())]
     permits: Option<u32>,
-    /// A name that nobody else uses; asked again, it gets the same permit [default: a new one]
+    /// A unique holder name; repeating the command with it returns the same permit [default: a
+    /// generated name]
     #[arg(long, value_name = "NAME")]
     holder: Option<OsString>,
     #[command(flatten)]
@@ -77,7 +78,7 @@ struct Acquire {
     conflict: Conflict,
 }
 
-/// A permit that somebody has, as `ring sem acquire` prints it.
+/// A held permit, as `ring sem acquire` prints it.
 #[derive(Debug, Args)]
 struct Held {
     /// The semaphore
@@ -88,7 +89,7 @@ struct Held {
     holder: OsString,
 }
 
-/// One call.
+/// Runs a subcommand of `ring sem`.
 pub(crate) async fn run(common: &Common, args: &Sem) -> Result<(), Stop> {
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
     let json = common.json;
@@ -155,7 +156,7 @@ fn failed(call: &str, name: &str, error: &Error) -> Stop {
     Stop::call(&format!("{call} of semaphore \"{name}\""), error)
 }
 
-/// The token first, so that what a script keeps of it can be given back as it is.
+/// Prints the token, then the holder, so that a script can pass both on unchanged.
 fn print_holding(json: bool, holder: &Bytes, holding: Holding) -> Result<(), Stop> {
     output::emit(
         json,
@@ -170,7 +171,7 @@ fn print_holding(json: bool, holder: &Bytes, holding: Holding) -> Result<(), Sto
     )
 }
 
-/// A name that no other holder has.
+/// Generates a unique holder name.
 fn new_holder() -> Bytes {
     Bytes::from(format!("{}/{:016x}", this_process(), RandomState::new().hash_one("holder")))
 }
@@ -179,7 +180,7 @@ fn bytes_of(text: &OsString) -> Bytes {
     Bytes::copy_from_slice(text.as_encoded_bytes())
 }
 
-/// One name, and who holds it.
+/// Formats one semaphore and its holders.
 fn show(info: &SemaphoreInfo) -> String {
     let mut text = table(std::slice::from_ref(info));
     let rows = info.holders.iter().map(|holder| {
@@ -197,7 +198,7 @@ fn show(info: &SemaphoreInfo) -> String {
     text.trim_end().to_owned()
 }
 
-/// A line for each name.
+/// Formats one row for each semaphore.
 pub(crate) fn table(all: &[SemaphoreInfo]) -> String {
     let rows = all.iter().map(|info| {
         vec![
@@ -213,7 +214,7 @@ pub(crate) fn table(all: &[SemaphoreInfo]) -> String {
     output::table(&["NAME", "KIND", "HELD", "WAITING"], rows.collect())
 }
 
-/// The same for programs.
+/// The JSON form of `table`.
 pub(crate) fn json_of_all(all: &[SemaphoreInfo]) -> Value {
     all.iter().map(|info| json_of(info, false)).collect()
 }

@@ -18,53 +18,56 @@ use crate::process::{Signals, raise_descriptor_limit, read_keys};
 /// `ring serve`.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// A TOML file with the same words as the flags; flags win over it
+    /// TOML file whose keys are the names of these flags; flags override it
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// This member's name, one of the members
+    /// Name of this member; one of the names in the member list
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// A member of the cluster, itself included; the same list for all members
+    /// An initial member of the cluster; list all of them, including this one, identically on every
+    /// member
     #[arg(long = "member", value_name = "NAME=ADDR", value_parser = parse_member)]
     pub(crate) members: Vec<(String, String)>,
     /// Join the cluster of the member at this address; may be given several times
     #[arg(long, value_name = "ADDR", conflicts_with = "members")]
     pub(crate) join: Vec<String>,
-    /// Found the cluster with the members at these addresses and as many more, as soon as so many in
-    /// all have found each other; whoever comes later joins. The same for all members
+    /// Bootstrap the cluster once this number of members have discovered each other through
+    /// `--join`; later members join it. Must be the same on all members
     #[arg(long, value_name = "N", conflicts_with = "members")]
     pub(crate) expect: Option<u16>,
-    /// Where the others reach this member [default: where `--member` has it, or where it listens]
+    /// Address at which other nodes reach this member [default: its address in `--member`, or its
+    /// listen address]
     #[arg(long, value_name = "ADDR")]
     pub(crate) advertise: Option<String>,
-    /// Share of the shards beside the other members' [default: 1]
+    /// This member's share of the shards, relative to the other members' weights [default: 1]
     #[arg(long, value_name = "W")]
     pub(crate) weight: Option<u16>,
-    /// What a member holds moves elsewhere when it has been away for this long [default: 5m]
+    /// Move a member's replicas to other members after it has been down for this long [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) replace_after: Option<Duration>,
     #[command(flatten)]
     pub(crate) detector: DetectorArgs,
-    /// Address to listen on [default: the own one of the members]
+    /// Address to listen on [default: this member's address in the member list]
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<String>,
-    /// Where to tell metrics: `GET /metrics` over HTTP, as Prometheus reads it
+    /// Address on which to serve Prometheus metrics (`GET /metrics` over HTTP)
     #[arg(long, value_name = "ADDR")]
     pub(crate) metrics: Option<String>,
-    /// What the other members are to know about this one; may be given several times
+    /// Metadata about this member that other members can read; may be given several times
     #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = parse_header)]
     pub(crate) tags: Vec<(String, String)>,
-    /// Exchange no datagrams: who is connected is alive. The same for all members
+    /// Disable UDP gossip: a member counts as alive while it is connected. Must be the same on all
+    /// members
     #[arg(long)]
     pub(crate) no_gossip: bool,
-    /// Where this member keeps its data
+    /// Data directory of this member
     #[arg(long, value_name = "DIR", conflicts_with = "memory")]
     pub(crate) data: Option<PathBuf>,
     /// Keep everything in memory; it is gone when the command ends
     #[arg(long)]
     pub(crate) memory: bool,
-    /// Allow to listen beyond this machine without keys or a secret: nothing is encrypted then,
-    /// and nobody proves who they are
+    /// Allow listening on a non-local address without keys or a secret; connections are then
+    /// neither encrypted nor authenticated
     #[arg(long)]
     pub(crate) insecure: bool,
     /// Number of shards of a new cluster; `ring restore --shards` changes it later [default: the
@@ -76,41 +79,43 @@ pub(crate) struct Serve {
     pub(crate) replication: Option<u32>,
     #[command(flatten)]
     pub(crate) log: Log,
-    /// What of this stands in the configuration file, and where
+    /// The settings that come from the configuration file, and their positions in it
     #[arg(skip)]
     pub(crate) origins: Origins,
 }
 
-/// How fast gossip finds out who is alive.
+/// Timing of the gossip failure detector.
 #[derive(Debug, Args)]
 pub(crate) struct DetectorArgs {
-    /// Gossip: probe one other member so often [default: 1s]
+    /// Gossip: interval between probes, each of one other member [default: 1s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) probe_interval: Option<Duration>,
-    /// Gossip: who does not answer a probe for this long is a suspect [default: three quarters of
-    /// the probe interval]
+    /// Gossip: time after which an unanswered probe makes its target a suspect [default: three
+    /// quarters of the probe interval]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) probe_timeout: Option<Duration>,
-    /// Gossip: so many probe intervals a suspect has to answer when others suspect it too [default:
-    /// 5]
+    /// Gossip: suspicion timeout, in probe intervals, once other members confirm the suspicion
+    /// [default: 5]
     #[arg(long, value_name = "N")]
     pub(crate) suspicion_min: Option<u32>,
-    /// Gossip: this times as long if nobody else does [default: 6]
+    /// Gossip: multiplier for the suspicion timeout while no other member confirms the suspicion
+    /// [default: 6]
     #[arg(long, value_name = "N")]
     pub(crate) suspicion_max: Option<u32>,
-    /// Gossip: compare all that is known of the members with another one so often [default: 30s]
+    /// Gossip: interval between full exchanges of membership state with another member [default:
+    /// 30s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) sync_interval: Option<Duration>,
 }
 
-/// Runs a member until it is told to stop or halts.
+/// Runs a member until a signal arrives or the member halts.
 pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     let mut report = Report::start(&args.log, common.json)?;
     raise_descriptor_limit();
     let options = options(common, args)?;
     let mut signals = Signals::new()?;
     let node_name = options.name.clone();
-    // What is wrong with where it listens is told when it is opened.
+    // Opening the node reports any problem with the listen address.
     let listening = tokio::select! {
         listening = await_own_name(&options, common.timeout_or(NAME_TIMEOUT)) => listening,
         () = signals.stop() => return Ok(()),
@@ -158,8 +163,8 @@ pub(crate) async fn run(common: &Common, args: &Serve) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Where a member listens. Waits for a name that does not resolve yet: an orchestrator may publish
-/// it only after the process has started.
+/// Resolves the member's listen address. Waits for a name that does not resolve yet: an
+/// orchestrator may publish it only after the process has started.
 async fn await_own_name(options: &Options, timeout: Duration) -> Option<Listening> {
     let (begin, mut is_reported) = (Instant::now(), false);
     loop {
@@ -183,7 +188,8 @@ async fn await_own_name(options: &Options, timeout: Duration) -> Option<Listenin
 const NAME_TIMEOUT: Duration = Duration::from_secs(30);
 const NAME_RETRY: Duration = Duration::from_millis(250);
 
-/// Opens a member, and tells meanwhile whom it waits for to found a cluster, and who refuses what; none: it was told to stop.
+/// Opens a member, and meanwhile reports peer discovery and refused connections. Returns `None` if
+/// a signal stopped it.
 async fn open(
     options: Options,
     signals: &mut Signals,
@@ -197,7 +203,7 @@ async fn open(
             Event::PeerRefused { .. } | Event::ChangeRefused { .. } | Event::Gathering { .. }
         );
         if is_shown {
-            // When it is up nobody hears it any more.
+            // Once the member is up, the receiver is gone.
             let _: Result<(), mpsc::error::SendError<Event>> = emit.send(event);
         }
     };
@@ -217,7 +223,7 @@ async fn open(
     }
 }
 
-/// Tells what happens to a member, until it halts; none when it has left the cluster.
+/// Prints a member's events until it halts. Returns `None` if it has left the cluster.
 async fn follow_one(node: &Node, node_name: &str, report: &mut Report) -> Option<Halt> {
     let mut names = Names::of(&node.members());
     let mut events = node.events();
@@ -240,7 +246,7 @@ async fn follow_one(node: &Node, node_name: &str, report: &mut Report) -> Option
         match event {
             None => return Some(node.halted().await),
             Some(Event::LeaderChanged { group, term, leader }) => leaders.note(group, term, leader),
-            // Said already, in more words.
+            // Already reported in more detail.
             Some(Event::Up { .. }) => {}
             Some(event) => {
                 if let Event::DirectoryChanged { table } = &event {
@@ -330,7 +336,10 @@ fn announcement(options: &Options, listening: Option<&Listening>) -> String {
         .map(|(name, address)| format!("{name} at {address}"))
         .collect();
     if let Some(expect) = options.expect {
-        line.push_str(&format!("; {} found the cluster", output::count(expect.into(), "member")));
+        line.push_str(&format!(
+            "; {} bootstrap the cluster",
+            output::count(expect.into(), "member")
+        ));
     }
     if !others.is_empty() {
         line.push_str(&format!("; the others: {}", others.join(", ")));
@@ -390,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_says_all_that_flags_say() {
+    fn a_file_can_set_everything_that_flags_can() {
         let path = std::env::temp_dir().join(format!("ring-serve-all-{}.toml", std::process::id()));
         let text = "name = 'b'\nmemory = true\njoin = ['h:1', 'h:2']\nexpect = 3\nlisten = 'h:3'\n\
                     metrics = 'h:4'\nweight = 2\ngossip = false\nreplace_after = '9s'\n\

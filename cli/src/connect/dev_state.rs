@@ -1,7 +1,7 @@
-//! What `ring dev` leaves for other shells: where the running cluster is.
+//! The state file through which other shells find a running `ring dev`.
 //!
-//! One file a user, `$XDG_STATE_HOME/ring/dev.json` or `~/.local/state/ring/dev.json`, there while
-//! the cluster runs.
+//! There is one file per user, `$XDG_STATE_HOME/ring/dev.json` or `~/.local/state/ring/dev.json`.
+//! It exists while the cluster runs.
 
 use std::env;
 use std::fs;
@@ -15,15 +15,15 @@ use serde::{Deserialize, Serialize};
 /// A running `ring dev`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DevState {
-    /// Its process.
+    /// Its process id.
     pub(crate) pid: u32,
     /// The cluster's name.
     pub(crate) cluster: String,
     /// The members' addresses.
     pub(crate) addresses: Vec<String>,
-    /// Where its data is; none: in memory.
+    /// Its data directory; `None` if the data is in memory.
     pub(crate) data: Option<PathBuf>,
-    /// The directory of a client's keys; none: no TLS.
+    /// The directory of a client's keys; `None` without TLS.
     #[serde(default)]
     pub(crate) keys: Option<PathBuf>,
     /// Whether clients need a secret. The secret itself is not stored.
@@ -31,21 +31,21 @@ pub(crate) struct DevState {
     pub(crate) has_secret: bool,
 }
 
-/// What the state file says.
+/// The result of reading the state file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     /// No `ring dev` runs, or it was stopped cleanly.
     Nothing,
-    /// One runs.
+    /// A `ring dev` is running.
     Running(DevState),
-    /// One ran and was killed.
+    /// A `ring dev` was killed and left the file behind.
     Stale(DevState),
-    /// The file cannot be read: why.
+    /// The file cannot be read, for this reason.
     Unreadable(String),
 }
 
 impl DevState {
-    /// This process as the running cluster.
+    /// The state of the cluster that this process runs.
     pub(crate) fn of_this_process(
         cluster: String,
         addresses: Vec<String>,
@@ -55,7 +55,7 @@ impl DevState {
         Self { pid: process::id(), cluster, addresses, data, keys, has_secret: false }
     }
 
-    /// Writes the file, whole or not at all.
+    /// Writes the file atomically.
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         if let Some(dir) = path.parent() {
             fs::create_dir_all(dir)?;
@@ -74,7 +74,7 @@ impl DevState {
     }
 }
 
-/// Where the file is; none when the environment names no home.
+/// The path of the file; `None` if the environment names no home directory.
 pub(crate) fn path() -> Option<PathBuf> {
     let absolute =
         |name: &str| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
@@ -99,7 +99,7 @@ pub(crate) fn find(path: &Path) -> Found {
 
 fn is_alive(pid: u32) -> bool {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    // A process of somebody else may not be signalled, and lives.
+    // Another user's process cannot be signalled, but is alive.
     pid.is_some_and(|pid| !matches!(test_kill_process(pid), Err(rustix::io::Errno::SRCH)))
 }
 
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_killed_cluster_is_told_from_a_running_one() {
+    fn a_killed_cluster_is_distinguished_from_a_running_one() {
         let dir = env::temp_dir().join(format!("ring-dev-state-{}", process::id()));
         let path = dir.join("ring").join("dev.json");
         assert_eq!(find(&path), Found::Nothing);
@@ -118,7 +118,7 @@ mod tests {
         state.write(&path).expect("the directory is ours");
         assert_eq!(find(&path), Found::Running(state.clone()));
 
-        // A child that was waited for is gone for certain.
+        // A child that has been reaped is certainly gone.
         let mut child = process::Command::new("true").spawn().expect("`true` exists");
         let pid = child.id();
         child.wait().expect("it ends by itself");

@@ -1,4 +1,4 @@
-//! Finding a cluster and becoming a client of it.
+//! Finds a cluster and connects to it as a client.
 
 pub(crate) mod dev_state;
 
@@ -13,7 +13,7 @@ use crate::exit::{CLIENT, Code, Stop};
 use crate::flags::{Common, secret};
 use crate::process::read_keys;
 
-/// Where to find which cluster.
+/// The cluster to connect to: its addresses and credentials.
 #[derive(Debug)]
 struct Target {
     addresses: Vec<String>,
@@ -21,12 +21,12 @@ struct Target {
     /// The directory of this client's keys.
     keys: Option<PathBuf>,
     secret: Option<Secret>,
-    /// The state file of `ring dev`, when the addresses are from there.
+    /// The state file of `ring dev`, if the addresses come from it.
     dev: Option<PathBuf>,
 }
 
-/// A client of the cluster that the command line names, or of the running `ring dev`. Calls have
-/// `deadline`, and so has finding the cluster.
+/// Opens a client of the cluster on the command line, or of the running `ring dev`. `deadline`
+/// limits both the connection and each call.
 pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node, Stop> {
     let target = Target::of(common)?;
     let options = Options {
@@ -48,7 +48,7 @@ pub(crate) async fn connect(common: &Common, deadline: Duration) -> Result<Node,
     Ok(node)
 }
 
-/// How others see this process when it holds something: its machine and its number.
+/// This process's name as a holder: its host name and process id.
 pub(crate) fn this_process() -> String {
     let machine = rustix::system::uname();
     format!("{}:{}", machine.nodename().to_string_lossy(), std::process::id())
@@ -112,8 +112,8 @@ impl Target {
     }
 }
 
-/// Resolves, with why, when nothing listens at any of the addresses; never, when something does. So
-/// that a cluster that is not there is noticed at once, while one that is slow has its time.
+/// Resolves with the cause if nothing listens at any address, and otherwise never. An absent
+/// cluster is thus detected at once, while a slow one gets the full timeout.
 async fn unreachable(addresses: &[String]) -> String {
     let mut problems = Vec::new();
     for address in addresses {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_dialled_is_refused_at_once() {
+    fn an_address_that_cannot_be_dialled_is_refused_at_once() {
         for (list, cause) in [
             ("http://127.0.0.1:4701", "leave out"),
             ("127.0.0.1:4701,127.0.0.1", "no port"),

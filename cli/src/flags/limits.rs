@@ -56,8 +56,8 @@ pub(crate) fn find(name: &str) -> Result<&'static Limit, String> {
     })
 }
 
-/// Makes the settings those of this process; of two for one limit the later wins. Warns of each
-/// that the command does not apply.
+/// Installs the settings for this process; the last setting of a limit wins. Warns about each
+/// setting that the command does not apply.
 pub(crate) fn install(settings: &[Setting], is_member: bool) {
     let (unused, remedy) = match is_member {
         true => (Scope::Caller, "it bounds the caller, so set it in each client"),

@@ -23,10 +23,10 @@ use crate::exit::Stop;
 use crate::flags::limits::Setting;
 use crate::flags::time::{parse_duration, parse_lease, parse_wait};
 
-/// What most commands understand.
+/// Flags that most commands share.
 #[derive(Debug, Args)]
 pub(crate) struct Common {
-    /// Addresses of members to begin with; without it, the `ring dev` cluster of this user is asked
+    /// Addresses of the members to contact first [default: this user's running `ring dev` cluster]
     #[arg(
         long,
         global = true,
@@ -38,65 +38,65 @@ pub(crate) struct Common {
     /// Name of the cluster [default: ring, or that of the running `ring dev`]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
-    /// Directory with the keys of this client or member, made by `ring keys`; without it or a
-    /// secret nothing is encrypted [default: those of the running `ring dev --tls`]
+    /// Directory with the keys of this client or member, created by `ring keys`; without keys or a
+    /// secret, traffic is not encrypted [default: the keys of the running `ring dev --tls`]
     #[arg(long, global = true, value_name = "DIR", env = "RING_KEYS")]
     pub(crate) keys: Option<PathBuf>,
-    /// File with the secret that all members and clients share, in place of keys [default: the
-    /// secret in the variable RING_SECRET, unless there are keys]
+    /// File with the secret that all members and clients share, instead of keys [default: the value
+    /// of RING_SECRET, unless keys are given]
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "keys")]
     pub(crate) secret_file: Option<PathBuf>,
-    /// How long to wait for an answer, like 500ms, 10s, 2m, 1h or 7d [default: 10s; for status 3s]
+    /// How long to wait for a response, like 500ms, 10s, 2m, 1h or 7d [default: 10s; for status 3s]
     #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
     /// Limits of this client or member, like value_bytes=12MiB,cursor_ttl=5m
     #[arg(long, global = true, value_name = "NAME=VALUE", value_delimiter = ',')]
     #[arg(value_parser = Setting::parse)]
     pub(crate) limits: Vec<Setting>,
-    /// Answer with JSON, for programs
+    /// Print JSON, for programs
     #[arg(long, global = true)]
     pub(crate) json: bool,
 }
 
 impl Common {
-    /// The time that a call may take.
+    /// The timeout of a call.
     pub(crate) fn timeout_or(&self, default: Duration) -> Duration {
         self.timeout.unwrap_or(default)
     }
 }
 
-/// What the process itself logs.
+/// Flags for the log output of the process.
 #[derive(Debug, Args)]
 pub(crate) struct Log {
-    /// What to log on stderr, like `info` or `libring=debug`
+    /// Filter for log output on stderr, like `info` or `libring=debug`
     #[arg(long, value_name = "FILTER", env = "RING_LOG", default_value = "warn")]
     pub(crate) log: String,
 }
 
-/// How long something is held, and how long its holder waits for it.
+/// The duration of a lease, and the time to wait for it.
 #[derive(Debug, Args)]
 pub(crate) struct Times {
-    /// How long it is held for a holder that is not heard of, 100ms at least
+    /// Time after which the lease expires unless it is renewed, at least 100ms
     #[arg(long, value_name = "TIME", value_parser = parse_lease, default_value = "10s")]
     pub(crate) lease: Duration,
-    /// How long to wait for a turn; 0 does not wait [default: as --timeout]
+    /// How long to wait for other holders; 0 does not wait [default: as --timeout]
     #[arg(long, value_name = "TIME", value_parser = parse_wait)]
     wait: Option<Duration>,
 }
 
 impl Times {
-    /// How long to wait for a turn.
+    /// How long to wait for other holders.
     pub(crate) fn wait_or(&self, common: &Common) -> Duration {
         self.wait.unwrap_or_else(|| common.timeout_or(DEADLINE))
     }
 }
 
-/// Where the file says what the command line does not.
+/// The file positions of the settings that the command line does not override.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origins(pub(crate) Vec<(String, String)>);
 
 impl Origins {
-    /// An error about this option, with the place in the file that it came from.
+    /// Adds the option's position in the file to an error about it.
     pub(crate) fn place(&self, field: &str, stop: Stop) -> Stop {
         let field = field.strip_prefix("detector.").unwrap_or(field);
         let origin = self.0.iter().find(|(id, _)| id == field).map(|(_, origin)| origin);
@@ -108,7 +108,7 @@ impl Origins {
         }
     }
 
-    /// The same about a node that could not be opened.
+    /// Like `place`, for an error from opening a node.
     pub(crate) fn place_open(&self, error: &OpenError, stop: Stop) -> Stop {
         if let OpenError::Config(error) = error {
             self.place(error.field, stop)
@@ -134,7 +134,7 @@ pub(crate) fn parse_member(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// A number of permits: one at least.
+/// Parses a number of permits, at least 1.
 pub(crate) fn parse_permits() -> RangedU64ValueParser<u32> {
     RangedU64ValueParser::new().range(1..=u64::from(u32::MAX))
 }
@@ -150,5 +150,5 @@ fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     })
 }
 
-/// How long a call may take unless `--timeout` says it.
+/// The timeout of a call without `--timeout`.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(10);

@@ -30,7 +30,7 @@ pub(crate) fn read(common: &Common) -> Result<Option<Secret>, Stop> {
     secret.map(Some).map_err(|error| wrong(&source, &error.problem))
 }
 
-/// Reads enough to tell that a file is too long, and no more: it may be a device without an end.
+/// Reads only enough to detect that a file is too long, because it may be an endless device.
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?

@@ -9,7 +9,7 @@ pub(crate) fn nearest<'a>(word: &str, words: &[&'a str]) -> Option<&'a str> {
     (distance * 3 <= word.chars().count().max(3)).then_some(nearest)
 }
 
-/// How many letters must be put in, taken out or replaced to make one word of the other.
+/// The edit distance between two words.
 fn distance(one: &str, other: &str) -> usize {
     let other: Vec<char> = other.chars().collect();
     let mut row: Vec<usize> = (0..=other.len()).collect();
@@ -24,7 +24,7 @@ fn distance(one: &str, other: &str) -> usize {
     row[other.len()]
 }
 
-/// What other programs call it, with the word that it has here.
+/// Key names of other programs, each with its equivalent here.
 const OTHER_WORDS: [(&str, &str); 9] = [
     ("address", "listen"),
     ("bind", "listen"),

@@ -1,4 +1,4 @@
-//! Events as lines for people.
+//! Formats events as human-readable lines.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,12 +19,12 @@ impl Names {
         Self(members.iter().map(|m| (m.id, m.name.clone())).collect())
     }
 
-    /// The names that stand in the directory.
+    /// The names in the registry.
     pub(crate) fn of_table(table: &Table) -> Self {
         Self(table.members.iter().map(|m| (m.id, m.name.clone())).collect())
     }
 
-    /// A member's name; its id when it has none here.
+    /// A member's name, or its id if the name is unknown.
     pub(crate) fn name(&self, member: MemberId) -> String {
         self.0.get(&member).cloned().unwrap_or_else(|| {
             if member.is_client() { String::from("a client") } else { member.to_string() }
@@ -32,8 +32,8 @@ impl Names {
     }
 }
 
-/// What is known of who leads. Every replica of a shard tells of a new leader, and an election is
-/// seldom alone: what several events say becomes one line.
+/// The known leaders. Every replica of a shard reports a new leader, and elections usually come in
+/// groups, so several events are merged into one line.
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
     known: BTreeMap<GroupId, (Term, Option<MemberId>)>,
@@ -41,16 +41,16 @@ pub(crate) struct Leaders {
 }
 
 impl Leaders {
-    /// Takes an event in.
+    /// Records a leader event.
     pub(crate) fn note(&mut self, group: GroupId, term: Term, leader: Option<MemberId>) {
-        // The directory is no shard.
+        // The registry is not a shard.
         if group == GroupId::DIRECTORY {
             return;
         }
         let before = self.known.get(&group).copied();
         let newer = match before {
             None => true,
-            // Within a term a leader only becomes known; that one replica lost sight of it says
+            // Within a term, only learning the leader counts. That one replica lost it means
             // little.
             Some((known, node_name)) => {
                 term > known || (term == known && node_name.is_none() && leader.is_some())
@@ -67,12 +67,12 @@ impl Leaders {
         self.known.values().filter(|(_, leader)| leader.is_some()).count()
     }
 
-    /// True when there is something to tell.
+    /// Whether there are changes to report.
     pub(crate) fn has_news(&self) -> bool {
         !self.changed.is_empty()
     }
 
-    /// What changed since the last time: a line for each leader.
+    /// Returns the changes since the last call, one line for each leader.
     pub(crate) fn emit(&mut self, names: &Names) -> Vec<String> {
         let mut by_leader: BTreeMap<Option<MemberId>, Vec<GroupId>> = BTreeMap::new();
         for (group, before) in std::mem::take(&mut self.changed) {
@@ -96,9 +96,9 @@ impl Leaders {
 
 /// Limits lines that repeat.
 ///
-/// Refusals and faults come again with each attempt: the same one is printed once a minute. A
-/// connection or a majority can flap: after [`FLAPS_MAX`] changes in a minute, only its state at
-/// the end of that minute is printed.
+/// Refusals and faults recur with each attempt, so each is printed once per minute. A connection or
+/// a majority can flap: after [`FLAPS_MAX`] changes in a minute, only its state at the end of that
+/// minute is printed.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     refusals: BTreeMap<String, Instant>,
@@ -165,7 +165,7 @@ impl Repeats {
         None
     }
 
-    /// Whether this line about an event is to be told now.
+    /// Whether this line should be printed now.
     fn is_news(&mut self, now: Instant, event: &Event, line: &str) -> bool {
         let repeats = matches!(
             event,
@@ -214,15 +214,15 @@ fn classify(event: &Event) -> (Level, &'static str) {
     }
 }
 
-/// What an event says, from the view of the member `who`; none for what [`Leaders`] tells and for
-/// the daily coming and going of clients.
+/// Describes an event from the view of the member `who`. Returns `None` for events that [`Leaders`]
+/// reports, and for routine client connections.
 pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<String> {
     let peer = |member: &Option<MemberId>| match member {
         Some(member) => names.name(*member),
         None => String::from("somebody"),
     };
     let other = |member: &Option<MemberId>, address: &Option<String>| match (member, address) {
-        (None, Some(address)) => format!("whoever is at {address}"),
+        (None, Some(address)) => format!("the node at {address}"),
         (Some(_), Some(address)) => format!("{} at {address}", peer(member)),
         (_, None) => peer(member),
     };
@@ -246,21 +246,21 @@ pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<
         Event::ReplicationChanged { replicas } => Some(format!("{node_name}: replication is {replicas}")),
         Event::Ready => Some(format!("{node_name} reaches a majority")),
         Event::NotReady => Some(format!(
-            "{node_name} reaches no majority: what needs one waits until more members are connected"
+            "{node_name} reaches no majority: calls that need one wait until more members are connected"
         )),
         Event::PeerConnected { .. }
         | Event::PeerDisconnected { .. }
         | Event::PeerReconnecting { .. }
         | Event::PeerFailed { .. }
-        // Said in other words, when the command ends.
+        // Reported separately when the command exits.
         | Event::Halted { .. }
         | Event::LeaderChanged { .. }
         | Event::RingChanged { .. }
         | Event::LeaseRenewed { .. }
         | Event::Ring(_) => None,
-        // The lease of a node's living keys has no name.
+        // The lease of a node's ephemeral keys has no name.
         Event::LeaseLost { name, .. } if name.is_empty() => {
-            Some(format!("{node_name} was cut off for too long: its living keys have ended"))
+            Some(format!("{node_name} was cut off for too long: its ephemeral keys have expired"))
         }
         Event::LeaseLost { name, .. } => Some(format!("{node_name} no longer holds \"{name}\"")),
         Event::TopicAhead { topic, ms } => Some(format!(
@@ -282,10 +282,10 @@ pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<
             Some(format!("{node_name}: {}", loss.explain(&name, groups)))
         }
         Event::PeerFault { member, address, what } => {
-            Some(format!("{node_name} dropped something from {}: {what}", other(member, address)))
+            Some(format!("{node_name} dropped a message from {}: {what}", other(member, address)))
         }
         Event::DirectoryChanged { table } => Some(format!("{node_name}: {}", directory(table, names))),
-        // Named by what it said: this may be the first that is heard of it.
+        // Use the name that the peer sent: this may be the first event about it.
         Event::Member { peer, change } => {
             let is_registered = names.0.contains_key(&peer.id);
             Some(format!("{node_name}: {} {}", peer.name, describe_change(change, is_registered)))
@@ -298,17 +298,17 @@ pub(crate) fn describe(node_name: &str, event: &Event, names: &Names) -> Option<
 fn describe_change(change: &MemberChange, is_registered: bool) -> &'static str {
     match change {
         MemberChange::Joined => "is alive",
-        MemberChange::Suspect => "does not answer somebody: it may be dead",
+        MemberChange::Suspect => "does not answer probes: it may be dead",
         MemberChange::Recovered => "answers again",
         MemberChange::Failed => "is dead: it did not answer in time",
-        // A member that shuts down says goodbye too, and stays registered.
+        // A member that shuts down also announces that it left, but stays registered.
         MemberChange::Left if is_registered => "has shut down",
         MemberChange::Left => "has left",
-        MemberChange::Updated => "was started again, or says something else of itself",
+        MemberChange::Updated => "restarted, or changed its profile",
     }
 }
 
-/// Whom the directory has, and how much moves.
+/// Describes the registry: its members, and the moves in progress.
 fn directory(table: &Table, names: &Names) -> String {
     let members: Vec<String> = table
         .members
@@ -316,7 +316,7 @@ fn directory(table: &Table, names: &Names) -> String {
         .map(|member| match member.standing {
             Standing::Active => names.name(member.id),
             Standing::Leaving => format!("{} (leaving)", names.name(member.id)),
-            // The name of one whom another has replaced says so itself.
+            // The name of a replaced member already contains "(lost".
             Standing::Lost if member.name.contains("(lost") => names.name(member.id),
             Standing::Lost => format!("{} (lost)", names.name(member.id)),
         })
@@ -325,27 +325,27 @@ fn directory(table: &Table, names: &Names) -> String {
         0 => String::new(),
         n => format!("; {n} on the move"),
     };
-    format!("directory {}: {}{moving}", table.version, members.join(", "))
+    format!("registry {}: {}{moving}", table.version, members.join(", "))
 }
 
-/// Who is there to found the cluster with.
+/// Describes the progress of peer discovery.
 fn discovery(node_name: &str, found: &[String], expect: u16) -> String {
     let (here, expect) = (found.join(", "), usize::from(expect));
     match expect.saturating_sub(found.len()) {
         0 => format!(
-            "{node_name} founds the cluster: all {} are here: {here}",
+            "{node_name} bootstraps the cluster: all {} are here: {here}",
             output::count(expect, "member")
         ),
         missing => format!(
-            "{node_name} waits to found the cluster: {missing} of {} missing; here: {here}",
+            "{node_name} waits to bootstrap the cluster: {missing} of {} missing; here: {here}",
             output::count(expect, "member")
         ),
     }
 }
 
-/// A refusal is not told again before this has passed.
+/// The minimum interval between two reports of the same refusal.
 const QUIET: Duration = Duration::from_secs(60);
-/// So many different ones are told in that time.
+/// The maximum number of distinct refusals reported in that interval.
 const REPEATS_MAX: usize = 64;
 /// Changes of one connection, or of the majority, that are printed in that time.
 const FLAPS_MAX: usize = 6;
@@ -353,10 +353,10 @@ const FLAPS_MAX: usize = 6;
 /// The kind of the lines of [`Leaders`].
 pub(crate) const LEADER_CHANGED: &str = "leader_changed";
 
-/// How long changes of leaders are gathered before they are told.
+/// How long leader changes are collected before they are printed.
 pub(crate) const GATHER: Duration = Duration::from_millis(200);
 
-/// A number of shards with its word.
+/// Formats a number of shards, such as `2 shards`.
 pub(crate) fn count_shards(shards: u32) -> String {
     output::count(usize::try_from(shards).unwrap_or(usize::MAX), "shard")
 }
@@ -365,7 +365,7 @@ pub(crate) fn shards(groups: &[GroupId]) -> String {
     const SHOWN: usize = 8;
     let mut text = output::count(groups.len(), "shard");
     let number = |group: &GroupId| match *group {
-        GroupId::DIRECTORY => String::from("directory"),
+        GroupId::DIRECTORY => String::from("registry"),
         group => group.0.to_string(),
     };
     let numbers: Vec<String> = groups.iter().take(SHOWN).map(number).collect();
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn many_tellers_of_one_election_make_one_line() {
+    fn many_reports_of_one_election_make_one_line() {
         let mut leaders = Leaders::default();
         for shard in 1..=10 {
             for _teller in 0..3 {
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn old_news_is_no_news() {
+    fn stale_leader_events_are_ignored() {
         let mut leaders = Leaders::default();
         leaders.note(GroupId(1), Term(2), Some(MemberId(1)));
         leaders.emit(&names());
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_once_a_minute() {
+    fn a_refusal_is_printed_once_per_minute() {
         let (mut repeats, start) = (Repeats::default(), Instant::now());
         let refusal = Event::ChangeRefused { reason: libring::ChangeRefused::NameTaken };
         let late = start + Duration::from_secs(61);
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_says_who_is_here_and_how_many_are_missing() {
+    fn peer_discovery_lists_present_members_and_counts_missing_ones() {
         let event = |found: &[&str]| Event::Gathering {
             found: found.iter().map(|&name| name.into()).collect(),
             expect: 3,
@@ -477,13 +477,16 @@ mod tests {
         let told = |found| describe("a", &event(found), &names()).expect("it is told");
         assert_eq!(
             told(&["a", "c"]),
-            "a waits to found the cluster: 1 of 3 members missing; here: a, c"
+            "a waits to bootstrap the cluster: 1 of 3 members missing; here: a, c"
         );
-        assert_eq!(told(&["a", "b", "c"]), "a founds the cluster: all 3 members are here: a, b, c");
+        assert_eq!(
+            told(&["a", "b", "c"]),
+            "a bootstraps the cluster: all 3 members are here: a, b, c"
+        );
     }
 
     #[test]
-    fn who_refuses_is_named_with_the_address() {
+    fn a_refusing_peer_is_named_with_its_address() {
         let reason = libring::Refusal::Stranger;
         let refused = |member, address: Option<&str>, by_us| Event::PeerRefused {
             member,
@@ -493,7 +496,7 @@ mod tests {
         };
         let why = libring::explain(&reason);
         for (event, line) in [
-            (refused(None, Some("h:1"), false), "whoever is at h:1 refused a"),
+            (refused(None, Some("h:1"), false), "the node at h:1 refused a"),
             (refused(Some(MemberId(2)), Some("h:1"), false), "b at h:1 refused a"),
             (refused(Some(MemberId(2)), None, true), "a refused b"),
             (refused(None, None, true), "a refused somebody"),
@@ -503,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_come_and_go_unmentioned() {
+    fn client_connections_are_not_printed() {
         let member = MemberId::client(7);
         assert_eq!(describe("a", &Event::PeerConnected { member, address: None }, &names()), None);
         assert_eq!(

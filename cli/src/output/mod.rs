@@ -1,4 +1,4 @@
-//! What people and programs read: stdout, tables, bytes shown safely, numbers with units.
+//! Output formatting: stdout, tables, escaped bytes, and numbers with units.
 
 pub(crate) mod events;
 pub(crate) mod report;
@@ -13,13 +13,13 @@ use serde_json::Value;
 use crate::exit::Stop;
 use crate::text::{escape, escape_lines, is_hidden_in_lines, json_text};
 
-/// Bytes to stdout, at once.
+/// Writes bytes to stdout and flushes them.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), Stop> {
     let mut stdout = io::stdout().lock();
     done(stdout.write_all(bytes).and_then(|()| stdout.flush()))
 }
 
-/// One line to stdout.
+/// Writes one line to stdout.
 pub(crate) fn line(text: impl AsRef<str>) -> Result<(), Stop> {
     write(format!("{}\n", text.as_ref()).as_bytes())
 }
@@ -29,7 +29,7 @@ pub(crate) fn json(value: &Value) -> Result<(), Stop> {
     line(json_text(value))
 }
 
-/// The answer, for programs or for people.
+/// Prints a result as JSON or as text.
 pub(crate) fn emit(
     is_json: bool,
     text: impl FnOnce() -> String,
@@ -38,7 +38,7 @@ pub(crate) fn emit(
     if is_json { json(&value()) } else { line(escape_lines(&text())) }
 }
 
-/// What a write to stdout means for the command.
+/// Converts the result of a write to stdout into the command's result.
 pub(crate) fn done(result: io::Result<()>) -> Result<(), Stop> {
     match result {
         Ok(()) => Ok(()),
@@ -47,7 +47,7 @@ pub(crate) fn done(result: io::Result<()>) -> Result<(), Stop> {
     }
 }
 
-/// A table without borders or colour: columns for people, words for `awk`.
+/// Formats a table without borders or colour, in aligned columns that `awk` can split.
 pub(crate) fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
     table
@@ -65,8 +65,8 @@ pub(crate) fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
     text
 }
 
-/// Bytes on one line, whatever they are: text as it is, with escapes for what a terminal would obey
-/// or a reader could mistake; other bytes as `\xNN`.
+/// Formats any bytes on one line. Text is kept, with escapes for control and ambiguous characters;
+/// other bytes become `\xNN`.
 pub(crate) fn show(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) => text
@@ -81,7 +81,8 @@ pub(crate) fn show(bytes: &[u8]) -> String {
     }
 }
 
-/// Bytes as a value of their own: text that a terminal can take stays as it is, several lines too.
+/// Formats bytes as a standalone value. Text that is safe for a terminal is kept, including line
+/// breaks.
 pub(crate) fn show_value(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.chars().any(is_hidden_in_lines) => String::from(text),
@@ -89,7 +90,7 @@ pub(crate) fn show_value(bytes: &[u8]) -> String {
     }
 }
 
-/// A claim's token, as [`escape`] prints it or as it is.
+/// Parses a claim's token, either raw or as [`escape`] prints it.
 pub(crate) fn parse_token(text: &str) -> Result<ClaimToken, Refused> {
     let mut parts = text.split("\\u{");
     let mut token = String::from(parts.next().unwrap_or_default());
@@ -115,7 +116,7 @@ pub(crate) fn put_bytes(object: &mut serde_json::Map<String, Value>, name: &str,
     };
 }
 
-/// A number of bytes for people.
+/// Formats a size in bytes with a binary unit.
 pub(crate) fn bytes(count: u64) -> String {
     for (unit, shift) in [("GiB", 30), ("MiB", 20), ("KiB", 10)] {
         let whole = count >> shift;
@@ -127,7 +128,7 @@ pub(crate) fn bytes(count: u64) -> String {
     format!("{count} B")
 }
 
-/// A span of time for people, to its two greatest units.
+/// Formats a duration with its two largest units.
 pub(crate) fn span(time: Duration) -> String {
     let seconds = time.as_secs();
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
@@ -139,7 +140,7 @@ pub(crate) fn span(time: Duration) -> String {
     }
 }
 
-/// A count with its word: `1 key`, `2 keys`.
+/// Formats a count with its noun: `1 key`, `2 keys`.
 pub(crate) fn count(number: usize, word: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {word}{plural}")
@@ -150,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_a_terminal_obeys_gets_through() {
+    fn terminal_control_characters_are_escaped() {
         assert_eq!(show(b"plain \xc3\xa9"), "plain \u{e9}");
         assert_eq!(show(b"\x1b[31mred\tnext\n"), r"\u{1b}[31mred\tnext\n");
         assert_eq!(show(b"back\\slash"), r"back\\slash");
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn json_tells_text_from_bytes() {
+    fn json_distinguishes_text_from_bytes() {
         let mut object = serde_json::Map::new();
         put_bytes(&mut object, "key", b"k");
         put_bytes(&mut object, "value", b"\xff\x01");

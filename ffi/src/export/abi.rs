@@ -1,4 +1,4 @@
-//! What the library says of itself.
+//! Exports: the library's version, status names and key slots.
 
 #![expect(unsafe_code, reason = "exported names")]
 
@@ -10,43 +10,44 @@ use crate::header::status::{self, ring_status_t};
 use crate::header::types::ring_bytes_t;
 use crate::sys::{guard, raw};
 
-/// The number of this header: ring_abi() of the library must return the same.
+/// The ABI number of this header. The library's ring_abi() must return the same number.
 pub const RING_ABI: u32 = 0;
 
-/// The library's ABI number; a binding compares it with RING_ABI.
-/// Owns nothing.
-/// Any thread, also in callbacks; never blocks.
-/// Always succeeds.
+/// Returns the library's ABI number, which a binding compares with RING_ABI.
+/// Ownership: none.
+/// Threads: any, also in callbacks; never blocks.
+/// Returns: the number; never fails.
 // SAFETY: no other function of this name is linked: names of this library begin with `ring_`.
 #[unsafe(no_mangle)]
 pub extern "C" fn ring_abi() -> u32 {
     RING_ABI
 }
 
-/// The library's version, "1.2.3".
-/// The text is static and NUL-terminated.
-/// Any thread, also in callbacks; never blocks.
-/// Always succeeds.
+/// Returns the library's version, such as "1.2.3".
+/// Ownership: the string is static and NUL-terminated.
+/// Threads: any, also in callbacks; never blocks.
+/// Returns: the string; never fails.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub extern "C" fn ring_version() -> *const c_char {
     VERSION.as_ptr().cast()
 }
 
-/// A status code's name, "RING_TIMEOUT".
-/// The text is static and NUL-terminated.
-/// Any thread, also in callbacks; never blocks.
-/// Always succeeds: "RING_UNKNOWN_STATUS" for a code that it does not know.
+/// Returns the name of a status code, such as "RING_TIMEOUT".
+/// Ownership: the string is static and NUL-terminated.
+/// Threads: any, also in callbacks; never blocks.
+/// Returns: the name, or "RING_UNKNOWN_STATUS" for an unknown code.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub extern "C" fn ring_status_name(s: ring_status_t) -> *const c_char {
     status::name(s).as_ptr()
 }
 
-/// The slot of a key, 0 to 65,535: those of RING_EV_MOVE and RING_EV_STEAL. The same on every member, in every language.
-/// Owns nothing.
-/// Any thread, also in callbacks; never blocks.
-/// The slot; that of the empty key for a view that cannot be read: NULL with a length.
+/// Computes a key's slot, 0 to 65,535, as used in RING_EV_MOVE and RING_EV_STEAL. It is the same on
+/// every member and in every language.
+/// Ownership: none.
+/// Threads: any, also in callbacks; never blocks.
+/// Returns: the slot. An invalid view (NULL with a length) counts as the empty key.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_slot(key: ring_bytes_t) -> u32 {

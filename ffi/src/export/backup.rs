@@ -17,12 +17,14 @@ use crate::op::backup::Job;
 use crate::op::backup::work::{Kind, Work};
 use crate::sys::{guard, raw};
 
-/// Begins a job: a backup, a check, a list, a restore or a recovery. Its events come to `cq`.
-/// RING_BACKUP_TAKE and RING_BACKUP_RESTORE_PARTITION need `n`; the others ignore it.
-/// `job` and all it points to are copied. *id names it for ring_backup_cancel() alone; may be NULL.
-/// Any thread but a callback's; does not block.
-/// RING_OK: exactly one RING_EV_DONE follows. Else nothing happened: RING_INVALID, RING_CLOSED,
-/// RING_IO (no thread is left), RING_FORKED, RING_MISUSE, RING_PANICKED.
+/// Starts a job: a backup, a check, a list, a restore or a recovery. Its events arrive in `cq`.
+/// RING_BACKUP_TAKE and RING_BACKUP_RESTORE_PARTITION need `n`; the other kinds ignore it. *id
+/// receives an id that is valid only for ring_backup_cancel(); `id` may be NULL.
+/// Ownership: `job` and everything it points to are copied.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, and exactly one RING_EV_DONE follows. After any other status nothing happened:
+/// RING_INVALID, RING_CLOSED, RING_IO (cannot start a thread), RING_FORKED, RING_MISUSE,
+/// RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_backup_start(
@@ -33,7 +35,7 @@ pub unsafe extern "C" fn ring_backup_start(
     err: *mut ring_error_t,
 ) -> ring_status_t {
     let start = || {
-        // SAFETY: the caller's handle, and its struct, as long as it says.
+        // SAFETY: the caller's handle; its struct is readable for its `size`.
         let (queue, job) = unsafe { (cq::queue(cq)?, raw::read(job, "ring_backup_t")?) };
         // SAFETY: the caller's handle and views.
         let begun = Job::start(queue, job.tag, unsafe { read(n, &job)? })?;
@@ -44,11 +46,11 @@ pub unsafe extern "C" fn ring_backup_start(
     guard::run(err, |_| {}, start)
 }
 
-/// Ends a job of this queue early. Its DONE comes when it has cleaned up, and says RING_CANCELLED;
-/// or RING_OUTCOME_UNKNOWN if it has begun to change a partition. It may also just succeed.
-/// Owns nothing.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_INVALID (no such job, or it has ended), RING_FORKED, RING_MISUSE.
+/// Cancels a job of this queue. Its DONE arrives after cleanup, with RING_CANCELLED, or with
+/// RING_OUTCOME_UNKNOWN if the job has begun to change a partition. The job may also still succeed.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_INVALID (no such job, or it has ended), RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_backup_cancel(cq: *mut ring_cq_t, id: ring_id_t) -> ring_status_t {
@@ -93,7 +95,7 @@ unsafe fn read(n: *const ring_node_t, job: &ring_backup_t) -> Result<Work, Fault
     Ok(Work { file: text(job.file, "file")?.into(), kind })
 }
 
-/// A job has the fields that its kind needs, and none that it would ignore.
+/// Checks that a job sets the fields that its kind needs, and none that it would ignore.
 fn check_fields(job: &ring_backup_t) -> Result<(), Fault> {
     let recovers = job.kind == RING_BACKUP_RECOVER;
     let founds = recovers || job.kind == RING_BACKUP_RESTORE;
@@ -103,11 +105,11 @@ fn check_fields(job: &ring_backup_t) -> Result<(), Fault> {
     } else if (job.n_dirs != 0) != recovers {
         "dirs: needed by a recovery, and only there"
     } else if (job.data_dir.len != 0) != founds {
-        "data_dir: needed to found a cluster, and only there"
+        "data_dir: needed to restore a cluster, and only there"
     } else if (job.partition.len != 0) != fills {
         "partition: needed to restore a partition, and only there"
     } else if !founds && (job.name.len != 0 || job.cluster.len != 0 || job.replication != 0) {
-        "name, cluster, replication: only to found a cluster"
+        "name, cluster, replication: only to restore a cluster"
     } else if job.kind != RING_BACKUP_RESTORE && job.shards != 0 {
         "shards: only to restore a whole backup"
     } else if job.reserved != 0 {

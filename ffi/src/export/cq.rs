@@ -28,20 +28,20 @@ struct HostWake {
     arg: *mut c_void,
 }
 
-// SAFETY: the header tells the host that `wake` is called from any thread.
+// SAFETY: the header documents that `wake` is called from any thread.
 unsafe impl Send for HostWake {}
 // SAFETY: as above.
 unsafe impl Sync for HostWake {}
 
 impl HostWake {
     fn call(&self) {
-        // SAFETY: the host vouches for both until ring_cq_free() has returned; `Queue` calls it no
+        // SAFETY: the host keeps both valid until ring_cq_free() has returned; `Queue` calls it no
         // later.
         unsafe { (self.wake)(self.arg) };
     }
 }
 
-/// The queue of a handle, in the process that made it, outside of callbacks.
+/// Returns the queue of a handle. Fails in a forked child and inside callbacks.
 ///
 /// # Safety
 /// `cq` is NULL or came from ring_cq_open() and was not freed.
@@ -54,10 +54,10 @@ pub(crate) unsafe fn queue<'a>(cq: *const ring_cq_t) -> Result<&'a Arc<Queue>, F
     Ok(queue)
 }
 
-/// Makes a completion queue; `o` may be NULL.
-/// The caller owns *out and ends it with ring_cq_free().
-/// Any thread; does not block.
-/// RING_OK, RING_INVALID, RING_IO (no descriptor is left), RING_MISUSE.
+/// Creates a completion queue; `o` may be NULL.
+/// Ownership: the caller owns *out and frees it with ring_cq_free().
+/// Threads: any; does not block.
+/// Returns: RING_OK, RING_INVALID, RING_IO (out of file descriptors), RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_open(
@@ -74,7 +74,7 @@ pub unsafe extern "C" fn ring_cq_open(
             raw::check_pointer(out, "out")?;
             let mut wake: Option<Wake> = None;
             if !o.is_null() {
-                // SAFETY: the caller's struct, as long as it says.
+                // SAFETY: the caller's struct is readable for its `size`.
                 let options = unsafe { raw::read(o, "ring_cq_options_t")? };
                 if options.flags != 0 {
                     return Err(Fault::invalid("ring_cq_options_t: unknown flags"));
@@ -92,10 +92,11 @@ pub unsafe extern "C" fn ring_cq_open(
     )
 }
 
-/// A descriptor that is readable while events wait, for poll() and its like. Never read it.
-/// It belongs to the queue and is closed with it.
-/// Any thread; never blocks.
-/// The descriptor, or a negative code: RING_INVALID, RING_FORKED, RING_MISUSE.
+/// Returns a file descriptor for poll() that is readable while events are queued. Never read from
+/// it.
+/// Ownership: the queue owns the descriptor and closes it when freed.
+/// Threads: any; never blocks.
+/// Returns: the descriptor, or a negative code: RING_INVALID, RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_fd(cq: *const ring_cq_t) -> i32 {
@@ -103,10 +104,11 @@ pub unsafe extern "C" fn ring_cq_fd(cq: *const ring_cq_t) -> i32 {
     guard::run_or(|fault| fault.code, || Ok(unsafe { queue(cq)? }.fd()))
 }
 
-/// Waits until events wait, at most `timeout_ns` (negative: without end, 0: looks only).
-/// Owns nothing.
-/// Any thread but a callback's; blocks. ring_cq_wakeup() and ring_cq_free() end it.
-/// RING_OK, RING_TIMEOUT, RING_AGAIN (woken), RING_CLOSED, RING_INVALID, RING_FORKED, RING_MISUSE.
+/// Waits up to `timeout_ns` for events (negative: indefinitely; 0: only checks).
+/// Ownership: none.
+/// Threads: any, but not in callbacks; blocks. ring_cq_wakeup() and ring_cq_free() end the wait.
+/// Returns: RING_OK, RING_TIMEOUT, RING_AGAIN (woken), RING_CLOSED, RING_INVALID, RING_FORKED,
+/// RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_wait(cq: *mut ring_cq_t, timeout_ns: i64) -> ring_status_t {
@@ -114,17 +116,17 @@ pub unsafe extern "C" fn ring_cq_wait(cq: *mut ring_cq_t, timeout_ns: i64) -> ri
         std::ptr::null_mut(),
         |_| {},
         || {
-            // SAFETY: the caller's handle. Held on its own: another thread may free the handle.
+            // SAFETY: the caller's handle. Cloned, because another thread may free the handle.
             let queue = Arc::clone(unsafe { queue(cq)? });
             queue.wait(u64::try_from(timeout_ns).ok().map(Duration::from_nanos))
         },
     )
 }
 
-/// Ends one ring_cq_wait(), the one under way or the next, and makes the descriptor readable.
-/// Owns nothing.
-/// Any thread, also in callbacks; does not block.
-/// Nothing; NULL and a queue of a parent process are ignored.
+/// Ends the current or the next ring_cq_wait(), and makes the descriptor readable.
+/// Ownership: none.
+/// Threads: any, also in callbacks; does not block.
+/// Returns: nothing. NULL and a queue of the parent process are ignored.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_wakeup(cq: *mut ring_cq_t) {
@@ -138,10 +140,11 @@ pub unsafe extern "C" fn ring_cq_wakeup(cq: *mut ring_cq_t) {
     });
 }
 
-/// Takes up to `max` events out of the queue, in the order in which they happened.
-/// Each event's data is lent until ring_events_release(), which every event must go to.
-/// One thread at a time, not in callbacks; does not block.
-/// How many, or a negative code: RING_MISUSE (a second thread), RING_INVALID, RING_FORKED.
+/// Removes up to `max` events from the queue, in the order in which they happened.
+/// Ownership: pass every event to ring_events_release(); its data is valid until then.
+/// Threads: one at a time, not in callbacks; does not block.
+/// Returns: the number of events, or a negative code: RING_MISUSE (a second thread), RING_INVALID,
+/// RING_FORKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_drain(
@@ -152,7 +155,8 @@ pub unsafe extern "C" fn ring_cq_drain(
     guard::run_or(
         |fault| fault.code,
         || {
-            // SAFETY: the caller's handle. Held on its own: what follows a scan may outlive it.
+            // SAFETY: the caller's handle. Cloned, because the continuation of a scan may outlive
+            // it.
             let queue = Arc::clone(unsafe { queue(cq)? });
             let max = i32::try_from(max).unwrap_or(i32::MAX);
             if max == 0 {
@@ -176,10 +180,10 @@ pub unsafe extern "C" fn ring_cq_drain(
     )
 }
 
-/// Gives back what ring_cq_drain() or ring_call() lent.
-/// Afterwards the events' data must not be used; to give it back twice does nothing.
-/// Any thread, also in callbacks; does not block.
-/// Nothing.
+/// Releases events from ring_cq_drain() or ring_call().
+/// Ownership: the events' data must not be used afterwards. A second release does nothing.
+/// Threads: any, also in callbacks; does not block.
+/// Returns: nothing.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_events_release(ev: *mut ring_event_t, n: u32) {
@@ -194,7 +198,7 @@ pub unsafe extern "C" fn ring_events_release(ev: *mut ring_event_t, n: u32) {
             event.data = ring_bytes_t::lend(&[]);
             let owner = std::mem::replace(&mut event.owner, std::ptr::null_mut());
             if !owner.is_null() {
-                // SAFETY: `lend` made it, and it was not given back: it would be NULL.
+                // SAFETY: `lend` created it, and it was not released, or it would be NULL.
                 drop(unsafe { Box::from_raw(owner.cast::<Bytes>()) });
             }
         }
@@ -202,12 +206,14 @@ pub unsafe extern "C" fn ring_events_release(ev: *mut ring_event_t, n: u32) {
     });
 }
 
-/// As ring_cq_drain(), for other languages: copies whole records into `buf`, nothing to release.
-/// A record: tag u64, id u64, kind u32, status i32, a u64, b u64, length u32, 0 u32, then the data,
-/// padded with zeros to a multiple of 8; in the byte order of the machine. `buf` is the caller's.
-/// One thread at a time, not in callbacks; does not block.
-/// The bytes written. -48 or less: minus the size that the first record needs. Else a code:
-/// RING_MISUSE (a second thread), RING_INVALID, RING_FORKED.
+/// Like ring_cq_drain(), for bindings: copies whole events into `buf`. Each event is tag u64, id
+/// u64, kind u32, status i32, a u64, b u64, length u32, 0 u32, then the data, padded with zeros to
+/// a multiple of 8 bytes. Numbers are in native byte order.
+/// Ownership: the caller owns `buf`; there is nothing to release.
+/// Threads: one at a time, not in callbacks; does not block.
+/// Returns: the number of bytes written. A result of -48 or less is the negated size that the first
+/// event needs. Other negative results are codes: RING_MISUSE (a second thread), RING_INVALID,
+/// RING_FORKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_drain_packed(
@@ -218,7 +224,8 @@ pub unsafe extern "C" fn ring_cq_drain_packed(
     guard::run_or(
         |fault| i64::from(fault.code),
         || {
-            // SAFETY: the caller's handle. Held on its own: what follows a scan may outlive it.
+            // SAFETY: the caller's handle. Cloned, because the continuation of a scan may outlive
+            // it.
             let queue = Arc::clone(unsafe { queue(cq)? });
             if cap > 0 {
                 raw::check_pointer(buf.cast::<u8>(), "buf")?;
@@ -245,25 +252,26 @@ pub unsafe extern "C" fn ring_cq_drain_packed(
     )
 }
 
-/// Ends a queue. Events that wait are dropped, also those that a node still adds.
-/// Afterwards `cq` must not be used, and `wake` is not called any more. NULL is ignored.
-/// Any thread but a callback's, where it does nothing; waits for a `wake` under way.
-/// Its jobs (ring_backup_start()) are cancelled, and it waits until they have cleaned up.
-/// Nothing. In a child of fork() it does nothing: the memory stays with the process.
+/// Frees a queue. Queued events are dropped, as are events that a node adds later. The queue's jobs
+/// (ring_backup_start()) are cancelled.
+/// Ownership: `cq` must not be used afterwards, and `wake` is no longer called. NULL is ignored.
+/// Threads: any; does nothing in callbacks. Blocks until a running `wake` has returned and the jobs
+/// have cleaned up.
+/// Returns: nothing. In a child of fork() it does nothing, and the memory stays allocated.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cq_free(cq: *mut ring_cq_t) {
     guard::run_or(drop, || {
         // SAFETY: the caller's handle.
         unsafe { queue(cq)? };
-        // SAFETY: from `Box::into_raw` in ring_cq_open(); the caller gives it up.
+        // SAFETY: from `Box::into_raw` in ring_cq_open(); the caller passes ownership.
         let handle = unsafe { Box::from_raw(cq) };
         handle.queue.free();
         Ok(())
     });
 }
 
-/// An event as C sees it. Its data stays where it is.
+/// Converts an event to its C form without copying its data.
 pub(crate) fn lend(event: &mut Event) -> ring_event_t {
     let data = std::mem::take(&mut event.data);
     let (view, owner) = if data.is_empty() {
@@ -306,8 +314,8 @@ unsafe fn pack(event: &Event, to: *mut u8) {
         *to = *from;
     }
     let padding = packed_size(event) - PACKED_HEAD - event.data.len();
-    // SAFETY: the three parts lie behind each other and are `packed_size` bytes together; the
-    // caller vouches for those, and they are the host's, so they overlap nothing of ours.
+    // SAFETY: the three parts are contiguous and total `packed_size` bytes. The caller guarantees
+    // that many, and they are the host's memory, so they overlap nothing of ours.
     unsafe {
         to.copy_from_nonoverlapping(head.as_ptr(), PACKED_HEAD);
         to.add(PACKED_HEAD).copy_from_nonoverlapping(event.data.as_ptr(), event.data.len());
@@ -318,5 +326,5 @@ unsafe fn pack(event: &Event, to: *mut u8) {
 
 const PACKED_HEAD: usize = 48;
 const _: () = assert!(PACKED_HEAD == 4 * 8 + 2 * 4 + 2 * 4);
-// What ring_cq_drain_packed() returns is a code or minus a size.
+// ring_cq_drain_packed() returns a code or a negated size; the two must not overlap.
 const _: () = assert!(status::RING_RESET == -20 && PACKED_HEAD > 20);

@@ -15,9 +15,9 @@ use crate::header::types::ring_bytes_t;
 use crate::sys::{guard, raw};
 
 /// Describes the limit at `index`, counted from 0. The order may change between releases.
-/// Owns nothing.
-/// Any thread, also in callbacks; never blocks.
-/// RING_OK, RING_NOT_FOUND (`index` is past the last limit), RING_INVALID.
+/// Ownership: none.
+/// Threads: any, also in callbacks; never blocks.
+/// Returns: RING_OK, RING_NOT_FOUND (`index` is past the last limit), RING_INVALID.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_limit_info(index: u32, out: *mut ring_limit_info_t) -> ring_status_t {
@@ -70,5 +70,5 @@ pub(crate) unsafe fn read(
     Ok(())
 }
 
-/// Far more than there are names.
+/// The maximum length of `limits`; far above the number of names.
 const GIVEN_MAX: usize = 4096;

@@ -26,11 +26,11 @@ use crate::sys::{guard, raw};
 /// A member of a cluster, or a client of one; owns threads, sockets and files.
 pub struct ring_node_t {
     handle: Arc<Handle>,
-    /// Ends after the node: with its threads, or, where one of them hangs, without.
+    /// Dropped after the node has stopped, even if one of its threads hangs.
     log: Log,
 }
 
-/// The host's functions for what a node logs, and their argument.
+/// The host's callbacks for log output, and their argument.
 #[derive(Clone, Copy)]
 struct HostLog {
     log: Option<unsafe extern "C" fn(arg: *mut c_void, level: i32, line: ring_bytes_t)>,
@@ -38,10 +38,10 @@ struct HostLog {
     arg: *mut c_void,
 }
 
-// SAFETY: the header tells the host that `log` is called from any thread, and `log_free` from one that frees the node,
-// which may be another than the one that opened it.
+// SAFETY: the header documents that `log` is called from any thread, and `log_free` from the thread
+// that frees the node, which may differ from the one that opened it.
 unsafe impl Send for HostLog {}
-// SAFETY: as above; `log` by several at once.
+// SAFETY: as above; several threads may call `log` at once.
 unsafe impl Sync for HostLog {}
 
 impl HostLog {
@@ -56,21 +56,22 @@ impl HostLog {
 
     fn write_line(&self, level: i32, line: &str) {
         if let Some(log) = self.log {
-            // SAFETY: the host vouches for both until ring_node_free() has returned, or a ring_node_open() that fails; `Log`
-            // calls it no later. The view is lent for the call.
+            // SAFETY: the host keeps both valid until ring_node_free() or a failing
+            // ring_node_open() has returned; `Log` calls it no later. The view is valid during the
+            // call.
             unsafe { log(self.arg, level, ring_bytes_t::lend(line.as_bytes())) };
         }
     }
 
     fn free(&self) {
         if let Some(free) = self.free {
-            // SAFETY: as above. `Log` calls it once, after all.
+            // SAFETY: as above. `Log` calls it once, after the last call of `log`.
             unsafe { free(self.arg) };
         }
     }
 }
 
-/// The node of a handle, in the process that made it, outside of callbacks.
+/// Returns the node of a handle. Fails in a forked child and inside callbacks.
 ///
 /// # Safety
 /// `n` is NULL or came from ring_node_open() and was not freed.
@@ -102,10 +103,10 @@ unsafe fn on_node(
     guard::run(err, defect, || body(unsafe { node(n)? }))
 }
 
-/// Fills `o` with the defaults. `size` is sizeof(ring_options_t) of the host's header.
-/// Owns nothing.
-/// Any thread; never blocks.
-/// Nothing; a size that is not plausible is found by ring_node_open().
+/// Fills `o` with the defaults. `size` is sizeof(ring_options_t) in the host's header.
+/// Ownership: none.
+/// Threads: any; never blocks.
+/// Returns: nothing. ring_node_open() reports an invalid size.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_options_init(o: *mut ring_options_t, size: u32) {
@@ -124,11 +125,12 @@ pub unsafe extern "C" fn ring_options_init(o: *mut ring_options_t, size: u32) {
     });
 }
 
-/// Opens a node and waits until it is up. Its own events go to `events`, unless that is NULL.
-/// The caller owns *out and ends it with ring_node_free(). `o` is copied; the queue is only used.
-/// Any thread but a callback's; blocks until `open_timeout_ns` or ring_node_cancel_open(), and then
-/// until the node has stopped: after a timeout for up to 5 s.
-/// RING_OK, RING_INVALID, RING_IO, RING_TIMEOUT, RING_CANCELLED, RING_HALTED, RING_FORKED,
+/// Opens a node and waits until it is up. Node events go to `events`, unless that is NULL.
+/// Ownership: the caller owns *out and frees it with ring_node_free(). `o` is copied; the caller
+/// keeps the queue.
+/// Threads: any, but not in callbacks. Blocks until `open_timeout_ns` or ring_node_cancel_open() at
+/// the latest, and then until the node has stopped, which after a timeout takes up to 5 s.
+/// Returns: RING_OK, RING_INVALID, RING_IO, RING_TIMEOUT, RING_CANCELLED, RING_HALTED, RING_FORKED,
 /// RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
@@ -144,9 +146,9 @@ pub unsafe extern "C" fn ring_node_open(
         || {
             guard::outside_callbacks()?;
             guard::begin();
-            // SAFETY: the caller's struct, as long as it says.
+            // SAFETY: the caller's struct is readable for its `size`.
             let o = unsafe { raw::read(o, "ring_options_t")? };
-            // From here on every end that is not a node's ends its log, too.
+            // From here on, every failure drops `log`, which calls `log_free`.
             let log = HostLog::of(&o);
             raw::check_pointer(out, "out")?;
             let timeout = nanos(o.open_timeout_ns);
@@ -169,12 +171,12 @@ pub unsafe extern "C" fn ring_node_open(
     )
 }
 
-/// Cancels every ring_node_open() that has `events` as its queue, under way or later. Such a call
-/// returns RING_CANCELLED once its port and its directory are free, or RING_OK if its node was up
-/// first. Nodes that are open, and other uses of the queue, are not affected.
-/// Owns nothing.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_INVALID, RING_FORKED, RING_MISUSE.
+/// Cancels every current and future ring_node_open() that has `events` as its queue. Such a call
+/// returns RING_CANCELLED once its port and data directory are free, or RING_OK if its node was up
+/// first. Open nodes and other uses of the queue are not affected.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_INVALID, RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_status_t {
@@ -190,16 +192,16 @@ pub unsafe extern "C" fn ring_node_cancel_open(events: *mut ring_cq_t) -> ring_s
     )
 }
 
-/// Begins to close a node: nothing more is accepted. Scans, watches, handlers and tracks are
-/// cancelled, as are jobs, ranges, tails and waits for claims and procs; requests that
-/// were handed out are answered for the host, RING_CODE_DROPPED; what else is under way ends by itself, or at
-/// `timeout_ns` with the node (negative: as long as it takes; every operation has its deadline). Then streams break,
-/// everything is written, and RING_EV_CLOSED comes to `cq` with `tag`: the last event of the node, in any queue. Nobody
-/// is told to leave: a member that is closed is away, and comes back when it is opened again.
-/// Owns nothing: ring_node_free() is still to be called, then, or before to hurry.
-/// Any thread but a callback's, also while others are in calls on the node; does not block. Calls that come later
-/// answer RING_CLOSED, ring_call() on other threads ends as its operation does.
-/// RING_OK, RING_CLOSED (it was closed before), RING_INVALID, RING_IO, RING_FORKED, RING_MISUSE.
+/// Starts a graceful shutdown. The node accepts no new operations. It cancels scans, watches,
+/// handlers, tracks, jobs, ranges, tails, and waits for claims and procs, and responds to delivered
+/// requests with RING_CODE_DROPPED. Other operations run to completion, or end with the node after
+/// `timeout_ns` (negative: no limit beyond each operation's deadline). Then streams are reset, all
+/// data is written, and RING_EV_CLOSED arrives in `cq` with `tag`; it is the node's last event in
+/// any queue. A closed member does not leave the cluster: it is down until it is opened again.
+/// Ownership: ring_node_free() is still required, after RING_EV_CLOSED or earlier to stop at once.
+/// Threads: any, but not in callbacks, and also during other calls on the node; does not block.
+/// Later calls return RING_CLOSED. A ring_call() on another thread ends with its operation.
+/// Returns: RING_OK, RING_CLOSED (already closed), RING_INVALID, RING_IO, RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_close(
@@ -218,19 +220,19 @@ pub unsafe extern "C" fn ring_node_close(
     unsafe { on_node(n, std::ptr::null_mut(), close) }
 }
 
-/// Ends a node: stops it at once, as if the process had been killed, unless it was closed; nothing
-/// acknowledged is lost. Everything under way ends: its RING_EV_DONE is in its queue.
-/// Afterwards `n` must not be used. NULL is ignored.
-/// Any thread but a callback's, where it does nothing; blocks until its threads have ended, and waits for a `log` under
-/// way; then `log_free` is called.
-/// Nothing. In a child of fork() it does nothing: the memory stays with the process.
+/// Frees a node. A node that was not closed stops at once, as if the process had been killed; no
+/// acknowledged write is lost. Every operation in flight ends, with its RING_EV_DONE in its queue.
+/// Ownership: `n` must not be used afterwards. NULL is ignored.
+/// Threads: any; does nothing in callbacks. Blocks until the node's threads have exited and any
+/// running `log` has returned, then calls `log_free`.
+/// Returns: nothing. In a child of fork() it does nothing, and the memory stays allocated.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_node_free(n: *mut ring_node_t) {
     guard::run_or(drop, || {
         // SAFETY: the caller's handle.
         unsafe { node(n)? };
-        // SAFETY: from `Box::into_raw` in ring_node_open(); the caller gives it up.
+        // SAFETY: from `Box::into_raw` in ring_node_open(); the caller passes ownership.
         let node = unsafe { Box::from_raw(n) };
         let ring_node_t { handle, log } = *node;
         handle.stop();
@@ -239,12 +241,12 @@ pub unsafe extern "C" fn ring_node_free(n: *mut ring_node_t) {
     });
 }
 
-/// Begins an operation; its events come to `cq`.
-/// `op` and all it points to are copied. *id names it; NULL if nobody wants to know.
-/// Any thread but a callback's; does not block.
-/// RING_OK: exactly one RING_EV_DONE follows; it may be in the queue before this returns. Else nothing happened:
-/// RING_AGAIN (too many), RING_CLOSED, RING_INVALID, RING_CONFLICT (RING_OP_HANDLE), RING_HALTED, RING_FORKED,
-/// RING_MISUSE, RING_PANICKED.
+/// Starts an operation, whose events arrive in `cq`. *id receives its id; `id` may be NULL.
+/// Ownership: `op` and everything it points to are copied.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, and exactly one RING_EV_DONE follows, possibly before the call returns. After
+/// any other status nothing happened: RING_AGAIN (too many operations), RING_CLOSED, RING_INVALID,
+/// RING_CONFLICT (RING_OP_HANDLE), RING_HALTED, RING_FORKED, RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_submit(
@@ -257,10 +259,10 @@ pub unsafe extern "C" fn ring_submit(
     unsafe { ring_submit_explained(n, cq, op, id, std::ptr::null_mut()) }
 }
 
-/// As ring_submit(), and `err` says why an operation is refused: which limit, or which argument.
-/// `op` and all it points to are copied. `id` and `err` may be NULL.
-/// Any thread but a callback's; does not block.
-/// As ring_submit().
+/// Like ring_submit(), but `err` names the limit or argument for which an operation is refused.
+/// Ownership: `op` and everything it points to are copied. `id` and `err` may be NULL.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: as ring_submit().
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_submit_explained(
@@ -273,7 +275,7 @@ pub unsafe extern "C" fn ring_submit_explained(
     let submit = |handle: &Arc<Handle>| {
         // SAFETY: the caller's handle.
         let queue = Arc::clone(unsafe { cq::queue(cq)? });
-        // SAFETY: the caller's struct, as long as it says, and its views.
+        // SAFETY: the caller's struct is readable for its `size`, and so are its views.
         let op = unsafe { Op::read(op)? };
         let begun = handle.submit(op, Target::Queue(queue))?;
         // SAFETY: the caller's place, or NULL.
@@ -284,11 +286,11 @@ pub unsafe extern "C" fn ring_submit_explained(
     unsafe { on_node(n, err, submit) }
 }
 
-/// Ends an operation early: its DONE says RING_CANCELLED, or of a write that may have happened
-/// RING_OUTCOME_UNKNOWN. It may also just have ended by itself.
-/// Owns nothing.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_INVALID (no such operation, or it has ended), RING_FORKED, RING_MISUSE.
+/// Cancels an operation. Its DONE has RING_CANCELLED, or RING_OUTCOME_UNKNOWN for a write that may
+/// have been applied. The operation may also complete before it is cancelled.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_INVALID (no such operation, or it has ended), RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_cancel(n: *mut ring_node_t, id: ring_id_t) -> ring_status_t {
@@ -296,10 +298,11 @@ pub unsafe extern "C" fn ring_cancel(n: *mut ring_node_t, id: ring_id_t) -> ring
     unsafe { on_node(n, std::ptr::null_mut(), |handle| handle.cancel(id)) }
 }
 
-/// How many nanoseconds a holder may still rely on what it has of a semaphore, a lock or an election, as this node counts
-/// them; 0: it has nothing, any more. `holder` as RING_OP_ACQUIRE told it.
-/// Owns nothing.
-/// Any thread but a callback's; does not block.
+/// Returns how long a holder may still rely on its permit, lock or leadership, by this node's
+/// clock. `holder` is the name that RING_OP_ACQUIRE returned.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: the time in nanoseconds, 0 if the holder has no lease, or a negative code:
 /// RING_INVALID, RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
@@ -316,17 +319,17 @@ pub unsafe extern "C" fn ring_lease_left(n: *mut ring_node_t, holder: ring_bytes
     if status == status::RING_OK { left } else { status.into() }
 }
 
-/// Makes an operation that one event tells, and waits for its end, which *out tells as RING_EV_DONE would. Those that
-/// are told by more need a queue: RING_OP_SCAN, RING_OP_WATCH, RING_OP_HANDLE, RING_OP_TRACK, RING_OP_REPLICA,
-/// RING_OP_RANGE, RING_OP_TAIL, and requests and responses with streams or RING_STREAMS are
-/// RING_INVALID here.
-/// *out is to be given to ring_events_release() unless no operation began; then it is empty.
-/// Any thread but a callback's, many at a time; blocks, at most until the operation's deadline, and nobody else. While it
-/// waits the thread does nothing for the host's queues: one that also drains a queue must not wait here for what only
-/// that drain brings about, as for a request that its own handler is to answer. ring_cancel() cannot name it;
-/// ring_node_free() on another thread ends it.
-/// What the operation came to: also RING_NOT_FOUND, RING_CONFLICT, RING_TIMEOUT, RING_HANDLER_ERROR, RING_NO_HANDLER,
-/// RING_OUTCOME_UNKNOWN; and as ring_submit().
+/// Runs an operation synchronously, and stores its RING_EV_DONE in *out. Operations that emit other
+/// events need a queue, and are RING_INVALID here: RING_OP_SCAN, RING_OP_WATCH, RING_OP_HANDLE,
+/// RING_OP_TRACK, RING_OP_REPLICA, RING_OP_RANGE, RING_OP_TAIL, and requests and responses with
+/// streams or RING_STREAMS.
+/// Ownership: pass *out to ring_events_release(). It is empty if the operation did not start.
+/// Threads: any number at once, but not in callbacks. Blocks only the calling thread, at most until
+/// the operation's deadline. The call drains no queue, so a thread that also drains one must not
+/// wait here for anything that depends on that drain, such as a request to its own handler.
+/// ring_cancel() cannot cancel the call; ring_node_free() on another thread ends it.
+/// Returns: the statuses of ring_submit(), or the operation's result, such as RING_NOT_FOUND,
+/// RING_CONFLICT, RING_TIMEOUT, RING_HANDLER_ERROR, RING_NO_HANDLER, RING_OUTCOME_UNKNOWN.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_call(
@@ -336,11 +339,11 @@ pub unsafe extern "C" fn ring_call(
     err: *mut ring_error_t,
 ) -> ring_status_t {
     let call = |handle: &Arc<Handle>| {
-        // SAFETY: the caller's place. So that it may be given back whatever happens.
+        // SAFETY: the caller's out pointer. Written first, so that releasing it is always safe.
         unsafe { raw::write(out, EMPTY, "out")? };
-        // SAFETY: the caller's struct, as long as it says, and its views.
+        // SAFETY: the caller's struct is readable for its `size`, and so are its views.
         let op = unsafe { Op::read(op)? };
-        // Held on its own: another thread may free the node meanwhile.
+        // Cloned, because another thread may free the node meanwhile.
         let handle = Arc::clone(handle);
         let (mut event, fault) = handle.call(op)?;
         // SAFETY: as above; an empty event owns nothing.
@@ -351,11 +354,13 @@ pub unsafe extern "C" fn ring_call(
     unsafe { on_node(n, err, call) }
 }
 
-/// Writes to a stream what there is room for; with `fin` 1 ends it well when that was all of `chunk`.
-/// What was taken is copied; *taken says how much; NULL if nobody wants to know.
-/// Any thread but a callback's, one at a time for a stream that is to keep its order; does not block.
-/// RING_OK: all of it. RING_AGAIN: not all; RING_EV_WRITABLE follows. RING_RESET: the stream is broken. RING_CLOSED: it
-/// has ended. RING_INVALID (an id that was never a stream's here, or it does not go from here), RING_FORKED, RING_MISUSE.
+/// Writes as much of `chunk` to a stream as fits. If `fin` is 1 and all of `chunk` fits, it ends
+/// the stream cleanly. *taken receives the number of bytes accepted; `taken` may be NULL.
+/// Ownership: the accepted bytes are copied.
+/// Threads: any, but not in callbacks; one at a time per stream to keep its order. Does not block.
+/// Returns: RING_OK (all bytes accepted), RING_AGAIN (not all; RING_EV_WRITABLE follows),
+/// RING_RESET, RING_CLOSED (the stream has ended), RING_INVALID (not a stream id of this node, or
+/// not an outgoing stream), RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_stream_write(
@@ -383,11 +388,11 @@ pub unsafe extern "C" fn ring_stream_write(
     unsafe { on_node(n, std::ptr::null_mut(), write) }
 }
 
-/// Allows so many bytes more of a stream to come as RING_EV_BODY. Without, none do.
-/// Owns nothing.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_CLOSED (the stream has ended), RING_INVALID (an id that was never a stream's here, or it does not come
-/// here), RING_FORKED, RING_MISUSE.
+/// Allows `bytes` more bytes of a stream to arrive as RING_EV_BODY. None arrive without credit.
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_CLOSED (the stream has ended), RING_INVALID (not a stream id of this
+/// node, or not an incoming stream), RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_stream_credit(
@@ -399,11 +404,13 @@ pub unsafe extern "C" fn ring_stream_credit(
     unsafe { on_node(n, std::ptr::null_mut(), |handle| handle.pending.stream(s)?.credit(bytes)) }
 }
 
-/// Gives a stream up, in RING_UP, RING_DOWN or both `ways`; the other end is told. To end it well is ring_stream_write().
-/// Nothing more is told of these ways but what is in the queue already.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_CLOSED (the stream has ended), RING_INVALID (an id that was never a stream's here, or ways that it does not
-/// have), RING_FORKED, RING_MISUSE.
+/// Resets a stream in the directions `ways` (RING_UP, RING_DOWN or both), and notifies the other
+/// end. No further events are queued for these directions. To end a stream cleanly, use
+/// ring_stream_write().
+/// Ownership: none.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_CLOSED (the stream has ended), RING_INVALID (not a stream id of this
+/// node, or a direction that the stream lacks), RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_stream_reset(
@@ -421,7 +428,7 @@ pub unsafe extern "C" fn ring_stream_reset(
     unsafe { on_node(n, std::ptr::null_mut(), reset) }
 }
 
-/// The options, and where the keys are.
+/// Returns the options and the key directory.
 ///
 /// # Safety
 /// Every view in `o` is as [`raw::bytes`] asks.
@@ -477,7 +484,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         listen: given(text(o.listen, "listen")?),
         advertise: given(text(o.advertise, "advertise")?),
         weight,
-        // Read by a thread of the library's.
+        // A library thread loads the keys.
         keys: None,
         // SAFETY: as above.
         secret: unsafe { read_secret(o.secret)? },
@@ -489,7 +496,7 @@ unsafe fn read_options(o: &ring_options_t) -> Result<(Options, Option<String>), 
         gossip: o.flags & RING_NO_GOSSIP == 0,
         hold_requests: o.flags & RING_HOLD != 0,
         transport: None,
-        // Not known here.
+        // The caller sets the logger.
         logger: None,
         insecure: o.flags & RING_INSECURE != 0,
         shards: o.shards,
@@ -526,7 +533,7 @@ fn detector(o: &ring_options_t) -> Detector {
 }
 
 /// # Safety
-/// The views are readable, and what they show.
+/// The views and the bytes they point to are readable.
 pub(crate) unsafe fn read_texts(
     first: *const ring_bytes_t,
     len: usize,
@@ -539,7 +546,7 @@ pub(crate) unsafe fn read_texts(
 }
 
 /// # Safety
-/// The views are readable, and what they show.
+/// The views and the bytes they point to are readable.
 pub(crate) unsafe fn read_members(
     first: *const ring_bytes_t,
     len: usize,
@@ -554,7 +561,7 @@ pub(crate) unsafe fn read_members(
 }
 
 /// # Safety
-/// The tags are readable, and what they show.
+/// The tags and the bytes they point to are readable.
 unsafe fn read_tags(first: *const ring_pair_t, len: usize) -> Result<Vec<(String, String)>, Fault> {
     // SAFETY: the caller's.
     let pairs = unsafe { raw::array(first, len, TAGS_MAX, "tags")? };
@@ -572,7 +579,7 @@ const TAGS_MAX: usize = 4096;
 /// More members are refused by core.
 const MEMBERS_MAX: usize = 4096;
 
-/// What owns nothing.
+/// An event that owns nothing.
 pub(crate) const EMPTY: ring_event_t = ring_event_t {
     tag: 0,
     id: 0,

@@ -1,4 +1,4 @@
-//! Exports: a member without input and output of its own.
+//! Exports: the sans-IO member.
 
 #![expect(unsafe_code, reason = "pointers of C")]
 
@@ -18,18 +18,18 @@ use crate::node::sans_io::Machine;
 use crate::op::Op;
 use crate::sys::{guard, raw};
 
-/// A member that the host drives: no clock, no socket, no file, no thread of its own. Its state is
-/// a function of its options and of what it was told. The replicated data is in memory; log batches
-/// go to the host, but a member cannot be opened from them yet.
+/// A sans-IO member, which the host drives: it has no clock, socket, file or thread. Its state is a
+/// function of its options and inputs. The replicated data is in memory. WAL batches go to the
+/// host, but a member cannot yet be opened from them.
 pub struct ring_core_t {
     machine: Machine,
-    /// What the last effect lends.
+    /// The data that the last effect points to.
     lent: Bytes,
-    /// Why it cannot be used any more.
+    /// The panic message, once the member is unusable.
     broken: Option<String>,
 }
 
-/// Runs an export on a member; a panic ends its use.
+/// Runs an export on a member; a panic makes the member unusable.
 ///
 /// # Safety
 /// `c` is NULL or came from ring_core_open(), was not freed, and no other thread uses it now.
@@ -56,10 +56,10 @@ unsafe fn on_core(
     })
 }
 
-/// Makes a sans-IO member.
-/// The caller owns *out and ends it with ring_core_free(). `o` is copied.
-/// Any thread; does not block.
-/// RING_OK, RING_INVALID, RING_PANICKED.
+/// Creates a sans-IO member.
+/// Ownership: the caller owns *out and frees it with ring_core_free(). `o` is copied.
+/// Threads: any; does not block.
+/// Returns: RING_OK, RING_INVALID, RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_open(
@@ -73,7 +73,7 @@ pub unsafe extern "C" fn ring_core_open(
         || {
             guard::begin();
             raw::check_pointer(out, "out")?;
-            // SAFETY: the caller's struct, as long as it says, and its views.
+            // SAFETY: the caller's struct is readable for its `size`, and so are its views.
             let (config, o) = unsafe {
                 let o = raw::read(o, "ring_core_options_t")?;
                 (read_config(&o)?, o)
@@ -86,10 +86,10 @@ pub unsafe extern "C" fn ring_core_open(
     )
 }
 
-/// Tells a member something. `now_ns` never goes back (if it does, the time before counts).
-/// `in` and its data are copied.
-/// One thread at a time; does not block.
-/// RING_OK, RING_INVALID (nothing happened), RING_MISUSE, RING_PANICKED.
+/// Passes an input to a member. `now_ns` must not decrease; if it does, the previous time is used.
+/// Ownership: `input` and its data are copied.
+/// Threads: one at a time; does not block.
+/// Returns: RING_OK, RING_INVALID (nothing happened), RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_input(
@@ -98,7 +98,7 @@ pub unsafe extern "C" fn ring_core_input(
     input: *const ring_input_t,
 ) -> ring_status_t {
     let handle_input = |core: &mut ring_core_t| {
-        // SAFETY: the caller's struct, as long as it says.
+        // SAFETY: the caller's struct is readable for its `size`.
         let input = unsafe { raw::read(input, "ring_input_t")? };
         // SAFETY: the caller's view.
         let data = unsafe { raw::bytes(input.data, "data")? };
@@ -108,13 +108,13 @@ pub unsafe extern "C" fn ring_core_input(
     unsafe { on_core(c, handle_input) }
 }
 
-/// Begins an operation; its events come as RING_FX_EVENT. *id names it, NULL if nobody wants to
-/// know.
-/// `op` and all it points to are copied.
-/// One thread at a time; does not block.
-/// RING_OK: exactly one RING_EV_DONE follows. Else nothing happened: RING_AGAIN, RING_INVALID, RING_UNSUPPORTED
-/// (RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_HANDLE, RING_OP_TRACK, RING_OP_REPLICA, RING_OP_METRICS),
-/// RING_HALTED, RING_MISUSE, RING_PANICKED.
+/// Starts an operation, whose events arrive as RING_FX_EVENT. *id receives its id; `id` may be
+/// NULL.
+/// Ownership: `op` and everything it points to are copied.
+/// Threads: one at a time; does not block.
+/// Returns: RING_OK, and exactly one RING_EV_DONE follows. After any other status nothing happened:
+/// RING_AGAIN, RING_INVALID, RING_UNSUPPORTED (RING_OP_REQUEST, RING_OP_RESPOND, RING_OP_HANDLE,
+/// RING_OP_TRACK, RING_OP_REPLICA, RING_OP_METRICS), RING_HALTED, RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_submit(
@@ -124,7 +124,7 @@ pub unsafe extern "C" fn ring_core_submit(
     id: *mut ring_id_t,
 ) -> ring_status_t {
     let submit = |core: &mut ring_core_t| {
-        // SAFETY: the caller's struct, as long as it says, and its views.
+        // SAFETY: the caller's struct is readable for its `size`, and so are its views.
         let op = unsafe { Op::read(op)? };
         let begun = core.machine.submit(now_ns, op)?;
         // SAFETY: the caller's place, or NULL.
@@ -135,10 +135,10 @@ pub unsafe extern "C" fn ring_core_submit(
     unsafe { on_core(c, submit) }
 }
 
-/// When RING_IN_WAKEUP is due, on the clock of `now_ns`. Ask when no effect is left.
-/// Owns nothing.
-/// One thread at a time; does not block.
-/// A time; -1: there is no timer, or a member that cannot be used any more.
+/// Returns when RING_IN_WAKEUP is due, on the clock of `now_ns`. Call it when no effect is left.
+/// Ownership: none.
+/// Threads: one at a time; does not block.
+/// Returns: the time, or -1 if there is no timer or the member is unusable.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_deadline(c: *const ring_core_t) -> i64 {
@@ -154,11 +154,11 @@ pub unsafe extern "C" fn ring_core_deadline(c: *const ring_core_t) -> i64 {
     )
 }
 
-/// The next thing that the host is to do; call it until it says RING_FX_NONE. Effects are carried
-/// out in this order.
-/// What *out shows is lent until the next call on `c`.
-/// One thread at a time; does not block.
-/// RING_OK, RING_INVALID, RING_MISUSE, RING_PANICKED.
+/// Stores the next effect in *out. Call it until the kind is RING_FX_NONE, and carry out the
+/// effects in this order.
+/// Ownership: the views in *out are valid until the next call on `c`.
+/// Threads: one at a time; does not block.
+/// Returns: RING_OK, RING_INVALID, RING_MISUSE, RING_PANICKED.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_next(
@@ -195,11 +195,11 @@ pub unsafe extern "C" fn ring_core_next(
     unsafe { on_core(c, next) }
 }
 
-/// A hash over the member's state and all effects so far: the same for the same options and inputs
-/// with the same version of the library.
-/// Owns nothing.
-/// One thread at a time; does not block.
-/// The hash; 0 for NULL and for a member that cannot be used any more.
+/// Hashes the member's state and all effects so far. The same options, inputs and library version
+/// give the same hash.
+/// Ownership: none.
+/// Threads: one at a time; does not block.
+/// Returns: the hash, or 0 for NULL or an unusable member.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_digest(c: *const ring_core_t) -> u64 {
@@ -214,16 +214,16 @@ pub unsafe extern "C" fn ring_core_digest(c: *const ring_core_t) -> u64 {
     )
 }
 
-/// Ends a member, as if its process had been killed.
-/// Afterwards `c` and what it lent must not be used. NULL is ignored.
-/// One thread at a time; does not block.
-/// Nothing.
+/// Frees a member, as if its process had been killed.
+/// Ownership: `c` and its views must not be used afterwards. NULL is ignored.
+/// Threads: one at a time; does not block.
+/// Returns: nothing.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_core_free(c: *mut ring_core_t) {
     guard::run_or(drop, || {
         raw::check_pointer(c, "ring_core_t")?;
-        // SAFETY: from `Box::into_raw` in ring_core_open(); the caller gives it up.
+        // SAFETY: from `Box::into_raw` in ring_core_open(); the caller passes ownership.
         drop(unsafe { Box::from_raw(c) });
         Ok(())
     });

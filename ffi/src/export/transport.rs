@@ -20,10 +20,11 @@ pub struct ring_transport_t {
     transport: Arc<HostTransport>,
 }
 
-/// Makes a transport for one call of ring_node_open(). Its events come to `cq` with `tag`.
-/// The caller owns *out and ends it with ring_transport_free(). The queue is only used.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_INVALID, RING_FORKED, RING_MISUSE.
+/// Creates a transport for one call of ring_node_open(). Its events arrive in `cq` with `tag`.
+/// Ownership: the caller owns *out and frees it with ring_transport_free(). The caller keeps the
+/// queue.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_INVALID, RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_transport_open(
@@ -44,12 +45,14 @@ pub unsafe extern "C" fn ring_transport_open(
     guard::run(err, |_| {}, open)
 }
 
-/// Answers RING_EV_CONNECT with a connected stream socket.
-/// `fd` is duplicated: the caller closes its own after the call, whatever the result. After RING_OK
-/// it must not use the socket, which the node makes non-blocking and shuts down when it is done.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_CLOSED (the attempt was answered or cancelled). After the others the attempt still
-/// waits: RING_INVALID, RING_IO (no descriptor is left), RING_FORKED, RING_MISUSE.
+/// Completes RING_EV_CONNECT with a connected stream socket.
+/// Ownership: `fd` is duplicated, and the caller closes its own after the call, whatever the
+/// result. After RING_OK the caller must not use the socket: the node makes it non-blocking and
+/// later shuts it down.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_CLOSED (the attempt was completed or cancelled). After the other statuses
+/// the attempt is still pending: RING_INVALID, RING_IO (out of file descriptors), RING_FORKED,
+/// RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_transport_connected(
@@ -62,11 +65,11 @@ pub unsafe extern "C" fn ring_transport_connected(
     guard::run(err, |_| {}, || unsafe { transport(t)? }.answer(id, Ok(Socket::duplicate(fd)?)))
 }
 
-/// Answers RING_EV_CONNECT with a failure. The node logs `reason` and tries again later.
-/// `reason` is copied, at most 255 bytes of it; it may be empty.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_CLOSED (the attempt was answered or cancelled), RING_INVALID, RING_FORKED,
-/// RING_MISUSE.
+/// Completes RING_EV_CONNECT with a failure. The node logs `reason` and retries later.
+/// Ownership: at most 255 bytes of `reason` are copied; it may be empty.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_CLOSED (the attempt was completed or cancelled), RING_INVALID,
+/// RING_FORKED, RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_transport_failed(
@@ -82,12 +85,14 @@ pub unsafe extern "C" fn ring_transport_failed(
     guard::run(std::ptr::null_mut(), |_| {}, fail)
 }
 
-/// Hands an incoming connection to the node, also before and during ring_node_open(). `from` names
-/// the peer in the log and in events; it may be empty.
-/// `fd` is duplicated, as by ring_transport_connected(). `from` is copied, at most 255 bytes of it.
-/// Any thread but a callback's; does not block.
-/// RING_OK, RING_AGAIN (128 connections wait for the node), RING_CLOSED (the node has ended, or
-/// does not listen), RING_INVALID, RING_IO (no descriptor is left), RING_FORKED, RING_MISUSE.
+/// Passes an incoming connection to the node, also before and during ring_node_open(). `from` names
+/// the peer in log output and events; it may be empty.
+/// Ownership: `fd` is duplicated, as by ring_transport_connected(). At most 255 bytes of `from` are
+/// copied.
+/// Threads: any, but not in callbacks; does not block.
+/// Returns: RING_OK, RING_AGAIN (128 connections are waiting for the node), RING_CLOSED (the node
+/// has stopped, or does not listen), RING_INVALID, RING_IO (out of file descriptors), RING_FORKED,
+/// RING_MISUSE.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_transport_accept(
@@ -104,18 +109,18 @@ pub unsafe extern "C" fn ring_transport_accept(
     guard::run(err, |_| {}, accept)
 }
 
-/// Ends a transport, but not during the ring_node_open() that was given it. A node that still runs
-/// keeps its connections and gets no new ones.
-/// Afterwards `t` must not be used. NULL is ignored.
-/// Any thread but a callback's, where it does nothing; does not block.
-/// Nothing. In a child of fork() it does nothing.
+/// Frees a transport. Do not call it during the ring_node_open() that uses the transport. A running
+/// node keeps its connections and gets no new ones.
+/// Ownership: `t` must not be used afterwards. NULL is ignored.
+/// Threads: any; does nothing in callbacks. Does not block.
+/// Returns: nothing. In a child of fork() it does nothing.
 // SAFETY: as for ring_abi().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ring_transport_free(t: *mut ring_transport_t) {
     guard::run_or(drop, || {
         // SAFETY: the caller's handle.
         unsafe { transport(t)? }.free();
-        // SAFETY: from `Box::into_raw` in ring_transport_open(); the caller gives it up.
+        // SAFETY: from `Box::into_raw` in ring_transport_open(); the caller passes ownership.
         drop(unsafe { Box::from_raw(t) });
         Ok(())
     });
@@ -136,7 +141,7 @@ pub(crate) unsafe fn attach(
     unsafe { transport(t)? }.attach(options).map(Some)
 }
 
-/// The transport of a handle, in the process that made it, outside of callbacks.
+/// Returns the transport of a handle. Fails in a forked child and inside callbacks.
 ///
 /// # Safety
 /// `t` is NULL or came from ring_transport_open() and was not freed.
@@ -149,7 +154,7 @@ unsafe fn transport<'a>(t: *const ring_transport_t) -> Result<&'a Arc<HostTransp
     Ok(transport)
 }
 
-/// A text of the host as one short line. It may quote a peer, so it is never refused.
+/// Converts the host's text to one short line. The text may quote a peer, so it is never refused.
 fn log_text(bytes: &[u8], if_empty: &str) -> String {
     if bytes.is_empty() {
         return if_empty.to_owned();

@@ -1,23 +1,24 @@
-//! Backups in the header.
+//! The header's types and constants for backups.
 
 use super::types::ring_bytes_t;
 
-/// A job for ring_backup_start(). Begin with ring_backup(). A field that the kind does not name
-/// must stay zero. Paths and names are UTF-8.
+/// A job for ring_backup_start(). Initialize it with ring_backup(). Fields that the kind does not
+/// use must stay zero. Paths and names are UTF-8.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct ring_backup_t {
     /// sizeof(ring_backup_t).
     pub size: u32,
-    /// RING_BACKUP_TAKE and its like.
+    /// One of RING_BACKUP_*.
     pub kind: u32,
-    /// Given back in each event of this job.
+    /// Returned in each event of this job.
     pub tag: u64,
     /// RING_REPLACE or 0.
     pub flags: u32,
     /// Replicas of each shard of the new cluster; 0: as in the old one.
     pub replication: u32,
-    /// The backup. A pipe or a device is refused: a wait for it could not be cancelled.
+    /// The backup file. A pipe or a device is refused, because a wait for it could not be
+    /// cancelled.
     pub file: ring_bytes_t,
     /// A new or empty directory for the first member of the new cluster.
     pub data_dir: ring_bytes_t,
@@ -25,13 +26,13 @@ pub struct ring_backup_t {
     pub name: ring_bytes_t,
     /// The name of the new cluster; empty: that of the old one.
     pub cluster: ring_bytes_t,
-    /// The partition that gets the keys.
+    /// The partition to restore the keys into.
     pub partition: ring_bytes_t,
     /// Its name in the backup; empty: the same.
     pub source: ring_bytes_t,
-    /// The data directories that are left. Their members must be stopped.
+    /// The surviving data directories. Their members must be stopped.
     pub dirs: *const ring_bytes_t,
-    /// How many directories there are.
+    /// The number of directories.
     pub n_dirs: usize,
     /// RING_BACKUP_RESTORE: the number of shards of the new cluster, at most 65536; 0: as in the
     /// old one.
@@ -40,23 +41,23 @@ pub struct ring_backup_t {
     pub reserved: u32,
 }
 
-/// Copies the node's cluster to `file`, which appears when it is whole. DONE: `data` is the
+/// Backs up the node's cluster to `file`, which appears once it is complete. DONE: `data` is the
 /// summary, a JSON object: cluster, shards, replication, begun_ms, bytes, checksum, partitions,
 /// keys, semaphores, topics, logs, procs.
 pub const RING_BACKUP_TAKE: u32 = 1;
 /// Checks every byte of `file`. DONE: `data` is the summary.
 pub const RING_BACKUP_CHECK: u32 = 2;
-/// Checks `file`, and says what is in it. DONE: `data` is a JSON object: summary, and the arrays
-/// partitions (name, keys, bytes), semaphores (name, permits), topics (name, logs, bytes) and
-/// procs (name, topic).
+/// Checks `file` and lists its contents. DONE: `data` is a JSON object: summary, and the arrays
+/// partitions (name, keys, bytes), semaphores (name, permits), topics (name, logs, bytes) and procs
+/// (name, topic).
 pub const RING_BACKUP_LIST: u32 = 3;
-/// Founds a cluster of one member from `file`, with `data_dir`, `name`, `cluster`, `replication`
-/// and `shards`. Open it with these names and without `members`. DONE: `data` is the summary of
-/// the backup.
+/// Restores `file` as a new cluster of one member, using `data_dir`, `name`, `cluster`,
+/// `replication` and `shards`. Open the member with these names and without `members`. DONE: `data`
+/// is the summary of the backup.
 pub const RING_BACKUP_RESTORE: u32 = 4;
 /// Writes the keys of `source` in `file` into `partition` of the node's cluster, with new
-/// revisions. DONE: `a` is their number. RING_OUTCOME_UNKNOWN: it has ended in the middle, and
-/// some keys may have changed; repeat it with RING_REPLACE.
+/// revisions. DONE: `a` is their number. RING_OUTCOME_UNKNOWN: the job was interrupted, and some
+/// keys may have changed; repeat it with RING_REPLACE.
 pub const RING_BACKUP_RESTORE_PARTITION: u32 = 5;
 /// As RING_BACKUP_RESTORE, from the newest state of each shard in `dirs`, which do not change.
 /// The number of shards stays the same.
@@ -64,9 +65,10 @@ pub const RING_BACKUP_RESTORE_PARTITION: u32 = 5;
 /// missing, dropped). `missing` is "nothing", "last_writes" or "all".
 pub const RING_BACKUP_RECOVER: u32 = 6;
 
-/// RING_BACKUP_RESTORE_PARTITION: the partition may hold keys. Those that the backup lacks go.
+/// RING_BACKUP_RESTORE_PARTITION: allows a non-empty partition. Keys that the backup lacks are
+/// removed.
 pub const RING_REPLACE: u32 = 1;
 
-/// A job has copied or read `a` bytes, which is `b` per cent. It comes ten times a second at most,
-/// and only when the one before was drained. The restore of a partition reads its file twice.
+/// A job has copied or read `a` bytes, which is `b` percent. Emitted at most 10 times per second,
+/// and only after the previous one was drained. The restore of a partition reads its file twice.
 pub const RING_EV_PROGRESS: u32 = 33;

@@ -1,4 +1,4 @@
-//! The layout that ABI 0 has on 64-bit machines; the same numbers stand in `tests/c/layout.c`.
+//! The struct layout of ABI 0 on 64-bit machines. `tests/c/layout.c` has the same numbers.
 
 #![cfg(target_pointer_width = "64")]
 

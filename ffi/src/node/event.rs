@@ -1,4 +1,4 @@
-//! Events: made from what a node tells, and from the ends of operations.
+//! Converts node events and the results of operations to C events.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -28,7 +28,7 @@ use crate::op::topic::answers;
 use crate::op::transaction;
 use crate::queue::Event;
 
-/// The end of an operation that did not succeed.
+/// The DONE of a failed operation.
 pub(crate) fn failed(tag: u64, id: u64, fault: &Fault) -> Event {
     let data = match &fault.text {
         Cow::Borrowed(text) => Bytes::from_static(text.as_bytes()),
@@ -51,7 +51,7 @@ impl Event {
     }
 }
 
-/// The end of an operation that is no scan.
+/// The DONE of an operation other than a scan.
 pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
     let event = Event { tag, id, kind: RING_EV_DONE, ..Event::default() };
     match answer {
@@ -84,7 +84,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             Ok(data) => Event { a: status.member.0, data: data.into(), ..event },
             Err(e) => failed(tag, id, &Fault::new(status::RING_IO, e.to_string())),
         },
-        // What a host may rely on is known where the clock is.
+        // Only code that has the clock can convert `until` to the time left.
         Ok(Reply::Held { token, until }) => Event { a: token.0, b: until.0, ..event },
         Ok(Reply::Semaphore(outcome)) => semaphore::done(event, &outcome),
         Ok(Reply::SemaphoreAnswer(answer)) => semaphore::found(event, &answer),
@@ -108,7 +108,7 @@ pub(crate) fn done(tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
             let fault = Fault::new(status::RING_PANICKED, "a reply of the wrong kind");
             failed(tag, id, &fault)
         }
-        // Told to whoever abandoned a read.
+        // The result of a read that its caller abandoned.
         Err(Error::Failed(Failure::Interrupted)) => {
             let fault = Fault::new(status::RING_CANCELLED, "cancelled; it did not happen");
             failed(tag, id, &fault)
@@ -124,12 +124,12 @@ fn value(event: Event, found: Option<(Bytes, Revision)>) -> Event {
     }
 }
 
-/// How stale a read can be, as the header has it.
+/// Encodes a read's staleness bound for the header.
 pub(crate) fn staleness(age: Option<Duration>) -> u64 {
     age.map_or(u64::MAX, |age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX - 1))
 }
 
-/// What of a node's events a host is told.
+/// Converts a node event; `None` if the host does not receive it.
 pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
     let at = |address: &Option<String>| address.as_deref().map_or_else(Bytes::new, bytes_of);
     let id = |member: &Option<MemberId>| member.map_or(0, |member| member.0);
@@ -196,8 +196,8 @@ pub(crate) fn event_from(event: &NodeEvent) -> Option<Event> {
         NodeEvent::Ring(RingEvent::Steal { from, slots }) => {
             Some(slots_of(RING_EV_STEAL, *from, slots))
         }
-        // Told by RING_OP_TRACK; by ring_node_open(); by what RING_OP_MEMBERS, RING_OP_OWNERS and
-        // RING_OP_REPLICATION say.
+        // The host learns these from RING_OP_TRACK, ring_node_open(), RING_OP_MEMBERS,
+        // RING_OP_OWNERS and RING_OP_REPLICATION.
         NodeEvent::Ring(
             RingEvent::Left { .. } | RingEvent::NextChanged { .. } | RingEvent::Came { .. },
         )
@@ -229,7 +229,7 @@ fn code_of_halt(reason: &Halt) -> ring_status_t {
     }
 }
 
-/// Slots that went or came, and the member at the other end.
+/// The event for slots that moved to or from `member`.
 fn slots_of(kind: u32, member: Option<MemberId>, slots: &[Range<u32>]) -> Event {
     let data = slots.iter().flat_map(|range| [range.start, range.end]).flat_map(u32::to_ne_bytes);
     let data: Vec<u8> = data.collect();

@@ -1,12 +1,12 @@
-//! Where a node logs, for its host: lines to a function of the host's.
+//! Passes a node's log output, line by line, to the host's callback.
 //!
 //! Invariants:
-//! 1. The host's `say` is not called once `free` is, and no call of it is under way then. `free` is called once.
+//! 1. `free` is called once. No call of `write_line` is running then, and none follows.
 //! 2. In a child of fork() neither is called.
-//! 3. No lock is held while one of them runs, and a line that would be said inside of a callback is dropped.
+//! 3. No lock is held while either runs, and a line logged inside a callback is dropped.
 //!
-//! A [`Log`] belongs to the handle of its node, and ends with that, whatever of the node still runs: a thread that hangs on
-//! a disk, a start that nobody waits for any more. Those go on in silence.
+//! A [`Log`] belongs to its node's handle and ends with it, even if parts of the node still run,
+//! such as a thread that hangs on a disk or an abandoned start. Their output is dropped.
 
 use std::fmt::{self, Debug, Write};
 use std::sync::{Arc, Condvar, Mutex, OnceLock};
@@ -24,23 +24,23 @@ use crate::header::types::{
 use crate::sys::guard;
 use crate::sys::sync::{lock, wait};
 
-/// The host's function for lines, each with its level.
+/// The host's callback for a line and its level.
 pub(crate) type LogFn = Box<dyn Fn(i32, &str) + Send + Sync>;
-/// The host's function that is told that there is no more to come.
+/// The host's callback for the end of the log output.
 pub(crate) type Free = Box<dyn FnOnce() + Send>;
 
-/// A node's log. Dropped, it ends.
+/// A node's log output. Dropping it ends the output.
 pub(crate) struct Log {
     host: Arc<Host>,
     free: Option<Free>,
 }
 
-/// The host, as far as it listens.
+/// The host's callbacks and their state.
 struct Host {
     forks: u32,
     write_line: Option<LogFn>,
     calls: Mutex<Calls>,
-    /// No call is under way any more.
+    /// Notified when no call is running.
     quiet: Condvar,
 }
 
@@ -56,7 +56,8 @@ impl Log {
         Self { host: Arc::new(Host { forks: guard::forks(), write_line, calls, quiet }), free }
     }
 
-    /// What the node is to log to: lines up to this level, 0: up to RING_LOG_INFO. None: the host does not listen.
+    /// Returns the node's subscriber for lines up to `level` (0: RING_LOG_INFO), or `None` if the
+    /// host has no callback.
     pub(crate) fn dispatch(&self, level: i32) -> Result<Option<Dispatch>, Fault> {
         let most = match level {
             0 | RING_LOG_INFO => LevelFilter::INFO,
@@ -70,8 +71,9 @@ impl Log {
                 )));
             }
         };
-        // Before the first that listens: while `tracing` knows of one subscriber, a thread that is not its own silences for
-        // ever each line that it reaches first. Libring sees to that as well, but later.
+        // Register a dummy subscriber first. While `tracing` has only one, a thread without it
+        // permanently disables each call site that it reaches first. The runtime does the same, but
+        // later.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         let host = Arc::clone(&self.host);
         // `Dispatch::new` locks the process's list of subscribers.
@@ -114,7 +116,8 @@ impl Host {
         }
     }
 
-    /// Says nothing more; waits for calls under way. The caller is in none: who is has no business with the node.
+    /// Stops the output and waits for running calls. The caller is not inside one, because
+    /// callbacks cannot use the node.
     fn end(&self) {
         let mut calls = lock(&self.calls);
         calls.ended = true;
@@ -124,7 +127,7 @@ impl Host {
     }
 }
 
-/// Makes a line of each event. The library has no spans.
+/// Formats each event as a line. The library has no spans.
 struct Lines {
     host: Arc<Host>,
     most: LevelFilter,
@@ -166,7 +169,7 @@ fn code_of(level: Level) -> i32 {
     }
 }
 
-/// An event in one line: what it says, its fields, where in the library.
+/// Formats an event as one line: its message, its fields, and its location in the library.
 fn line_of(event: &Event<'_>) -> String {
     let place = event.metadata().target();
     let around = place.len() + ELLIPSIS.len_utf8() + " []".len();
@@ -179,10 +182,11 @@ fn line_of(event: &Event<'_>) -> String {
     text
 }
 
-/// A line that is being written: without control characters, which could come from peers, and bounded.
+/// A line under construction. It is bounded, and has no control characters, which could come from
+/// peers.
 struct Line {
     text: String,
-    /// So many bytes it may have, and then an ellipsis.
+    /// The maximum length in bytes, before the ellipsis.
     most: usize,
     is_full: bool,
 }
@@ -215,7 +219,7 @@ impl Write for Line {
     }
 }
 
-/// Writes what an event says. A line that is full takes no more: its end is not written.
+/// Writes an event's message, truncated when the line is full.
 struct Message<'a>(&'a mut Line);
 
 impl Visit for Message<'_> {
@@ -232,7 +236,7 @@ impl Visit for Message<'_> {
     }
 }
 
-/// Writes the rest of an event, likewise.
+/// Writes an event's other fields, truncated in the same way.
 struct Fields<'a>(&'a mut Line);
 
 impl Visit for Fields<'_> {
@@ -245,7 +249,7 @@ impl Visit for Fields<'_> {
 
 const MESSAGE: &str = "message";
 const ELLIPSIS: char = '\u{2026}';
-/// No line is longer.
+/// The maximum length of a line.
 const LINE_BYTES: usize = 4096;
 
 #[cfg(test)]

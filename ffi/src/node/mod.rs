@@ -1,11 +1,11 @@
-//! A node: its life and its operations.
+//! A node's lifecycle and operations.
 //!
 //! Invariants:
 //! 1. Every operation that was accepted ends with exactly one DONE, pushed before it stops counting
 //!    as in flight.
-//! 2. When CLOSED is pushed nothing is in flight, and nothing is accepted any more.
+//! 2. When CLOSED is pushed, no operation is in flight and no more are accepted.
 //!
-//! No lock is held while something is pushed into a queue.
+//! No lock is held while an event is pushed.
 //!
 //! | module | contents |
 //! |---|---|
@@ -52,35 +52,35 @@ use crate::queue::{Event, Queue, User};
 use crate::sys::guard;
 use crate::sys::sync::{lock, wait_until};
 
-/// A node and all that it owes.
+/// A node and its pending operations.
 pub(crate) struct Handle {
     forks: u32,
     pub(crate) node: Node,
     in_flight: AtomicUsize,
     pub(crate) closing: AtomicBool,
-    /// Whoever closes waits no longer for what is in flight.
+    /// Makes the closing thread stop waiting for operations in flight.
     hurry: AtomicBool,
-    /// For who waits for `in_flight` or `hurry`.
+    /// The lock for threads that wait on `in_flight` or `hurry`.
     turn: Mutex<()>,
     changed: Condvar,
     pub(crate) pending: PendingOps,
     pub(crate) jobs: Jobs,
-    /// Told of the node's own events.
+    /// The receiver of the node's own events.
     audience: Option<Arc<Audience>>,
-    /// Of operations that do not say.
+    /// The timeout of operations that set none.
     pub(crate) deadline: Duration,
-    /// Most operations of `own`.
+    /// The maximum number of requests in `own`.
     pub(crate) requests_max: usize,
     pub(crate) tracks_max: usize,
     closer: Mutex<Option<JoinHandle<()>>>,
-    /// Where the threads of this layer log, as the node's do.
+    /// The node's logger, which this layer's threads also use.
     logger: Option<Dispatch>,
 }
 
-/// Where a node's own events go.
+/// The destination of a node's own events.
 struct Audience {
     queue: Arc<Queue>,
-    /// The last event was told: that the node halted.
+    /// The final event, the node's halt, has been emitted.
     is_halt_emitted: AtomicBool,
 }
 
@@ -96,7 +96,7 @@ impl Audience {
 }
 
 impl Handle {
-    /// Opens a node, with the keys of this directory if one is named; blocks until it is up.
+    /// Opens a node, with the keys from a directory if one is given. Blocks until the node is up.
     pub(crate) fn open(
         mut options: Options,
         keys_dir: Option<String>,
@@ -145,14 +145,15 @@ impl Handle {
         }))
     }
 
-    /// The node has ended. Who listens ended with it, perhaps before it heard why.
+    /// Emits the halt of a stopped node. The event listener stopped with the node, possibly before
+    /// it received the cause.
     fn emit_halt(&self) {
         if let (Some(audience), Some(reason)) = (&self.audience, self.node.halt()) {
             audience.emit(&NodeEvent::Halted { reason });
         }
     }
 
-    /// Whether this process made it.
+    /// Fails unless this process created the node.
     pub(crate) fn same_process(&self) -> Result<(), Fault> {
         guard::same_process(self.forks)
     }
@@ -166,7 +167,7 @@ impl Handle {
         begun.map_err(|fault| fault.of(&operation))
     }
 
-    /// Makes an operation and waits for its end. Returns the event, and the failure in it.
+    /// Runs an operation to completion. Returns its event, and its failure if any.
     pub(crate) fn call(self: &Arc<Self>, op: Op<'_>) -> Result<(Event, Option<Fault>), Fault> {
         let (one, operation) = (Arc::new(OneEvent::default()), op.operation());
         self.submit(op, Target::Call(Arc::clone(&one)))?;
@@ -185,7 +186,7 @@ impl Handle {
         Ok((event, fault))
     }
 
-    /// Ends an operation for its submitter.
+    /// Cancels an operation at its submitter's request.
     pub(crate) fn cancel(self: &Arc<Self>, id: u64) -> Result<(), Fault> {
         let found = if id >= PENDING_BIT {
             self.cancel_pending(id)
@@ -195,8 +196,8 @@ impl Handle {
         if found { Ok(()) } else { Err(Fault::invalid("no such operation, or it has ended")) }
     }
 
-    /// Begins to close: refuses what comes, and pushes CLOSED when nothing is in flight any more, or
-    /// when `timeout` has passed.
+    /// Starts closing: refuses new operations, and pushes CLOSED once none is in flight or
+    /// `timeout` has passed.
     pub(crate) fn close(
         self: &Arc<Self>,
         queue: Arc<Queue>,
@@ -227,7 +228,7 @@ impl Handle {
         Ok(())
     }
 
-    /// Stops at once and waits for it. Everything in flight ends.
+    /// Stops the node at once and waits for that. All operations in flight end.
     pub(crate) fn stop(self: Arc<Self>) {
         let mut closer = lock(&self.closer);
         self.closing.store(true, Ordering::SeqCst);
@@ -253,19 +254,19 @@ impl Handle {
                     guard::let_go(panic);
                 }
             }
-            // No thread is left for it: its own threads end, nobody waits for them.
+            // No thread could be started. The node's threads stop without being joined.
             Err(_) => self.node.fail_stop(),
         }
     }
 
-    /// A defect was met in this layer: the node halts, and says so from now on.
+    /// Halts the node for a bug in this layer. Later calls report the bug.
     pub(crate) fn defect(&self, text: &str) {
         self.node.halt_on_defect(text);
         drop(lock(&self.turn)); // the closer is before its look, or waits
         self.changed.notify_all();
     }
 
-    /// Does something on a thread of the node: a panic is a defect.
+    /// Runs `act` on a thread of the node. A panic halts the node.
     pub(crate) fn safely(&self, act: impl FnOnce()) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(act)) {
             let text = guard::panic_text(&*panic);
@@ -274,7 +275,8 @@ impl Handle {
         }
     }
 
-    /// A task of this layer on a node's thread. None: it panicked, which is a defect, and the node halts.
+    /// Wraps a task of this layer for a node's thread. If it panics, the node halts and the result
+    /// is `None`.
     pub(crate) async fn task<T>(handle: Weak<Self>, task: impl Future<Output = T>) -> Option<T> {
         let mut task = Box::pin(task);
         poll_fn(move |cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
@@ -299,7 +301,7 @@ impl Handle {
         });
     }
 
-    /// What `error` is for a host that must know of defects.
+    /// Converts `error` for the host, reporting a bug if one caused it.
     pub(crate) fn fault(&self, error: Error) -> Fault {
         let text = self.node.diagnostics().explain(&error);
         let fault = Fault::new(code_of(&error), text);
@@ -324,7 +326,8 @@ impl Handle {
         if let Some(what) = self.node.defect() {
             return Err(Fault::panicked(what));
         }
-        // Counted first: a closer that has not seen this one is seen here.
+        // Count first: if a concurrent close has missed this operation, the check below sees the
+        // close.
         self.in_flight.fetch_add(1, Ordering::SeqCst);
         if self.closing.load(Ordering::SeqCst) {
             self.end_one();
@@ -407,7 +410,7 @@ impl Handle {
         self.begin_call((tag, partition, timeout), action, sink)
     }
 
-    /// Begins a call of core's.
+    /// Starts a core call.
     pub(crate) fn begin_call(
         self: &Arc<Self>,
         (tag, partition, timeout): (u64, &str, Option<Duration>),
@@ -432,7 +435,7 @@ impl Handle {
         self.submit_action(partition, action, timeout, callback)
     }
 
-    /// Hands a call to the node, and says its id.
+    /// Submits a call to the node and returns its id.
     pub(crate) fn submit_action(
         &self,
         partition: &str,
@@ -448,13 +451,13 @@ impl Handle {
         begun.map(|request| request.0).map_err(|error| self.fault(error))
     }
 
-    /// An operation has ended. Never unwinds: the thread is the node's.
+    /// Completes an operation. Never unwinds, because it runs on the node's thread.
     fn end(&self, tag: u64, request: RequestId, answer: Result<Reply, Error>, sink: &Sink) {
         sink.push(self.event_of(tag, request.0, answer));
         self.end_one();
     }
 
-    /// The end of a call of core's. Never unwinds.
+    /// The DONE of a core call. Never unwinds.
     pub(crate) fn event_of(&self, tag: u64, id: u64, answer: Result<Reply, Error>) -> Event {
         let made = catch_unwind(AssertUnwindSafe(|| self.done(tag, id, answer)));
         made.unwrap_or_else(|panic| self.event_of_panic(tag, id, panic))
@@ -501,7 +504,8 @@ impl Handle {
     fn wait_for_flights(&self, timeout: Option<Duration>) {
         let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let mut turn = lock(&self.turn);
-        // An operation that a panic met may never be counted as ended; all others end with their node.
+        // An operation hit by a panic may never be counted as ended; all others end with their
+        // node.
         let is_awaited = || {
             self.in_flight.load(Ordering::SeqCst) > 0
                 && !self.hurry.load(Ordering::SeqCst)
@@ -516,7 +520,7 @@ impl Handle {
     }
 }
 
-/// Opens a node on this thread. With an audience, its queue can cancel that.
+/// Opens a node on this thread. If there is an `Audience`, its queue can cancel the wait.
 fn wait_until_up(
     options: Options,
     audience: Option<Arc<Audience>>,
@@ -539,7 +543,7 @@ fn wait_until_up(
     block_on(opening, timeout).ok_or_else(late)??.ok_or_else(cancelled)
 }
 
-/// Who will hold something when this has succeeded.
+/// The holder whose lease `action` renews, if any.
 fn holder_of(action: &Action) -> Option<Bytes> {
     if let Action::Semaphore(SemaphoreAction::Renew { holder, .. }) = action {
         Some(holder.clone())
@@ -558,7 +562,7 @@ fn warn_of_unused(options: &Options) {
 }
 
 pub(crate) fn system(error: std::io::Error) -> Fault {
-    Fault::new(status::RING_IO, format!("the system refused what a node needs: {error}"))
+    Fault::new(status::RING_IO, format!("the system refused a resource: {error}"))
 }
 
 /// Starts a thread of this layer.
@@ -573,7 +577,7 @@ fn spawn<T: Send + 'static>(
     }
 }
 
-/// Waits for a future on this thread; none: it took too long, and was dropped.
+/// Blocks this thread on a future. On timeout it drops the future and returns `None`.
 pub(crate) fn block_on<F: Future>(future: F, timeout: Option<Duration>) -> Option<F::Output> {
     #[derive(Default)]
     struct Signal {

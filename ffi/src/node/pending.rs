@@ -1,10 +1,11 @@
-//! What a node owes its host beside core's calls: operations of its own, requests that it handed out, ends of streams.
+//! A node's pending work outside core's calls: this layer's operations, delivered requests, and
+//! stream ends.
 //!
 //! Invariants:
-//! 1. Whoever takes an operation out of `ops` tells its DONE, and nobody else: so each has exactly one.
-//! 2. A request that was handed out is in `sessions` until it is answered, given up or late. Whoever takes it out
-//!    decides which.
-//! 3. When the node has ended, `end_own` has emptied all of it: nothing is told afterwards.
+//! 1. Only the thread that removes an operation from `ops` emits its DONE, so each has exactly one.
+//! 2. A delivered request stays in `sessions` until it is answered, dropped or expired. The thread
+//!    that removes it decides which.
+//! 3. Once the node has stopped, `end_pending` has emptied every table, and no event follows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,10 +30,13 @@ use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Queue, User};
 use crate::sys::sync::lock;
 
-/// Ids from here on are given here; core never makes so many calls. They say what they name, so that one that was
-/// never given, or to something else, is known as such for ever: bits 0 to 6 are 0, or the place of a stream among those
-/// that follow an id; 7 to 13 how many follow it; 14 whether it is that of a request that was handed out; from 15 on
-/// a number that counts up. Of these there are 2^48: as many as a million a second make in nine years.
+/// The first id that this layer assigns; core's call ids never reach it. An id encodes its kind, so
+/// an id that was never assigned, or names another kind, is always recognized:
+///
+/// - Bits 0 to 6: 0, or a stream's index among the streams that follow an id.
+/// - Bits 7 to 13: the number of those streams.
+/// - Bit 14: set for a delivered request.
+/// - Bits 15 and up: a counter. Its 2^48 values last nine years at a million per second.
 pub(crate) const PENDING_BIT: u64 = 1 << 63;
 const INDEX: u64 = 127;
 const COUNT_SHIFT: u32 = 7;
@@ -40,10 +44,10 @@ const SESSION: u64 = 1 << 14;
 const NUMBER_SHIFT: u32 = 15;
 const _: () = assert!(STREAMS_MAX <= 127);
 
-/// All of it, of one node.
+/// The pending work of one node.
 #[derive(Default)]
 pub(crate) struct PendingOps {
-    /// So many numbers were given.
+    /// The counter of assigned ids.
     given: AtomicU64,
     ops: Mutex<Ops>,
     pub(crate) pagers: Mutex<BTreeMap<u64, Arc<Pager>>>,
@@ -51,11 +55,12 @@ pub(crate) struct PendingOps {
     streams: Mutex<BTreeMap<u64, Arc<Stream>>>,
 }
 
-/// Requests that were handed out.
+/// Requests that were delivered to the host.
 #[derive(Default)]
 pub(crate) struct Sessions {
     pub(crate) open: BTreeMap<u64, Arc<Session>>,
-    /// Those whose deadline passed before they were answered, the latest [`LATE_MAX`]: their hosts may answer them still.
+    /// The latest [`LATE_MAX`] requests that expired without a response. The host may still respond
+    /// to them.
     pub(crate) late: BTreeSet<u64>,
 }
 
@@ -72,9 +77,9 @@ impl Sessions {
 #[derive(Default)]
 struct Ops {
     all: BTreeMap<u64, Entry>,
-    /// So many are requests of this node...
+    /// The number of outgoing requests.
     requests: usize,
-    /// ... and so many last until something happens.
+    /// The number of operations that last until an event ends them.
     lasting: usize,
 }
 
@@ -97,24 +102,25 @@ pub(crate) struct Entry {
 }
 
 pub(crate) enum OpKind {
-    /// And whether the streams of its response are taken.
+    /// An outgoing request, and whether it accepts the streams of its response.
     Request(Canceller, bool),
     Handle(Arc<Route>),
     Respond,
-    /// Something short.
+    /// A short task.
     Task {
-        /// It changes something.
+        /// Whether the task changes state.
         changes: bool,
     },
     /// Waits for a permit, a lock or a leadership.
     Hold(Arc<Waiting>),
-    /// Waits for a subscription, or for a claim: then with the call that ends when it is cancelled.
+    /// Waits for a subscription or a claim. For a claim, it holds the call to abandon on
+    /// cancellation.
     Claim(Arc<OnceLock<RequestId>>),
-    /// Dropped, it ends the task.
+    /// Dropping the sender ends the task.
     Track(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
 }
 
-/// What is to be cancelled.
+/// The target of a cancellation.
 enum Found {
     Request(Canceller),
     Handle(Arc<Route>),
@@ -126,17 +132,17 @@ enum Found {
 }
 
 impl PendingOps {
-    /// An operation's id; those of its streams, [`STREAMS_MAX`] at most, follow it.
+    /// Assigns an operation's id. The ids of its streams, at most [`STREAMS_MAX`], follow it.
     pub(crate) fn new_op(&self, streams: usize) -> u64 {
         self.new_ids(0, streams)
     }
 
-    /// The id of a request that is handed out; those of its streams follow it.
+    /// Assigns the id of a delivered request. The ids of its streams follow it.
     pub(crate) fn new_session(&self, streams: usize) -> u64 {
         self.new_ids(SESSION, streams)
     }
 
-    /// The id of a stream that follows nothing.
+    /// Assigns a stream id that follows no other id.
     pub(crate) fn new_stream(&self) -> u64 {
         self.new_ids(0, 1) + 1
     }
@@ -146,12 +152,12 @@ impl PendingOps {
         PENDING_BIT | number << NUMBER_SHIFT | kind | len_u64(streams) << COUNT_SHIFT
     }
 
-    /// Whether an id was given to a request that was handed out.
+    /// Whether an id was assigned to a delivered request.
     pub(crate) fn was_session(&self, id: u64) -> bool {
         self.was_given(id) && id & SESSION != 0 && id & INDEX == 0
     }
 
-    /// Whether an id was given to a stream.
+    /// Whether an id was assigned to a stream.
     fn was_stream(&self, id: u64) -> bool {
         let (index, count) = (id & INDEX, id >> COUNT_SHIFT & INDEX);
         self.was_given(id) && (1..=count).contains(&index)
@@ -162,12 +168,12 @@ impl PendingOps {
             && (id & !PENDING_BIT) >> NUMBER_SHIFT < self.given.load(Ordering::Relaxed)
     }
 
-    /// Whether so many requests of this node have not ended: RING_AGAIN.
+    /// Fails with RING_AGAIN if `most` outgoing requests are in flight.
     pub(crate) fn check_requests(&self, most: usize) -> Result<(), Fault> {
         check_room("the table of requests", lock(&self.ops).requests, most)
     }
 
-    /// Whether too many handlers and tracked keys have not ended: RING_AGAIN.
+    /// Fails with RING_AGAIN if there are too many handlers and tracked keys.
     pub(crate) fn check_lasting(&self, tracks: usize) -> Result<(), Fault> {
         check_room(
             "the table of handlers and tracks",
@@ -184,7 +190,7 @@ impl PendingOps {
         ops.all.insert(id, entry);
     }
 
-    /// Takes an operation out: its end is to be told.
+    /// Removes an operation. The caller must emit its DONE.
     pub(crate) fn take_op(&self, id: u64) -> Option<Entry> {
         let mut ops = lock(&self.ops);
         let entry = ops.all.remove(&id)?;
@@ -227,12 +233,12 @@ impl PendingOps {
 }
 
 impl Handle {
-    /// Ends an operation; false: it has ended before.
+    /// Ends an operation. Returns false if it has already ended.
     pub(crate) fn end_op(&self, id: u64, status: Result<u64, Fault>) -> bool {
         self.end_op_with(id, status.map(|a| (a, Bytes::new())))
     }
 
-    /// As `end_op`, with what the operation found.
+    /// Like `end_op`, with the operation's result data.
     pub(crate) fn end_op_with(&self, id: u64, status: Result<(u64, Bytes), Fault>) -> bool {
         let Some(entry) = self.pending.take_op(id) else { return false };
         let (tag, kind) = (entry.tag, RING_EV_DONE);
@@ -244,7 +250,7 @@ impl Handle {
         true
     }
 
-    /// Tells the end of an operation that was taken out.
+    /// Emits the DONE of a removed operation.
     pub(crate) fn emit_end(&self, sink: &Sink, event: Event) {
         sink.push(event);
         self.end_one();
@@ -255,7 +261,8 @@ impl Handle {
         drop(forgotten); // with no lock held
     }
 
-    /// Cancels an operation of this layer, or gives up a request that was handed out. False: it has ended.
+    /// Cancels an operation of this layer, or drops a delivered request. Returns false if it has
+    /// already ended.
     pub(crate) fn cancel_pending(self: &Arc<Self>, id: u64) -> bool {
         let pager = lock(&self.pending.pagers).get(&id).cloned();
         if let Some(pager) = pager {
@@ -271,7 +278,7 @@ impl Handle {
             OpKind::Claim(call) => Found::Claim(Arc::clone(call)),
         });
         match found {
-            // Its DONE comes when core knows what became of it.
+            // Its DONE follows once core knows the outcome.
             Some(Found::Request(canceller)) => {
                 canceller.cancel();
                 true
@@ -303,7 +310,7 @@ impl Handle {
         }
     }
 
-    /// The node is to end: what lasts until it is cancelled is cancelled.
+    /// Cancels the operations that last until cancelled, because the node is closing.
     pub(crate) fn cancel_lasting(self: &Arc<Self>) {
         self.jobs.cancel_all();
         let lasts = |entry: &Entry| match entry.op_kind {
@@ -320,7 +327,7 @@ impl Handle {
         }
     }
 
-    /// The node has ended: so has everything of it.
+    /// Ends all pending work, after the node has stopped.
     pub(crate) fn end_pending(&self) {
         self.jobs.stop();
         let sessions = std::mem::take(&mut *lock(&self.pending.sessions));
@@ -332,7 +339,7 @@ impl Handle {
         for id in self.pending.ops_that(|_| true) {
             let Some(entry) = self.pending.take_op(id) else { continue };
             let fault = match &entry.op_kind {
-                // Core's thread has ended and said nothing: it may have been handled.
+                // Core's thread stopped without a result, so the request may have been handled.
                 OpKind::Request(..) => {
                     let maybe = libring::RequestFailure::Closed { maybe: true };
                     self.fault(libring::Error::Request(maybe))
@@ -407,18 +414,18 @@ fn check_room(what: &'static str, count: usize, most: usize) -> Result<(), Fault
     Err(libring::Error::from(libring::Refused::Full { what, limit }).into())
 }
 
-/// Handlers and tracked keys of a node, unless `limits.tracks` is higher.
+/// The maximum number of handlers and tracked keys, unless `limits.tracks` is higher.
 const LASTING_MAX: usize = 1 << 16;
-/// So many requests that were late are known as such.
+/// The number of expired requests that are remembered.
 const LATE_MAX: usize = 1 << 16;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Streams, operations and requests are told apart by their ids alone, also long after they ended.
+    /// The id alone distinguishes streams, operations and requests, even long after they ended.
     #[test]
-    fn an_id_says_what_it_was_given_to() {
+    fn an_id_encodes_its_kind() {
         let pending = PendingOps::default();
         let (op, session, alone) =
             (pending.new_op(2), pending.new_session(STREAMS_MAX), pending.new_stream());

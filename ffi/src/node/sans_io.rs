@@ -1,5 +1,5 @@
-//! A member without input and output of its own: the host carries bytes, time and log batches; the
-//! replicated state is in memory, worked on at once.
+//! The sans-IO member. The host supplies bytes and time, and stores WAL batches. The replicated
+//! state is in memory, and store tasks run synchronously.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -38,23 +38,23 @@ use crate::op::topic::{self, Ending, answers};
 use crate::op::{Listed, LocalQuery, Op, There, What, answered};
 use crate::queue::Event;
 
-/// A member and what it asks for.
+/// A member and its pending effects.
 pub(crate) struct Machine {
     node: Node,
-    /// None: a client.
+    /// `None` for a client.
     worker: Option<Worker<MemoryStore>>,
     now: Instant,
     /// Both clocks at the last RING_IN_WALL_CLOCK.
     wall: Now,
     outbox: Outbox,
     desk: Desk,
-    /// Something was told since the last turn.
+    /// There has been an input since the last turn.
     dirty: bool,
     ops: BTreeMap<RequestId, Pending>,
     last_request: u64,
 }
 
-/// Something that the host is asked to do.
+/// An action for the host to carry out.
 #[derive(Default)]
 pub(crate) struct Effect {
     pub(crate) kind: u32,
@@ -64,7 +64,7 @@ pub(crate) struct Effect {
     pub(crate) event: Option<Event>,
 }
 
-/// An operation under way.
+/// An operation in flight.
 struct Pending {
     tag: u64,
     /// The operation's id: that of its first call.
@@ -81,7 +81,7 @@ struct ScanOf {
     timeout: Option<Duration>,
 }
 
-/// Writes down what the node asks of its world.
+/// The node's `World`, which records its outputs as effects.
 #[derive(Default)]
 struct Desk {
     conns: BTreeMap<ConnId, Conn>,
@@ -123,7 +123,7 @@ impl Machine {
         })
     }
 
-    /// Tells the member something.
+    /// Passes an input to the member.
     pub(crate) fn input(
         &mut self,
         now: u64,
@@ -144,7 +144,7 @@ impl Machine {
             }
             RING_IN_BYTES => self.bytes(conn, data),
             RING_IN_DISCONNECTED => {
-                // Unknown: the member has closed it itself.
+                // An unknown connection is one that the member has already closed.
                 if self.desk.conns.remove(&conn).is_some() {
                     self.handle(Input::Disconnected { conn });
                 }
@@ -164,7 +164,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Begins an operation; says its id.
+    /// Starts an operation and returns its id.
     pub(crate) fn submit(&mut self, now: u64, op: Op<'_>) -> Result<u64, Fault> {
         self.advance(now);
         let operation = op.operation();
@@ -177,7 +177,7 @@ impl Machine {
             What::Call(action) => (action, None),
             What::Topic(call) => return self.begin_topic((op.tag, operation), *call, timeout),
             What::Job(_) => {
-                let text = "a sans-IO member reads logs by claims, and lists nothing: open a node";
+                let text = "a sans-IO member only claims records, and lists nothing: open a node";
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
             }
             What::Status(member) => {
@@ -206,7 +206,7 @@ impl Machine {
             | What::Serve
             | What::Track(..) => {
                 let text =
-                    "a sans-IO member neither asks nor handles nor tracks: open a node for that";
+                    "a sans-IO member has no requests, handlers or tracks: open a node for that";
                 return Err(Fault::new(status::RING_UNSUPPORTED, text));
             }
             What::Hold(hold) => {
@@ -251,7 +251,7 @@ impl Machine {
         self.node.wakeup().map(|wakeup| wakeup.at.0)
     }
 
-    /// The next thing to do.
+    /// Returns the next effect.
     pub(crate) fn next(&mut self) -> Option<Effect> {
         while self.desk.effects.is_empty() && self.dirty {
             self.turn();
@@ -259,7 +259,7 @@ impl Machine {
         self.desk.effects.pop_front()
     }
 
-    /// A hash over the whole state and all that was ever asked for.
+    /// A hash of the whole state and all effects so far.
     pub(crate) fn digest(&self) -> u64 {
         let mut hash = self.desk.digest.clone();
         self.node.hash(&mut hash);
@@ -332,7 +332,7 @@ impl Machine {
 
     fn connected(&mut self, conn: ConnId, token: u64) -> Result<(), Fault> {
         if conn.0 == 0 || self.desk.conns.contains_key(&conn) {
-            return Err(Fault::invalid("peer: 0, or a connection of this number stands"));
+            return Err(Fault::invalid("peer: 0, or a connection with this number exists"));
         }
         let dial = match token {
             0 => None,
@@ -345,7 +345,7 @@ impl Machine {
     }
 
     fn bytes(&mut self, conn: ConnId, data: &[u8]) {
-        // What comes on a connection that the member has closed is lost, as on a socket.
+        // Bytes on a connection that the member has closed are dropped, as on a socket.
         if let Some(known) = self.desk.conns.get_mut(&conn) {
             known.decoder.feed(data);
         }
@@ -397,7 +397,7 @@ impl Machine {
     }
 
     fn on_reply(&mut self, request: RequestId, result: Result<Reply, Error>) {
-        // Unknown: a scan's snapshot was let go of.
+        // An unknown request is the release of a scan's snapshot.
         let Some(Pending { tag, id, operation, scan, ending }) = self.ops.remove(&request) else {
             return;
         };
@@ -433,7 +433,7 @@ impl Machine {
                 }
             }
         } else if let Some(close) = scan.pages.close() {
-            // Nobody waits for it: if it fails the snapshot goes when it has idled for long enough.
+            // Best effort: if this fails, the snapshot expires after its idle timeout.
             let _: Result<RequestId, Refused> = self.call(&scan.partition, close, timeout);
         }
     }
@@ -473,7 +473,7 @@ impl Desk {
         }
     }
 
-    /// Closes a connection, after what was sent on it.
+    /// Closes a connection after its pending frames.
     fn drop_conn(&mut self, conn: ConnId) {
         self.send_frames(conn);
         if self.conns.remove(&conn).is_some() {
@@ -501,7 +501,7 @@ impl World for Desk {
             known.decoder.authenticated();
         }
         if known.encoder.push(&message).is_err() {
-            // What is lost in the middle of a connection could not be made good.
+            // A connection cannot recover from a gap in its stream.
             self.drop_conn(conn);
             self.next.push(Input::Disconnected { conn });
         }
@@ -541,7 +541,7 @@ impl World for Desk {
         self.replies.push((request, result.map_err(Error::Failed)));
     }
 
-    /// It asks nothing, and serves nothing: core answers who asks it that there is no route.
+    /// This member neither sends nor handles requests. Core responds that there is no route.
     fn request(&mut self, _effect: ring_core::request::Effect) {}
 
     fn event(&mut self, event: NodeEvent) {
@@ -559,7 +559,7 @@ fn refused(refused: Refused) -> Fault {
     Fault::new(code_of_refused(&refused), refused.to_string())
 }
 
-/// FNV-1a, 64 bits: the same for the same bytes, everywhere.
+/// 64-bit FNV-1a, which gives the same hash on every platform.
 #[derive(Clone)]
 struct Fnv(u64);
 
@@ -581,11 +581,11 @@ impl Hasher for Fnv {
     }
 }
 
-/// Both clocks at a moment, counted on from an earlier one.
+/// Extrapolates both clocks to `instant` from an earlier reading.
 fn clocks(instant: Instant, known: Now) -> Now {
     let passed = instant.0.saturating_sub(known.instant.0) / 1_000_000;
     Now { instant, wall_ms: known.wall_ms.saturating_add(passed) }
 }
 
-/// How long an operation may take that does not say.
+/// The timeout of operations that set none.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Operations: from the header's struct to core's actions.
+//! Converts the header's operations to core's actions.
 //!
 //! | module | contents |
 //! |---|---|
@@ -58,43 +58,43 @@ use crate::header::types::{
 use crate::queue::Event;
 use crate::sys::raw;
 
-/// An operation, read whole: nothing in it points to the host's memory but the partition's name.
+/// A parsed operation. Only the partition's name still points to the host's memory.
 pub(crate) struct Op<'a> {
     pub(crate) tag: u64,
     pub(crate) partition: &'a str,
-    /// None: as the node's options say.
+    /// `None` uses the timeout in the node's options.
     pub(crate) timeout: Option<Duration>,
     pub(crate) what: What,
 }
 
-/// What an operation does.
+/// The kind of an operation, with its arguments.
 pub(crate) enum What {
     Call(Action),
     Topic(Box<topic::Call>),
     Job(Box<topic::jobs::Job>),
-    /// Something to hold.
+    /// Acquires a permit, a lock or a leadership.
     Hold(Box<Hold>),
-    /// For what most wait.
+    /// Lists the semaphores with the most waiters.
     Contended,
-    /// The status of a member; none: of this one.
+    /// The status of a member; `None` is this one.
     Status(Option<MemberId>),
-    /// A member is to leave; none: this one.
+    /// Makes a member leave; `None` is this one.
     Leave {
         member: Option<MemberId>,
-        /// Also where too many others are away.
+        /// Leave even if too many other members are down.
         force: bool,
     },
     Pages(Paging),
-    /// Answered at once.
+    /// A query that completes immediately.
     Ask(LocalQuery),
     Request(Box<Ask>),
     Respond(Box<Reply>),
     Handle(HandlerSpec),
     Track(Bytes, Awaited),
-    /// An address more to dial.
+    /// An additional address to dial.
     Join(String),
     Metrics,
-    /// All handlers are there.
+    /// All handlers are registered.
     Serve,
     #[cfg(feature = "test-ops")]
     Echo(Bytes),
@@ -107,7 +107,8 @@ pub(crate) enum What {
 }
 
 impl What {
-    /// Whether it gives its host something that must be taken back when the queue is freed.
+    /// Whether the operation gives the host a resource that must be reclaimed when the queue is
+    /// freed.
     pub(crate) fn outlives_its_submission(&self) -> bool {
         match self {
             Self::Pages(_) | Self::Request(_) | Self::Respond(_) => true,
@@ -121,7 +122,7 @@ impl What {
     }
 }
 
-/// What a node knows by itself.
+/// A query that a node answers from its local state.
 pub(crate) enum LocalQuery {
     Owners { key: Bytes, count: usize },
     SlotOwners { slot: u16, count: usize },
@@ -129,7 +130,7 @@ pub(crate) enum LocalQuery {
     ClusterId,
 }
 
-/// The answer to a question: who is in line for a key, or who is registered.
+/// The DONE of a local query, such as for a key's owners or the registered members.
 pub(crate) fn answered(
     tag: u64,
     query: &LocalQuery,
@@ -161,14 +162,14 @@ pub(crate) fn answered(
     }
 }
 
-/// Who is there.
+/// The members and clients that a node knows.
 pub(crate) struct There {
     pub(crate) members: Vec<Listed>,
-    /// Those that are connected to this node.
+    /// The clients that are connected to this node.
     pub(crate) clients: Vec<MemberId>,
 }
 
-/// A registered member, and what is thought of it.
+/// A registered member and its state.
 pub(crate) struct Listed {
     pub(crate) id: MemberId,
     pub(crate) name: String,
@@ -248,7 +249,7 @@ impl Op<'_> {
     /// Reads an operation.
     ///
     /// # Safety
-    /// As ring_submit() says of its `op`.
+    /// `op` meets the requirements of ring_submit().
     pub(crate) unsafe fn read<'a>(op: *const ring_op_t) -> Result<Op<'a>, Fault> {
         // SAFETY: the caller's.
         let op = unsafe { raw::read(op, "ring_op_t")? };
@@ -281,19 +282,19 @@ impl Op<'_> {
         let what = unsafe { read_what(&op)? };
         let mut timeout = nanos(op.timeout_ns);
         if let What::Pages(Paging::Watch(_) | Paging::Election(_)) = &what {
-            // An answer that says nothing takes half as long.
+            // An empty response takes half this time.
             timeout = timeout.map(|timeout| timeout.max(WATCH_PAGE_MIN));
         }
         Ok(Op { tag: op.tag, partition, timeout, what })
     }
 }
 
-/// A member of the header; 0 is none.
+/// Decodes a member id from the header; 0 is `None`.
 fn member(id: u64) -> Option<MemberId> {
     Some(MemberId(id)).filter(|member| member.0 != 0)
 }
 
-/// A time of the header; none when it is not positive.
+/// Decodes a duration from the header; `None` unless it is positive.
 pub(crate) fn nanos(ns: i64) -> Option<Duration> {
     u64::try_from(ns).ok().filter(|ns| *ns > 0).map(Duration::from_nanos)
 }
@@ -384,7 +385,7 @@ unsafe fn read_what(op: &ring_op_t) -> Result<What, Fault> {
     Ok(What::Call(call))
 }
 
-/// A key that lives for ever, for a while, or as long as the node.
+/// Builds the put of a permanent key, a key with a TTL, or an ephemeral key.
 fn put(op: &ring_op_t, key: Bytes, value: Bytes) -> Result<Action, Fault> {
     let life = match (op.more_flags & RING_WHILE_UP != 0, nanos(op.lease_ns)) {
         (false, None) => return Ok(Action::Put { key, value }),
@@ -415,7 +416,7 @@ unsafe fn read_query(op: &ring_op_t) -> Result<LocalQuery, Fault> {
     })
 }
 
-/// An operation of this layer, not of core.
+/// Reads an operation that this layer implements, rather than core.
 ///
 /// # Safety
 /// As for [`read_what`].
@@ -525,7 +526,7 @@ pub(crate) fn range(flags: u16, key: Bytes, value: Bytes) -> Result<(Bytes, Opti
         return Ok((key, Some(value).filter(|to| !to.is_empty())));
     }
     if !value.is_empty() {
-        return Err(Fault::invalid("`value` is no end of a range with RING_PREFIX"));
+        return Err(Fault::invalid("`value` cannot end a range with RING_PREFIX"));
     }
     let to = Range::after_prefix(&key);
     Ok((key, to))
@@ -549,7 +550,7 @@ unsafe fn read_request(op: &ring_op_t) -> Result<Ask, Fault> {
 }
 
 /// # Safety
-/// As for [`read_ask`].
+/// As for [`read_request`].
 unsafe fn read_reply(op: &ring_op_t) -> Result<Reply, Fault> {
     let result = if op.flags & RING_ERROR == 0 {
         // SAFETY: the caller's.
@@ -569,7 +570,7 @@ unsafe fn read_reply(op: &ring_op_t) -> Result<Reply, Fault> {
 }
 
 /// # Safety
-/// As for [`read_ask`].
+/// As for [`read_request`].
 unsafe fn read_handler_spec(op: &ring_op_t) -> Result<HandlerSpec, Fault> {
     // SAFETY: the caller's.
     let route = unsafe { raw::text(op.route, "route")? };
@@ -585,7 +586,7 @@ unsafe fn read_handler_spec(op: &ring_op_t) -> Result<HandlerSpec, Fault> {
 }
 
 /// # Safety
-/// As for [`read_ask`].
+/// As for [`read_request`].
 unsafe fn read_parts(op: &ring_op_t) -> Result<Parts, Fault> {
     // SAFETY: the caller's.
     let (body, headers, streams) = unsafe {
@@ -621,16 +622,16 @@ unsafe fn read_parts(op: &ring_op_t) -> Result<Parts, Fault> {
     })
 }
 
-/// More changes are refused by every configuration.
+/// An upper bound on the changes that any configuration accepts.
 const CHANGES_MAX: usize = 1 << 20;
 const BOTH: u32 = RING_UP | RING_DOWN;
-/// Codes of errors from here on are the library's.
+/// The first error code that is reserved for the library.
 const CODES: u32 = 0xFFFF_FFF0;
-/// Requests that may wait in a queue if the host does not say...
+/// The default number of a handler's requests that may wait in a queue.
 const PLACES: usize = 1024;
-/// ... and at most.
+/// The maximum of that number.
 const PLACES_MAX: usize = 1 << 20;
-/// Twice the time after which a watch is answered although nothing has changed.
+/// Twice the time after which a watch gets a response although nothing has changed.
 const WATCH_PAGE_MIN: Duration = WATCH_WAIT.saturating_mul(2);
 const _: () = assert!(
     HandlerError::TOO_LARGE == RING_CODE_TOO_LARGE

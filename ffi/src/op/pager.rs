@@ -1,4 +1,4 @@
-//! Scans and watches under way: their pages are asked for one by one, each when the one before was drained.
+//! Running scans and watches. Each page is requested once the previous one has been drained.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
@@ -16,9 +16,9 @@ use crate::queue::sink::Sink;
 use crate::queue::{Added, Event, Queue, Taken};
 use crate::sys::sync::lock;
 
-/// A scan or a watch under way.
+/// A running scan or watch.
 pub(crate) struct Pager {
-    /// Weak: it lies in queues, which may outlive the node.
+    /// Weak, because queues hold the pager and may outlive the node.
     handle: Weak<Handle>,
     pub(crate) queue: Arc<Queue>,
     tag: u64,
@@ -51,7 +51,7 @@ impl Pager {
         });
         lock(&handle.pending.pagers).insert(id, Arc::clone(&pager));
         let begun = pager.ask(handle).map_err(|error| handle.fault(error));
-        // Unless it was cancelled meanwhile: then its end is told, and it did begin.
+        // If it was cancelled meanwhile, its DONE has been emitted, so it counts as started.
         if let Err(fault) = begun
             && lock(&pager.pages).take().is_some()
         {
@@ -79,7 +79,7 @@ impl Pager {
         handle.node.submit(&self.partition, action, Some(timeout), callback).map(drop)
     }
 
-    /// A page could not be fetched: asks again after a pause, or ends the operation.
+    /// Handles a failed page: retries after a pause, or ends the operation.
     fn on_error(self: &Arc<Self>, handle: &Arc<Handle>, error: Error) {
         let can_resume = lock(&self.pages).as_ref().is_some_and(Paging::can_resume);
         if can_resume && self.timeout.is_none() && handle.node.diagnostics().is_transient(&error) {
@@ -97,7 +97,7 @@ impl Pager {
         }
     }
 
-    /// Never unwinds: the thread is the node's.
+    /// Never unwinds, because it runs on the node's thread.
     fn on_answer(self: &Arc<Self>, handle: &Arc<Handle>, answer: Result<Reply, Error>) {
         let work = || match answer {
             Err(error) if error != Error::Failed(libring::Failure::Interrupted) => {
@@ -118,7 +118,7 @@ impl Pager {
         let mut state = lock(&self.pages);
         let Some(pages) = state.as_mut() else {
             drop(state);
-            // Cancelled meanwhile: what it opened is closed.
+            // The operation was cancelled meanwhile: close the cursor that it opened.
             if let Ok(Reply::Page { cursor: Some(cursor), .. }) = answer {
                 self.let_go(handle, Action::ScanClose { cursor });
             }
@@ -133,7 +133,7 @@ impl Pager {
             };
             let follower: Arc<dyn Taken> = Arc::<Self>::clone(self);
             last.then = Some(follower);
-            // Under the lock: who cancels meanwhile must come behind these.
+            // Under the lock, so that the DONE of a concurrent cancellation follows these events.
             let added = self.queue.add(events);
             drop(state);
             self.queue.announce(added);
@@ -153,7 +153,7 @@ impl Pager {
         self.forget(handle);
     }
 
-    /// True: this call ended it.
+    /// Returns true if this call ended the operation.
     pub(crate) fn cancel(&self, handle: &Handle) -> bool {
         let Some(mut pages) = lock(&self.pages).take() else {
             return false;
@@ -178,7 +178,7 @@ impl Pager {
     }
 
     fn let_go(&self, handle: &Handle, close: Action) {
-        // Nobody waits for it: if it fails the snapshot goes when it has idled for long enough.
+        // Best effort: if this fails, the snapshot expires after its idle timeout.
         let _: Result<RequestId, Error> =
             handle.node.submit(&self.partition, close, self.timeout, |_, _| {});
     }

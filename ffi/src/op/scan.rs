@@ -1,4 +1,4 @@
-//! The pages of a scan and of a watch: what to ask for next, and what came.
+//! Pagination of scans and watches: the next query, and the handling of each page.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::header::types::{
 use crate::node::event::{failed, staleness};
 use crate::queue::Event;
 
-/// Where something stands that is told page by page.
+/// The position of a paginated operation.
 #[derive(Clone, Debug)]
 pub(crate) enum Paging {
     Scan(Pages),
@@ -28,7 +28,7 @@ pub(crate) enum Paging {
 }
 
 impl Paging {
-    /// Asks for the next page.
+    /// The action that requests the next page.
     pub(crate) fn ask(&self) -> Action {
         match self {
             Self::Scan(pages) => pages.ask(),
@@ -48,8 +48,8 @@ impl Paging {
         })
     }
 
-    /// Whether it can ask again after an outage without a gap. A watch "from now on" cannot until
-    /// it knows its first revision, and a scan loses its snapshot.
+    /// Whether the operation can resume after an outage without a gap. A watch "from now on" cannot
+    /// until it knows its first revision, and a scan loses its snapshot.
     pub(crate) fn can_resume(&self) -> bool {
         match self {
             Self::Scan(_) => false,
@@ -58,7 +58,7 @@ impl Paging {
         }
     }
 
-    /// Lets go of what it holds elsewhere, if it does.
+    /// The action that releases the operation's remote state, if it has any.
     pub(crate) fn close(&mut self) -> Option<Action> {
         match self {
             Self::Scan(pages) => pages.close(),
@@ -66,7 +66,7 @@ impl Paging {
         }
     }
 
-    /// Takes a page: it becomes events in `out`, and DONE if it was the last. False: it was.
+    /// Converts a page to events in `out`. After the last page it adds DONE and returns false.
     pub(crate) fn on_answer(
         &mut self,
         tag: u64,
@@ -81,7 +81,7 @@ impl Paging {
         }
     }
 
-    /// Its DONE, made for another reason than a page, with what is said of each end.
+    /// Completes a DONE that no page caused. For a watch, it adds the revision to resume after.
     pub(crate) fn ended(&self, event: Event) -> Event {
         match self {
             Self::Scan(_) | Self::Election(_) => event,
@@ -90,14 +90,14 @@ impl Paging {
     }
 }
 
-/// Where a watch stands.
+/// The position of a watch.
 #[derive(Clone, Debug)]
 pub(crate) struct Changes {
     from: Bytes,
     to: Option<Bytes>,
-    /// Everything up to here was told; none: it begins with the present.
+    /// The revision up to which changes have been reported; `None` starts at the current one.
     after: Option<Revision>,
-    /// The host knows that it stands.
+    /// Whether RING_EV_WATCHING has been emitted.
     stands: bool,
 }
 
@@ -161,7 +161,7 @@ impl Changes {
     }
 }
 
-/// A key and its value, one behind the other.
+/// Concatenates a key and its value.
 fn joined(key: &[u8], value: &[u8]) -> Bytes {
     let mut data = BytesMut::with_capacity(key.len() + value.len());
     data.put_slice(key);
@@ -169,13 +169,13 @@ fn joined(key: &[u8], value: &[u8]) -> Bytes {
     data.freeze()
 }
 
-/// Where a scan stands.
+/// The position of a scan.
 #[derive(Clone, Debug)]
 pub(crate) struct Pages {
     pub(crate) from: Bytes,
     pub(crate) to: Option<Bytes>,
     pub(crate) reverse: bool,
-    /// Most keys; none: all.
+    /// The maximum number of keys; `None` for all.
     pub(crate) limit: Option<u64>,
     pub(crate) consistency: Consistency,
     seen: u64,
@@ -207,7 +207,7 @@ impl Pages {
         }
     }
 
-    /// Asks for the next page.
+    /// The action that requests the next page.
     pub(crate) fn ask(&self) -> Action {
         let left = self.limit.map_or(PAGE_KEYS, |limit| limit.saturating_sub(self.seen));
         let limit = u32::try_from(left.min(PAGE_KEYS)).unwrap_or(u32::MAX);
@@ -223,12 +223,12 @@ impl Pages {
         }
     }
 
-    /// Lets go of the snapshot, if there is one.
+    /// The action that releases the snapshot, if there is one.
     pub(crate) fn close(&mut self) -> Option<Action> {
         self.cursor.take().map(|cursor| Action::ScanClose { cursor })
     }
 
-    /// Takes a page: its keys become events in `out`, and DONE if it was the last. False: it was.
+    /// Converts a page to events in `out`. After the last page it adds DONE and returns false.
     pub(crate) fn on_answer(
         &mut self,
         tag: u64,
@@ -238,7 +238,7 @@ impl Pages {
     ) -> bool {
         let (page, cursor) = match answer {
             Ok(Reply::Page { page, cursor, age }) => {
-                // Of a scan that begins again the last word counts.
+                // If a scan restarts, its last staleness event applies.
                 if self.cursor.is_none() && self.consistency == Consistency::Local {
                     let a = staleness(age);
                     out.push(Event { tag, id, kind: RING_EV_STALENESS, a, ..Event::default() });
@@ -284,7 +284,7 @@ impl Pages {
         more
     }
 
-    /// A scan of which nothing was seen begins again, a few times.
+    /// Whether to restart. A scan that has delivered no key restarts a limited number of times.
     fn restarts(&mut self) -> bool {
         self.restarts += 1;
         let again = self.last.is_none() && self.restarts <= RESTARTS;
@@ -294,7 +294,7 @@ impl Pages {
         again
     }
 
-    /// Where to scan again from; in reverse: to.
+    /// The key from which to resume; for a reverse scan, the end key.
     fn resume(&self) -> Bytes {
         match &self.last {
             None => Bytes::new(),
@@ -309,10 +309,10 @@ impl Pages {
     }
 }
 
-/// Most keys on a page; a page has 1 MiB at most too.
+/// The maximum number of keys in a page. A page is also limited to 1 MiB.
 const PAGE_KEYS: u64 = 1024;
 const RESTARTS: u32 = 3;
-/// Most changes on a page; a page has 1 MiB at most too.
+/// The maximum number of changes in a page. A page is also limited to 1 MiB.
 const PAGE_CHANGES: u32 = 1024;
 
 #[cfg(test)]

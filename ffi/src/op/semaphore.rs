@@ -1,4 +1,4 @@
-//! Semaphores, locks and elections: operations read, answers told.
+//! Semaphores, locks and elections: parses their operations and converts their results to events.
 
 #![expect(unsafe_code, reason = "views of the host")]
 
@@ -28,28 +28,28 @@ use crate::queue::Event;
 use crate::queue::sink::Sink;
 use crate::sys::raw;
 
-/// What a host wants to hold.
+/// A host's request to acquire a lease.
 pub(crate) struct Hold {
-    /// Empty: the library draws one.
+    /// If empty, the library generates a name.
     pub(crate) holder: Bytes,
     pub(crate) want: Want,
     pub(crate) lease: Duration,
-    /// None: as long as the operation may take.
+    /// `None` waits for the operation's timeout.
     pub(crate) wait: Option<Duration>,
     pub(crate) keep: bool,
     pub(crate) value: Bytes,
 }
 
 impl Hold {
-    /// For who draws no names.
+    /// Requires a holder name, for callers that cannot generate one.
     pub(crate) fn named(self) -> Result<Self, Fault> {
         match self.holder.is_empty() {
-            true => Err(Fault::invalid("key: a sans-IO member draws no names for holders")),
+            true => Err(Fault::invalid("key: a sans-IO member does not generate holder names")),
             false => Ok(self),
         }
     }
 
-    /// What core is asked, for a holder that has a name, and how long that may take.
+    /// The core action for a named holder, and its timeout.
     pub(crate) fn ask(self, timeout: Option<Duration>, deadline: Duration) -> (Action, Duration) {
         let Self { holder, want, lease, wait, keep, value } = self;
         let time_limit = if want == Want::Lead { A_YEAR } else { deadline };
@@ -103,7 +103,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     Ok(What::Call(Action::Semaphore(action)))
 }
 
-/// The end of such an operation.
+/// The DONE of such an operation.
 pub(crate) fn done(event: Event, outcome: &SemaphoreOutcome) -> Event {
     let error = match *outcome {
         SemaphoreOutcome::Created | SemaphoreOutcome::Released | SemaphoreOutcome::Destroyed => {
@@ -130,7 +130,7 @@ pub(crate) fn done(event: Event, outcome: &SemaphoreOutcome) -> Event {
     failed(event.tag, event.id, &Error::from(error).into())
 }
 
-/// What a question found.
+/// The DONE of a query.
 pub(crate) fn found(event: Event, answer: &SemaphoreAnswer) -> Event {
     match answer {
         SemaphoreAnswer::Info(Some(info)) => {
@@ -150,7 +150,7 @@ pub(crate) fn found(event: Event, answer: &SemaphoreAnswer) -> Event {
     }
 }
 
-/// An acquire under way.
+/// An acquire in flight.
 #[derive(Default)]
 pub(crate) struct Waiting {
     request: OnceLock<RequestId>,
@@ -158,7 +158,7 @@ pub(crate) struct Waiting {
 }
 
 impl Handle {
-    /// Takes a place at a semaphore, a lock or an election.
+    /// Joins the queue of a semaphore, a lock or an election.
     pub(crate) fn begin_hold(
         self: &Arc<Self>,
         (tag, name, timeout): (u64, &str, Option<Duration>),
@@ -190,9 +190,10 @@ impl Handle {
         Ok(id)
     }
 
-    /// It has its turn, or never will. Never unwinds: the thread is the node's.
+    /// Completes an acquire, granted or failed. Never unwinds, because it runs on the node's
+    /// thread.
     fn on_turn(&self, (tag, id): (u64, u64), holder: Bytes, answer: Result<Reply, Error>) {
-        let Some(entry) = self.pending.take_op(id) else { return }; // given up, and what it got, too
+        let Some(entry) = self.pending.take_op(id) else { return }; // cancelled; any grant is released
         let event = match answer {
             Ok(Reply::Held { token, until }) => {
                 let left = self.node.note_held(holder.clone(), token, until);
@@ -204,17 +205,17 @@ impl Handle {
         self.emit_end(&entry.sink, event);
     }
 
-    /// Nobody waits for it any more: gives up its place, or what it has got since.
+    /// Cancels an acquire: removes the waiter, or releases a lease granted since.
     pub(crate) fn abandon(&self, waiting: &Waiting) {
-        // Both sides change the flag, so that at least one sees what the other has done.
+        // Both sides swap the flag, so that at least one sees the other's change.
         waiting.is_cancelled.swap(true, Ordering::SeqCst);
         let Some(&request) = waiting.request.get() else { return };
         let cancel = Action::Semaphore(SemaphoreAction::Cancel(request));
-        // A node that has ended has given it back.
+        // A node that has stopped has already released it.
         let _: Result<_, Error> = self.node.submit("", cancel, None, |_, _| ());
     }
 
-    /// Asks for what most wait.
+    /// Queries the semaphores with the most waiters.
     pub(crate) fn begin_contended(
         self: &Arc<Self>,
         about: (u64, Option<Duration>),
@@ -256,10 +257,10 @@ fn json_of(info: &SemaphoreInfo) -> Value {
     })
 }
 
-/// Follows who leads.
+/// An observer of an election's leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Following {
-    /// What the host was told last.
+    /// The token last reported to the host.
     known: Option<Option<Token>>,
 }
 
@@ -268,7 +269,7 @@ impl Following {
         Action::Semaphore(SemaphoreAction::Leader { known: self.known })
     }
 
-    /// False: it has ended.
+    /// Returns false if the operation has ended.
     pub(crate) fn on_answer(
         &mut self,
         tag: u64,
@@ -303,7 +304,7 @@ impl Following {
     }
 }
 
-/// How long a lease lasts when nothing else is said.
+/// The default duration of a lease.
 const LEASE: Duration = Duration::from_secs(10);
-/// How long one stands for election who does not say it.
+/// How long a candidate campaigns without a timeout.
 const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -1,4 +1,4 @@
-//! Transactions: the steps that a host hands over, and the step that a conflict names.
+//! Transactions: parses the host's steps, and reports the step of a conflict.
 
 #![expect(unsafe_code, reason = "views of the host")]
 
@@ -39,13 +39,13 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
     Ok(What::Topic(Box::new(Call::transaction(ops, Ending::Steps(logs, places)))))
 }
 
-/// The end of a transaction with a condition that does not hold.
+/// The DONE of a transaction whose condition failed.
 pub(crate) fn conflict(tag: u64, id: u64, conflict: Box<Conflict>) -> Event {
     let a = conflict.op.into();
     Event { a, ..failed(tag, id, &Error::Conflict(conflict).into()) }
 }
 
-/// None: it is a log, which has gone to `logs`.
+/// Reads one step. Returns `None` for a record, which it adds to `logs`.
 ///
 /// # Safety
 /// Every view in `step` is as [`raw::bytes`] asks.

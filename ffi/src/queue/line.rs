@@ -1,7 +1,8 @@
-//! The requests that wait for a place in a queue, in the order of their arrival.
+//! Requests that wait for room in a queue, in arrival order.
 //!
-//! Each handler has a number of places. A request that finds none holds up the later requests of
-//! all handlers of its queue, so that the host gets them in order. The next drain frees places.
+//! Each handler has a fixed number of places in its queue. A request that finds none blocks the
+//! later requests of all handlers of that queue, so that the host gets them in order. The next
+//! drain frees places.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -10,20 +11,20 @@ use super::{Added, Queue};
 use crate::op::request::handler::Session;
 use crate::sys::sync::lock;
 
-/// The line of one queue. Core bounds the requests in it that have not ended.
+/// The waiting requests of one queue. Core bounds the number of them that have not ended.
 #[derive(Default)]
 pub(crate) struct Line(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
     sessions: VecDeque<Arc<Session>>,
-    /// How many were left when the ended ones were last removed.
+    /// The number of requests left after ended ones were last removed.
     kept: usize,
     is_closed: bool,
 }
 
 impl Line {
-    /// Adds a request, and admits what has a place. [`Queue::announce`] must follow.
+    /// Adds a request, and admits those that have a place. [`Queue::announce`] must follow.
     pub(crate) fn push(&self, session: Arc<Session>, queue: &Queue) -> Added {
         let mut waiting = lock(&self.0);
         if waiting.is_closed {
@@ -37,12 +38,12 @@ impl Line {
         waiting.admit(queue)
     }
 
-    /// Admits what has a place now. [`Queue::announce`] must follow.
+    /// Admits the requests that now have a place. [`Queue::announce`] must follow.
     pub(crate) fn admit(&self, queue: &Queue) -> Added {
         lock(&self.0).admit(queue)
     }
 
-    /// Forgets all requests and refuses later ones: the queue is freed.
+    /// Drops all requests and refuses later ones, because the queue is freed.
     pub(crate) fn close(&self) {
         let closed = Waiting { is_closed: true, ..Waiting::default() };
         let before = std::mem::replace(&mut *lock(&self.0), closed);
@@ -65,5 +66,5 @@ impl Waiting {
     }
 }
 
-/// Ended requests that may stay in a short line.
+/// The number of ended requests that a short line may keep.
 const ENDED_SPARE: usize = 64;

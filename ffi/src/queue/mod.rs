@@ -1,11 +1,10 @@
 //! A completion queue: filled by many threads, drained by one at a time.
 //!
 //! Invariants:
-//! 1. `signalled` is true from the moment in which an event waits until a drain has found both halves
-//!    empty; the descriptor is set after it becomes true and cleared only with it, under the lock. So
-//!    a descriptor that is not readable means that no event waits, and at worst one is readable for
-//!    nothing.
-//! 2. After `free` the host's `wake` is not called, and no call of it is under way.
+//! 1. `signalled` is true from when an event is queued until a drain finds both halves empty. The
+//!    descriptor is set after the flag, and cleared only together with it, under the lock. An
+//!    unreadable descriptor therefore means an empty queue; at worst there is a spurious wakeup.
+//! 2. After `free`, no call of the host's `wake` is running, and none follows.
 //!
 //! No lock is held while the host's `wake` runs.
 //!
@@ -35,7 +34,7 @@ use crate::sys::guard;
 use crate::sys::sync::{lock, wait, wait_until};
 use crate::sys::wake::WakeFd;
 
-/// What happened.
+/// A queued event.
 #[derive(Default)]
 pub(crate) struct Event {
     pub(crate) tag: u64,
@@ -45,35 +44,37 @@ pub(crate) struct Event {
     pub(crate) a: u64,
     pub(crate) b: u64,
     pub(crate) data: Bytes,
-    /// Makes the rest of the event when the host takes it.
+    /// Completes the event when the host drains it.
     pub(crate) source: Option<Arc<dyn Source>>,
-    /// Told when the host takes this event.
+    /// Notified when the host drains this event.
     pub(crate) then: Option<Arc<dyn Taken>>,
 }
 
-/// Knows what an event says only when the host takes it. The drainer's half is locked: nothing may be pushed here.
+/// Supplies an event's content when the host drains it. The drainer's half is locked, so
+/// implementations must not push events.
 pub(crate) trait Source: Send + Sync {
-    /// Completes the event, which the host may then take, or not yet. False: there is nothing to tell any more, and the
-    /// event goes.
+    /// Completes the event, which the host may take now or in a later drain. Returns false if the
+    /// event is obsolete and must be dropped.
     fn fill(&self, event: &mut Event) -> bool;
 
-    /// The host has taken it.
+    /// Called when the host has taken the event.
     fn on_shown(&self);
 }
 
-/// Has given its host something in a queue that it must take back when the queue is freed.
+/// An owner of resources that were passed to the host through a queue, and must be reclaimed when
+/// the queue is freed.
 pub(crate) trait User: Send + Sync {
-    /// Nothing of this queue will be drained any more. No lock is held.
+    /// Called when the queue will never be drained again. No lock is held.
     fn on_queue_freed(self: Arc<Self>, queue: &Queue);
 }
 
 /// Waits for an event to be taken out of its queue.
 pub(crate) trait Taken: Send + Sync {
-    /// It was. No lock is held.
+    /// Called when the event has been taken. No lock is held.
     fn on_taken(self: Arc<Self>);
 }
 
-/// The host's function that is called when events begin to wait.
+/// The host's callback for a queue that becomes non-empty.
 pub(crate) type Wake = Box<dyn Fn() + Send + Sync>;
 
 pub(crate) struct Queue {
@@ -81,11 +82,11 @@ pub(crate) struct Queue {
     fd: WakeFd,
     wake: Option<Wake>,
     incoming: Mutex<Incoming>,
-    /// Something for a thread that waits.
+    /// Notifies waiting threads.
     changed: Condvar,
-    /// The drainer's half; whoever finds it locked is a second drainer.
+    /// The drainer's half. A thread that finds it locked is a second drainer.
     ready: Mutex<VecDeque<Event>>,
-    /// Who is to know when it is freed.
+    /// The users to notify when the queue is freed.
     users: Mutex<Vec<Weak<dyn User>>>,
     pub(crate) line: Line,
     pub(crate) jobs: Jobs,
@@ -100,30 +101,30 @@ struct Incoming {
     /// `wakeup` was called.
     woken: bool,
     waiting: usize,
-    /// Calls of `wake` under way.
+    /// The number of running calls of `wake`.
     waking: usize,
     freed: bool,
 }
 
-/// What adding events came to.
+/// The result of adding events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Added {
-    /// Nobody will ever drain them: they are gone.
+    /// The queue is freed, so the events were dropped.
     Dropped,
-    /// Others waited already.
+    /// Other events were already queued.
     Quietly,
-    /// They are the first that wait.
+    /// The queue was empty.
     First {
         /// A thread waits for them.
         waiting: bool,
     },
 }
 
-/// How a drain takes an event.
+/// The result of offering an event to a drain.
 pub(crate) enum Take {
     Took,
-    /// No room: it stays.
+    /// There is no room; the event stays queued.
     Full,
 }
 
@@ -143,7 +144,7 @@ impl Queue {
         })
     }
 
-    /// `user` is told when the queue is freed, once, however often it says so.
+    /// Registers `user` to be notified when the queue is freed: once, however often it registers.
     pub(crate) fn join(&self, user: &Weak<dyn User>) {
         let mut users = lock(&self.users);
         if users.iter().any(|known| known.ptr_eq(user)) {
@@ -153,7 +154,7 @@ impl Queue {
         users.push(Weak::clone(user));
     }
 
-    /// Whether this process made it.
+    /// Fails unless this process created the queue.
     pub(crate) fn same_process(&self) -> Result<(), Fault> {
         guard::same_process(self.forks)
     }
@@ -162,7 +163,7 @@ impl Queue {
         self.fd.raw()
     }
 
-    /// Adds an event; drops it when nobody will ever drain it.
+    /// Adds an event, or drops it if the queue is freed.
     pub(crate) fn push(&self, event: Event) {
         self.push_all([event]);
     }
@@ -172,7 +173,8 @@ impl Queue {
         self.announce(self.add(events));
     }
 
-    /// Adds events and calls nobody, so that the caller may hold a lock; `announce` is to follow.
+    /// Adds events without invoking callbacks, so the caller may hold a lock. `announce` must
+    /// follow.
     pub(crate) fn add(&self, events: impl IntoIterator<Item = Event>) -> Added {
         let mut incoming = self.lock();
         if incoming.freed {
@@ -187,7 +189,7 @@ impl Queue {
         Added::First { waiting: incoming.waiting > 0 }
     }
 
-    /// Wakes whoever is to be woken. No lock may be held: the host is called.
+    /// Wakes the waiting threads and the host. No lock may be held, because this calls the host.
     pub(crate) fn announce(&self, added: Added) {
         let waiting = match added {
             Added::Dropped | Added::Quietly => return,
@@ -207,7 +209,7 @@ impl Queue {
         }
     }
 
-    /// Waits until events wait.
+    /// Blocks until the queue has events.
     pub(crate) fn wait(&self, timeout: Option<Duration>) -> Result<(), Fault> {
         let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let mut incoming = self.lock();
@@ -234,16 +236,15 @@ impl Queue {
         result
     }
 
-    /// Ends one `wait`, the one under way or the next, and makes the descriptor readable until the
-    /// next drain.
+    /// Ends the current or the next `wait`, and makes the descriptor readable until the next drain.
     pub(crate) fn wakeup(&self) {
         self.lock().woken = true;
         self.fd.set();
         self.changed.notify_one();
     }
 
-    /// Hands events to `take`, in the order in which they happened, until it is full or none is
-    /// left; says how many it took. An event whose source has nothing to tell any more is dropped.
+    /// Passes events to `take`, in order, until it is full or none is left. Returns the number
+    /// taken. An event that its source declares obsolete is dropped.
     pub(crate) fn drain(&self, mut take: impl FnMut(&mut Event) -> Take) -> Result<u32, Fault> {
         let mut ready = match self.ready.try_lock() {
             Ok(ready) => ready,
@@ -291,7 +292,7 @@ impl Queue {
         Ok(taken)
     }
 
-    /// Nobody drains it any more: what waits and what still comes is dropped.
+    /// Frees the queue: queued and future events are dropped.
     pub(crate) fn free(&self) {
         self.line.close();
         let mut incoming = self.lock();
@@ -303,7 +304,7 @@ impl Queue {
         }
         drop(incoming);
         let ready = self.ready.try_lock().map(|mut ready| std::mem::take(&mut *ready));
-        // Outside of the locks. Who waits for an event to be taken learns that none is any more.
+        // Outside the locks. Waiters for these events learn that they will never be taken.
         for event in dropped.into_iter().chain(ready.unwrap_or_default()) {
             if let Some(follower) = event.then {
                 follower.on_taken();
@@ -321,7 +322,7 @@ impl Queue {
     }
 }
 
-/// What an empty queue may keep allocated.
+/// The capacity, in events, that an empty queue may keep.
 const SPARE_EVENTS: usize = 1 << 16;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Where the end of an operation goes.
+//! The destination of an operation's DONE.
 
 use std::sync::{Arc, Condvar, Mutex};
 
@@ -15,7 +15,7 @@ pub(crate) struct Sink {
     pub(crate) operation: Operation,
 }
 
-/// What receives the event.
+/// The receiver of the event.
 #[derive(Clone)]
 pub(crate) enum Target {
     Queue(Arc<Queue>),

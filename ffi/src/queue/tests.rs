@@ -47,7 +47,7 @@ fn a_wait_ends_with_an_event_a_wakeup_or_its_time() {
 }
 
 #[test]
-fn the_host_is_woken_once_for_all_that_waits() {
+fn the_host_is_woken_once_for_all_queued_events() {
     let woken = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&woken);
     let wake: Wake = Box::new(move || {
@@ -79,7 +79,7 @@ fn a_second_drainer_is_refused() {
     assert_eq!(second, Some(Err(status::RING_MISUSE)));
 }
 
-/// Tells `text` until `over` is set, and counts how often it was shown.
+/// A source that supplies `text` until `over` is set, and counts its deliveries.
 #[derive(Default)]
 struct Lazy {
     over: std::sync::atomic::AtomicBool,
@@ -97,7 +97,8 @@ impl Source for Lazy {
     }
 }
 
-/// Also one that was completed, did not fit, and is over before the next drain.
+/// This includes an event that was completed, did not fit, and became obsolete before the next
+/// drain.
 #[test]
 fn an_event_whose_source_is_over_is_not_seen() {
     let queue = Queue::new(None).expect("descriptors are left");
@@ -113,7 +114,7 @@ fn an_event_whose_source_is_over_is_not_seen() {
 }
 
 #[test]
-fn users_are_told_once_that_a_queue_is_freed() {
+fn users_are_notified_once_that_a_queue_is_freed() {
     struct Counter(AtomicUsize);
     impl User for Counter {
         fn on_queue_freed(self: Arc<Self>, _queue: &Queue) {

@@ -1,6 +1,7 @@
-//! What every export is wrapped in: no panic leaves it, no child of a fork uses what its parent
-//! made, no callback calls back; and how the library's own threads are started. A panic is told by the status and the text
-//! of the call or event that it ends, and by the log of the node whose thread it met.
+//! The wrapper around every export, and the spawning of library threads. The wrapper catches
+//! panics, rejects a parent's handles in a forked child, and rejects calls from callbacks. A panic
+//! is reported in the status and message of the call or event that it ends, and in the log output
+//! of the node on whose thread it occurred.
 
 #![expect(unsafe_code, reason = "signal masks and fork handlers")]
 
@@ -19,8 +20,8 @@ use crate::error::Fault;
 use crate::header::status::{self, ring_status_t};
 use crate::header::types::ring_error_t;
 
-/// Runs an export. What it fails with goes to `error`; a panic becomes RING_PANICKED and is told to
-/// `defect`, which must stop whatever may be half done.
+/// Runs an export and writes any failure to `error`. A panic becomes RING_PANICKED and is passed to
+/// `defect`, which must stop any half-finished work.
 pub(crate) fn run(
     error: *mut ring_error_t,
     defect: impl FnOnce(&str),
@@ -31,7 +32,7 @@ pub(crate) fn run(
         Ok(Err(fault)) => fault,
         Err(panic) => {
             let text = panic_text(&*panic);
-            // It may panic too; then there is nothing more to be done.
+            // `defect` may panic too; nothing more can be done then.
             let _ = catch_unwind(AssertUnwindSafe(|| defect(&text)));
             let_go(panic);
             Fault::panicked(&text)
@@ -42,7 +43,7 @@ pub(crate) fn run(
     fault.code
 }
 
-/// Runs an export that gives something else than a status.
+/// Runs an export that does not return a status.
 pub(crate) fn run_or<T>(
     otherwise: impl FnOnce(Fault) -> T,
     body: impl FnOnce() -> Result<T, Fault>,
@@ -58,34 +59,35 @@ pub(crate) fn run_or<T>(
     }
 }
 
-/// Drops what a panic carries; that may panic again.
+/// Drops a panic's payload, which may panic again.
 pub(crate) fn let_go(panic: Box<dyn Any + Send>) {
     if let Err(again) = catch_unwind(AssertUnwindSafe(|| drop(panic))) {
         std::mem::forget(again);
     }
 }
 
-/// What a panic said.
+/// Returns a panic's message.
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("a panic").to_owned()
 }
 
-/// How often this process's ancestors have forked with the library loaded. A handle that was made
-/// at another count was made by a parent, whose threads are not here.
+/// The number of forks in this process's ancestry since the library was loaded. A handle with a
+/// different count belongs to a parent, whose threads do not exist here.
 pub(crate) fn forks() -> u32 {
     FORKS.load(Ordering::Relaxed)
 }
 
-/// Before the first handle is made: counts forks from now on, and keeps panics off stderr.
+/// Starts counting forks and keeps panics off stderr. Call it before creating the first handle.
 pub(crate) fn begin() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        // SAFETY: the handlers only use atomics. It fails only without memory; then children are
-        // not recognised, as if they had been made by a bare system call.
+        // SAFETY: the handlers use only atomics. Registration fails only when out of memory;
+        // children then go undetected, as after a raw system call.
         unsafe { libc::pthread_atfork(Some(block_forks), Some(allow_forks), Some(on_fork)) };
-        // On a thread of no node nobody listens: a node that halts for it says so itself.
+        // A thread outside any node has no subscriber. A node that halts for the panic reports it
+        // itself.
         std::panic::set_hook(Box::new(|panic| {
             let text = panic.payload_as_str().unwrap_or("a panic");
             let at = panic.location().map(tracing::field::display);
@@ -94,8 +96,8 @@ pub(crate) fn begin() {
     });
 }
 
-/// Runs a short function that takes a lock of the whole process. A fork waits for its end: the
-/// child would inherit the lock without the thread that releases it.
+/// Runs a short function that takes a process-wide lock. A fork waits until it returns: otherwise
+/// the child would inherit the lock without the thread that releases it.
 pub(crate) fn between_forks<T>(body: impl FnOnce() -> T) -> T {
     block_forks();
     let result = catch_unwind(AssertUnwindSafe(body));
@@ -123,8 +125,8 @@ static ARE_FORKS_BLOCKED: AtomicBool = AtomicBool::new(false);
 static FORKS: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
-    /// Whether a callback of the host runs on this thread. A constant: asking for it allocates
-    /// nothing on a thread that is not ours.
+    /// Whether a host callback is running on this thread. The `const` initializer avoids allocating
+    /// on the host's threads.
     static IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -135,12 +137,12 @@ pub(crate) fn callback(body: impl FnOnce()) {
     IN_CALLBACK.set(before);
 }
 
-/// Whether this call comes out of a callback.
+/// Whether this call is made from a callback.
 pub(crate) fn in_callback() -> bool {
     IN_CALLBACK.get()
 }
 
-/// A callback must not call back.
+/// Fails if called from a callback.
 pub(crate) fn outside_callbacks() -> Result<(), Fault> {
     if in_callback() {
         return Err(Fault::new(status::RING_MISUSE, "called from inside a callback"));
@@ -148,21 +150,21 @@ pub(crate) fn outside_callbacks() -> Result<(), Fault> {
     Ok(())
 }
 
-/// A call on something that was made at `made` forks.
+/// Fails unless the fork count is still `made`.
 pub(crate) fn same_process(made: u32) -> Result<(), Fault> {
     if made == forks() { Ok(()) } else { Err(Fault::forked()) }
 }
 
-/// Starts a thread on which, and on whose descendants, no signal is ever handled: the host's
-/// handlers run on the host's threads, and a closed connection is an error, never SIGPIPE.
+/// Starts a thread with all signals blocked, as they are in its descendants. The host's handlers
+/// thus run on the host's threads, and a closed connection gives an error, never SIGPIPE.
 pub(crate) fn spawn<T: Send + 'static>(
     name: &str,
     body: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     let mut before = MaybeUninit::<libc::sigset_t>::uninit();
     let mut all = MaybeUninit::<libc::sigset_t>::uninit();
-    // SAFETY: both sets are places of ours; `sigfillset` fills the one, `pthread_sigmask` the other,
-    // unless it fails, which with these arguments it cannot.
+    // SAFETY: both sets are local. `sigfillset` fills one and `pthread_sigmask` the other; neither
+    // can fail with these arguments.
     let masked = unsafe {
         libc::sigfillset(all.as_mut_ptr());
         libc::pthread_sigmask(libc::SIG_SETMASK, all.as_ptr(), before.as_mut_ptr())

@@ -1,6 +1,6 @@
-//! Reading and writing through the host's pointers. Everything here checks what can be checked:
-//! NULL, alignment, sizes, lengths. What cannot be checked, that a pointer points to what it says,
-//! is the host's part of each contract.
+//! Reads and writes through the host's pointers. These functions check for NULL, alignment, sizes
+//! and lengths. The host must guarantee what they cannot check: that a pointer points to valid
+//! memory of its type.
 
 #![expect(unsafe_code, reason = "pointers of C")]
 
@@ -16,13 +16,14 @@ use crate::header::types::{
     ring_input_t, ring_op_t, ring_options_t, ring_pair_t, ring_step_t, ring_stream_t,
 };
 
-/// A struct that the host fills: it starts with its size, a `u32`, and every pattern of bits is a
-/// value of it.
+/// A struct that the host fills. It starts with its size as a `u32`, and every bit pattern is
+/// valid.
 ///
 /// # Safety
 /// Both must hold for the type, and it must be `repr(C)`.
 pub(crate) unsafe trait Sized32: Copy {
-    /// The sizes that it had before, each the end of a field: of hosts that were compiled then.
+    /// The struct's sizes in earlier releases, which hosts compiled then still pass. Each is the
+    /// end of a field.
     const FORMER: &'static [usize] = &[];
 }
 
@@ -55,11 +56,11 @@ unsafe impl Sized32 for ring_backup_t {
     const FORMER: &'static [usize] = &[offset_of!(ring_backup_t, shards)];
 }
 
-/// Reads a struct that the host filled. One of a later version is longer: what this version does
-/// not know must be zero. One of a former version is shorter: what it lacks is zero.
+/// Reads a struct that the host filled. In a longer struct of a later version, the unknown fields
+/// must be zero. In a shorter struct of an earlier version, the missing fields read as zero.
 ///
 /// # Safety
-/// `from` is NULL, or points to as many readable bytes as its first four say (at least four).
+/// `from` is NULL, or points to at least four readable bytes, and to as many as its `size` field.
 pub(crate) unsafe fn read<T: Sized32>(from: *const T, what: &'static str) -> Result<T, Fault> {
     check_pointer(from, what)?;
     // SAFETY: not NULL and aligned; the caller vouches for four bytes.
@@ -73,8 +74,8 @@ pub(crate) unsafe fn read<T: Sized32>(from: *const T, what: &'static str) -> Res
             )));
         }
         let mut value = MaybeUninit::<T>::zeroed();
-        // SAFETY: `size` bytes are readable, by the caller's word, and writable, being fewer than a `T` has; the two
-        // do not overlap, one being ours. Zeros and any other bits are a value.
+        // SAFETY: the caller guarantees `size` readable bytes, and they fit because a `T` is
+        // larger. The destination is local, so the two do not overlap. Any bit pattern is valid.
         return Ok(unsafe {
             value.as_mut_ptr().cast::<u8>().copy_from_nonoverlapping(from.cast::<u8>(), size);
             value.assume_init()
@@ -92,7 +93,7 @@ pub(crate) unsafe fn read<T: Sized32>(from: *const T, what: &'static str) -> Res
         let text = format!("{what}: it has fields that this version of libring does not know");
         return Err(Fault::invalid(text));
     }
-    // SAFETY: `size_of::<T>()` bytes are readable, aligned, and any bits are a value.
+    // SAFETY: `size_of::<T>()` bytes are readable and aligned, and any bit pattern is valid.
     Ok(unsafe { from.read() })
 }
 
@@ -127,7 +128,7 @@ pub(crate) unsafe fn text<'a>(view: ring_bytes_t, what: &'static str) -> Result<
 /// An element type of the host's arrays.
 ///
 /// # Safety
-/// Every pattern of bits is a value, and it is `repr(C)`.
+/// Every bit pattern is valid, and the type is `repr(C)`.
 pub(crate) unsafe trait Plain: Copy {}
 
 // SAFETY: a raw pointer and an integer.
@@ -166,10 +167,10 @@ pub(crate) unsafe fn array<'a, T: Plain>(
     Ok(unsafe { std::slice::from_raw_parts(first, len) })
 }
 
-/// The place for a result.
+/// Writes a result through an out pointer.
 ///
 /// # Safety
-/// `out` is NULL or a place for a `T` that nobody else uses now.
+/// `out` is NULL, or is valid for a `T` and not used concurrently.
 pub(crate) unsafe fn write<T>(out: *mut T, value: T, what: &'static str) -> Result<(), Fault> {
     check_pointer(out, what)?;
     // SAFETY: not NULL and aligned; the caller vouches for the place. `write` drops nothing.
@@ -177,7 +178,7 @@ pub(crate) unsafe fn write<T>(out: *mut T, value: T, what: &'static str) -> Resu
     Ok(())
 }
 
-/// As [`write`], where NULL means that nobody wants the value.
+/// Like [`write`], but ignores NULL.
 ///
 /// # Safety
 /// As for [`write`].
@@ -188,7 +189,7 @@ pub(crate) unsafe fn offer<T>(out: *mut T, value: T) {
     }
 }
 
-/// NULL and misaligned pointers cannot be used.
+/// Rejects NULL and misaligned pointers.
 pub(crate) fn check_pointer<T>(pointer: *const T, what: &'static str) -> Result<(), Fault> {
     if pointer.is_null() {
         return Err(Fault::invalid(format!("{what}: NULL")));
@@ -199,11 +200,10 @@ pub(crate) fn check_pointer<T>(pointer: *const T, what: &'static str) -> Result<
     Ok(())
 }
 
-/// Says in the host's `ring_error_t` why a call failed. Writes no more than the host said it has
-/// room for.
+/// Writes a failure to the host's `ring_error_t`, within the struct's `size`.
 ///
 /// # Safety
-/// `to` is NULL, or points to as many writable bytes as its first four say (at least four).
+/// `to` is NULL, or points to at least four writable bytes, and to as many as its `size` field.
 pub(crate) unsafe fn write_error(to: *mut ring_error_t, fault: &Fault) {
     if check_pointer(to, "").is_err() {
         return;
@@ -227,7 +227,7 @@ pub(crate) unsafe fn write_error(to: *mut ring_error_t, fault: &Fault) {
     }
 }
 
-/// No struct of this header will ever be longer.
+/// An upper bound on the size of any struct of the header, in any version.
 const SIZE_MAX: usize = 4096;
 
 impl ring_bytes_t {

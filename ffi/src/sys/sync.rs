@@ -1,4 +1,4 @@
-//! Locks of `std` that a panic of another thread does not close: what they guard is whole at every moment.
+//! Helpers for `std` locks that ignore poisoning: the guarded data is consistent at every moment.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -11,7 +11,8 @@ pub(crate) fn wait<'a, T>(changed: &Condvar, guard: MutexGuard<'a, T>) -> MutexG
     changed.wait(guard).unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits, until this moment at most; none: for ever. Err: it is over, and nothing was waited for.
+/// Waits until the deadline at the latest, or indefinitely without one. Returns `Err`, without
+/// waiting, if the deadline has already passed.
 pub(crate) fn wait_until<'a, T>(
     changed: &Condvar,
     guard: MutexGuard<'a, T>,

@@ -10,12 +10,12 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 #[derive(Debug)]
 pub(crate) struct WakeFd {
     read: File,
-    /// None: the same.
+    /// `None` if `read` is also used for writing.
     write: Option<File>,
 }
 
 impl WakeFd {
-    /// What this system does best.
+    /// Creates an eventfd if the system has them, and otherwise a pipe.
     pub(crate) fn new() -> io::Result<Self> {
         #[cfg(target_os = "linux")]
         return Self::eventfd();
@@ -30,7 +30,7 @@ impl WakeFd {
         if fd < 0 {
             return Err(io::Error::last_os_error());
         }
-        // SAFETY: just opened, and nobody else's.
+        // SAFETY: just opened, and not shared.
         let read = File::from(unsafe { OwnedFd::from_raw_fd(fd) });
         Ok(Self { read, write: None })
     }
@@ -59,7 +59,7 @@ impl WakeFd {
     /// Makes it readable.
     pub(crate) fn set(&self) {
         let mut to = self.write.as_ref().unwrap_or(&self.read);
-        // It fails when it is full: then it is readable, which is all that was wanted.
+        // A write fails only if the descriptor is full, and then it is already readable.
         let _: io::Result<usize> = to.write(&1_u64.to_ne_bytes());
     }
 

@@ -1,4 +1,4 @@
-//! `ring backup`: takes a backup, lists one, checks one. `restore` founds clusters.
+//! `ring backup`: takes, lists and checks backups. `restore` creates clusters from them.
 
 pub(crate) mod restore;
 
@@ -27,7 +27,8 @@ use crate::{output, text};
 #[derive(Debug, Args)]
 #[command(subcommand_negates_reqs = true)]
 pub(crate) struct Backup {
-    /// The file; it replaces an earlier backup once it is whole. `-` writes to stdout
+    /// The backup file; it replaces an earlier backup only once it is complete. `-` writes to
+    /// stdout
     #[arg(required = true)]
     file: Option<PathBuf>,
     #[command(subcommand)]
@@ -36,7 +37,7 @@ pub(crate) struct Backup {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Check a backup, and say what is in it
+    /// Verify a backup and list its contents
     List {
         /// The backup; `-` reads it from stdin
         file: PathBuf,
@@ -66,7 +67,7 @@ async fn take(common: &Common, file: &Path) -> Result<(), Stop> {
     output::line(said)
 }
 
-/// Makes a backup durable that the shell has redirected to a file or a disk.
+/// Fsyncs a backup that the shell has redirected to a file or a disk.
 fn sync_stdout() -> Result<(), Stop> {
     let stdout = stream(&io::stdout())?;
     let sync = || {
@@ -103,7 +104,7 @@ async fn list(common: &Common, file: &Path) -> Result<(), Stop> {
     output::write(format!("{}\n{table}", text(&summary)).as_bytes())
 }
 
-/// Kind, name, and what it holds for people and for programs.
+/// An item's kind and name, and its contents as text and as JSON.
 type Item = (&'static str, String, String, Value);
 
 fn items(listing: Listing) -> impl Iterator<Item = Item> {
@@ -150,7 +151,7 @@ fn date(ms: u64) -> String {
     humantime::format_rfc3339_seconds(time).to_string()
 }
 
-/// Whether `ring fsck` takes this for a backup.
+/// Whether `ring fsck` treats `path` as a backup.
 pub(crate) fn is_file(path: &Path) -> bool {
     is_stream(path) || (path.exists() && !path.is_dir())
 }
@@ -163,7 +164,7 @@ fn source(file: &Path) -> Result<Source, Stop> {
     Ok(if is_stream(file) { Source::Stream(stream(&io::stdin())?) } else { file.into() })
 }
 
-/// Stdin or stdout, without its buffer of lines.
+/// Stdin or stdout, without line buffering.
 fn stream(own: &(impl AsFd + IsTerminal)) -> Result<Box<File>, Stop> {
     if own.is_terminal() {
         return Err(Stop::new(Code::Usage, "`-` is a terminal: use a pipe, or name a file"));
@@ -172,7 +173,7 @@ fn stream(own: &(impl AsFd + IsTerminal)) -> Result<Box<File>, Stop> {
     copy.map(|copy| Box::new(copy.into())).map_err(|e| Stop::io("-", &e))
 }
 
-/// Waits for a long call, with its progress on a terminal. A signal cancels it.
+/// Waits for a long call and shows its progress on a terminal. A signal cancels it.
 async fn watched<T, F: Future<Output = Result<T, BackupError>>>(
     what: impl ToString,
     call: impl FnOnce(Control) -> F,
@@ -216,5 +217,5 @@ fn stop(what: &str, error: &BackupError) -> Stop {
     Stop::new(code, format!("{what}: {error}"))
 }
 
-/// How long a cancelled call may take: its pipe may block.
+/// The time limit for the cleanup of a cancelled call, whose pipe may block.
 const CLEAN_UP: Duration = Duration::from_secs(3);

@@ -30,7 +30,7 @@ pub(crate) struct Restore {
     /// Restore only this partition, into a running cluster
     #[arg(long, value_name = "NAME", conflicts_with_all = ["data", "name", "replication"])]
     partition: Option<String>,
-    /// Give the partition another name
+    /// Restore the partition under this name
     #[arg(long, value_name = "NAME", conflicts_with = "data")]
     into: Option<String>,
     /// Replace the keys that the partition holds
@@ -41,7 +41,7 @@ pub(crate) struct Restore {
 /// `ring recover`.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
-    /// The data directories that are left; their members must be stopped
+    /// The surviving data directories; their members must be stopped
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
     /// A new or empty directory for the first member of the new cluster
@@ -135,7 +135,7 @@ pub(crate) async fn recover(common: &Common, args: &Recover) -> Result<(), Stop>
         "{table}recovered {all}: {whole} whole, {late} may lack their last writes, {empty} empty"
     ))?;
     if late + empty > 0 {
-        output::line("a transaction over several shards may be there in part")?;
+        output::line("a transaction over several shards may be partly applied")?;
     }
     output::line(how_to_start(&found.cluster, &member))
 }

@@ -1,4 +1,4 @@
-//! The authority's record of the certificates that it has made.
+//! The CA's record of the certificates that it has issued.
 
 use std::path::{Path, PathBuf};
 
@@ -43,18 +43,18 @@ impl Issued {
             let (role, dir) = (role.as_str(), self.dir.display());
             usage(&format!("--{role} {name:?}: {dir} has no certificate of it: correct the name"))
         })?;
-        // It may be both in the record and in its place.
+        // It may be both in the record and in the name's key directory.
         all.retain(|it| it.pem.contents != newest.pem.contents);
         Ok((newest, all))
     }
 
-    /// The certificates of a name, the newest last. The certificate in the name's place counts as
-    /// the newest: a renewal may have failed after its record.
+    /// The certificates of a name, newest last. The one in the name's key directory counts as the
+    /// newest, because a renewal may have failed after it was recorded.
     pub(super) fn all_of(&mut self, role: Role, name: &str) -> Result<Vec<Certificate>, Stop> {
         let mut all = Certificate::parse_all(&self.dir.join(ISSUED_FILE), &self.text)?;
         let path = place(&self.dir, role, name).join(CERTIFICATE_FILE);
         let text = read_if_there(&path)?.unwrap_or_default();
-        // A damaged file must not hold up the renewal that replaces it.
+        // A damaged file must not block the renewal that replaces it.
         let placed = Certificate::parse_all(&path, &text).unwrap_or_default();
         // Release 0.1.0 records nothing. Its certificates are written with the next record.
         if !placed.is_empty() && !self.text.contains(text.trim()) {

@@ -1,17 +1,17 @@
-//! `ring keys`: a cluster's authority, and what it gives each member and client.
+//! `ring keys`: manages a cluster's CA, and the keys that it issues to members and clients.
 //!
 //! ```text
 //! DIR/cluster                     the cluster's name
-//! DIR/ca.pem                      the authority's certificate
-//! DIR/ca.key                      its private key: whoever has it can be anybody; members need it not
-//! DIR/datagram.keys               the keys of datagrams
-//! DIR/issued.pem                  every certificate that was made, the oldest first
+//! DIR/ca.pem                      the CA's certificate
+//! DIR/ca.key                      its private key: can issue any identity; members do not need it
+//! DIR/datagram.keys               the datagram keys
+//! DIR/issued.pem                  every certificate issued, oldest first
 //! DIR/revoked.pem                 the revocation list, once there is one
-//! DIR/members/NAME/               all that one member needs: its --keys
-//! DIR/clients/NAME/               all that one client needs: its --keys
+//! DIR/members/NAME/               one member's files: its --keys
+//! DIR/clients/NAME/               one client's files: its --keys
 //! ```
 //!
-//! Files are readable by their owner only. A file that changes is replaced whole or not at all.
+//! Files are readable only by their owner, and are replaced atomically.
 
 mod issued;
 mod revoke;
@@ -48,20 +48,20 @@ pub(crate) struct Keys {
     pub(crate) verb: KeysVerb,
 }
 
-/// What to do with keys.
+/// The subcommands of `ring keys`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysVerb {
-    /// Make an authority for a cluster, and the keys of its members and clients
+    /// Create a certificate authority (CA) for a cluster, and keys for its members and clients
     New(KeysNew),
-    /// Make keys of further members and clients
+    /// Create keys for additional members and clients
     Add(KeysAdd),
-    /// Replace the certificates of members and clients; running nodes take the new files
+    /// Replace the certificates of members and clients; running nodes reload the new files
     Renew(KeysAdd),
-    /// Have certificates refused before their time is over, on connections that are up, too
+    /// Revoke certificates before they expire; this also applies to open connections
     Revoke(Revoke),
-    /// Take the next step to another key of datagrams: three make a rotation
+    /// Perform the next of the three steps that rotate the datagram key
     RotateDatagram {
-        /// The directory that `ring keys new` made
+        /// The CA directory that `ring keys new` created
         #[arg(value_name = "AUTHORITY")]
         dir: PathBuf,
     },
@@ -70,7 +70,7 @@ pub(crate) enum KeysVerb {
 /// `ring keys new`.
 #[derive(Debug, Args)]
 pub(crate) struct KeysNew {
-    /// The directory to make
+    /// The CA directory to create
     #[arg(value_name = "AUTHORITY")]
     pub(crate) dir: PathBuf,
     #[command(flatten)]
@@ -80,26 +80,26 @@ pub(crate) struct KeysNew {
 /// `ring keys add` and `ring keys renew`.
 #[derive(Debug, Args)]
 pub(crate) struct KeysAdd {
-    /// The directory that `ring keys new` made
+    /// The CA directory that `ring keys new` created
     #[arg(value_name = "AUTHORITY")]
     pub(crate) dir: PathBuf,
     #[command(flatten)]
     pub(crate) names: Names,
 }
 
-/// Who gets keys, and for how long.
+/// The members and clients that get keys, and the validity of their certificates.
 #[derive(Debug, Args)]
 pub(crate) struct Names {
-    /// A member: its keys are for the member of this name, and nobody else
+    /// Issue keys for a member; they are valid only for this member name
     #[arg(long = "member", value_name = "NAME")]
     pub(crate) members: Vec<String>,
-    /// A client: its keys are for calls from outside, like those of this command line
+    /// Issue keys for a client, such as this command
     #[arg(long = "client", value_name = "NAME")]
     pub(crate) clients: Vec<String>,
-    /// How long the certificates are valid
+    /// Validity of the certificates in days
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
-    /// What the clients may do [default: admin; a known name keeps its right]
+    /// Permission of the clients [default: admin; a known name keeps its permission]
     #[arg(long, requires = "clients", value_parser = right_parser())]
     pub(crate) right: Option<Right>,
 }
@@ -142,7 +142,7 @@ fn new(common: &Common, args: &KeysNew) -> Result<(), Stop> {
 
 fn add(common: &Common, args: &KeysAdd) -> Result<(), Stop> {
     if args.names.members.is_empty() && args.names.clients.is_empty() {
-        return Err(usage("nobody to add: name somebody with --member or --client"));
+        return Err(usage("nothing to add: name a node with --member or --client"));
     }
     let mut authority = Authority::named(common, &args.dir)?;
     authority.issue_all(&args.dir, &args.names)?;
@@ -152,11 +152,11 @@ fn add(common: &Common, args: &KeysAdd) -> Result<(), Stop> {
 
 fn renew(common: &Common, KeysAdd { dir, names }: &KeysAdd) -> Result<(), Stop> {
     if names.members.is_empty() && names.clients.is_empty() {
-        return Err(usage("nobody to renew: name somebody with --member or --client"));
+        return Err(usage("nothing to renew: name a node with --member or --client"));
     }
     names.check()?;
     let mut authority = Authority::named(common, dir)?;
-    // Before anything is written.
+    // Validate all names before writing anything.
     let mut all = Vec::new();
     for (role, name) in with_roles(&names.members, &names.clients) {
         let (newest, _) = authority.issued.of(role, name)?;
@@ -176,7 +176,7 @@ fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
     let (next, step) = datagram::rotate(&text).map_err(|e| bad(&path, &e.to_string()))?;
     let mut copies: Vec<PathBuf> = places(dir)?.iter().map(|it| it.join(DATAGRAM_FILE)).collect();
     copies.retain(|copy| copy.exists());
-    // The own one last: a rotation that was cut short is the same step again.
+    // The CA's own copy comes last, so that an interrupted rotation repeats the same step.
     copies.push(path.clone());
     for copy in copies {
         replace(&copy, &next)?;
@@ -202,7 +202,7 @@ fn rotate(common: &Common, dir: &Path) -> Result<(), Stop> {
     output::line(format!("{}: key {id} {did}: {then}", path.display()))
 }
 
-/// Says what was made.
+/// Prints the keys that were created.
 fn emit(common: &Common, dir: &Path, names: &Names, text: &str) -> Result<(), Stop> {
     let places = |role, names: &[String]| -> Vec<PathBuf> {
         names.iter().map(|name| place(dir, role, name)).collect()
@@ -216,7 +216,7 @@ fn emit(common: &Common, dir: &Path, names: &Names, text: &str) -> Result<(), St
     output::line(format!("{text}{}", lines.collect::<String>()))
 }
 
-/// Makes the keys of a new cluster, all or none.
+/// Creates the keys of a new cluster atomically.
 pub(crate) fn make(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
     check_name("--cluster", cluster)?;
     names.check()?;
@@ -239,13 +239,13 @@ pub(crate) fn make(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop>
     let made = make_aside(&aside, cluster, names)
         .and_then(|()| fs::rename(&aside, dir).map_err(|e| stop(&e)));
     if made.is_err() {
-        // What remains of it is no use to anyone, and holds keys.
+        // The partial directory is useless, and contains private keys.
         let _: io::Result<()> = fs::remove_dir_all(&aside);
     }
     made
 }
 
-/// What the certificate of the authority with this key says.
+/// The certificate parameters of the CA with this key.
 fn authority_params(key: &KeyPair, cluster: &str) -> Result<CertificateParams, Stop> {
     let mut params = CertificateParams::new(Vec::new()).map_err(|e| failed(&e))?;
     let tag = params
@@ -253,7 +253,7 @@ fn authority_params(key: &KeyPair, cluster: &str) -> Result<CertificateParams, S
         .iter()
         .take(4)
         .fold(String::new(), |tag, byte| tag + &format!("{byte:02x}"));
-    // Authorities of two clusters never have one name: a certificate's issuer says which it is of.
+    // Each CA has a unique name, so a certificate's issuer identifies its cluster.
     let title = format!("ring authority {tag} of {cluster}");
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, title);
@@ -276,7 +276,7 @@ fn make_aside(dir: &Path, cluster: &str, names: &Names) -> Result<(), Stop> {
     Authority::read(dir)?.issue_all(dir, names)
 }
 
-/// Where somebody's keys are.
+/// The key directory of a member or a client.
 pub(crate) fn place(dir: &Path, role: Role, name: &str) -> PathBuf {
     let role = match role {
         Role::Member => MEMBERS,
@@ -303,7 +303,7 @@ fn with_roles<'a>(members: &'a [String], clients: &'a [String]) -> Vec<(Role, &'
     members.chain(clients.iter().map(|name| (Role::Client, &**name))).collect()
 }
 
-/// Who signs.
+/// The CA, which signs certificates.
 struct Authority {
     cluster: String,
     pem: String,
@@ -312,7 +312,7 @@ struct Authority {
     issued: Issued,
     /// The revocation list.
     revoked: Option<String>,
-    /// Of two commands at once, one would undo the other's revocations.
+    /// Excludes concurrent commands, which could undo each other's revocations.
     _lock: File,
 }
 
@@ -336,7 +336,7 @@ impl Authority {
     fn read(dir: &Path) -> Result<Self, Stop> {
         let key_path = dir.join(CA_KEY_FILE);
         let key = KeyPair::from_pem(&read(&key_path)?)
-            // Its error could quote what it read.
+            // The parser's error could quote the private key.
             .map_err(|_| bad(&key_path, "holds no private key in PEM"))?;
         let lock = File::open(&key_path).and_then(|file| file.lock().map(|()| file));
         let lock = lock.map_err(|e| bad(&key_path, &format!("cannot lock it: {e}")))?;
@@ -353,7 +353,7 @@ impl Authority {
     fn issue_all(&mut self, dir: &Path, names: &Names) -> Result<(), Stop> {
         names.check()?;
         let all = with_roles(&names.members, &names.clients);
-        // Before anything is written.
+        // Validate all names before writing anything.
         for (role, name) in &all {
             let place = place(dir, *role, name);
             if place.exists() {
@@ -364,7 +364,7 @@ impl Authority {
             }
         }
         for (role, name) in all {
-            // A name whose directory was moved away keeps its right.
+            // A name whose directory was moved away keeps its permission.
             let earlier = self.issued.all_of(role, name)?.pop().map(|newest| newest.right);
             let right = names.right.or(earlier).unwrap_or(Right::Admin);
             self.issue(dir, role, name, right, names.days)?;
@@ -397,7 +397,7 @@ impl Authority {
         };
         (params.not_before, params.not_after) = span(days);
         let certificate = params.signed_by(&key, &self.issuer).map_err(|e| failed(&e))?;
-        // First of all: a certificate that is not recorded cannot be revoked by its name.
+        // Record it first: an unrecorded certificate cannot be revoked by name.
         self.issued.record(&certificate.pem())?;
 
         let place = place(dir, role, name);
@@ -416,7 +416,7 @@ impl Authority {
 }
 
 impl Names {
-    /// Whether each name can be one, and that of a directory.
+    /// Checks that each name is valid, also as a directory name.
     fn check(&self) -> Result<(), Stop> {
         for (flag, names) in [("--member", &self.members), ("--client", &self.clients)] {
             for (place, name) in names.iter().enumerate() {
@@ -442,7 +442,7 @@ fn check_name(flag: &str, name: &str) -> Result<(), Stop> {
     Ok(())
 }
 
-/// From an hour ago, as clocks differ, for so many days.
+/// A validity period of `days` days. It starts an hour ago to allow for clock skew.
 fn span<T: From<SystemTime>>(days: u32) -> (T, T) {
     let now = SystemTime::now();
     let end = now + Duration::from_secs(u64::from(days) * 86_400);
@@ -464,7 +464,7 @@ fn make_new_dir(path: &Path) -> Result<(), Stop> {
     made.map_err(|e| Stop::io(path.display().to_string(), &e))
 }
 
-/// A new file, for its owner only.
+/// Creates a file that only its owner can read.
 fn write(path: &Path, text: &str) -> Result<(), Stop> {
     create(path, text).map_err(|e| Stop::io(path.display().to_string(), &e))
 }
@@ -475,7 +475,7 @@ fn create(path: &Path, text: &str) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Another content, whole or not at all.
+/// Replaces a file's content atomically.
 fn replace(path: &Path, text: &str) -> Result<(), Stop> {
     let aside = path.with_extension(format!("new-{}", process::id()));
     let replaced = create(&aside, text).and_then(|()| fs::rename(&aside, path));
@@ -519,5 +519,5 @@ const CA_KEY_FILE: &str = "ca.key";
 const MEMBERS: &str = "members";
 const CLIENTS: &str = "clients";
 const NAME_BYTES_MAX: usize = 255;
-/// How long an authority lasts.
+/// The validity of a CA, in days.
 const AUTHORITY_DAYS: u32 = 3650;

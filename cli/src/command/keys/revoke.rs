@@ -1,4 +1,4 @@
-//! `ring keys revoke`: the authority's revocation list (RFC 5280, section 5), which only grows.
+//! `ring keys revoke`: the CA's revocation list (RFC 5280, section 5), which only grows.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,19 +25,19 @@ use crate::output;
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("whose").required(true).multiple(true)))]
 pub(crate) struct Revoke {
-    /// The directory that `ring keys new` made
+    /// The CA directory that `ring keys new` created
     #[arg(value_name = "AUTHORITY")]
     dir: PathBuf,
-    /// All certificates that this member has been given
+    /// Revoke all certificates issued to this member
     #[arg(long = "member", value_name = "NAME", group = "whose")]
     members: Vec<String>,
-    /// All certificates that this client has been given
+    /// Revoke all certificates issued to this client
     #[arg(long = "client", value_name = "NAME", group = "whose")]
     clients: Vec<String>,
-    /// Spare the newest certificate of each name: revoke those that a renewal has replaced
+    /// Keep the newest certificate of each name; revoke only those that a renewal has replaced
     #[arg(long, conflicts_with = "certificates")]
     replaced: bool,
-    /// The certificate in this file
+    /// Revoke the certificate in this file
     #[arg(long = "certificate", value_name = "FILE", group = "whose")]
     certificates: Vec<PathBuf>,
 }
@@ -59,14 +59,15 @@ pub(super) fn run(common: &Common, args: &Revoke) -> Result<(), Stop> {
     for Certificate { subject, pem, .. } in chosen {
         let own =
             pem.parse_x509().ok().filter(|it| it.verify_signature(Some(ca.public_key())).is_ok());
-        let foreign = || usage(&format!("the certificate of {subject} is of another authority"));
+        let foreign = || usage(&format!("the certificate of {subject} is from another CA"));
         list.entry(own.ok_or_else(foreign)?.raw_serial().to_vec()).or_insert_with(ASN1Time::now);
     }
     let text = sign(&authority, &list).and_then(|text| match parse(&text, &ca) {
         Some(_) => Ok(text + &others),
-        None => Err(bad(&args.dir.join(CA_FILE), "this authority cannot sign a revocation list")),
+        None => Err(bad(&args.dir.join(CA_FILE), "this CA cannot sign a revocation list")),
     })?;
-    // The own one first: a command that was cut short has lost nothing, and can be repeated.
+    // The CA's own copy comes first, so that an interrupted command loses nothing and can be
+    // repeated.
     [&path].into_iter().chain(&copies).try_for_each(|path| replace(path, &text))?;
 
     let (revoked, total) = (list.len() - before, list.len());
@@ -98,16 +99,17 @@ fn choose(authority: &mut Authority, args: &Revoke) -> Result<Vec<Certificate>, 
     Ok(chosen)
 }
 
-/// All that is revoked so far. Good copies count too: the list may have been lost, or restored.
+/// Reads all revocations so far. Valid copies of the list count too, because the list may have been
+/// lost or restored from an older version.
 ///
-/// Also returns the other PEM blocks of the authority's file, such as the lists of other CAs. They
-/// stay in the file: without them, a node that starts would admit what they revoke.
+/// Also returns the other PEM blocks of the CA's file, such as the lists of other CAs. They stay in
+/// the file: without them, a node that starts would accept the certificates that they revoke.
 fn read_list(
     path: &Path,
     copies: &[PathBuf],
     ca: &X509Certificate<'_>,
 ) -> Result<(List, String), Stop> {
-    let problem = "it is no revocation list of this authority: bring back a member's copy";
+    let problem = "it is not a revocation list of this CA: restore a member's copy";
     let (mut list, mut others) = (List::new(), String::new());
     if let Some(text) = read_if_there(path)? {
         let (own, rest): (Vec<_>, Vec<_>) = blocks(&text).partition(|it| parse(it, ca).is_some());
@@ -129,7 +131,7 @@ fn blocks(text: &str) -> impl Iterator<Item = String> {
     text.split(BEGIN).skip(1).map(|rest| format!("{BEGIN}{}\n", rest.trim_end()))
 }
 
-/// None: the text is no list of this authority.
+/// Returns `None` if the text is not a revocation list of this CA.
 fn parse(text: &str, ca: &X509Certificate<'_>) -> Option<List> {
     let (_, pem) = parse_x509_pem(text.as_bytes()).ok()?;
     let (_, list) = parse_x509_crl(&pem.contents).ok()?;
@@ -156,8 +158,8 @@ fn sign(authority: &Authority, list: &List) -> Result<String, Stop> {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let signed = match params.signed_by(&authority.issuer) {
-        // An authority of release 0.1.0 does not name this use of its key. Nodes do not ask for
-        // that: a trust anchor is a name and a key (RFC 5280, section 6.1.1).
+        // A CA from release 0.1.0 lacks the key usage for signing lists. Nodes do not require it: a
+        // trust anchor is a name and a key (RFC 5280, section 6.1.1).
         Err(rcgen::Error::IssuerNotCrlSigner) => {
             let key = authority.issuer.key();
             params.signed_by(&Issuer::new(authority_params(key, &authority.cluster)?, key))

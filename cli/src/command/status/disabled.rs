@@ -48,5 +48,5 @@ impl Disabled {
     }
 }
 
-/// Most procs that get a line of their own.
+/// The maximum number of procs that get their own line.
 const NAMED_MAX: usize = 8;

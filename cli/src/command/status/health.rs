@@ -1,4 +1,5 @@
-//! How a cluster does, from what its members say: one sentence, and what is not as it should be.
+//! Derives a cluster's health from its members' statuses: a one-sentence summary and a list of
+//! problems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,20 +16,21 @@ use crate::exit::{Code, Stop};
 use crate::output;
 use crate::output::events::{self, Names};
 
-/// What the members say.
+/// The statuses of all members.
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) members: Vec<(Member, Result<MemberStatus, String>)>,
     pub(crate) directory: Option<Arc<Table>>,
-    /// Who owns which keys, as this client sees it.
+    /// The hash ring, as this client sees it.
     pub(crate) ring: Arc<Placement>,
-    /// How many replicas a shard is to have.
+    /// The replication factor.
     pub(crate) replication: usize,
     pub(crate) shards: Vec<Shard>,
-    /// Shards in which a member has still not applied what was committed at a first look.
+    /// For each member, the shards in which it has still not applied the entries that were
+    /// committed at the first check.
     pub(crate) behind: BTreeMap<MemberId, Vec<GroupId>>,
-    /// Semaphores, locks and elections that somebody waits for. None: nobody could say in time, as
-    /// without a majority, or among members of an older release.
+    /// Semaphores, locks and elections that have waiters. `None` if the query got no answer in
+    /// time, as without a majority or among members of an older release.
     pub(crate) contended: Option<Vec<SemaphoreInfo>>,
     /// Open transactions of the shards that answer. None among members of an older release.
     pub(crate) transactions: Option<Vec<OpenTransactions>>,
@@ -38,7 +40,7 @@ pub(crate) struct Report {
     pub(crate) names: Names,
 }
 
-/// What the members say about one shard, taken together.
+/// The combined status of one shard's replicas.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Shard {
     pub(crate) group: GroupId,
@@ -46,23 +48,23 @@ pub(crate) struct Shard {
     pub(crate) term: Term,
     /// The highest commit index that a replica knows.
     pub(crate) commit: u64,
-    /// Every replica that was reached, with how far what it has applied lies behind `commit`.
+    /// Every replica that was reached, with the lag of its applied index behind `commit`.
     pub(crate) lag: BTreeMap<MemberId, u64>,
 }
 
-/// How a cluster does, in a word.
+/// The overall health of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// Everything is as it should be.
+    /// There are no problems.
     Healthy,
-    /// Everything can be read and written, and something is wrong.
+    /// All data can be read and written, but there are problems.
     AtRisk,
-    /// Some of it can be neither read nor written.
+    /// Some data can be neither read nor written.
     NotWorking,
 }
 
 impl State {
-    /// The word, for people and programs.
+    /// The state's name in text and JSON output.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -73,7 +75,7 @@ impl State {
 }
 
 impl Report {
-    /// Asks all members at once; those that lag are asked again a moment later.
+    /// Queries all members concurrently, and lagging members again shortly afterwards.
     pub(crate) async fn of(node: &Node, time_limit: Duration) -> Self {
         let asked = node.clone();
         let contended = tokio::spawn(async move { asked.contended().await });
@@ -102,7 +104,7 @@ impl Report {
         let apart = members.iter().filter_map(|(_, status)| status.as_ref().ok());
         let apart = apart.filter(|said| said.groups.iter().any(is_apart)).map(|said| said.member);
         let behind = behind(node, &shards, apart, directory.as_deref()).await;
-        // It was asked at the same time. All else is there, and does not wait for it.
+        // This query ran concurrently. The rest of the report is complete, so wait only briefly.
         let contended = tokio::time::timeout(EXTRA, contended).await;
         let contended = contended.ok().and_then(|asked| asked.ok()?.ok());
         let transactions = transactions.await.ok().and_then(Result::ok);
@@ -121,7 +123,7 @@ impl Report {
         }
     }
 
-    /// Fails when a shard has no leader or no majority, or no member could say.
+    /// Fails if a shard has no leader or no majority, or if no member responded.
     pub(crate) fn verdict(&self) -> Result<(), Stop> {
         // A leader without a majority is about to step down.
         let leaderless: Vec<GroupId> = self.broken().into_iter().collect();
@@ -139,7 +141,7 @@ impl Report {
         Err(Stop::new(Code::No, line))
     }
 
-    /// How the cluster does.
+    /// The overall health of the cluster.
     pub(crate) fn state(&self) -> State {
         if self.shards.is_empty() || !self.broken().is_empty() {
             State::NotWorking
@@ -150,8 +152,8 @@ impl Report {
         }
     }
 
-    /// All of it in one sentence: how the cluster does, who is there, what is on the move, the worst that is wrong, and
-    /// what to do.
+    /// A one-sentence summary: the state, the members present, the moves in progress, and the worst
+    /// problem with its remedy.
     pub(crate) fn summary(&self) -> String {
         let (all, state) = (self.members.len(), self.state());
         let answering = self.members.iter().filter(|(_, status)| status.is_ok()).count();
@@ -176,7 +178,7 @@ impl Report {
         format!("{}: {members}, {shards}, {moves}{cause}", state.word())
     }
 
-    /// The worst that is wrong, and what to do.
+    /// The worst problem and its remedy.
     fn cause(&self) -> Option<String> {
         let silent = |is_lost: bool| {
             let members = self.members.iter().filter(|(_, status)| status.is_err());
@@ -196,9 +198,10 @@ impl Report {
                 ),
                 (problems, _) => return problems.first().cloned(),
             },
-            // Others could take their place only if they could be asked about it.
+            // Replacing the lost members would itself need a majority.
             ([], lost) if !self.broken().is_empty() => format!(
-                "nothing can be decided without {}: start on the old data directory what is lost",
+                "nothing can be decided without {}: start on the old data directory each member \
+                 that is lost",
                 all_of(lost)
             ),
             ([], [one]) => format!("{one} is lost: start it, or another member in its place"),
@@ -219,7 +222,8 @@ impl Report {
         listed.max(self.shards.len())
     }
 
-    /// Shards that can be neither read nor written now: they have no leader, or no majority of their voters can be asked.
+    /// Shards that can be neither read nor written: they have no leader, or no majority of their
+    /// voters is reachable.
     fn broken(&self) -> BTreeSet<GroupId> {
         let leaderless = self.shards.iter().filter(|shard| shard.leader.is_none());
         let here: BTreeSet<MemberId> = self.answering().collect();
@@ -233,18 +237,20 @@ impl Report {
         here.map(|(member, _)| member.id)
     }
 
-    /// What is not as it should be, why, and what to do.
+    /// All problems, each with its cause and remedy.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         for (member, status) in &self.members {
             let name = &member.name;
             match (status, member.standing) {
                 (Err(why), Standing::Lost) => problems.push(format!(
-                    "{name} is lost ({why}): what it held moves to others as far as there are any; start it, or \
-                     another member in its place"
+                    "{name} is lost ({why}): its replicas move to other members, if there are any; \
+                     start it, or another member in its place"
                 )),
                 (Err(why), Standing::Active | Standing::Leaving) => {
-                    problems.push(format!("{name} cannot be asked: {why}; start it, or look at its network"));
+                    problems.push(format!(
+                        "{name} cannot be asked: {why}; start it, or look at its network"
+                    ));
                 }
                 (Ok(_), Standing::Lost) => {
                     problems.push(format!("{name} was lost and is back: it gets replicas again"));
@@ -255,7 +261,8 @@ impl Report {
                             && answer.is_ok()
                             && !status.connected.contains(&other.id)
                     });
-                    let missing: Vec<&str> = missing.map(|(other, _)| other.name.as_str()).collect();
+                    let missing: Vec<&str> =
+                        missing.map(|(other, _)| other.name.as_str()).collect();
                     if !missing.is_empty() {
                         let missing = missing.join(", ");
                         problems.push(format!(
@@ -269,7 +276,7 @@ impl Report {
         problems.extend(self.behind.iter().map(|(member, groups)| {
             let (name, shards) = (self.names.name(*member), events::shards(groups));
             format!(
-                "{name} does not keep up in {shards}: look at its load, its disk and what it logs"
+                "{name} does not keep up in {shards}: look at its load, its disk and its log output"
             )
         }));
         problems.extend(self.shard_problems());
@@ -277,7 +284,7 @@ impl Report {
         problems
     }
 
-    /// Whom others do not take for alive though it answers here.
+    /// Reports members that respond to this client but that other members do not consider alive.
     fn data_loss_problems(&self) -> Vec<String> {
         let reached = self.members.iter().filter(|(_, status)| status.is_ok());
         let data_loss_problem = |(member, _): &(Member, Result<MemberStatus, String>)| {
@@ -299,7 +306,7 @@ impl Report {
         reached.filter_map(data_loss_problem).collect()
     }
 
-    /// How many members are missing for as many replicas as are asked for.
+    /// The number of additional members that the replication factor needs.
     fn missing(&self) -> usize {
         let groups = self.directory.iter().flat_map(|table| &table.groups);
         let shards = groups.filter(|group| group.group != GroupId::DIRECTORY);
@@ -345,8 +352,8 @@ impl Report {
     }
 }
 
-/// Groups of which no majority of the voters is here. Of a group that is on the move others may
-/// vote still.
+/// Groups that lack a majority of their voters in `here`. A group that is moving is excluded,
+/// because other replicas may still vote.
 fn stuck(table: &Table, here: &BTreeSet<MemberId>) -> Vec<GroupId> {
     let stuck = table.groups.iter().filter(|group| group.settled && cannot_move(group, here));
     stuck.map(|group| group.group).collect()
@@ -372,12 +379,12 @@ pub(crate) fn cannot_move(group: &Assignment, here: &BTreeSet<MemberId>) -> bool
         || (present(voters) + present(retiring)) * 2 <= voters.len() + retiring.len()
 }
 
-/// How many members can be given replicas.
+/// The number of members that can hold replicas.
 pub(crate) fn holders(table: &Table) -> usize {
     table.active().filter(|&(_, weight)| weight > 0).count()
 }
 
-/// Names with their "and".
+/// Joins names with commas and "and".
 pub(crate) fn all_of(names: &[&str]) -> String {
     match names {
         [] => String::from("nobody"),
@@ -386,7 +393,7 @@ pub(crate) fn all_of(names: &[&str]) -> String {
     }
 }
 
-/// What members say of themselves, all asked at once.
+/// Queries the members' statuses concurrently.
 pub(crate) async fn ask(
     node: &Node,
     members: impl Iterator<Item = MemberId>,
@@ -403,9 +410,10 @@ pub(crate) async fn ask(
     answers
 }
 
-/// Who has still not applied, a moment later, what was committed at the first look, or still knows no leader where there is
-/// one. A lag alone says nothing: under load there always is one. Replicas that are on the move have yet to catch up.
-/// `apart` are the members that knew no leader at the first look.
+/// Finds the members that, shortly after the first check, still have not applied the entries
+/// committed then, or still know no leader although there is one. Lag alone means nothing: under
+/// load there always is some. Replicas that are moving have yet to catch up. `apart` lists the
+/// members that knew no leader at the first check.
 async fn behind(
     node: &Node,
     shards: &[Shard],
@@ -448,18 +456,18 @@ fn is_apart(replica: &GroupStatus) -> bool {
     replica.leader.is_none() && replica.role != Role::Leader
 }
 
-/// The way out when a majority does not come back.
+/// The remedy for a permanently lost majority.
 pub(crate) const RECOVER: &str = "if the majority is gone for good, `ring recover DIR… --data NEW` \
-                                  founds a new cluster from the data directories that are left";
+                                  restores a new cluster from the surviving data directories";
 
-/// A replica that has not applied within this what was committed before is behind.
+/// A replica is behind if it does not apply previously committed entries within this time.
 const SECOND_LOOK: Duration = Duration::from_millis(500);
 
-/// How much longer a report waits for what it can do without.
+/// The extra time for which a report waits for optional data.
 const EXTRA: Duration = Duration::from_millis(300);
 
-/// Puts together what members say. A shard's leader is the one that says so in the highest term
-/// that anyone knows: one that is cut off may still think that it leads, in an older term.
+/// Merges the members' statuses. A shard's leader is the member that claims leadership in the
+/// highest known term: a member that is cut off may still claim it in an older term.
 fn shards<'a>(statuses: impl Iterator<Item = &'a MemberStatus>) -> Vec<Shard> {
     let mut shards: BTreeMap<GroupId, Shard> = BTreeMap::new();
     let mut applied: BTreeMap<(GroupId, MemberId), u64> = BTreeMap::new();
@@ -484,7 +492,8 @@ fn shards<'a>(statuses: impl Iterator<Item = &'a MemberStatus>) -> Vec<Shard> {
             applied.insert((replica.group, status.member), replica.applied.0);
         }
     }
-    // What a leader says counts: a replica may have committed what the others have forgotten.
+    // The leader's commit index is authoritative: a replica may have committed entries that the
+    // others have lost.
     for shard in shards.values_mut() {
         let said = |(&(group, member), &commit): (&(GroupId, MemberId), &u64)| {
             let counts = shard.leader.is_none_or(|leader| leader == member);
@@ -539,7 +548,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_leader_of_the_past_is_none() {
+    fn a_leader_of_an_older_term_does_not_count() {
         let cut_off = says(1, 4, Role::Leader, 7, 7);
         let candidate = says(2, 5, Role::Candidate, 7, 7);
         for order in [[&cut_off, &candidate], [&candidate, &cut_off]] {
@@ -548,7 +557,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// A cluster of three, of whom these answer; the third has this standing.
+    /// A cluster of three members, of which `reached` respond. The third has `standing`.
     pub(crate) fn report(reached: &[u64], standing: Standing) -> Report {
         let member = |id: u64| Member {
             id: MemberId(id),
@@ -611,7 +620,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Its leader has not stepped down yet, or none of its replicas can be asked.
+    /// The shard's leader has not stepped down yet, or none of its replicas is reachable.
     #[test]
     fn a_shard_without_a_majority_fails_the_verdict() {
         let mut report = report(&[1, 2], Standing::Active);
@@ -625,7 +634,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn one_sentence_says_how_it_is_and_what_to_do() {
+    fn the_summary_gives_the_state_and_the_remedy() {
         let says = |report: &Report, expected: &str| assert_eq!(report.summary(), expected);
         let mut whole = report(&[1, 2, 3], Standing::Active);
         says(&whole, "healthy: 3 members, 2 shards, nothing on the move");
@@ -690,7 +699,7 @@ pub(crate) mod tests {
         assert!(grows.summary().ends_with("than the 3 asked for: more are being made"));
     }
 
-    /// The majority is lost after the leave was taken up.
+    /// The majority is lost after the registry has accepted the leave.
     #[test]
     fn shards_on_the_move_hold_up_a_leave() {
         let mut table = Arc::unwrap_or_clone(report(&[], Standing::Leaving).directory.unwrap());
@@ -704,12 +713,12 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn problems_say_what_and_what_to_do() {
+    fn problems_give_the_cause_and_the_remedy() {
         assert_eq!(report(&[1, 2, 3], Standing::Active).problems(), [""; 0]);
         let thin = report(&[1, 2], Standing::Active).problems();
         assert_eq!(thin.len(), 2, "{thin:?}");
         assert!(thin[0].starts_with("m3 cannot be asked: no answer"), "{thin:?}");
-        assert!(thin[1].starts_with("3 shards (directory, 1, 2): not all"), "{thin:?}");
+        assert!(thin[1].starts_with("3 shards (registry, 1, 2): not all"), "{thin:?}");
 
         let lost = report(&[1, 2], Standing::Lost).problems();
         assert!(lost[0].starts_with("m3 is lost (no answer"), "{lost:?}");

@@ -1,4 +1,4 @@
-//! What `ring status` shows of open transactions.
+//! The open transactions in `ring status`.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -8,15 +8,15 @@ use serde_json::{Map, Value, json};
 
 use crate::output;
 
-/// The parts in doubt and the locked keys of all shards, the oldest and the busiest first.
+/// The in-doubt participants and locked keys of all shards, oldest and busiest first.
 pub(crate) struct Open<'a> {
     parts: Vec<(GroupId, InDoubt)>,
     keys: Vec<&'a LockedKey>,
 }
 
 impl<'a> Open<'a> {
-    /// Each commit over several shards is in doubt for a moment. Without `all` such parts are left
-    /// out, and so are their locks if they were in nobody's way.
+    /// Every multi-shard commit is briefly in doubt. Without `all`, such participants are omitted,
+    /// and so are their locks unless they blocked another operation.
     pub(crate) fn of(shards: &'a [OpenTransactions], all: bool) -> Self {
         let parts = shards.iter().flat_map(|of| of.in_doubt.iter().map(|part| (of.shard, *part)));
         let mut parts: Vec<_> = parts.filter(|(_, part)| all || age(part) >= NOTABLE).collect();
@@ -29,7 +29,7 @@ impl<'a> Open<'a> {
         Self { parts, keys }
     }
 
-    /// Two tables of `most` rows each, and how many rows are left out.
+    /// Formats two tables of at most `most` rows each. Also returns the number of omitted rows.
     pub(crate) fn text(&self, most: usize) -> (String, usize) {
         let parts = self.parts.iter().map(|(shard, part)| {
             let decider = part.txn.group.0.to_string();
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_parts_and_busy_keys_are_shown() {
+    fn old_participants_and_busy_keys_are_shown() {
         let txn = |number| TxnId { group: GroupId(7), number, ..TxnId::default() };
         let part = |number, ms: u64| InDoubt { txn: txn(number), age: ms * 1_000_000 };
         let key = |key: &'static str, number, turned_away| LockedKey {

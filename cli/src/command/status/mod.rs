@@ -1,4 +1,4 @@
-//! `ring status`: one sentence, then what is not as it should be; with `--all` every shard.
+//! `ring status`: a one-sentence summary, then the problems; with `--all`, every shard.
 
 mod disabled;
 pub(super) mod health;
@@ -27,7 +27,7 @@ pub(crate) struct Status {
     /// Show every shard, not only those with a problem
     #[arg(long)]
     pub(crate) all: bool,
-    /// Show it again and again until interrupted
+    /// Refresh the status until interrupted
     #[arg(long)]
     pub(crate) watch: bool,
 }
@@ -81,7 +81,8 @@ impl Report {
         self.shards.iter().filter(|shard| shard.leader == Some(member)).count()
     }
 
-    /// The sentence, what is wrong, the members, and the shards that move or do not work; all of them if that is asked.
+    /// Formats the summary, the problems, the members, and the shards that are moving or failing;
+    /// with `all`, every shard.
     fn text(&self, all: bool) -> String {
         let mut text = self.summary();
         text.push('\n');
@@ -106,7 +107,7 @@ impl Report {
         text
     }
 
-    /// Semaphores, locks and elections that somebody waits for.
+    /// Formats the semaphores, locks and elections that have waiters.
     fn contended(&self, all: bool) -> String {
         let contended = self.contended.as_deref().unwrap_or_default();
         if contended.is_empty() {
@@ -116,7 +117,7 @@ impl Report {
         format!("\n{}{}", sem::table(&contended[..shown]), more(contended.len() - shown))
     }
 
-    /// A shard without a leader, or with a replica that is behind.
+    /// Whether a shard has no leader or a lagging replica.
     fn is_odd(&self, shard: &Shard) -> bool {
         let mut behind = self.behind.values();
         shard.leader.is_none() || behind.any(|groups| groups.contains(&shard.group))
@@ -171,7 +172,7 @@ impl Report {
         output::table(&head, members.collect())
     }
 
-    /// What is on the move.
+    /// Formats the moves in progress.
     fn moves(&self, all: bool) -> String {
         let Some(table) = &self.directory else { return String::new() };
         let moving: Vec<&Assignment> = table.groups.iter().filter(|group| !group.settled).collect();
@@ -179,8 +180,8 @@ impl Report {
             return String::new();
         }
         let mut text = match moving.len() {
-            0 => format!("directory: version {}, nothing on the move\n", table.version),
-            n => format!("directory: version {}, {n} on the move\n", table.version),
+            0 => format!("registry: version {}, nothing on the move\n", table.version),
+            n => format!("registry: version {}, {n} on the move\n", table.version),
         };
         let shown = if all { moving.len() } else { moving.len().min(SHOWN) };
         for group in &moving[..shown] {
@@ -269,7 +270,7 @@ impl Report {
         report
     }
 
-    /// Which replicas a shard is to have, and which it is about to lose.
+    /// Describes a shard's target replicas and its outgoing ones.
     fn describe_move(&self, group: &Assignment) -> String {
         let name = |replica: Replica| self.names.name(replica.member);
         let target: Vec<String> = group.target().map(name).collect();
@@ -295,7 +296,7 @@ impl Report {
     }
 }
 
-/// That there is more to see.
+/// A note on the number of hidden rows.
 fn more(hidden: usize) -> String {
     match hidden {
         0 => String::new(),
@@ -303,7 +304,7 @@ fn more(hidden: usize) -> String {
     }
 }
 
-/// Most lines of a table that are shown unless all are asked for.
+/// The maximum number of table rows without `--all`.
 const SHOWN: usize = 8;
 /// Moves a terminal's cursor home and clears what it shows.
 const CLEAR: &str = "\x1b[H\x1b[2J";

@@ -1,4 +1,4 @@
-//! Standard input as a source of logs.
+//! Reads records from standard input.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::{mem, thread};
@@ -9,12 +9,12 @@ use tokio::sync::mpsc;
 use crate::exit::{self, Code, Stop, say};
 use crate::flags::limits::value_bytes;
 
-/// The bodies of one commit after the other. Lines that have come together share a commit, and none
+/// Yields the bodies of successive commits. Lines that arrive together share a commit, and no line
 /// waits for the next.
 pub(super) fn read_stdin(whole: bool) -> mpsc::Receiver<Result<Vec<Bytes>, Stop>> {
     let (commits, taken) = mpsc::channel(1);
     if io::stdin().is_terminal() {
-        exit::aside("Type the logs. Ctrl-D ends them.");
+        exit::aside("Type the records. Ctrl-D ends them.");
     }
     thread::spawn(move || {
         let give = |bodies| drop(commits.blocking_send(Ok(bodies)));
@@ -35,7 +35,7 @@ fn read_whole(input: impl Read) -> Result<Bytes, Stop> {
     checked(&body, "stdin")
 }
 
-/// Each line that is not empty is a log, without its line end and without a UTF-8 byte order mark.
+/// Each non-empty line is a record, without its line ending and any UTF-8 byte order mark.
 ///
 /// Lines end with LF or CRLF. They end with CR in an input without LF. `warn` is called at most
 /// once, for the first line that suggests that the input does not consist of such lines.
@@ -73,10 +73,10 @@ fn split(
         let body = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
         let ([body @ .., b'\r', b'\n'] | [body @ .., b'\n'] | body) = body;
         let body = body.strip_suffix(&[end]).unwrap_or(body);
-        // Later, a damaged line of a text must not end a pipeline that is under way.
+        // After the first commit, one corrupt line must not end a running pipeline.
         if !has_committed && body.contains(&0) && str::from_utf8(body).is_err() {
             let text =
-                format!("stdin is binary (line {number}): use --whole to commit it as one log");
+                format!("stdin is binary (line {number}): use --whole to commit it as one record");
             return Err(Stop::new(Code::Usage, text));
         }
         doubt = doubt.or_else(|| Some((number, oddity(body)?)));
@@ -89,7 +89,7 @@ fn split(
             {
                 warn(format!(
                     "warning: line {number} of stdin {oddity}, and is committed as it is; \
-                     --whole commits all of stdin as one log"
+                     --whole commits all of stdin as one record"
                 ));
             }
             give(mem::take(&mut bodies));
@@ -107,7 +107,7 @@ fn read_line(input: &mut impl BufRead, end: u8) -> Result<Vec<u8>, Stop> {
     Ok(line)
 }
 
-/// What a line of text would not have.
+/// Describes content that a line of text would not have.
 fn oddity(body: &[u8]) -> Option<&'static str> {
     if body.contains(&0) {
         Some("has a NUL byte")
@@ -124,7 +124,7 @@ fn checked(body: &[u8], what: impl std::fmt::Display) -> Result<Bytes, Stop> {
     let most = value_bytes();
     if body.len() > most {
         let text = format!(
-            "{what} is longer than a log may be ({most} bytes): split it, or raise \
+            "{what} is longer than a record may be ({most} bytes): split it, or raise \
              limits.value_bytes with --limits"
         );
         return Err(Stop::new(Code::Refused, text));
@@ -132,12 +132,12 @@ fn checked(body: &[u8], what: impl std::fmt::Display) -> Result<Bytes, Stop> {
     Ok(Bytes::copy_from_slice(body))
 }
 
-/// Enough to see that a body is too long, also with a mark before it and a line's end behind it.
+/// Enough bytes to detect an oversized body, allowing for a byte order mark and a line ending.
 fn read_max() -> u64 {
     u64::try_from(value_bytes()).map_or(u64::MAX, |most| most + 6)
 }
 
-/// The lines in it are too few to pass the limit of a commit.
+/// Small enough that its lines cannot exceed the limit of records per commit.
 const BUFFER_BYTES: usize = 120 << 10;
 
 #[cfg(test)]
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn all_line_ends_give_the_same_logs() {
+    fn all_line_ends_give_the_same_records() {
         for text in ["a\rb\r", "a\r\rb", "\u{feff}a\rb", "a\r\nb\r\n", "a\n\u{feff}b\n"] {
             assert_eq!(read(text.as_bytes()), (vec!["a".into(), "b".into()], String::new()));
         }

@@ -1,4 +1,4 @@
-//! `ring topic`: commits, reads and removes logs, and looks after procs.
+//! `ring topic`: appends, reads and removes records, and manages procs.
 
 mod input;
 mod options;
@@ -31,27 +31,28 @@ pub(crate) struct Topic {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Add logs, and print their ids
+    /// Append records and print their ids
     Commit {
         /// The topic
         topic: String,
-        /// The logs, which commit together; with none or `-`, each line of stdin as it comes
+        /// The records, which commit atomically; with none or `-`, each line of stdin is appended
+        /// as it arrives
         #[arg(allow_negative_numbers = true)]
         body: Vec<OsString>,
-        /// All of stdin is one log, byte for byte
+        /// Append all of stdin as one record, byte for byte
         #[arg(long)]
         whole: bool,
     },
-    /// Print the logs between two bounds
+    /// Print the records between two bounds
     Range(Range),
-    /// Print the last logs, and with -f those to come
+    /// Print the last records; with -f, also print new ones
     Tail {
         /// The topic
         topic: String,
-        /// How many of the last logs
+        /// Number of records to print
         #[arg(short = 'n', long, value_name = "N", default_value_t = 10)]
         logs: u64,
-        /// Go on until Ctrl-C. The topic need not exist yet
+        /// Print new records until Ctrl-C. The topic need not exist yet
         #[arg(short, long)]
         follow: bool,
     },
@@ -60,7 +61,7 @@ enum Verb {
         /// The topic [default: all]
         topic: Option<String>,
     },
-    /// Remove logs that pass any limit and that all procs have acked
+    /// Remove records that exceed any limit and that all procs (durable consumers) have acked
     #[command(mut_group("Limits", |group| group.required(true)))]
     Gc {
         /// The topic
@@ -72,13 +73,13 @@ enum Verb {
         #[command(flatten)]
         limits: Limits,
     },
-    /// Let the cluster remove such logs from now on; without a limit it keeps all
+    /// Set a retention policy that applies `gc` continuously; without a limit, all records are kept
     Retain {
         /// The topic
         topic: String,
         #[command(flatten)]
         limits: Limits,
-        /// How soon such a log goes
+        /// Maximum delay before an eligible record is removed
         #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30s")]
         interval: Duration,
     },
@@ -90,37 +91,37 @@ enum Verb {
 struct Range {
     /// The topic
     topic: String,
-    /// The older end: MS-SEQ, MS or :SEQ [default: the first log]
+    /// The older bound: MS-SEQ, MS or :SEQ [default: the first record]
     #[arg(long, value_name = "BOUND")]
     from: Option<Position>,
-    /// The newer end [default: the last log]
+    /// The newer bound [default: the last record]
     #[arg(long, value_name = "BOUND")]
     to: Option<Position>,
-    /// Leave out the logs at the bounds
+    /// Exclude the records at the bounds
     #[arg(long)]
     exclusive: bool,
-    /// The newest first
+    /// Print the newest record first
     #[arg(long)]
     reverse: bool,
-    /// Stop after N logs
+    /// Stop after N records
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Args)]
 struct Limits {
-    /// Logs of this age or more, like 0s, 90m, 12h or 7d
+    /// Remove records of at least this age, like 0s, 90m, 12h or 7d
     #[arg(long, value_name = "TIME", value_parser = parse_age)]
     age: Option<Duration>,
-    /// The oldest logs beyond this size, like 4096, 64KiB, 10MiB or 2GiB
+    /// Remove the oldest records beyond this total size, like 4096, 64KiB, 10MiB or 2GiB
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     bytes: Option<u64>,
-    /// All but the newest N logs
+    /// Remove all but the newest N records
     #[arg(long, value_name = "N")]
     count: Option<u64>,
 }
 
-/// One command.
+/// Runs a subcommand of `ring topic`.
 pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
     if let Verb::Commit { body, whole: true, .. } = &args.verb
         && !is_stdin(body)
@@ -185,7 +186,8 @@ pub(crate) async fn run(common: &Common, args: &Topic) -> Result<(), Stop> {
         Verb::Proc(verb) => {
             let result = procs::run(&node, verb, json).await;
             if result.is_err() {
-                // Returns a claim whose answer was lost, which would block its proc.
+                // Closing releases a claim whose response was lost, which would otherwise block its
+                // proc.
                 drop(node.close().await);
             }
             result
@@ -217,7 +219,7 @@ async fn commit(node: &Node, topic: &str, bodies: Vec<Bytes>, json: bool) -> Res
     let ids = node.topic(topic).commit_all(bodies).await.map_err(failed("commit to", topic))?;
     let line = |id| if json { format!("{{\"id\":\"{id}\"}}\n") } else { format!("{id}\n") };
     match output::write(ids.into_iter().map(line).collect::<String>().as_bytes()) {
-        // The rest of the input must not be lost because nobody reads the ids.
+        // A closed stdout must not cause the rest of the input to be lost.
         Err(Stop::Unread) => Ok(()),
         result => result,
     }
@@ -241,7 +243,7 @@ async fn tail(topic: &libring::Topic, count: u64, follows: bool) -> Result<Logs,
         .limit(count))
 }
 
-/// Prints logs, each page with one write.
+/// Prints records, with one write for each page.
 async fn print(topic: &str, mut logs: Logs, follows: bool, json: bool) -> Result<(), Stop> {
     let mut page = String::new();
     loop {

@@ -10,20 +10,21 @@ use libring::{
 use crate::exit;
 use crate::flags::time::parse_duration;
 
-/// A proc that exists keeps each option that is not given.
+/// An existing proc keeps each option that is not given.
 #[derive(Debug, Args)]
 pub(super) struct ProcFlags {
-    /// Where a new proc begins: > at the first record (the default), $> at the next, or after
-    /// MS-SEQ, MS or :SEQ
+    /// Start position of a new proc: > for the first record (the default), $> for the next one, or
+    /// after MS-SEQ, MS or :SEQ
     #[arg(long)]
     offset: Option<Offset>,
-    /// When a claim fails by itself, or "never" [new proc: 10s]
+    /// Time after which an unacknowledged claim fails, or "never" [new proc: 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_timeout)]
     reclaim_timeout: Option<Timeout>,
-    /// Failed claims in a row after which --on-max-reclaims or --dead-letter applies [new proc: 10]
+    /// Number of consecutive failed claims after which --on-max-reclaims or --dead-letter applies
+    /// [new proc: 10]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     max_reclaims: Option<u32>,
-    /// What the proc does then [new proc: disable]
+    /// Action after --max-reclaims failed claims [new proc: disable]
     #[arg(long, value_name = "ACTION", value_enum)]
     on_max_reclaims: Option<Then>,
     /// Move the failing record to this topic instead
@@ -31,7 +32,7 @@ pub(super) struct ProcFlags {
     dead_letter: Option<String>,
 }
 
-/// Nanoseconds; none: never.
+/// A timeout in nanoseconds; `None` means never.
 #[derive(Clone, Copy, Debug)]
 struct Timeout(Option<u64>);
 

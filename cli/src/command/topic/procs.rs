@@ -14,22 +14,22 @@ use crate::{output, text};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
-    /// Show procs, and how far behind they are
+    /// List procs (durable consumers) and their lag
     Procs {
         /// The topic [default: all]
         topic: Option<String>,
     },
-    /// Claim the next logs of a proc, and print the claim's token and the logs
+    /// Claim the next records of a proc, and print the claim's token and the records
     Claim(Claim),
     /// Create a proc, or change the given options of one that exists
     Configure(Configure),
-    /// Say that a claim's logs are done
+    /// Acknowledge a claim: its records are processed
     Ack(Held),
-    /// Say that a claim has failed: its logs are handed out again
+    /// Fail a claim: its records are delivered again
     Reclaim(Held),
-    /// Let a proc hand out no more logs
+    /// Stop a proc from delivering records
     Disable(Named),
-    /// Let a disabled proc go on
+    /// Resume a disabled proc
     Resume(Named),
     /// Remove a proc
     Destroy(Named),
@@ -39,12 +39,12 @@ pub(super) enum Verb {
 pub(super) struct Claim {
     /// The topic
     topic: String,
-    /// The proc; it is made if there is none
+    /// The proc; created if it does not exist
     proc: String,
-    /// Most logs
+    /// Maximum number of records
     #[arg(long, value_name = "N", default_value_t = 1)]
     count: u32,
-    /// How long to wait for logs
+    /// How long to wait for records
     #[arg(long, value_name = "TIME", value_parser = parse_wait, default_value = "0")]
     wait: Duration,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(super) struct Claim {
 pub(super) struct Configure {
     /// The topic
     topic: String,
-    /// The proc; it is created if there is none
+    /// The proc; created if it does not exist
     proc: String,
     #[command(flatten)]
     options: ProcFlags,
@@ -122,7 +122,8 @@ async fn claim(node: &Node, args: &Claim, json: bool) -> Result<(), Stop> {
     }
     let proc = topic.proc(&args.proc, ProcOptions::default());
     let Some(claim) = proc.claim(args.count, args.wait).await.map_err(refused)? else {
-        let text = format!("proc \"{}\": all logs are acked, or another claim is open", args.proc);
+        let text =
+            format!("proc \"{}\": all records are acked, or another claim is open", args.proc);
         return Err(Stop::new(Code::No, text));
     };
     let (token, logs) = (claim.token.to_string(), || claim.logs.iter());

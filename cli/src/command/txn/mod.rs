@@ -17,17 +17,17 @@ use crate::{output, text};
 
 /// `ring txn`.
 #[derive(Debug, Args)]
-#[command(after_help = format!("Lines, with quotes as in a shell:\n  {}", FORMS.join("\n  ")))]
+#[command(after_help = format!("Script lines, quoted as in a shell:\n  {}", FORMS.join("\n  ")))]
 pub(crate) struct Txn {
     /// The script [default: stdin]
     #[arg(conflicts_with = "line")]
     file: Option<PathBuf>,
-    /// A line of the script, in place of a file; may be given several times
+    /// A line of the script, instead of a file; may be given several times
     #[arg(short = 'e', long)]
     line: Vec<String>,
 }
 
-/// One line: the partition, semaphore or topic, the key, holder or body, and what to do with them.
+/// A script line: the partition, semaphore or topic; the key, holder or body; and the operation.
 #[derive(Debug, PartialEq, Eq)]
 struct Line {
     name: String,
@@ -46,13 +46,14 @@ enum Verb {
     Ack(ClaimToken),
 }
 
-/// Commits the script, and prints what it has read.
+/// Commits the script and prints the values that it read.
 pub(crate) async fn run(common: &Common, args: &Txn) -> Result<(), Stop> {
-    // Read before connecting: a person who types it may take longer than a call.
+    // Read before connecting: typing the script may take longer than a call's timeout.
     let lines = parse(&read(args)?)?;
     let node = connect(common, common.timeout_or(DEADLINE)).await?;
     let found = node.transact(async |t| carry_out(t, &lines).await).await;
-    // Lets the aborts of a conflict leave, so that nobody waits for their locks.
+    // Closing sends the aborts after a conflict, so that other transactions do not wait for the
+    // locks.
     drop(node.close().await);
     if let (Err(Error::Conflict(conflict)), true) = (&found, common.json) {
         let conflict = item(&conflict.partition, &conflict.key, None);
@@ -71,7 +72,7 @@ pub(crate) async fn run(common: &Common, args: &Txn) -> Result<(), Stop> {
     output::line("committed")
 }
 
-/// Returns what each `get` has found.
+/// Runs the lines, and returns the result of each `get`.
 async fn carry_out(t: &Transaction, lines: &[Line]) -> Result<Vec<Option<Bytes>>, Error> {
     let mut found = Vec::new();
     for Line { name, key, verb } in lines {
@@ -163,7 +164,7 @@ fn parse_line(words: &[String]) -> Result<Option<Line>, String> {
         }
         [verb, ..] => {
             return Err(match FORMS.iter().find(|form| form.split(' ').next() == Some(verb)) {
-                Some(form) => format!("write `{form}`, with quotes around what has blanks"),
+                Some(form) => format!("write `{form}`, and quote words that have spaces"),
                 None => format!("{verb:?} is unknown: `ring txn --help` lists the lines"),
             });
         }

@@ -17,7 +17,7 @@ pub(crate) struct Statement {
     pub(crate) warning: Option<&'static str>,
 }
 
-/// A line number, and what is wrong there.
+/// A line number and an error message.
 pub(crate) type Mistake = (usize, &'static str);
 
 /// The statements of a text whose first line has the number `line`, without the empty ones.

@@ -9,7 +9,7 @@ use crate::header::status;
 
 type Lines = Arc<Mutex<Vec<(i32, String)>>>;
 
-/// A log that keeps what it is told.
+/// A `Log` that records its lines.
 fn kept() -> (Log, Lines) {
     let said = Lines::default();
     let keep = Arc::clone(&said);
@@ -18,7 +18,7 @@ fn kept() -> (Log, Lines) {
 }
 
 #[test]
-fn a_line_is_what_happened_the_fields_and_the_place() {
+fn a_line_has_the_message_the_fields_and_the_location() {
     let (log, said) = kept();
     with_default(&log.dispatch(0).unwrap().unwrap(), || {
         let (count, name) = (3, "an \"odd\"\nname");
@@ -32,9 +32,9 @@ fn a_line_is_what_happened_the_fields_and_the_place() {
     assert_eq!(*lock(&said), both);
 }
 
-/// Names come from peers: none ends a line, colours a terminal or turns text around.
+/// Names come from peers, so they must not break a line, colour a terminal or reverse text.
 #[test]
-fn what_would_not_stay_in_its_line_is_escaped() {
+fn control_characters_are_escaped() {
     let (log, said) = kept();
     let name = "a\r\n\u{1b}[31mb\u{85}\u{2028}\u{202e}c\0\u{e9}";
     with_default(&log.dispatch(0).unwrap().unwrap(), || {
@@ -86,7 +86,7 @@ fn a_level_that_does_not_exist_is_refused() {
     assert!(Log::new(None, None).dispatch(0).unwrap().is_none());
 }
 
-/// Invariant 1, with a call under way on another thread.
+/// Invariant 1, with a call running on another thread.
 #[test]
 fn the_end_waits_for_a_call_under_way_and_nothing_follows_it() {
     let (entered, came) = mpsc::channel();
@@ -123,7 +123,7 @@ fn the_end_waits_for_a_call_under_way_and_nothing_follows_it() {
 }
 
 #[test]
-fn what_is_logged_inside_of_a_callback_is_dropped() {
+fn a_line_logged_inside_a_callback_is_dropped() {
     let said = Lines::default();
     let keep = Arc::clone(&said);
     let write_line: LogFn = Box::new(move |level, line| {

@@ -26,7 +26,7 @@ use crate::header::transport::{RING_EV_CONNECT, RING_EV_CONNECT_CANCELLED};
 use crate::queue::{Event, Queue, Taken};
 use crate::sys::sync::lock;
 
-/// What the host's handle and its node share.
+/// The state that the host's handle and its node share.
 pub(crate) struct HostTransport {
     pub(crate) queue: Arc<Queue>,
     tag: u64,
@@ -124,7 +124,7 @@ impl HostTransport {
 impl Transport for HostTransport {
     fn listen<'a>(&'a self, _address: &'a str) -> Pending<'a, Box<dyn Acceptor>> {
         Box::pin(async {
-            // It is gone only if the open was given up before the node came this far.
+            // It is gone only if the open was cancelled before the node got this far.
             let backlog = lock(&self.backlog).take().ok_or(io::ErrorKind::Interrupted)?;
             let acceptor: Box<dyn Acceptor> = Box::new(backlog);
             Ok(acceptor)

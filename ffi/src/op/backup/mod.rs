@@ -7,7 +7,7 @@
 //! | `answers.rs` | results as JSON |
 //!
 //! Invariants:
-//! 1. A job's thread pushes its one DONE, after the job has cleaned up.
+//! 1. A job's thread pushes its only DONE, after the job has cleaned up.
 //! 2. A job is listed by its queue and by its node before its thread starts. Each of them cancels
 //!    and joins its jobs when it ends.
 
@@ -40,7 +40,7 @@ impl Jobs {
         lock(&self.0).iter().for_each(|job| job.control.cancel());
     }
 
-    /// Cancels all, and waits for their threads.
+    /// Cancels all jobs and joins their threads.
     pub(crate) fn stop(&self) {
         self.cancel_all();
         let jobs = std::mem::take(&mut *lock(&self.0));
@@ -72,7 +72,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Starts a job, and says its id.
+    /// Starts a job and returns its id.
     pub(crate) fn start(queue: &Arc<Queue>, tag: u64, work: Work) -> Result<u64, Fault> {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -88,7 +88,7 @@ impl Job {
         let (this, handle) = (Arc::clone(self), work.handle().cloned());
         queue.jobs.add(self);
         if let Some(handle) = &handle {
-            // Listed first: a closer that has not seen the job refuses it here.
+            // Register first: if a concurrent close has missed the job, `begin_one` refuses it.
             handle.jobs.add(self);
             handle.begin_one()?;
         }
@@ -125,7 +125,7 @@ impl Job {
     }
 }
 
-/// A control that keeps at most one event of progress in the queue.
+/// Returns a `Control` that keeps at most one progress event in the queue.
 fn reporting(queue: Weak<Queue>, tag: u64, id: u64) -> Control {
     let unread = Arc::new(Unread::default());
     Control::on_progress(move |progress| {
@@ -139,7 +139,7 @@ fn reporting(queue: Weak<Queue>, tag: u64, id: u64) -> Control {
     })
 }
 
-/// Whether an event of progress waits in the queue.
+/// Whether a progress event is in the queue.
 #[derive(Default)]
 struct Unread(AtomicBool);
 

@@ -1,4 +1,4 @@
-//! What a job does: one call of the Rust API, and the code of its error.
+//! The work of a job: one call of the Rust API, and the mapping of its errors to status codes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::error::Fault;
 use crate::header::status;
 use crate::node::Handle;
 
-/// A `ring_backup_t`, read whole.
+/// An owned copy of a `ring_backup_t`.
 pub(crate) struct Work {
     /// Empty in a recovery.
     pub(crate) file: PathBuf,
@@ -26,14 +26,14 @@ pub(crate) enum Kind {
     Take(Arc<Handle>),
     Check,
     List,
-    /// With another number of shards, or with that of the backup.
+    /// A restore, with a new number of shards or that of the backup.
     Restore(NewMember, Option<u32>),
     RestorePartition(Arc<Handle>, String, PartitionRestore),
     Recover(Vec<String>, NewMember),
 }
 
 impl Work {
-    /// The node that it needs.
+    /// The node that the job needs, if any.
     pub(super) fn handle(&self) -> Option<&Arc<Handle>> {
         match &self.kind {
             Kind::Take(handle) | Kind::RestorePartition(handle, ..) => Some(handle),
@@ -41,7 +41,7 @@ impl Work {
         }
     }
 
-    /// Answers `a` and `data` of the DONE.
+    /// Runs the job, and returns `a` and `data` of its DONE.
     pub(super) async fn run(&self, control: Control) -> Result<(u64, Bytes), Fault> {
         if self.file.metadata().is_ok_and(|found| !found.is_file()) {
             let text = format!("{} is not a plain file: name one", self.file.display());
@@ -77,7 +77,7 @@ impl Work {
     fn fault(&self, error: BackupError) -> Fault {
         let text = error.to_string();
         let code = match error {
-            // Every other code promises that nothing happened.
+            // Every other code guarantees that nothing happened.
             BackupError::Partly(_) => status::RING_OUTCOME_UNKNOWN,
             BackupError::Call(Error::Failed(Failure::Closed { .. })) => {
                 return self.fault_of_call(Failure::Closed { maybe: false }.into());
@@ -99,7 +99,7 @@ impl Work {
         Fault::new(code, text)
     }
 
-    /// The node knows whether a defect or a halt is behind the error.
+    /// Converts a call's error. The node knows whether a bug or a halt caused it.
     fn fault_of_call(&self, error: Error) -> Fault {
         match &self.kind {
             Kind::Take(handle) => handle.fault(error).of(&Operation::new("backup")),

@@ -1,6 +1,6 @@
-//! Fields: what an event says of a request or a response beside its body.
+//! Fields: the metadata of a request or a response in an event.
 //!
-//! A field is its kind and the length of what follows, each a `u32`, and that. The header's
+//! A field is its kind and the length of its content, each a `u32`, then the content. The header's
 //! `ring_field_next()` reads them.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -12,7 +12,7 @@ use crate::header::types::{
     RING_FIELD_TIME_LEFT, RING_UP,
 };
 
-/// Fields, one behind the other.
+/// A sequence of encoded fields.
 #[derive(Default)]
 pub(crate) struct Fields(BytesMut);
 
@@ -32,7 +32,7 @@ impl Fields {
         self.add(RING_FIELD_STREAM, &parts);
     }
 
-    /// Who asks, which start of it, its number.
+    /// Adds the request's id: the caller, the number of its start, and its request number.
     pub(crate) fn request(&mut self, caller: u64, boot: u64, number: u64) {
         let parts = [&caller.to_ne_bytes()[..], &boot.to_ne_bytes(), &number.to_ne_bytes()];
         self.add(RING_FIELD_REQUEST, &parts);
@@ -46,7 +46,8 @@ impl Fields {
         self.add(RING_FIELD_ONE_WAY, &[]);
     }
 
-    /// The fields and the body behind them, and where that begins. A body alone is not copied.
+    /// Returns the fields followed by the body, and the body's offset. Without fields, the body is
+    /// not copied.
     pub(crate) fn with_body(mut self, body: Bytes) -> (Bytes, u64) {
         if self.0.is_empty() {
             return (body, 0);
@@ -66,7 +67,7 @@ impl Fields {
     }
 }
 
-/// Ways as the header has them.
+/// Encodes a stream's directions for the header.
 pub(crate) fn ways(way: Way) -> u32 {
     match way {
         Way::Up => RING_UP,
@@ -75,7 +76,7 @@ pub(crate) fn ways(way: Way) -> u32 {
     }
 }
 
-/// No key, name or header is longer.
+/// Converts a length to `u32`. Every key, name and header fits.
 fn short(len: usize) -> u32 {
     u32::try_from(len).unwrap_or(u32::MAX)
 }
@@ -85,14 +86,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_alone_is_handed_on_as_it_is() {
+    fn a_body_without_fields_is_not_copied() {
         let body = Bytes::from("body");
         let (data, begin) = Fields::default().with_body(body.clone());
         assert_eq!((data.as_ptr(), begin), (body.as_ptr(), 0));
     }
 
     #[test]
-    fn fields_stand_before_the_body_each_with_its_length() {
+    fn fields_precede_the_body_each_with_its_length() {
         let mut fields = Fields::default();
         fields.header("n", b"value");
         fields.stream("s", 7, ways(Way::Both));

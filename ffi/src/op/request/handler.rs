@@ -1,17 +1,18 @@
-//! Handlers of this node, and the requests that they have handed to their host.
+//! This node's handlers, and the requests that they have delivered to the host.
 //!
 //! A request takes these steps, each at most once:
 //!
-//! 1. The runtime gives it to [`Route::hand_out`], in the order of arrival. It becomes a [`Session`],
-//!    which keeps what the request says until its event is drained, and a task awaits the answer.
-//! 2. It waits in its queue's [`Line`](crate::queue::line::Line) for a place, and becomes an event. The
-//!    event holds the place until it leaves the queue, also if the request ends before: so no more
-//!    events wait than there are places. Core turns further requests away when too many wait.
-//! 3. The host answers: the answer goes to the task, and through it to core.
+//! 1. The runtime passes it to [`Route::hand_out`], in arrival order. It becomes a [`Session`],
+//!    which keeps its content until its event is drained, and a task awaits the response.
+//! 2. It waits in its queue's [`Line`](crate::queue::line::Line) for a place, and becomes an event.
+//!    The event holds the place until it leaves the queue, even if the request ends earlier, so the
+//!    queue never has more events than places. Core rejects further requests when too many wait.
+//! 3. The host responds. The response goes to the task, and from there to core.
 //!
-//! At the request's deadline core drops the task, wherever it stands. Before the
-//! drain it is taken back; after the drain the host is told by GONE. When the handler is cancelled or the queue
-//! freed, what was not drained is answered with an error; when the node is closed or the queue freed, so is what was.
+//! At the request's deadline core drops the task, at any step. An undrained request is then
+//! withdrawn, and for a drained one the host gets GONE. Undrained requests get an error response
+//! when the handler is cancelled or the queue is freed. Drained ones get it when the node is closed
+//! or the queue is freed.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
@@ -36,15 +37,15 @@ use crate::queue::sink::{Sink, Target};
 use crate::queue::{Added, Event, Queue, Source, Taken};
 use crate::sys::sync::lock;
 
-/// What a host wants to handle.
+/// The specification of a handler.
 pub(crate) struct HandlerSpec {
-    /// None: all routes without a handler.
+    /// `None` stands for all routes without a handler.
     pub(crate) route: Option<String>,
-    /// Most requests in the queue.
+    /// The maximum number of requests in the queue.
     pub(crate) places: usize,
 }
 
-/// An answer, and to what.
+/// A response, and the request that it answers.
 pub(crate) struct Reply {
     pub(crate) session: u64,
     pub(crate) result: Result<Parts, HandlerError>,
@@ -56,10 +57,10 @@ pub(crate) struct Route {
     tag: u64,
     queue: Arc<Queue>,
     name: Option<String>,
-    /// Weak: it lies in the node's table of routes.
+    /// Weak, because the node's route table holds this handler.
     handle: Weak<Handle>,
     places: Arc<Semaphore>,
-    /// Held while a request is handed out, so that none is after it is set.
+    /// Locked during the delivery of a request, so that none is delivered after it is set.
     is_closed: Mutex<bool>,
 }
 
@@ -92,7 +93,8 @@ impl Route {
             }
             async move {
                 let served = Handle::task(handle, await_answer(handed, incoming)).await;
-                // The node halts, so its caller does not get this: whether it was handled is not known.
+                // The node halts, so the caller does not get this error, and the outcome stays
+                // unknown.
                 served.unwrap_or_else(|| Err(given_up()))
             }
         };
@@ -108,8 +110,8 @@ impl Route {
         Ok(id)
     }
 
-    /// No request is handed out any more, and those that were not drained are given up. False: it was closed before, by
-    /// somebody who may still be at it, and who ends the operation.
+    /// Stops delivering requests and drops the undrained ones. Returns false if another thread has
+    /// already closed the handler; that thread may still be running, and ends the operation.
     pub(crate) fn close(&self, handle: &Handle) -> bool {
         if std::mem::replace(&mut *lock(&self.is_closed), true) {
             return false;
@@ -128,7 +130,7 @@ impl Route {
         true
     }
 
-    /// Puts a request in line for the host; none: the handler is closed.
+    /// Queues a request for the host. Returns `None` if the handler is closed.
     fn hand_out(&self, handle: &Arc<Handle>, incoming: &mut Incoming) -> Option<Handed> {
         #[cfg(feature = "test-ops")]
         assert_ne!(incoming.route(), TEST_PANIC_ROUTE, "asked for, where a request is handed out");
@@ -174,7 +176,7 @@ impl Route {
     }
 }
 
-/// A request that was handed out, and where its answer arrives.
+/// A delivered request, and the channel for its response.
 type Handed = (Owed, oneshot::Receiver<Answer>);
 
 async fn await_answer(
@@ -195,7 +197,7 @@ async fn await_answer(
     answer.map_err(|_| given_up())?.give(&mut incoming)
 }
 
-/// A request that was handed out.
+/// A delivered request.
 pub(crate) struct Session {
     id: u64,
     tag: u64,
@@ -212,25 +214,25 @@ pub(crate) struct Session {
 
 struct State {
     shown: Shown,
-    /// To the task; none when there is nothing to answer any more.
+    /// The channel to the task; `None` once no response is expected.
     answer: Option<oneshot::Sender<Answer>>,
 }
 
-/// Whether the host has a request.
+/// Whether the host has received a request.
 enum Shown {
     /// It waits in the queue.
     No(Box<RequestHead>),
     /// Its event is complete, and was not taken yet.
     Made,
     Yes,
-    /// It ended before.
+    /// It ended before the host received it.
     Never,
-    /// It ended while the host took it, and the host is to be told.
+    /// It ended while the host was draining it, and the host must be notified.
     Missed,
 }
 
 impl Shown {
-    /// Takes it back if the host does not have it; true if so.
+    /// Withdraws the request unless the host has it. Returns true if it was withdrawn.
     fn take_back(&mut self) -> bool {
         match self {
             Self::No(_) | Self::Made => {
@@ -242,7 +244,7 @@ impl Shown {
     }
 }
 
-/// What a request says.
+/// The content of a request.
 struct RequestHead {
     route: String,
     target: Option<(u32, Bytes)>,
@@ -305,8 +307,8 @@ impl Session {
         matches!(lock(&self.state).shown, Shown::No(_) | Shown::Made)
     }
 
-    /// What tells of it, which holds its place for as long as it waits: also when the request has ended long before.
-    /// None: all places are taken.
+    /// Creates the request's event, which holds a place while it is queued, even after the request
+    /// has ended. Returns `None` if all places are taken.
     pub(crate) fn event(self: &Arc<Self>) -> Option<Event> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
         Some(Event {
@@ -320,7 +322,8 @@ impl Session {
         })
     }
 
-    /// Nothing is answered any more: its caller gets an error. For who has taken it out of the table. True.
+    /// Drops the request, so that its caller gets an error. Call it only after removing the request
+    /// from the table. Always returns true.
     pub(crate) fn abandon(&self) -> bool {
         let mut state = lock(&self.state);
         let was_waiting = state.shown.take_back();
@@ -333,7 +336,8 @@ impl Session {
         true
     }
 
-    /// The host is told that nobody waits; false: it does not have the request, or not any more.
+    /// Notifies the host that the caller no longer waits. Returns false if the host does not have
+    /// the request.
     fn emit_gone(&self) -> bool {
         if !matches!(lock(&self.state).shown, Shown::Yes) {
             return false;
@@ -342,7 +346,7 @@ impl Session {
         true
     }
 
-    /// The task has ended without an answer.
+    /// Handles a task that ended without a response.
     fn on_late(&self) {
         let Some(handle) = self.handle.upgrade() else { return };
         let mut sessions = lock(&handle.pending.sessions);
@@ -355,7 +359,7 @@ impl Session {
             state.shown.take_back()
         };
         if !was_waiting {
-            // Before anybody can find it gone.
+            // Record it as late before another thread can find it missing.
             sessions.is_late(self.id);
         }
         drop(sessions);
@@ -372,7 +376,8 @@ impl Session {
         }
     }
 
-    /// Not when the node is closing: the host is done with requests, and nothing may follow CLOSED.
+    /// Pushes GONE, unless the node is closing: the host is done with requests then, and no event
+    /// may follow CLOSED.
     fn push_gone(&self, a: u64) {
         let is_open = |handle: Arc<Handle>| !handle.closing.load(Ordering::SeqCst);
         if self.handle.upgrade().is_some_and(is_open) {
@@ -382,7 +387,7 @@ impl Session {
     }
 }
 
-/// A request that was handed out, as it lies in the queue.
+/// A delivered request, as the queue holds it.
 struct Placed {
     session: Arc<Session>,
     _place: OwnedSemaphorePermit,
@@ -424,7 +429,7 @@ impl Taken for Session {
     }
 }
 
-/// Held by the task of a request that was handed out.
+/// A guard that the task of a delivered request holds.
 struct Owed(Arc<Session>);
 
 impl Drop for Owed {
@@ -435,7 +440,8 @@ impl Drop for Owed {
     }
 }
 
-/// An answer on its way to the task. Dropped before it is given, its operation ends: nobody waits for it any more.
+/// A response on its way to the task. If it is dropped undelivered, the caller no longer waits, and
+/// its operation ends.
 struct Answer {
     handle: Weak<Handle>,
     queue: Option<Arc<Queue>>,
@@ -445,8 +451,8 @@ struct Answer {
 }
 
 impl Answer {
-    /// Hands the answer to the runtime. Its operation ends when core has it: a node that is closed then still sends it, and
-    /// the streams that it adds are core's.
+    /// Passes the response to the runtime. Its operation ends once core has it: a node closed after
+    /// that still sends it, and core owns the streams that it adds.
     fn give(mut self, incoming: &mut Incoming) -> Result<Response, HandlerError> {
         let (result, handle) = (self.result.take(), self.handle.upgrade());
         let (Some(result), Some(handle)) = (result, handle) else { return Err(given_up()) };
@@ -470,7 +476,7 @@ impl Answer {
         answer
     }
 
-    /// Core has the answer, or never will.
+    /// Ends the operation once core has the response, or never will.
     fn given(self, opened: &[Arc<Stream>], is_given: bool) {
         let Some(handle) = self.handle.upgrade() else { return };
         handle.safely(|| {
@@ -497,7 +503,8 @@ impl Drop for Answer {
 }
 
 impl Handle {
-    /// Answers a request. The ids of the streams that the answer adds follow that of the operation.
+    /// Responds to a request. The ids of the streams that the response adds follow the operation's
+    /// id.
     pub(crate) fn begin_respond(
         self: &Arc<Self>,
         tag: u64,
@@ -539,7 +546,7 @@ impl Handle {
             state.answer.take()
         };
         if let Some(sender) = sender {
-            // One that the task takes no more ends with its drop.
+            // If the task is gone, dropping the response ends its operation.
             drop(sender.send(answer));
         }
         Ok(id)
@@ -551,7 +558,7 @@ fn given_up() -> HandlerError {
     HandlerError::new(HandlerError::DROPPED, text)
 }
 
-/// Panics where a request for it is handed out.
+/// A route that panics when a request for it is delivered.
 #[cfg(feature = "test-ops")]
 const TEST_PANIC_ROUTE: &str = "test-panic";
 

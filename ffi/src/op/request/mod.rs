@@ -1,4 +1,4 @@
-//! Requests of this node, and the keys that it tracks: futures of the runtime that become events.
+//! Outgoing requests and tracked keys: converts the runtime's futures to events.
 //!
 //! | module | contents |
 //! |---|---|
@@ -34,27 +34,27 @@ use crate::queue::sink::{Sink, Target};
 use crate::queue::{Event, Queue, Taken};
 use crate::sys::sync::lock;
 
-/// A request that a host wants handled.
+/// An outgoing request.
 pub(crate) struct Ask {
     pub(crate) to: To,
     pub(crate) route: String,
     pub(crate) parts: Parts,
     pub(crate) once: bool,
     pub(crate) one_way: bool,
-    /// Those that the response adds.
+    /// Whether it accepts the streams that the response adds.
     pub(crate) takes_streams: bool,
 }
 
-/// Who is to handle it.
+/// The target of a request.
 pub(crate) enum To {
     Owner(Bytes),
-    /// None: this one.
+    /// `None` is this member.
     Member(Option<MemberId>),
-    /// Of the operation's partition.
+    /// The leader of the operation's partition.
     Leader,
 }
 
-/// What a request and a response have.
+/// The parts common to requests and responses.
 #[derive(Default)]
 pub(crate) struct Parts {
     pub(crate) headers: Vec<(String, Bytes)>,
@@ -62,7 +62,7 @@ pub(crate) struct Parts {
     pub(crate) streams: Vec<(String, Way)>,
 }
 
-/// What is awaited of a key.
+/// The change of a key's ownership to wait for.
 #[derive(Clone, Copy)]
 pub(crate) enum Awaited {
     Leaving,
@@ -70,7 +70,7 @@ pub(crate) enum Awaited {
     Coming,
 }
 
-/// An operation whose end a task owes; dropped with the task, it ends all the same.
+/// An operation that a task must complete. If the task is dropped, this guard ends the operation.
 struct Owed {
     handle: Weak<Handle>,
     id: u64,
@@ -179,7 +179,7 @@ impl Handle {
         Ok(id)
     }
 
-    /// This node's end of a stream, of which nothing is told yet.
+    /// Opens this node's end of a stream, without emitting events yet.
     pub(crate) fn open_stream(
         self: &Arc<Self>,
         end: End,
@@ -224,7 +224,7 @@ impl Handle {
         for (name, value) in &response.headers {
             fields.header(name, value);
         }
-        // Streams that nobody takes are given up: who answers may add as many as he likes.
+        // Streams that the caller does not accept are reset, because a handler may add any number.
         if let Some(Target::Queue(queue)) = takers {
             for (name, reader, writer) in response.ends() {
                 let stream = self.pending.new_stream();
@@ -239,7 +239,7 @@ impl Handle {
         Event { tag, id, kind: RING_EV_DONE, a, data, ..Event::default() }
     }
 
-    /// Dials an address, too.
+    /// Adds an address to dial.
     pub(crate) fn begin_join(
         self: &Arc<Self>,
         about: (u64, Option<Duration>),
@@ -251,7 +251,7 @@ impl Handle {
         self.begin_task(about, sink, true, joined)
     }
 
-    /// Numbers about the node, as Prometheus reads them.
+    /// Collects the node's metrics in the Prometheus format.
     pub(crate) fn begin_metrics(
         self: &Arc<Self>,
         about: (u64, Option<Duration>),
@@ -262,7 +262,8 @@ impl Handle {
         self.begin_task(about, sink, false, measured)
     }
 
-    /// Begins something short, which core answers at its next turn, and which `changes` something or not.
+    /// Starts a short task that core completes in its next turn. `changes` is true if it changes
+    /// state.
     pub(crate) fn begin_task(
         self: &Arc<Self>,
         (tag, timeout): (u64, Option<Duration>),
@@ -290,7 +291,7 @@ impl Handle {
             let late = if changes { Failure::OutcomeUnknown } else { Failure::Deadline };
             let result = tokio::time::timeout(timeout, task).await;
             let result = result.unwrap_or(Err(Error::Failed(late)));
-            // Without a word, as when the node ends, `end_own` tells its end.
+            // If there is no result, as when the node stops, `end_pending` emits the DONE.
             if let Some(handle) = handle.upgrade() {
                 let result = result.map_err(|error| handle.fault(error));
                 handle.end_op_with(id, result);
@@ -299,7 +300,7 @@ impl Handle {
         Ok(id)
     }
 
-    /// Begins to wait for what becomes of a key.
+    /// Starts waiting for a change of a key's owner.
     pub(crate) fn begin_track(
         self: &Arc<Self>,
         tag: u64,
@@ -337,7 +338,8 @@ impl Handle {
                 match (owner, node.halt()) {
                     (Some(owner), _) => Ok(owner.0),
                     (None, Some(_)) => Err(Refused::Halted.into()),
-                    // A key leaves for nobody, but does not come to nobody: the node has ended.
+                    // A key can leave without a new owner, but cannot arrive without one: the node
+                    // has stopped.
                     (None, None) if matches!(awaited, Awaited::Coming) => {
                         Err(Error::Failed(Failure::Closed { maybe: false }))
                     }
@@ -357,14 +359,14 @@ impl Handle {
     }
 }
 
-/// Tells something, and waits until the host has taken it.
+/// Emits an event and waits until the host has drained it.
 async fn drained(queue: &Queue, mut event: Event) {
     let taken = when_taken(&mut event);
     queue.push(event);
     let _: Result<(), oneshot::error::RecvError> = taken.await;
 }
 
-/// A channel that closes when the event was taken, or is gone with its queue.
+/// Returns a channel that closes when the event is drained, or dropped with its queue.
 pub(crate) fn when_taken(event: &mut Event) -> oneshot::Receiver<()> {
     struct Signal(Mutex<Option<oneshot::Sender<()>>>);
     impl Taken for Signal {

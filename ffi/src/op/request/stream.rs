@@ -1,15 +1,15 @@
-//! The ends of streams on a node, for a host that is told by events.
+//! The local ends of streams, exposed to the host as events.
 //!
 //! Invariants:
-//! 1. What was read and not told is one part at most; bytes are told within the host's credit alone. When the stream
-//!    breaks, those without credit are dropped: nobody may ever allow them.
-//! 2. Each way that this end has ends once: told by a last BODY or by a WRITABLE that says RESET, or
-//!    ended by the host itself, which is not told.
-//! 3. After a write that found no room a WRITABLE follows: the runtime's end wakes this one, and
-//!    `armed` is set and looked at under one lock.
+//! 1. At most one chunk has been read but not emitted, and bytes are emitted only within the host's
+//!    credit. A reset drops the bytes without credit, because credit may never come.
+//! 2. Each direction of this end finishes once: with a last BODY, with a WRITABLE that has RESET,
+//!    or by the host's own call, which emits no event.
+//! 3. A WRITABLE follows every write that found no room: the runtime's end wakes this one, and
+//!    `armed` is set and read under one lock.
 //!
-//! The runtime's ends wake this one on core's thread, with no lock held. Wakers know a stream weakly:
-//! they lie in what the stream holds.
+//! The runtime's ends wake this one on core's thread, with no lock held. Wakers hold weak
+//! references to the stream, because the stream indirectly owns them.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -34,7 +34,7 @@ pub(crate) struct Stream {
     tag: u64,
     pub(crate) queue: Arc<Queue>,
     handle: Weak<Handle>,
-    /// The way in which this end writes.
+    /// Whether this end writes in the up direction.
     writes_up: bool,
     reads: bool,
     writes: bool,
@@ -44,35 +44,35 @@ pub(crate) struct Stream {
     on_writable: Waker,
 }
 
-/// Which end of which stream.
+/// Identifies one end of a stream.
 #[derive(Clone, Copy)]
 pub(crate) struct End {
     pub(crate) id: u64,
     pub(crate) tag: u64,
-    /// It is the caller's.
+    /// True for the caller's end.
     pub(crate) writes_up: bool,
 }
 
 #[derive(Default)]
 struct Reading {
-    /// None: this way has ended, or there is none.
+    /// `None` if this direction has ended or does not exist.
     reader: Option<StreamReader>,
-    /// Read and not told.
+    /// Bytes that have been read but not emitted.
     rest: Bytes,
     credit: u64,
-    /// The host has ever given credit.
+    /// Whether the host has ever granted credit.
     is_wanted: bool,
 }
 
 #[derive(Default)]
 struct Writing {
-    /// None: this way has ended, or there is none.
+    /// `None` if this direction has ended or does not exist.
     writer: Option<StreamWriter>,
-    /// A write found no room, and the host was not told of room since.
+    /// A write found no room, and no WRITABLE has been emitted since.
     armed: bool,
 }
 
-/// What is to be told, and whether a way has ended.
+/// The events to emit, and whether a direction has ended.
 #[derive(Default)]
 struct News {
     events: Vec<Event>,
@@ -99,7 +99,7 @@ impl Wake for OnWritable {
 }
 
 impl Stream {
-    /// Takes the ends over. Nothing is told before `start`.
+    /// Takes ownership of the runtime's ends. No event is emitted before `start`.
     pub(crate) fn new(
         handle: &Arc<Handle>,
         End { id, tag, writes_up }: End,
@@ -126,16 +126,16 @@ impl Stream {
         self.id
     }
 
-    /// From now on its ends are told, and bytes within the host's credit.
+    /// Starts emitting events: the ends of both directions, and bytes within the host's credit.
     pub(crate) fn start(&self) {
         self.read_on();
         self.look();
     }
 
-    /// The host takes so many bytes more.
+    /// Adds `bytes` to the host's credit.
     pub(crate) fn credit(&self, bytes: u64) -> Result<(), Fault> {
         if !self.reads {
-            return Err(Fault::invalid("the stream does not come here"));
+            return Err(Fault::invalid("this end cannot read the stream"));
         }
         {
             let mut reading = lock(&self.read);
@@ -149,11 +149,11 @@ impl Stream {
         Ok(())
     }
 
-    /// Writes what there is room for, and with `fin` ends the stream when that was all. Says how much it took, and what
-    /// became of it.
+    /// Writes as much as fits, and with `fin` ends the stream if everything did. Returns the number
+    /// of bytes accepted and the status.
     pub(crate) fn write(&self, chunk: &[u8], fin: bool) -> (usize, Result<(), Fault>) {
         if !self.writes {
-            return (0, Err(Fault::invalid("the stream does not go from here")));
+            return (0, Err(Fault::invalid("this end cannot write to the stream")));
         }
         let mut news = News::default();
         let mut writing = lock(&self.write);
@@ -192,7 +192,7 @@ impl Stream {
             }
             Poll::Ready(Ok(())) if !fin => return (taken, Ok(())),
             Poll::Ready(Ok(())) => Ok(()),
-            // Said here: no event follows.
+            // The call reports the failure, so no event follows.
             Poll::Ready(Err(_)) => Err(match broken(writer, &mut cx) {
                 Poll::Ready(why) => reset(why),
                 Poll::Pending => Fault::closed(), // it has ended
@@ -203,17 +203,17 @@ impl Stream {
         (taken, written)
     }
 
-    /// The host gives ways up. The other end is told.
+    /// Resets directions at the host's request, and notifies the other end.
     pub(crate) fn abandon(&self, up: bool, down: bool) -> Result<(), Fault> {
         let (reads, writes) = if self.writes_up { (down, up) } else { (up, down) };
         if (reads && !self.reads) || (writes && !self.writes) {
-            return Err(Fault::invalid("ways: the stream has not all of them"));
+            return Err(Fault::invalid("ways: the stream does not have all of them"));
         }
         self.reset(reads, writes);
         Ok(())
     }
 
-    /// What is open is given up.
+    /// Resets the given directions if they are open.
     pub(crate) fn reset(&self, reads: bool, writes: bool) {
         let mut was_open = false;
         if reads {
@@ -233,14 +233,14 @@ impl Stream {
         }
     }
 
-    /// What comes here is given up unless the host has ever given credit for it.
+    /// Resets the incoming direction unless the host has ever granted credit for it.
     pub(crate) fn reset_unwanted(&self) {
         if !lock(&self.read).is_wanted {
             self.reset(true, false);
         }
     }
 
-    /// The node has ended: what is open ends so.
+    /// Ends the open directions because the node has stopped.
     pub(crate) fn end(&self) {
         let mut events = Vec::new();
         let mut reading = lock(&self.read);
@@ -258,7 +258,7 @@ impl Stream {
         self.queue.push_all(events);
     }
 
-    /// Tells what came, as far as the host's credit goes.
+    /// Emits received bytes, up to the host's credit.
     fn read_on(&self) {
         let mut news = News::default();
         let mut reading = lock(&self.read);
@@ -292,7 +292,7 @@ impl Stream {
                 }
             }
         }
-        // Under the lock: bytes keep their order whoever tells of them.
+        // Under the lock, so that bytes keep their order whichever thread emits them.
         let added = self.queue.add(std::mem::take(&mut news.events));
         drop(reading);
         self.queue.announce(added);
@@ -302,7 +302,7 @@ impl Stream {
         self.emit_over(&news);
     }
 
-    /// Sees whether it is broken or takes bytes again.
+    /// Checks whether the stream was reset or is writable again.
     fn look(&self) {
         let mut news = News::default();
         let mut writing = lock(&self.write);
@@ -321,7 +321,7 @@ impl Stream {
         self.emit_over(&news);
     }
 
-    /// Forgets a stream when all its ways have ended.
+    /// Removes a stream from the table once all its directions have ended.
     fn emit_over(&self, news: &News) {
         if !news.is_over {
             return;

@@ -33,7 +33,7 @@ fn pages_follow_their_cursor_to_the_end() {
 }
 
 #[test]
-fn a_limit_ends_a_scan_and_lets_go_of_its_snapshot() {
+fn a_limit_ends_a_scan_and_releases_its_snapshot() {
     let (mut pages, mut out) = (all(Some(2), false), Vec::new());
     assert!(matches!(pages.ask(), Action::Scan { limit: 2, .. }));
     assert!(!pages.on_answer(1, 2, page(&["a", "b"], Some(5)), &mut out));
@@ -41,7 +41,7 @@ fn a_limit_ends_a_scan_and_lets_go_of_its_snapshot() {
 }
 
 #[test]
-fn an_interrupted_scan_says_where_to_go_on() {
+fn an_interrupted_scan_reports_where_to_resume() {
     for (reverse, resume) in [(false, &b"b\0"[..]), (true, &b"b"[..])] {
         let (mut pages, mut out) = (all(None, reverse), Vec::new());
         let gone = || Err(Error::Failed(Failure::Interrupted));
@@ -55,7 +55,7 @@ fn an_interrupted_scan_says_where_to_go_on() {
 }
 
 #[test]
-fn a_scan_that_never_begins_gives_up() {
+fn a_scan_that_never_begins_stops_restarting() {
     let (mut pages, mut out) = (all(None, false), Vec::new());
     let gone = || Err(Error::Failed(Failure::Interrupted));
     while pages.on_answer(1, 2, gone(), &mut out) {}

@@ -1,4 +1,4 @@
-//! Ids, claims and states, as events have them.
+//! Encodes record ids, claims and states as events.
 
 use std::slice;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::header::status;
 use crate::node::event::failed;
 use crate::queue::Event;
 
-/// The end of a commit.
+/// The DONE of a commit.
 pub(crate) fn appended(event: Event, ids: &[LogId]) -> Event {
     let mut data = Vec::with_capacity(size_of_val(ids));
     for id in ids {
@@ -29,7 +29,7 @@ pub(crate) fn appended(event: Event, ids: &[LogId]) -> Event {
     Event { a: first.ms, b: first.seq, data: data.into(), ..event }
 }
 
-/// The end of a write to a topic, or any refusal.
+/// The DONE of a write to a topic, or of any refusal.
 pub(crate) fn done(event: Event, outcome: TopicOutcome) -> Event {
     match outcome {
         TopicOutcome::Appended(id) => appended(event, slice::from_ref(&id)),
@@ -39,7 +39,7 @@ pub(crate) fn done(event: Event, outcome: TopicOutcome) -> Event {
     }
 }
 
-/// What a question found.
+/// The DONE of a query.
 pub(crate) fn found(event: Event, answer: &TopicAnswer) -> Event {
     if let TopicAnswer::Topic(info) = answer {
         Event { a: info.length, b: info.bytes, data: topic_json(info).to_string().into(), ..event }
@@ -50,7 +50,8 @@ pub(crate) fn found(event: Event, answer: &TopicAnswer) -> Event {
     }
 }
 
-/// The end of RING_OP_CLAIM, as ring_logs() reads it. `left` says how far away a moment is.
+/// The DONE of RING_OP_CLAIM, in the format that ring_logs() reads. `left` converts a deadline to
+/// the time remaining.
 pub(crate) fn claimed(
     event: Event,
     claimed: &Claimed,
@@ -71,9 +72,9 @@ pub(crate) fn claimed(
     Event { a: claimed.reclaims.into(), b, data: data.into(), ..event }
 }
 
-/// The end of RING_OP_CLAIM without logs.
+/// The DONE of RING_OP_CLAIM without records.
 pub(crate) fn unclaimed(tag: u64, id: u64) -> Event {
-    failed(tag, id, &Fault::new(status::RING_NOT_FOUND, "there were no logs to claim"))
+    failed(tag, id, &Fault::new(status::RING_NOT_FOUND, "there were no records to claim"))
 }
 
 pub(super) fn nanos_left(left: Option<Duration>) -> u64 {
@@ -129,5 +130,5 @@ fn millis(nanos: u64) -> u64 {
     nanos / 1_000_000
 }
 
-/// Id and length before the body of a claimed log.
+/// The size of the id and length that precede the body of a claimed record.
 const RECORD_HEAD: usize = 3 * size_of::<u64>();

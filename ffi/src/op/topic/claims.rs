@@ -73,7 +73,7 @@ impl Handle {
         id: u64,
         begun: Result<RequestId, Error>,
     ) -> Result<u64, Fault> {
-        // An operation that was cancelled meanwhile has had its DONE, so it did begin.
+        // An operation that was cancelled meanwhile has had its DONE, so it counts as started.
         if let Err(error) = begun
             && self.pending.take_op(id).is_some()
         {
@@ -114,7 +114,7 @@ impl Undo {
 }
 
 impl Source for Undo {
-    /// A claim's time runs while its event waits in the queue.
+    /// Updates the time left, which decreases while the event is queued.
     fn fill(&self, event: &mut Event) -> bool {
         if let Some(until) = self.until {
             event.b = answers::nanos_left(Some(until.saturating_duration_since(Instant::now())));

@@ -24,7 +24,7 @@ use crate::queue::{Event, Queue};
 
 /// Such an operation.
 pub(crate) enum Job {
-    /// With the most logs; 0: all.
+    /// A read, with the maximum number of records; 0 means all.
     Read(Reading, u64),
     Topics,
     Procs,
@@ -34,13 +34,13 @@ pub(crate) enum Job {
     Subscribe(Bytes, ProcOp<Bytes>),
 }
 
-/// Which logs are read.
+/// The records to read.
 pub(crate) enum Reading {
     Range { bounds: (Bound<Position>, Bound<Position>), reverse: bool },
     Tail(Offset),
 }
 
-/// Where the logs of a range or a tail go.
+/// The destination of the records of a range or a tail.
 struct Reader {
     handle: Arc<Handle>,
     queue: Arc<Queue>,
@@ -170,5 +170,5 @@ fn list<T>(all: &[T], json: fn(&T) -> Value) -> (u64, Bytes) {
     (len_u64(all.len()), all.iter().map(json).collect::<Value>().to_string().into())
 }
 
-/// A hundred years.
+/// 100 years.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);

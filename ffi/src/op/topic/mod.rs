@@ -27,21 +27,21 @@ use crate::error::Fault;
 use crate::node::Handle;
 use crate::queue::sink::Sink;
 
-/// A call of core's that concerns topics.
+/// A core call on topics.
 pub(crate) struct Call {
     pub(crate) topic: String,
     pub(crate) action: Action,
     pub(crate) ending: Ending,
 }
 
-/// What an operation adds to core's reply.
+/// The post-processing that an operation applies to core's reply.
 pub(crate) enum Ending {
     Plain,
-    /// A commit of this number of logs to one topic.
+    /// A commit of this number of records to one topic.
     Run(u64),
     /// A commit over several topics, or with an ack.
     Commit(Appends),
-    /// A host's transaction, and the place among its steps of each operation that adds no logs.
+    /// A host's transaction, with the step index of each operation that appends no records.
     Steps(Appends, Vec<u32>),
 }
 
@@ -51,7 +51,7 @@ impl Call {
         Self { topic: String::new(), action, ending }
     }
 
-    /// How long it waits for logs; none: it is no claim.
+    /// How long a claim waits for records; `None` for other calls.
     pub(crate) fn wait(&self) -> Option<Duration> {
         let Action::Topic(action) = &self.action else { return None };
         action.wish().map(|wish| wish.wait)
@@ -77,7 +77,7 @@ impl Call {
 }
 
 impl Ending {
-    /// The reply in the host's terms: `Appended` has the id of every log.
+    /// Converts the reply for the host, so that `Appended` has the id of every record.
     pub(crate) fn apply(&self, answer: Result<Reply, Error>) -> Result<Reply, Error> {
         Ok(match (self, answer?) {
             (Self::Run(count), Reply::Topic(TopicOutcome::Appended(first))) => {

@@ -21,7 +21,7 @@ use crate::header::types::{RING_REVERSE, ring_op_t};
 use crate::op::{What, check_flags, nanos};
 use crate::sys::raw;
 
-/// The `more_flags` that an operation on topics knows.
+/// The `more_flags` that an operation on topics accepts.
 pub(crate) fn flags_of(op: u16) -> u32 {
     match op {
         RING_OP_RANGE => RING_SKIP_START | RING_SKIP_END,
@@ -93,7 +93,7 @@ pub(crate) unsafe fn read(op: &ring_op_t) -> Result<What, Fault> {
         RING_OP_WAIT_FOR_PROCS => Job::Wait(procs.into_iter().map(|proc| proc.name).collect()),
         RING_OP_SUBSCRIBE => match creation(procs, false)? {
             (topic, name, create) if name.is_empty() => Job::Subscribe(topic, create),
-            _ => return Err(Fault::invalid("a subscription has no name: the library draws it")),
+            _ => return Err(Fault::invalid("a subscription has no name: libring generates it")),
         },
         RING_OP_CLAIM => {
             let wish = ClaimWish {
@@ -209,12 +209,12 @@ unsafe fn read_proc(proc: &ring_proc_t) -> Result<(Source, GivenOptions), Fault>
     Ok((Source { topic: owned(text(proc.topic, "a proc's topic")?), name, create }, given))
 }
 
-/// Topic and name of the only proc, and what makes it.
+/// Returns the topic and name of the single proc, and the operation that creates it.
 fn creation(procs: Vec<Source>, updates: bool) -> Result<(Bytes, Bytes, ProcOp<Bytes>), Fault> {
     let Ok([Source { topic, name, create }]) = <[Source; 1]>::try_from(procs) else {
         return Err(Fault::invalid("procs: exactly one"));
     };
-    let text = "a proc that is to be made without options, or with a name that begins with ~";
+    let text = "creating a proc without options, or with a name that begins with ~";
     let (offset, rules) = create.ok_or(Fault::invalid(text))?;
     Ok((topic, name, ProcOp::Create { offset, rules, updates }))
 }
@@ -243,5 +243,5 @@ fn owned(text: &str) -> Bytes {
 /// Longer arrays are refused here. Core has lower limits of its own.
 const RECORDS_MAX: usize = 1 << 24;
 const PROCS_MAX: usize = 1 << 16;
-/// The interval of a retention that names none.
+/// The default interval of a retention policy.
 const INTERVAL_NS: u64 = 30_000_000_000;

@@ -23,7 +23,7 @@ fn read_text(from: &Later) -> Result<u32, String> {
 }
 
 #[test]
-fn a_struct_may_be_longer_if_what_is_unknown_is_zero() {
+fn a_struct_may_be_longer_if_its_unknown_fields_are_zero() {
     let (known, later) = (size_of::<ring_cq_options_t>(), size_of::<Later>());
     assert_eq!(read_text(&Later { known: options(known), new: 9 }), Ok(3));
     assert_eq!(read_text(&Later { known: options(later), new: 0 }), Ok(3));
@@ -67,10 +67,10 @@ fn arrays_are_bounded_and_aligned() {
 fn a_long_error_is_cut_between_letters() {
     let mut error = ring_error_t { size: 256, code: 0, detail: 7, text: [1; 240] };
     let fault = Fault::invalid("ü".repeat(200));
-    // SAFETY: a whole struct that says its size.
+    // SAFETY: a whole struct with its size set.
     unsafe { write_error(&raw mut error, &fault) };
     assert_eq!((error.code, error.detail), (status::RING_INVALID, 0));
-    // SAFETY: the text is terminated, which `write_error` sees to.
+    // SAFETY: `write_error` terminates the text.
     let text = unsafe { CStr::from_ptr(error.text.as_ptr()) };
     assert_eq!(text.to_str(), Ok(&*"ü".repeat(119)));
 
