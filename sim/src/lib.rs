@@ -1,4 +1,4 @@
-//! libring in a simulated world.
+//! Deterministic simulation of libring clusters, with fault injection.
 //!
 //! | layer | module | contents |
 //! |---|---|---|
@@ -36,7 +36,8 @@ pub mod world;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks what only one thread ever uses; a panic elsewhere in the run does not hide what it holds.
+/// Locks a mutex that only one thread uses. Poisoning is ignored, so the data stays readable after
+/// a panic.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,18 +1,18 @@
-//! Catches the panics of a run and keeps what they said, instead of printing it at once.
+//! Catches the panics of a run and keeps their messages instead of printing them.
 
 use std::cell::RefCell;
 use std::panic::{self, UnwindSafe};
 use std::sync::Once;
 
 thread_local! {
-    /// Some while a run on this thread is watched: what its first panic said.
+    /// `Some` while a run on this thread is watched; holds the message of its first panic.
     static SAID: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// Runs `body`; a panic in it becomes its message and place.
 ///
 /// # Errors
-/// What the panic said.
+/// The panic's message.
 pub(crate) fn catch<T>(body: impl FnOnce() -> T + UnwindSafe) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

@@ -1,4 +1,5 @@
-//! Many seeds, each a cluster under its own faults. `SIM_SEEDS` says how many (60), `SIM_FIRST` the first (0).
+//! Runs many seeds, each a cluster with its own faults. `SIM_SEEDS` sets their number (60) and
+//! `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod plans;
@@ -9,20 +10,21 @@ use std::time::Duration;
 
 use sim::swarm::{Options, run_seed};
 
-/// Nothing false happens under faults, and everything finishes when they end.
+/// Safety holds under faults, and everything finishes when they end.
 #[test]
 fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_SEEDS", 60), &Options::default());
 }
 
-/// Plans that once failed, or that fail when a bug is planted that nothing else shows. What each found has a test of its
-/// own in core.
+/// Plans that once failed, or that alone detect a planted bug. Each bug found has its own test in
+/// core.
 #[test]
 fn seeds_that_failed_once_pass() {
     common::plans::every_plan_passes("steady-");
 }
 
-/// Without faults hardly any outcome is unknown: a cluster that forgets what it did would pass every other check.
+/// Without faults, almost no outcome is unknown. A cluster that reported every outcome as unknown
+/// would pass all other checks.
 #[test]
 fn calm_seeds_pass() {
     let options =

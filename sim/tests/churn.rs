@@ -1,5 +1,5 @@
-//! Members that join, leave, are lost, are replaced and come back, under faults. `SIM_CHURN_SEEDS` says how many seeds
-//! (40), `SIM_FIRST` the first (0).
+//! Members that join, leave, are lost, are replaced and come back, under faults. `SIM_CHURN_SEEDS`
+//! says how many seeds (40), `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod plans;
@@ -13,7 +13,7 @@ fn churn() -> Options {
     Options { suite: Suite::Churn, ..Options::default() }
 }
 
-/// No acknowledged write is lost, whoever comes and goes; and when it is over, everything is where it belongs.
+/// No acknowledged write is lost across membership changes, and the final placement is correct.
 #[test]
 fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_CHURN_SEEDS", 40), &churn());
@@ -26,12 +26,18 @@ fn every_seed_passes_while_the_number_of_replicas_changes() {
     common::seeds::every_seed_passes(("SIM_REPLICAS_SEEDS", 6), &options);
 }
 
-/// Plans that once failed, or that fail when a bug is planted that nothing else shows. What the numbered ones found: a
-/// director that had read too early never noticed the write of the one before it (26); founders that were forgotten
-/// while they were away were strangers for ever (7, 14), or came back without an address (78); a member that joined
-/// founded a cluster of its own (60); a member that left took the majority along where another was lost (29, 41, 65), or
-/// not detected yet (88); a state was dropped before the log said so (100); requests that came while the counter of a
-/// link's other end was being stored were lost (2000123, 2000634); a cluster was told of before that was durable (4000048).
+/// Plans that once failed, or that alone detect a planted bug. The numbered plans cover these bugs:
+///
+/// - 26: a registry controller that read too early misses its predecessor's write.
+/// - 7, 14: initial members that were removed while away can never rejoin; 78: they return without
+///   an address.
+/// - 60: a joining member bootstraps a cluster of its own.
+/// - 29, 41, 65: a leaving member takes away the majority while another is lost; 88: while the loss
+///   is still undetected.
+/// - 100: a state is dropped before the WAL records it.
+/// - 2000123, 2000634: requests are lost that arrive while the counter of a link's other end is
+///   being stored.
+/// - 4000048: a cluster is announced before it is durable.
 #[test]
 fn seeds_that_failed_once_pass() {
     common::plans::every_plan_passes("churn-");
@@ -43,7 +49,8 @@ fn a_seed_is_run_alike_again() {
     assert_eq!(first.trace_hash, run_seed(3, &churn()).trace_hash);
 }
 
-/// Plans have all of it: few founders and many, machines that come one by one and at once, and every kind of change.
+/// Plans cover few and many initial members, machines that join one by one and at once, and every
+/// kind of change.
 #[test]
 fn plans_have_every_change() {
     let plans: Vec<Plan> = (0..300).map(Plan::churning).collect();

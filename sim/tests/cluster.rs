@@ -1,4 +1,4 @@
-//! Whole clusters in the hands of a test.
+//! Scripted tests of whole clusters.
 
 use ring_core::ids::GroupId;
 use sim::check::history::Value;
@@ -20,7 +20,8 @@ async fn a_write_is_seen_everywhere() {
     assert!(Linearizable::default().check(&cluster.history()).is_ok());
 }
 
-/// The majority goes on without the minority, which answers nothing that is false and catches up afterwards.
+/// The majority continues without the minority, which returns no wrong result and catches up
+/// afterwards.
 #[madsim::test]
 async fn a_majority_goes_on_across_a_split() {
     let mut cluster = Cluster::start(5).await;

@@ -19,7 +19,8 @@ fn searches_repeat() {
     assert_eq!((one.states, one.transitions), (other.states, other.transitions));
 }
 
-/// Two replicas that begin with different entries of one index and term: no run leads there, and the search says so.
+/// The search reports two replicas that start with different entries of the same index and term, a
+/// state that no run can reach.
 #[test]
 fn logs_that_cannot_be_are_noticed() {
     let log = |data: &[u64]| Start { term: 2, log: data.to_vec() };

@@ -1,4 +1,5 @@
-//! The failure detector in a small cluster: its aims hold, and the measurement notices when they do not.
+//! The failure detector in a small cluster: its aims hold, and the measurement notices when they do
+//! not.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ fn without_time(mut report: Report) -> String {
     format!("{report:?}")
 }
 
-/// Traffic, first suspicion, spread of a death, no false death with 5 % loss and a stalling process, a healed split.
+/// Traffic, first suspicion, spread of a death, no false death with 5 % loss and a stalling
+/// process, a healed split.
 #[test]
 fn a_small_cluster_meets_the_aims() {
     let report = measure(&small(1));
@@ -29,7 +31,8 @@ fn runs_repeat() {
     assert_eq!(without_time(measure(&options)), without_time(measure(&options)));
 }
 
-/// A detector that gives nobody time to refute buries the living, and the report says so.
+/// A detector that leaves no time to refute a suspicion declares live members dead, and the report
+/// shows it.
 #[test]
 fn a_hasty_detector_misses_the_aims() {
     let mut options = Options { crashes: 0, split: false, loss: 300, ..small(3) };
@@ -40,7 +43,8 @@ fn a_hasty_detector_misses_the_aims() {
     assert!(report.misses().iter().any(|miss| miss.contains("false deaths")), "{report}");
 }
 
-/// A process that stops for longer than any suspicion is buried, and comes back when it runs again.
+/// A process that stops for longer than any suspicion is declared dead, and returns when it
+/// resumes.
 #[test]
 fn a_long_stop_is_a_death_and_the_process_comes_back() {
     let mut world = World::new(config(), 4);
@@ -61,7 +65,8 @@ fn a_long_stop_is_a_death_and_the_process_comes_back() {
     world.check();
 }
 
-/// Everybody at once, again and again, with loss: each new life outranks what is said of the last one.
+/// All members restart at once, repeatedly and with loss. Each new incarnation overrides the gossip
+/// about the previous one.
 #[test]
 fn mass_restarts_settle() {
     let mut world = World::new(config(), 5);

@@ -1,5 +1,5 @@
-//! Semaphores, locks, elections and keys that end, under faults. `SIM_LEASES_SEEDS` says how many
-//! seeds (10), `SIM_FIRST` the first (0).
+//! Semaphores, locks, elections and expiring keys under faults. `SIM_LEASES_SEEDS` sets the number
+//! of seeds (10) and `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod seeds;
@@ -13,14 +13,14 @@ fn leases() -> Options {
     Options { suite: Suite::Leases, ..Options::default() }
 }
 
-/// Nobody holds what another holds, whatever happens to clocks, members and links; and nothing is
-/// held for ever.
+/// Mutual exclusion holds under all faults of clocks, members and links, and no lease is held
+/// forever.
 #[test]
 fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_LEASES_SEEDS", 10), &leases());
 }
 
-/// The plans reach what they are for: holders that wait, and holders that lose what they hold.
+/// The plans cover holders that wait, and holders that lose their leases.
 #[test]
 fn leases_are_held_and_lost() {
     assert!((0..100).map(Plan::leases).any(|plan| plan.clocks.iter().any(|(drift, _)| *drift > 0)));

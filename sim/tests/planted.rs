@@ -1,5 +1,5 @@
-//! The planted bugs: that every patch still applies. Whether they are noticed is what the program itself shows, with
-//! `cargo run --release -p sim --bin planted`.
+//! The planted bugs: that every patch still applies. Whether they are noticed is what the program
+//! itself shows, with `cargo run --release -p sim --bin planted`.
 
 use std::process::Command;
 

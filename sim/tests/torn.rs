@@ -1,5 +1,5 @@
-//! Disks that forget what they had confirmed, and copies of running members that are put back. `SIM_TORN_SEEDS` says how
-//! many seeds (20), `SIM_FIRST` the first (0).
+//! Disks that lose synced writes, and restored copies of running members. `SIM_TORN_SEEDS` sets the
+//! number of seeds (20) and `SIM_FIRST` the first (0).
 
 mod common {
     pub(crate) mod seeds;
@@ -13,13 +13,14 @@ fn torn() -> Options {
     Options { suite: Suite::Torn, ..Options::default() }
 }
 
-/// Who has lost the end of its log is brought up to date; what the others have forgotten is told, never served.
+/// A member that lost the end of its log is brought up to date. Entries that the others have lost
+/// are reported and never served.
 #[test]
 fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_TORN_SEEDS", 20), &torn());
 }
 
-/// The plans reach what they are for.
+/// The plans reach their coverage points.
 #[test]
 fn losses_are_noticed() {
     let forgets = |plan: &Plan| plan.faults.iter().any(|f| matches!(f.fault, Fault::Forget(..)));

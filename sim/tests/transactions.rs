@@ -18,7 +18,7 @@ fn every_seed_passes() {
     common::seeds::every_seed_passes(("SIM_TRANSACTIONS_SEEDS", 40), &transactions());
 }
 
-/// The plans reach what they are for.
+/// The plans reach their coverage points.
 #[test]
 fn transactions_meet_locks_and_faults() {
     let mut table = Table::default();
@@ -43,7 +43,7 @@ fn transactions_meet_locks_and_faults() {
     assert!(table.missed().all(|rare| !wanted.contains(&rare)), "{table}");
 }
 
-/// Backups and recoveries are whole, and the clusters that are founded from them pass all checks.
+/// Backups and recoveries are complete, and the clusters restored from them pass all checks.
 /// `swarm --backups` runs more seeds.
 #[test]
 fn every_seed_with_backups_passes() {

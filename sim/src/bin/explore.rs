@@ -6,20 +6,20 @@ use std::process::ExitCode;
 use clap::Parser;
 use sim::explore::{configurations, explore};
 
-/// Runs copies of the real replicas through every order of events within bounds, and judges each state.
+/// Run the real Raft replicas through every order of events within bounds, and check each state
 #[derive(Parser)]
 #[command(version)]
 struct Args {
-    /// Only the configuration with this name.
+    /// Run only the configuration with this name
     #[arg(long)]
     only: Option<String>,
-    /// Only those that take seconds.
+    /// Run only the configurations that finish in seconds
     #[arg(long)]
     quick: bool,
-    /// Give up after so many states.
+    /// Stop after this number of states
     #[arg(long, default_value_t = 150_000_000)]
     states: usize,
-    /// Say how far it is, at each step of depth.
+    /// Print progress at each depth
     #[arg(long)]
     aloud: bool,
 }
@@ -37,7 +37,7 @@ fn main() -> io::Result<ExitCode> {
         writeln!(out, "  {:?}", configuration.bounds)?;
         let report = explore(&configuration.bounds, args.states, &mut |states, here, depth| {
             if args.aloud {
-                // Progress is worth no failure.
+                // A failure to print progress must not fail the run.
                 let _ = writeln!(io::stderr(), "  depth {depth}: {here} of {states} states");
             }
         });
@@ -50,7 +50,7 @@ fn main() -> io::Result<ExitCode> {
     Ok(if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The most memory that this process has held, where the system tells.
+/// The peak memory use of this process, if the system reports it.
 fn memory() -> Option<String> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;

@@ -1,5 +1,5 @@
-//! How good the failure detector is: `gossip --members 1000 --hours 1 --loss 5`; and whether it keeps its promises in
-//! drawn lives of small clusters: `gossip --trials 1000`.
+//! Measures the failure detector (`gossip --members 1000 --hours 1 --loss 5`), or checks its
+//! guarantees in random runs of small clusters (`gossip --trials 1000`).
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -8,38 +8,39 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use sim::gossip::{Options, measure, trial};
 
-/// Runs simulated clusters of failure detectors through their life and measures them.
+/// Simulate clusters of failure detectors and measure them
 #[derive(Parser)]
 #[command(version)]
 struct Args {
-    /// How many members.
+    /// Number of members
     #[arg(long, default_value_t = 100)]
     members: usize,
-    /// The seed of the first run or trial.
+    /// Seed of the first run or trial
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// So many drawn lives of small clusters, instead of a measurement. Ends with the first that fails.
+    /// Run this number of random trials of small clusters instead of a measurement; stop at the
+    /// first failure
     #[arg(long)]
     trials: Option<u64>,
-    /// How many runs, each with the next seed.
+    /// Number of runs, with consecutive seeds
     #[arg(long, default_value_t = 1)]
     runs: u64,
-    /// Datagrams lost after birth and quiet, in 100.
+    /// Percentage of datagrams lost after the startup and quiet phases
     #[arg(long, default_value_t = 5)]
     loss: u64,
-    /// Virtual hours with loss and a process that stalls.
+    /// Virtual hours of the phase with datagram loss and a stalling process
     #[arg(long, default_value_t = 1.0)]
     hours: f64,
-    /// Longest stall of that process, in seconds.
+    /// Longest stall of that process, in seconds
     #[arg(long, default_value_t = 4.0)]
     stall: f64,
-    /// Crashes to measure.
+    /// Number of crashes to measure
     #[arg(long, default_value_t = 100)]
     crashes: usize,
-    /// Periods of quiet before traffic is measured, instead of as many as there are members.
+    /// Quiet periods before traffic is measured; the default is the number of members
     #[arg(long)]
     warm: Option<usize>,
-    /// No split at the end.
+    /// Skip the network split at the end
     #[arg(long)]
     whole: bool,
 }

@@ -1,5 +1,5 @@
-//! Judges a history file: `judge FILE`. Exit code 0: everything holds; 1: something is broken; 2:
-//! something could not be judged; 3: the file cannot be read.
+//! Checks a history file: `check_file FILE`. Exit codes: 0 if every property holds, 1 on a
+//! violation, 2 if a check was inconclusive, 3 if the file cannot be read.
 
 use std::fs::File;
 use std::io::{self, BufReader, Write};
@@ -11,15 +11,15 @@ use clap::Parser;
 use sim::check::history::History;
 use sim::check::{self, Checker, Linearizable, Outcomes, Tally, Verdict};
 
-/// Judges a history of what clients saw.
+/// Check a history of client operations
 #[derive(Parser)]
 struct Arguments {
-    /// The history, one JSON object a line.
+    /// History file, with one JSON object per line
     file: PathBuf,
-    /// Most operations in a thousand that may have an unknown outcome.
+    /// Maximum operations per thousand with an unknown outcome
     #[arg(long, default_value_t = Outcomes::default().info_permille_max)]
     info_permille_max: u64,
-    /// Most steps of one search for a linearizable order.
+    /// Maximum steps of one search for a linearizable order
     #[arg(long, default_value_t = Linearizable::default().budget)]
     steps: u64,
 }
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
         Ok(code) => ExitCode::from(code),
         Err(problem) => {
             let file = arguments.file.display();
-            // Nothing is left to say if even this cannot be written.
+            // A failure to write to stderr cannot be reported.
             let _ = writeln!(io::stderr(), "{file}: {problem}");
             ExitCode::from(3)
         }

@@ -1,10 +1,12 @@
-//! Plants known bugs, one at a time, and sees what notices them: `planted`, `planted R1 W6`, `planted --check`.
+//! Plants known bugs, one at a time, and sees what notices them: `planted`, `planted R1 W6`,
+//! `planted --check`.
 //!
-//! Each file in `sim/planted` is a patch of a few lines. The sources are copied beneath the target folder, the patch
-//! is applied there, and seeds are run until a check notices, or the budget is spent. The build is a release build:
-//! the assertions of core are on in it, as they are for users, so a bug may end a run before a check has seen
-//! it. Therefore an assertion that fails does not end the search: seeds are run on until a check notices too, and a
-//! bug that only assertions notice is a warning. One that nothing notices is work to do, and fails this program.
+//! Each file in `sim/planted` is a patch of a few lines. The sources are copied beneath the target
+//! folder, the patch is applied there, and seeds are run until a check notices, or the budget is
+//! spent. The build is a release build: the assertions of core are on in it, as they are for users,
+//! so a bug may end a run before a check has seen it. Therefore an assertion that fails does not
+//! end the search: seeds are run on until a check notices too, and a bug that only assertions
+//! notice is a warning. One that nothing notices is work to do, and fails this program.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -326,8 +328,8 @@ impl Bed {
         Ok(())
     }
 
-    /// Copies what is needed to build core and sim. A file that is the same is left alone, so that only what a
-    /// patch touches is built again.
+    /// Copies what is needed to build core and sim. A file that is the same is left alone, so that
+    /// only what a patch touches is built again.
     fn copy_sources(&self) -> Result<(), Error> {
         let mut wanted = BTreeSet::new();
         for folder in ["core", "sim/src"] {
@@ -392,7 +394,8 @@ impl Bed {
         }
     }
 
-    /// Runs core's own tests, and says which of them failed; of those that do not end only that they were running.
+    /// Runs core's own tests, and says which of them failed; of those that do not end only that
+    /// they were running.
     fn test_core(&self) -> Result<Finding, Error> {
         let output =
             self.cargo(TEST_SECONDS, &["test", "--offline", "-p", "ring-core", "--lib"])?;
@@ -453,7 +456,8 @@ fn put(file: &Path, content: &[u8]) -> Result<(), Error> {
 /// CPU time of all processes that this one has waited for; 0 where the system does not tell.
 fn cpu_seconds() -> u64 {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // Behind the name come state, parent, ...: user and system time of children are the 14th and 15th, in hundredths.
+    // Behind the name come state, parent, ...: user and system time of children are the 14th and
+    // 15th, in hundredths.
     let (_, numbers) = stat.rsplit_once(')').unwrap_or_default();
     let ticks = numbers.split_whitespace().skip(13).take(2);
     ticks.filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>() / 100

@@ -1,5 +1,5 @@
-//! Runs seeds: `swarm --seeds 1000 --jobs 2`, or one: `swarm --seed 77`; makes one that fails smaller:
-//! `swarm --seed 77 --shrink`, and runs what came of it: `swarm --plan-file seed-77.json`.
+//! Runs many seeds (`swarm --seeds 1000 --jobs 2`) or one (`swarm --seed 77`), shrinks a failing
+//! plan (`swarm --seed 77 --shrink`), or runs a saved plan (`swarm --plan-file seed-77.json`).
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -14,79 +14,80 @@ use sim::plan::Plan;
 use sim::swarm::unchecked::{NOT_ALL_CHECKED, Unchecked};
 use sim::swarm::{Options, Report, Suite, run_many, run_plan, shrink_plan};
 
-/// Runs simulated clusters under faults, one for each seed, and judges them.
+/// Run one simulated cluster with faults per seed, and check each run
 #[derive(Parser)]
 #[command(version)]
 struct Args {
-    /// Run this seed only, and say everything about it.
+    /// Run only this seed, and print a full report
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
-    /// How many seeds to run.
+    /// Number of seeds to run
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// The first of them.
+    /// First seed
     #[arg(long, default_value_t = 0)]
     first: u64,
-    /// How many at once.
+    /// Number of seeds to run in parallel
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// Stop after so many failures.
+    /// Stop after this number of failures
     #[arg(long, default_value_t = 5)]
     failures: usize,
-    /// Run the plan in this file, as --shrink writes it.
+    /// Run the plan in this file, as written by --shrink
     #[arg(long, conflicts_with_all = ["seeds", "first", "seed"])]
     plan_file: Option<PathBuf>,
-    /// Print the plan and run nothing (of one seed or file).
+    /// Print the plan without running it (one seed or file)
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     plan: bool,
-    /// Print every event as it happens (of one seed or file).
+    /// Print every event as it happens (one seed or file)
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     aloud: bool,
-    /// Look for the smallest plan that fails as this one does (one seed or file), and write it to a file.
+    /// Search for the smallest plan that fails in the same way, and write it to a file (one seed or
+    /// file)
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     shrink: bool,
-    /// How many plans --shrink may try.
+    /// Maximum number of plans that --shrink tries
     #[arg(long, default_value_t = 1_000)]
     tries: usize,
-    /// Where --shrink writes the plan, instead of `seed-N.json`; with --plan, where that is written to.
+    /// Output file for the plan of --shrink (default `seed-N.json`) or of --plan
     #[arg(long)]
     out: Option<PathBuf>,
-    /// No faults.
+    /// Inject no faults
     #[arg(long)]
     calm: bool,
-    /// In every plan members come and go (else in one of three).
+    /// Members join and leave in every plan (by default in one of three)
     #[arg(long, conflicts_with = "steady")]
     churn: bool,
-    /// As --churn, and the number of replicas changes.
+    /// Like --churn, and also change the number of replicas
     #[arg(long, conflicts_with_all = ["steady", "torn", "leases", "transactions", "topics"])]
     replicas: bool,
-    /// In no plan members come and go.
+    /// Keep the membership fixed in every plan
     #[arg(long)]
     steady: bool,
-    /// In every plan disks forget what they had confirmed.
+    /// Disks lose acknowledged writes in every plan
     #[arg(long, conflicts_with_all = ["steady", "churn"])]
     torn: bool,
-    /// Plans about semaphores, locks, elections and keys that end.
+    /// Run plans with semaphores, locks, elections and expiring keys
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn"])]
     leases: bool,
-    /// Plans about transactions.
+    /// Run plans with transactions
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases"])]
     transactions: bool,
-    /// Plans about topics and procs.
+    /// Run plans with topics and procs (durable consumers)
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
     topics: bool,
-    /// Plans about backups and recoveries, each followed by the cluster that is founded from one.
+    /// Run plans with backups and recoveries, each followed by a run of a restored cluster
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions", "topics"])]
     #[arg(conflicts_with = "replicas")]
     backups: bool,
-    /// Plans in which all workloads share a few keys, names and shards.
+    /// Run plans in which all workloads share a few keys, names and shards
     #[arg(long, conflicts_with_all = ["steady", "churn", "torn", "leases", "transactions"])]
     #[arg(conflicts_with_all = ["topics", "replicas", "backups"])]
     mixed: bool,
-    /// Seconds of faults, instead of what the plan says.
+    /// Override the duration of the fault phase, in seconds
     #[arg(long)]
     chaos: Option<u64>,
-    /// Write the history of the (last failed) run to this file.
+    /// Write the history of the run (or of the last failed run) to this file
     #[arg(long)]
     history: Option<PathBuf>,
 }
@@ -140,7 +141,7 @@ fn one(plan: &Plan, args: &Args, options: &Options) -> io::Result<bool> {
     Ok(report.passed())
 }
 
-/// Looks for a smaller plan that fails alike.
+/// Searches for a smaller plan that fails in the same way.
 fn smaller(plan: &Plan, args: &Args) -> io::Result<bool> {
     let bar = ProgressBar::new_spinner();
     let style = "{elapsed_precise} {pos} plans tried; the last: {msg}";
@@ -167,7 +168,7 @@ fn smaller(plan: &Plan, args: &Args) -> io::Result<bool> {
     Ok(false)
 }
 
-/// What all runs together did.
+/// Totals over all runs.
 #[derive(Default)]
 struct Total {
     runs: u64,
@@ -175,8 +176,8 @@ struct Total {
     ops: [u64; 3],
     faults: u64,
     entries: u64,
-    /// Requests asked and answered, directions of streams and those that ended well, watches and
-    /// what they told, holdings.
+    /// Counts of requests sent and answered, stream directions opened and ended cleanly, watches
+    /// and their events, and holdings.
     asked: [u64; 10],
     doubt_max: Duration,
     unchecked: Unchecked,

@@ -1,4 +1,4 @@
-//! Members that come and go, each at its moment.
+//! Carries out the scheduled membership changes.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use crate::world::net;
 use crate::world::wal::recover_disk;
 
 impl Chaos {
-    /// Begins a change of who is a member; false: there was nobody to hit, or more would be lost than the design bears.
+    /// Begins a membership change. Returns false if it has no target, or would lose more than the
+    /// design tolerates.
     pub(super) fn change(&mut self, cluster: &mut Cluster, now: Nanos, change: &Change) -> bool {
         if !may_be_early(cluster, change) && !cluster.is_founded() {
             return false;
@@ -71,7 +72,7 @@ impl Chaos {
             Change::Revive(m) => {
                 let machine = &cluster.sim.machines[*m];
                 let state = machine.state();
-                // Who had left, and was lost for good then, is no more.
+                // A member that left and was then permanently lost cannot return.
                 if !state.idle || !state.founded || state.gone {
                     return false;
                 }
@@ -92,7 +93,8 @@ impl Chaos {
         true
     }
 
-    /// Somebody wants to go while others are lost: first if the rest can do without, and at `then` by force.
+    /// Makes a member leave while others are lost: first only if the cluster can do without it, and
+    /// at `then` by force.
     fn abandon(&mut self, cluster: &mut Cluster, then: Nanos, who: Who) -> bool {
         let decides = || cluster.sim.oracle(|oracle| oracle.may_lose(None, |_| false));
         let may = |m: &usize| others(cluster, *m) > 0 && decides();
@@ -105,7 +107,7 @@ impl Chaos {
         true
     }
 
-    /// A founder loses its disk before there is a cluster, and begins anew at `then`.
+    /// Wipes an initial member's disk before bootstrap, and restarts it at `then`.
     fn forget(&mut self, cluster: &mut Cluster, then: Nanos, m: usize) -> bool {
         let state = cluster.sim.machines[m].state();
         let may = m < cluster.plan().begin() && !state.founded;
@@ -118,8 +120,8 @@ impl Chaos {
         true
     }
 
-    /// Copies a directory. In each group that the copy knows of two voters must be missing for it to decide alone: what it
-    /// would say as such a group cannot be told from the truth, by anybody.
+    /// Copies a data directory. In each group known to the copy, it must lack two voters to decide
+    /// alone: otherwise no peer could distinguish its messages from those of the real group.
     fn copy(&mut self, cluster: &Cluster, m: usize) -> bool {
         let machine = &cluster.sim.machines[m];
         let state = machine.state();
@@ -146,8 +148,9 @@ impl Chaos {
         true
     }
 
-    /// Whoever has left comes back as it was before. Whoever has a table that names its replicas would believe them: all
-    /// others must have one that does not, durably. It is refused, or gets replicas anew; what it was must not count.
+    /// Restarts a departed member from an earlier copy of its data. A member whose table still
+    /// names the old replicas would trust them, so all others must have durably stored a table that
+    /// does not. The member is refused or gets new replicas; its old state must not count.
     fn restore(&mut self, cluster: &mut Cluster, m: usize) -> bool {
         let state = cluster.sim.machines[m].state();
         let may = state.idle && state.founded && !state.gone;
@@ -188,7 +191,7 @@ impl Chaos {
 
     /// The machine, if its disk may be lost.
     fn may_lose(&self, cluster: &Cluster, machine: Option<usize>) -> Option<usize> {
-        // Any shard may be about to have three replicas, which bear one loss that is not noticed.
+        // Any shard may be about to have three replicas, which tolerate only one undetected loss.
         if cluster.plan().replicates() && cluster.sim.oracle(|oracle| oracle.is_lost_linked()) {
             return None;
         }
@@ -201,10 +204,10 @@ impl Chaos {
         machine.filter(is_member).filter(may)
     }
 
-    /// A machine gets an empty disk; what starts on it from now on joins the cluster.
+    /// Wipes a machine's disk, and configures its next process to join the cluster.
     fn renew(&mut self, cluster: &mut Cluster, m: usize, name: Name, through: &[usize]) {
         self.names += 1;
-        // What was copied of an earlier member is not this one's.
+        // A copy of an earlier member's data does not belong to the new member.
         self.copies.remove(&m);
         empty(cluster, m);
         let machine = &cluster.sim.machines[m];
@@ -218,11 +221,11 @@ impl Chaos {
     }
 }
 
-/// Whether it may happen before there is a cluster.
+/// Whether the change may happen before bootstrap.
 fn may_be_early(cluster: &Cluster, change: &Change) -> bool {
     match change {
         Change::Forget(..) => true,
-        // Who only joins may be there before the cluster is.
+        // A joining member may start before the cluster exists.
         Change::Join(..) => cluster.plan().birth.is_some(),
         Change::Leave(..)
         | Change::LeaveAndDie(..)
@@ -237,7 +240,7 @@ fn may_be_early(cluster: &Cluster, change: &Change) -> bool {
     }
 }
 
-/// A machine gets an empty disk: whoever starts on it is another member.
+/// Wipes a machine's disk, so that its next process is a new member.
 fn empty(cluster: &mut Cluster, m: usize) {
     cluster.kill(m, true);
     let machine = &cluster.sim.machines[m];
@@ -249,14 +252,15 @@ fn empty(cluster: &mut Cluster, m: usize) {
     *state = MachineState { slow, slow_store, ..MachineState::default() };
 }
 
-/// Whether those who are left decide when this one has gone too. The directory asks that as well, but may not have noticed
-/// yet who was lost a moment ago.
+/// Whether the remaining members keep their majorities after this one leaves. The registry checks
+/// this too, but may not yet have detected a recent loss.
 fn may_leave(cluster: &Cluster, m: usize) -> bool {
     let leaves = |other: usize| other == m || cluster.sim.machines[other].state().leaving;
     cluster.sim.oracle(|oracle| oracle.may_lose(None, leaves))
 }
 
-/// Nobody waits for the answer: the run is judged by what the directory has stored.
+/// Requests a number of replicas and ignores the reply: the run is checked against the stored
+/// registry.
 fn replicate(cluster: &Cluster, m: usize, replicas: u32) -> bool {
     let (inbox, action) = (&cluster.sim.machines[m].inbox, Action::SetReplication { replicas });
     drop(inbox.call(Ask { timeout: Duration::from_secs(3), partition: String::new(), action }));
@@ -269,7 +273,7 @@ fn leave(cluster: &mut Cluster, m: usize) {
     cluster.sim.machines[m].inbox.push(Delivery::Leave { force: false });
 }
 
-/// Somebody who asked to go and is still there goes by force.
+/// Forces out a member that asked to leave and is still present.
 pub(super) fn force(cluster: &Cluster, m: usize, id: MemberId) {
     let machine = &cluster.sim.machines[m];
     let is_there = machine.inbox.is_up() && !machine.state().left;
@@ -281,7 +285,7 @@ pub(super) fn force(cluster: &Cluster, m: usize, id: MemberId) {
     machine.inbox.push(Delivery::Leave { force: true });
 }
 
-/// How many other members are there to stay, as the newest directory says.
+/// The number of other members that are staying, according to the newest registry table.
 fn others(cluster: &Cluster, m: usize) -> usize {
     let stays = |other: usize| {
         let machine = &cluster.sim.machines[other];

@@ -1,4 +1,4 @@
-//! Carries a plan's faults out, each at its moment, and calls them off again.
+//! Injects each fault of a plan at its scheduled time, and ends it later.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -20,19 +20,19 @@ use crate::world::store::SimStore;
 mod churn;
 mod targeted;
 
-/// The faults of a run, on their way.
+/// The fault schedule of a run.
 pub(crate) struct Chaos {
     steps: BinaryHeap<Reverse<Step>>,
     count: u64,
-    /// Faults that were carried out, and those that had nobody to hit.
+    /// The numbers of faults injected, and of faults skipped for lack of a target.
     pub(crate) done: u64,
     pub(crate) skipped: u64,
     shards: u32,
-    /// Numbers the names that nobody had.
+    /// Counter for new member names.
     names: u64,
-    /// Directories as they were, by machine.
+    /// Earlier copies of data directories, by machine.
     copies: BTreeMap<usize, Backup>,
-    /// One of them was put back.
+    /// One of the copies was restored.
     restored: bool,
 }
 
@@ -43,22 +43,23 @@ struct Step {
 }
 
 enum What {
-    /// It is waited for somebody to hit until then.
+    /// Begins a fault, waiting for a target until the given time.
     Begin(Fault, Nanos),
     Start(usize),
     /// The power fails, whatever the machine does.
     Strike(usize),
     /// The process dies, and is started again soon.
     Die(usize),
-    /// A member that was not let go goes by force.
+    /// Forces out a member whose request to leave was not granted.
     Force(usize, MemberId),
-    /// A leader that is alone meets a former voter.
+    /// Connects an isolated leader to a former voter.
     Join(Box<targeted::Stranded>),
     /// A replica that was behind is about to get a snapshot.
     Overtake(Box<targeted::Overtaken>),
-    /// The disk is as it was.
+    /// Rolls the disk back to an earlier copy.
     RollBack(usize, Box<Backup>),
-    /// The power fails, and the disk is as it was just before; it is given back after this.
+    /// Cuts the power and rolls the disk back to just before the cut. The machine restarts after
+    /// the given time.
     Forget(usize, Box<Backup>, Nanos),
     Resume(usize),
     Clear(u64),
@@ -71,21 +72,21 @@ enum What {
     Patrol,
 }
 
-/// A disk and a store as they were.
+/// An earlier copy of a disk and a store.
 struct Backup {
     disk: Disk,
     store: SimStore,
 }
 
-/// Somebody who sends or receives a snapshot, or stands for election, is looked for this often...
+/// The polling interval for a machine that sends or receives a snapshot, or stands for election.
 const LOOK_EVERY: Nanos = 1_000_000;
-/// ... and this long.
+/// The longest wait for such a machine.
 const LOOK_MAX: Nanos = 20_000_000_000;
-/// Who halted is looked for this often, and started again.
+/// The interval at which halted members are restarted.
 const PATROL_EVERY: Nanos = 1_500_000_000;
-/// Who dies in the middle of leaving is started again after this.
+/// The restart delay of a member that dies while leaving.
 const DEAD_FOR: Nanos = 300_000_000;
-/// A disk falls back by this long, or longer.
+/// The minimum age of the copy to which a disk is rolled back.
 const ROLL_BACK_AFTER: Nanos = 6_000_000_000;
 
 impl Chaos {
@@ -127,7 +128,7 @@ impl Chaos {
         cluster.pass(end).await
     }
 
-    /// Ends every fault: links well, disks mended, all machines up that may be.
+    /// Ends every fault: heals links, repairs disks and starts all machines that may run.
     pub(crate) fn end(&mut self, cluster: &mut Cluster) {
         self.steps.clear();
         cluster.heal();
@@ -191,8 +192,8 @@ impl Chaos {
         }
     }
 
-    /// Starts again who halted because its disk failed. Whoever stopped for another reason broke a rule, unless its
-    /// disk was lost.
+    /// Restarts members that halted on a disk failure. A halt for any other reason is a violation,
+    /// unless the member's disk was lost.
     fn patrol(&mut self, cluster: &mut Cluster) {
         cluster.ask_for_shapes();
         cluster.close_departed();
@@ -214,7 +215,7 @@ impl Chaos {
         }
     }
 
-    /// Begins a fault; false: there was nobody to hit.
+    /// Begins a fault. Returns false if it has no target.
     fn begin(&mut self, cluster: &mut Cluster, now: Nanos, fault: &Fault) -> bool {
         match fault {
             Fault::Blackout(long) => {
@@ -342,7 +343,7 @@ impl Chaos {
         }
     }
 
-    /// These machines cannot talk to the others until then.
+    /// Cuts the machines of `island` off from the others until `until`.
     fn isolate(&mut self, cluster: &mut Cluster, until: Nanos, island: &[usize]) {
         let others = (0..cluster.sim.machines.len()).filter(|other| !island.contains(other));
         let others: Vec<usize> = others.collect();
@@ -350,7 +351,8 @@ impl Chaos {
         self.at(until, What::Clear(number));
     }
 
-    /// A member loses its disk, if the cluster was founded. It may be started on what is left, and must then notice.
+    /// Damages a member's disk, once the cluster has bootstrapped. The member may be started on the
+    /// remains, and must then detect the loss.
     fn lose(&mut self, cluster: &mut Cluster, now: Nanos, m: usize, loss: Loss) -> bool {
         let machines = &cluster.sim.machines[..cluster.sim.members];
         if !machines.iter().all(|machine| machine.state().founded) {
@@ -392,8 +394,8 @@ impl Chaos {
         true
     }
 
-    /// A disk has lost its last moments, although they were synced. The member may go on with what is left: the others
-    /// bring it up to date.
+    /// Drops the most recent writes of a disk, although they were synced. The member may continue
+    /// with the remaining data, and the others bring it up to date.
     fn tear(&mut self, cluster: &mut Cluster, m: usize, backup: &Backup, down: Nanos) {
         let now = cluster.sim.now();
         if !cluster.sim.machines[m].inbox.is_up() {
@@ -408,8 +410,9 @@ impl Chaos {
         self.at(now + down, What::Start(m));
     }
 
-    /// A member's disk is what it was. Only what a member has said since can be missed: it is waited until every
-    /// other one has spoken with its present process, as any of them must then notice.
+    /// Rolls a member's disk back. Peers can detect this only from the member's later messages, so
+    /// the fault waits until every other member has heard from the current process. Any of them
+    /// must then detect it.
     fn roll_back(&mut self, cluster: &mut Cluster, m: usize, backup: Box<Backup>) {
         let now = cluster.sim.now();
         let others = cluster.sim.members - 1;
@@ -444,10 +447,11 @@ fn repair(cluster: &Cluster, m: usize) {
     cluster.sim.machines[m].store.repair();
 }
 
-/// Whether a fault is for somebody who sends or receives a snapshot or stands for election, and nobody does.
+/// Whether a fault must wait for its target, such as a machine that sends or receives a snapshot or
+/// stands for election.
 fn waits(cluster: &Cluster, fault: &Fault) -> bool {
     if let Fault::Churn(Change::Abandon(..)) = fault {
-        // Whoever is lost may be taken for present as long as somebody has a link to it.
+        // A lost member may be considered present while any peer has a link to it.
         return cluster.sim.oracle(|oracle| oracle.is_lost_linked());
     }
     if let Fault::Seek(scenario, _) = fault {

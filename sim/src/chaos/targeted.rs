@@ -1,4 +1,4 @@
-//! Brings about what is waited for, when its moment has come.
+//! Triggers targeted scenarios when their preconditions hold.
 
 use ring_core::ids::{GroupId, MemberId, ReplicaId};
 
@@ -18,17 +18,17 @@ pub(super) struct Stranded {
     until: Nanos,
 }
 
-/// Voters that are to go, with their machines.
+/// Voters that are to be removed, with their machines.
 type Leaving = Vec<(usize, ReplicaId)>;
 
-/// A leader is stopped for so long at most.
+/// The longest time for which a leader is stopped.
 const ALONE_MAX: Nanos = 10_000_000_000;
-/// A replica is cut off for so long that its leader's log does not reach back to it any more.
+/// How long a replica is cut off: enough for its leader to compact the entries that it needs.
 const BEHIND_FOR: Nanos = 6_000_000_000;
-/// ... and may take so long to get the snapshot then.
+/// The time that the replica then has to receive the snapshot.
 const SNAPSHOT_MAX: Nanos = 5_000_000_000;
 
-/// Three replicas of a group: a leader that sends a snapshot, who gets it, and the next leader.
+/// Three replicas of a group: a leader that sends a snapshot, its receiver, and the next leader.
 pub(super) struct Overtaken {
     group: GroupId,
     leader: usize,
@@ -38,7 +38,7 @@ pub(super) struct Overtaken {
     until: Nanos,
 }
 
-/// Whether its moment has come.
+/// Whether the scenario's precondition holds.
 pub(super) fn is_there(cluster: &Cluster, scenario: Scenario) -> bool {
     match scenario {
         Scenario::Unseat => cluster.sim.tracker(|tracker| tracker.writing_controller()).is_some(),
@@ -49,7 +49,7 @@ pub(super) fn is_there(cluster: &Cluster, scenario: Scenario) -> bool {
 }
 
 impl Chaos {
-    /// Brings it about; false: its moment has not come.
+    /// Triggers the scenario. Returns false if its precondition does not hold.
     pub(super) fn seek(
         &mut self,
         cluster: &mut Cluster,
@@ -96,7 +96,7 @@ impl Chaos {
         true
     }
 
-    /// A machine's store does next to nothing until then: a round of it takes as long.
+    /// Stalls a machine's store: one round takes until `until`.
     fn stall(&mut self, cluster: &Cluster, m: usize, until: Nanos) {
         let times = (until - cluster.sim.now()) / cluster.sim.pace.store.max(1);
         lock(&cluster.sim.machines[m].state).slow_store = times;
@@ -120,7 +120,8 @@ impl Chaos {
         cluster.sim.say(leader, words);
     }
 
-    /// Lets a leader that is alone talk to a former voter as soon as that has dropped its replica, if it still leads.
+    /// Connects an isolated leader, if it still leads, to a former voter as soon as that voter has
+    /// dropped its replica.
     pub(super) fn join(&mut self, cluster: &mut Cluster, stranded: Box<Stranded>) {
         let now = cluster.sim.now();
         let Stranded { group, leader, alone, long, until, .. } = *stranded;
@@ -158,7 +159,7 @@ fn leader_to_strand(cluster: &Cluster) -> Option<(GroupId, usize, Leaving)> {
         table.groups.iter().filter(|ordered| !ordered.settled).find_map(|ordered| {
             let shape = oracle.membership(ordered.group)?;
             let leader = runs(oracle.leader(ordered.group)?)?;
-            // Who leads the directory too is missed by those who change the voters.
+            // Skip a leader that also leads the registry, which is needed to change the voters.
             if oracle.machine_of(oracle.leader(GroupId::DIRECTORY)?) == Some(leader) {
                 return None;
             }

@@ -1,11 +1,11 @@
-//! Each answer is one to its question: of its kind, and a page of a scan holds only keys of its range, in the order asked for,
-//! each once, not more than were asked for, and nothing that is newer than the snapshot. Whether what was found is
-//! true is for the other checkers.
+//! Checks that each response fits its request. It must be of the right kind. A scan page must hold
+//! only keys of its range, in the requested order, each once, within the limit, and none newer than
+//! the snapshot. Other checkers verify the values.
 
 use super::{Checker, Verdict, Violation};
 use crate::check::history::{Done, History, Key, Op, Outcome, Value};
 
-/// The checker of answers beside their questions.
+/// The checker that matches responses with their requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answers;
 
@@ -26,7 +26,7 @@ impl Checker for Answers {
     }
 }
 
-/// Why this cannot be the answer to that; none: it can.
+/// The reason why `done` cannot be a response to `op`, if there is one.
 fn mismatch(op: &Op, done: &Done) -> Option<String> {
     let fits = match (op, done) {
         (Op::Scan { from, to, limit, reverse, .. }, Done::Page { items, more, revision }) => {
@@ -42,7 +42,7 @@ fn mismatch(op: &Op, done: &Done) -> Option<String> {
         (Op::Delete { .. }, Done::Deleted { .. }) => true,
         (Op::Cas { .. } | Op::CasRev { .. }, Done::Compared { .. }) => true,
         (Op::Get { .. }, Done::Value(_)) => true,
-        // Of another workload: its own checkers know.
+        // Other workloads have their own checkers.
         (Op::Other { .. }, _) => true,
         _ => false,
     };
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_their_questions_are_fine() {
+    fn matching_responses_pass() {
         let written = Done::Written { revision: Some(1) };
         let compared = Done::Compared { swapped: false, revision: Some(0) };
         let right = [
@@ -128,7 +128,8 @@ mod tests {
         }
     }
 
-    /// Beyond the range, before it, too many, out of order, twice, newer than the snapshot, and nothing though there is more.
+    /// Keys after or before the range, too many, out of order, duplicated or newer than the
+    /// snapshot; and an empty page that announces more.
     #[test]
     fn odd_pages_are_found() {
         let empty = Done::Page { items: Vec::new(), more: true, revision: Some(1) };

@@ -1,6 +1,6 @@
-//! No acknowledged write is lost at the end of a run. Obvious and slow on purpose, and apart from
-//! the search: it looks at the last read of each key only, and asks whether some acknowledged write
-//! should have replaced what that read found.
+//! Checks that no acknowledged write is lost at the end of a run. The check is deliberately simple,
+//! slow and independent of the search: it takes the last read of each key, and looks for an
+//! acknowledged write that should have replaced the value read.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use super::linearizable::partitions;
 use super::{Checker, Verdict, Violation};
 use crate::check::history::{Done, History, Key, Op, Operation, Outcome, Value};
 
-/// The checker of the final reads. A key whose changes were acknowledged and that nobody read
-/// afterwards makes the verdict [`Verdict::Unknown`].
+/// The checker of the final reads. A key with acknowledged changes and no later read makes the
+/// verdict [`Verdict::Unknown`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Durable;
 
@@ -53,7 +53,7 @@ impl Checker for Durable {
 
 struct Change<'a> {
     operation: &'a Operation<'a>,
-    /// What the key became; none: absent.
+    /// The new value; `None` if the key was removed.
     value: Option<&'a Value>,
 }
 
@@ -108,7 +108,7 @@ fn changes<'a>(operation: &'a Operation<'_>) -> Vec<(&'a Key, Option<&'a Value>)
     }
 }
 
-/// What a read found.
+/// The result of a read.
 type Read<'a> = Option<(&'a Value, Option<u64>)>;
 
 /// The last read of a key that began after every acknowledged change of it had ended.
@@ -247,7 +247,7 @@ mod tests {
         assert!(text.contains("had replaced"), "{text}");
     }
 
-    /// Revisions tell even when values do not.
+    /// Revisions reveal a loss even when values do not.
     #[test]
     fn an_older_revision_is_found() {
         let mut script = Script::new();
@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(verdict(&script), "ok");
     }
 
-    /// A key that nobody read at the end is not judged.
+    /// A key without a final read is inconclusive.
     #[test]
     fn an_unread_key_is_unknown() {
         let mut script = Script::new();

@@ -1,4 +1,4 @@
-//! Strict serializability of transactions that read lists and append to them, judged twice.
+//! Two checks of strict serializability for transactions that read lists and append to them.
 //!
 //! Elements are unique, so the longest read of a list gives the order of its appends (Kingsbury and
 //! Alvaro, "Elle", 2020). Our checker replays the transactions one by one in an order that fits.
@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Verdict, Violation};
 
-/// What callers have asked of lists, and what they saw.
+/// The history of list transactions: their accesses and the values read.
 #[derive(Clone, Debug, Default)]
 pub struct Lists {
     /// In the order in which they began.
@@ -79,8 +79,8 @@ impl Lists {
         Verdict::Violation(Violation { what, events: Vec::new(), text })
     }
 
-    /// Carries out all that has happened. A transaction that can be next takes no other's chance
-    /// away, so no choice is ever taken back.
+    /// Replays all transactions that took effect. A transaction that can be next never blocks
+    /// another, so no backtracking is needed.
     fn replay(&self) -> Result<(), String> {
         let mut longest = State::new();
         for access in self.transactions.iter().flat_map(|transaction| &transaction.accesses) {

@@ -1,5 +1,5 @@
-//! Local reads may be stale, but not false: each finds something that was written, at the revision
-//! at which it was written, and not before it was asked for.
+//! Checks local reads. They may be stale, but each must return a value that was written, at the
+//! revision of that write, and not before the write was invoked.
 
 use std::collections::BTreeMap;
 

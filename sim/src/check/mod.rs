@@ -1,5 +1,5 @@
-//! Judges of histories, one file per property. Each takes a whole [`History`] and gives a
-//! [`Verdict`]; none raises a false alarm, and none calls a history good that it could not judge.
+//! Checkers of histories, one file per property. Each takes a whole [`History`] and returns a
+//! [`Verdict`]. None reports a false violation, and none passes a history that it could not check.
 
 use std::fmt;
 
@@ -29,21 +29,21 @@ pub trait Checker {
     /// Its name in reports.
     fn name(&self) -> &'static str;
 
-    /// Judges a whole run.
+    /// Checks a whole run.
     fn check(&self, history: &History) -> Verdict;
 }
 
-/// What a checker found.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The property holds.
     Ok,
     /// The property is broken, without doubt.
     Violation(Violation),
-    /// Not judged: too much effort, or something is missing in the history. Never to be counted as
-    /// a pass.
+    /// Inconclusive: the check exceeded its budget, or the history is incomplete. This never counts
+    /// as a pass.
     Unknown {
-        /// What was not judged, and why.
+        /// The part that was not checked, and the reason.
         why: String,
     },
 }
@@ -75,7 +75,7 @@ impl fmt::Display for Verdict {
 /// A broken property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// What is wrong, in one sentence.
+    /// A description in one sentence.
     pub what: String,
     /// Indices of the invokes of the operations involved, as few as the checker could find; rising.
     pub events: Vec<u64>,
@@ -126,7 +126,8 @@ mod tests {
     use super::testing::random::{self, Shape};
     use super::{Linearizable, Outcomes, all};
 
-    /// No checker raises a false alarm on whole runs of a model, and each judges them.
+    /// Every checker reaches a verdict on whole runs of a model, and none reports a false
+    /// violation.
     #[test]
     fn good_runs_pass_every_checker() {
         for seed in 0..10 {

@@ -10,9 +10,9 @@ use crate::check::history::{History, Op, Operation, Outcome};
 /// Bounds on how operations end.
 #[derive(Clone, Copy, Debug)]
 pub struct Outcomes {
-    /// Most operations in a thousand that may end as `info` (or not at all).
+    /// Maximum operations per thousand that may end as `info` or remain open.
     pub info_permille_max: u64,
-    /// Fewest operations that must have happened.
+    /// Minimum number of successful operations.
     pub ok_min: u64,
 }
 
@@ -22,7 +22,7 @@ impl Outcomes {
 }
 
 impl Default for Outcomes {
-    /// A third may be unknown: a run of faults without end reaches a fifth.
+    /// Allows a third to be unknown: a run with continuous faults reaches a fifth.
     fn default() -> Self {
         Self { info_permille_max: 333, ok_min: 1 }
     }

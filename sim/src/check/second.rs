@@ -1,10 +1,10 @@
-//! A second opinion on linearizability: the checker of the crate `todc-utils` judges the registers
-//! of a run, and ours judges the same. That they disagree is a failure by itself.
+//! A second opinion on linearizability: the checker of the crate `todc-utils` and our own both
+//! check the registers of a run. A disagreement is itself a failure.
 //!
-//! A register is a key that was put, got, deleted and compared. Batches and scans count as what
-//! they say about the key (that is less than they say in all). Revisions are left out: a comparison
-//! by revision becomes one by the value that was seen at that revision; if none was, the key is
-//! left out.
+//! A register is a key with its puts, gets, deletes and compare-and-sets. Batches and scans are
+//! reduced to their effect on that key, which weakens them. Revisions are ignored: a comparison by
+//! revision becomes one by the value seen at that revision, and if none was seen, the key is
+//! skipped.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,8 @@ pub struct SecondOpinion {
     pub operations_max: usize,
     /// Registers with more unknown outcomes are left out: the other checker takes exponential time.
     pub unknown_max: usize,
-    /// Most operations that the other checker tries out for one register; then it is left out.
+    /// Maximum operations that the other checker tries on one register before the register is
+    /// skipped.
     pub tries_max: u64,
 }
 
@@ -100,7 +101,7 @@ enum Opinion {
     Disagree { ours: String },
 }
 
-/// What one operation says about one key.
+/// One operation, projected onto one key.
 struct Call<'h> {
     whole: &'h Operation<'h>,
     op: Op,
@@ -120,7 +121,8 @@ impl Call<'_> {
     }
 }
 
-/// The registers of a partition with what was done to them, and how many keys are none.
+/// The registers of a partition with their operations, and the number of keys that are not
+/// registers.
 fn registers<'h>(operations: &'h [Operation<'h>]) -> (BTreeMap<Key, Vec<Call<'h>>>, usize) {
     let revisions = revisions(operations);
     let mut registers: BTreeMap<Key, Vec<Call<'_>>> = BTreeMap::new();
@@ -228,9 +230,10 @@ fn without_revision(done: &Done) -> Done {
     }
 }
 
-/// What the other checker says; none when it took too much.
+/// The other checker's verdict; `None` if it ran out of tries.
 fn theirs(calls: &[Call<'_>], tries: u64) -> Option<bool> {
-    // Calls and responses in the order of the history; what has no answer answers after all others.
+    // Calls and responses in history order. An operation without a response completes after all
+    // others.
     let mut events: Vec<(u64, usize, bool)> = Vec::with_capacity(calls.len() * 2);
     for (at, call) in calls.iter().enumerate() {
         events.push((call.whole.invoked, at, false));

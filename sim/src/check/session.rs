@@ -1,7 +1,7 @@
-//! What one process sees never goes back: along the operations of a process, revisions of a key
-//! never fall, its own writes come after all that it saw of their partition, and a scan contains
-//! all that it saw before. Follows from linearizability; judged by itself because it needs no
-//! search and names the process.
+//! Checks session guarantees. Within one process, the revisions of a key never decrease, its writes
+//! follow everything that it saw of their partition, and a scan contains everything that it saw
+//! before. Linearizability implies this, but the separate check needs no search and names the
+//! process.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ fn check_partition(operations: &[Operation<'_>]) -> Option<Violation> {
     None
 }
 
-/// What an answer says about revisions.
+/// A revision that a response reveals.
 enum Sight<'h> {
     /// A key's value is of this revision.
     Key(&'h Key, u64),
@@ -186,7 +186,7 @@ mod tests {
         assert!(verdict(&script).contains("saw p/a at v1 after it had seen v5"));
     }
 
-    /// A snapshot that lacks what the process saw, though no key tells.
+    /// A snapshot is older than a revision that the process saw, although no key reveals it.
     #[test]
     fn an_old_snapshot_is_found() {
         let mut script = Script::new();

@@ -1,4 +1,4 @@
-//! Histories for the tests of checkers: written by hand with [`Script`], drawn with [`random`].
+//! Histories for the tests of checkers: scripted with [`Script`], or generated with [`random`].
 
 use std::collections::BTreeMap;
 
@@ -165,7 +165,7 @@ pub(super) fn cas_rev(name: &str, revision: u64, new: u64) -> Op {
     Op::CasRev { key: key(name), revision, new: Some(Value::from(new)) }
 }
 
-/// Zero removes.
+/// A batch of changes; the value 0 removes a key.
 pub(super) fn batch(changes: &[(&str, u64)]) -> Op {
     let change = |&(name, value): &(&str, u64)| {
         let value = (value > 0).then(|| Value::from(value));

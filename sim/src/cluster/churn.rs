@@ -1,4 +1,5 @@
-//! Clusters whose members come and go: who is there, and when all of it has come to rest.
+//! Clusters with membership changes: tracks the current members, and detects when the cluster has
+//! converged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +16,15 @@ use crate::world::inbox::Delivery;
 use crate::world::net;
 
 impl Cluster {
-    /// True when everyone who began has known at some time that the cluster exists.
+    /// True when every initial member has known at some time that the cluster exists.
     pub(crate) fn is_founded(&mut self) -> bool {
         let founders = &self.sim.machines[..self.plan.begin()];
         self.founded_once |= founders.iter().all(|machine| machine.state().founded);
         self.founded_once
     }
 
-    /// Whoever has left is closed for good, and who came back on an old copy and was refused.
+    /// Permanently closes members that have left, or that returned from an old copy and were
+    /// refused.
     pub(crate) fn close_departed(&mut self) {
         for m in 0..self.sim.members {
             self.close_if_refused(m);
@@ -32,7 +34,8 @@ impl Cluster {
         }
     }
 
-    /// Who was told only of machines where nobody is any more cannot come in by itself: somebody tells him where the others are.
+    /// Supplies the addresses of current members to a member that cannot join because all its
+    /// configured addresses are vacant.
     pub(crate) fn redirect_stranded(&self) {
         let table = self.sim.oracle(|oracle| oracle.newest_table().cloned());
         let registered = table.iter().flat_map(|table| &table.members);
@@ -64,7 +67,7 @@ impl Cluster {
         }
     }
 
-    /// After a death: who has left stays away.
+    /// Records, after a process has ended, that a member that left stays away.
     pub(super) fn note_departure(&self, m: usize) {
         let state = &mut *lock(&self.sim.machines[m].state);
         state.leaving = false;
@@ -73,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// What is not yet as the directory's rules want it, when all is well and nobody does anything.
+    /// Describes a way in which the idle, healed cluster does not yet satisfy the registry's rules.
     pub(super) fn unrest(&self, statuses: &[MemberStatus]) -> Option<String> {
         let there: BTreeSet<MemberId> = (0..self.sim.members)
             .filter(|m| {
@@ -100,7 +103,7 @@ impl Cluster {
                 table.members
             ));
         }
-        // Who is lost stays for what nobody else could hold.
+        // A lost member stays listed while no other member could take over its replicas.
         let held = |id: MemberId| {
             table.groups.iter().any(|group| group.voters.iter().any(|voter| voter.member == id))
         };

@@ -1,4 +1,5 @@
-//! A whole cluster in the hands of a test: faults as verbs, clients as methods, waiting with a limit.
+//! The test API for a whole cluster: methods to inject faults, make client calls, and wait with a
+//! timeout.
 
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -32,7 +33,8 @@ use crate::world::{Sim, member_id, process};
 
 mod churn;
 
-/// A cluster and everything that can be done to it. Machines are counted from 1 here, as members are.
+/// A cluster and everything that can be done to it. Machines are counted from 1 here, as members
+/// are.
 pub struct Cluster {
     pub(crate) sim: Arc<Sim>,
     pub(crate) recorder: Recorder,
@@ -40,14 +42,14 @@ pub struct Cluster {
     plan: Plan,
     handle: Handle,
     weather: Vec<(u64, Weather)>,
-    /// Groups whose membership was changed: what each is to have.
+    /// The target voters and learners of each group whose membership was changed.
     shapes: BTreeMap<GroupId, (Vec<MemberId>, Vec<MemberId>)>,
     fronts: u64,
-    /// Every founder has known at some time that the cluster exists.
+    /// Every initial member has known at some time that the cluster exists.
     founded_once: bool,
 }
 
-/// What is wrong with some links, until it is called off.
+/// A fault of some links, in effect until it is cleared.
 #[derive(Clone, Debug)]
 enum Weather {
     Blocked(Vec<(usize, usize)>),
@@ -60,33 +62,33 @@ pub struct On<'a> {
     machine: usize,
 }
 
-/// Something was not reached in time: what, and how things stood.
+/// A timeout: describes the awaited condition and the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck(pub String);
 
-/// So many seconds.
+/// A duration of `seconds` seconds.
 #[must_use]
 pub fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// How long a cluster may take to agree again after everything is well.
+/// How long a cluster may take to settle after the faults have ended.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 
 impl Cluster {
-    /// So many members with the default limits, each with a replica of every shard, started and founded; the seed
-    /// comes from madsim.
+    /// Starts and bootstraps a cluster of `members` members with the default limits, each with a
+    /// replica of every shard. The seed comes from madsim.
     ///
     /// # Panics
-    /// They do not found a cluster in time.
+    /// The cluster does not bootstrap in time.
     pub async fn start(members: usize) -> Self {
         Self::start_with(members, |_| {}).await
     }
 
-    /// The same with another plan.
+    /// Like `start`, with a plan modified by `change`.
     ///
     /// # Panics
-    /// They do not found a cluster in time.
+    /// The cluster does not bootstrap in time.
     pub async fn start_with(members: usize, change: impl FnOnce(&mut Plan)) -> Self {
         let seed = Handle::current().seed();
         let mut plan = Plan::steady(seed).calm();
@@ -156,7 +158,7 @@ impl Cluster {
         self.boot(member - 1);
     }
 
-    /// Kills a process; its system lives.
+    /// Kills a process. Its operating system keeps running.
     pub fn crash(&mut self, member: usize) {
         self.kill(member - 1, false);
     }
@@ -171,12 +173,12 @@ impl Cluster {
         self.sim.machines[member - 1].inbox.pause();
     }
 
-    /// Lets it go on.
+    /// Resumes a paused process.
     pub fn resume(&mut self, member: usize) {
         self.sim.machines[member - 1].inbox.resume();
     }
 
-    /// These two sides cannot talk any more.
+    /// Splits the network between the two sides.
     pub fn split(
         &mut self,
         left: impl IntoIterator<Item = usize>,
@@ -187,7 +189,7 @@ impl Cluster {
         self.block(&left, &right);
     }
 
-    /// All links are well again.
+    /// Heals all links.
     pub fn heal(&mut self) {
         self.weather.clear();
         self.sim.net.heal();
@@ -221,7 +223,7 @@ impl Cluster {
     /// Waits until a condition holds, asked now and then.
     ///
     /// # Panics
-    /// It does not hold within `long`, or a rule was broken.
+    /// The condition does not hold within `long`, or a rule was broken.
     pub async fn until(&mut self, long: Duration, mut holds: impl FnMut(&Sim) -> bool) {
         let end = self.sim.now() + nanos(long);
         while !holds(&self.sim) {
@@ -235,7 +237,7 @@ impl Cluster {
         On { machine: machine - 1, cluster: self }
     }
 
-    /// What the clients saw so far.
+    /// The client history so far.
     #[must_use]
     pub fn history(&self) -> History {
         self.recorder.history()
@@ -247,12 +249,12 @@ impl Cluster {
         self.sim.trace(|trace| trace.last())
     }
 
-    /// What was drawn for it.
+    /// The plan of this cluster.
     pub(crate) fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// What all machines share.
+    /// The state that all machines share.
     #[must_use]
     pub fn sim(&self) -> &Arc<Sim> {
         &self.sim
@@ -287,8 +289,9 @@ impl Cluster {
         node.spawn(process::run(sim, m, seed));
     }
 
-    /// Ends the process on machine `m`, counted from 0; with `power`, its cache is lost too. After a failed sync it
-    /// always is: nobody starts a member again on a system that shows what is not on its disk.
+    /// Ends the process on machine `m`, counted from 0. With `power`, the page cache is lost too.
+    /// After a failed sync the cache is always lost, because a member must not restart on a system
+    /// that shows data which is not on its disk.
     pub(crate) fn kill(&mut self, m: usize, power: bool) {
         self.note_departure(m);
         let sim = &self.sim;
@@ -332,19 +335,19 @@ impl Cluster {
         }
     }
 
-    /// Blocks all links between two sides; the number calls it off.
+    /// Blocks all links between two sides. Returns an id for `clear`.
     pub(crate) fn block(&mut self, left: &[usize], right: &[usize]) -> u64 {
         let pairs = left.iter().flat_map(|a| right.iter().map(move |b| (*a, *b)));
         let both = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
         self.add_weather(Weather::Blocked(both))
     }
 
-    /// Blocks one direction; the number calls it off.
+    /// Blocks one direction. Returns an id for `clear`.
     pub(crate) fn block_one_way(&mut self, from: usize, to: usize) -> u64 {
         self.add_weather(Weather::Blocked(vec![(from, to)]))
     }
 
-    /// Makes links bad, all of them or those of one machine; the number calls it off.
+    /// Degrades all links, or those of one machine. Returns an id for `clear`.
     pub(crate) fn worsen(&mut self, machine: Option<usize>, link: Link) -> u64 {
         let count = self.sim.machines.len();
         let pairs = (0..count).flat_map(|a| (0..count).map(move |b| (a, b)));
@@ -352,7 +355,7 @@ impl Cluster {
         self.add_weather(Weather::Bad(pairs.filter(of_machine).collect(), link))
     }
 
-    /// Calls off what `block`, `block_one_way` or `worsen` did.
+    /// Undoes `block`, `block_one_way` or `worsen`.
     pub(crate) fn clear(&mut self, number: u64) {
         self.weather.retain(|(n, _)| *n != number);
         self.apply_weather();
@@ -367,7 +370,7 @@ impl Cluster {
 
     /// If the group was changed, it is to have all its voters again.
     pub(crate) fn regrow(&mut self, group: GroupId) {
-        // From the plan: the members themselves may not have founded anything yet.
+        // Use the plan: the members may not have bootstrapped yet.
         let voters = genesis(&self.plan).membership(group).voters;
         if let Some(shape) = self.shapes.get_mut(&group) {
             *shape = (voters.iter().map(|replica| replica.member).collect(), Vec::new());
@@ -375,7 +378,8 @@ impl Cluster {
         }
     }
 
-    /// Asks each leader for what its group is to have; it refuses what it cannot do yet, or has done.
+    /// Requests each group's target membership from its leader, which refuses a change that is
+    /// premature or already made.
     pub(crate) fn ask_for_shapes(&self) {
         for (group, (voters, learners)) in &self.shapes {
             let Some(leader) = self.leader(*group) else { continue };
@@ -445,7 +449,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets a moment pass, if it is not yet the end; then says what did not come.
+    /// Waits one polling interval, or fails with `why` once `end` has passed.
     async fn poll(&self, end: Nanos, why: impl FnOnce() -> String) -> Result<(), Stuck> {
         if self.sim.now() > end {
             return Err(Stuck(why()));
@@ -453,8 +457,8 @@ impl Cluster {
         self.pass(self.sim.now() + nanos(POLL)).await.map_err(broken)
     }
 
-    /// Waits until every group has a leader, all its replicas on living members have applied the same, and all living
-    /// members are connected with each other.
+    /// Waits until every group has a leader, all its replicas on living members have applied the
+    /// same, and all living members are connected with each other.
     pub(crate) async fn settled(&mut self, long: Duration) -> Result<(), Stuck> {
         let end = self.sim.now() + nanos(long);
         loop {
@@ -475,7 +479,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until every member that runs holds exactly those for alive that run, and all have the same view.
+    /// Waits until every running member considers exactly the running members alive, and all have
+    /// the same view.
     pub(crate) async fn agreed(&mut self, long: Duration) -> Result<(), Stuck> {
         let end = self.sim.now() + nanos(long);
         loop {
@@ -489,8 +494,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until no connection stands still for a packet that was lost, and none is taken for open whose other end is
-    /// gone: a request for once that goes there is lost, and rightly so.
+    /// Waits until no connection is stalled by a lost packet or half-open. An at-most-once request
+    /// on such a connection may legitimately be lost.
     pub(crate) async fn noticed(&mut self, long: Duration) -> Result<(), Stuck> {
         let end = self.sim.now() + nanos(long);
         while self.sim.net.is_unwell() {
@@ -513,7 +518,7 @@ impl Cluster {
         living
     }
 
-    /// What every member that may be up says of itself.
+    /// The status that each member reports, for all members that may be up.
     async fn statuses(&self) -> Result<Vec<MemberStatus>, String> {
         let mut statuses = Vec::new();
         for (m, machine) in self.sim.machines[..self.sim.members].iter().enumerate() {
@@ -528,7 +533,8 @@ impl Cluster {
             };
             let ended = machine.inbox.call(ask).await;
             let Ended::Answered(Ok(Reply::Status(status))) = ended else {
-                // A member whose disk was lost has noticed and is down; rot that hit nothing that counts harms nobody.
+                // A member whose disk was lost has detected it and is down. Corruption of unused
+                // data is harmless.
                 if machine.state().lost {
                     continue;
                 }
@@ -628,7 +634,7 @@ fn machine(plan: &Plan, m: usize) -> Machine {
         limits: plan.limits.clone(),
         // One plan in eight has members that go by their links alone.
         gossip: (!client && !plan.seed.is_multiple_of(8)).then(|| net::address(m)),
-        // One in three is told of each change of the ring; the others make it when somebody asks.
+        // One plan in three emits every change of the ring; the others build the ring on demand.
         watch_ring: plan.seed % 3 == 1,
         ..Config::default()
     };
@@ -638,7 +644,7 @@ fn machine(plan: &Plan, m: usize) -> Machine {
     machine
 }
 
-/// The same for a machine that is to find its founders.
+/// Adapts `config` for a machine that bootstraps by peer discovery.
 fn gathering(plan: &Plan, m: usize, mut config: Config) -> Config {
     let Some(told) = plan.birth.as_ref().and_then(|birth| birth.told.get(m)) else {
         return config;

@@ -1,4 +1,4 @@
-//! Rare states of clusters whose members come and go.
+//! Coverage points of membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use ring_core::registry::{Standing, Table};
 use super::{CoveragePoint, CoverageTracker};
 use crate::world::member_id;
 
-/// What is known of who is a member.
+/// The known members and replicas.
 #[derive(Debug, Default)]
 pub(super) struct Churn {
     ids: BTreeMap<usize, MemberId>,
@@ -28,7 +28,7 @@ impl Churn {
         self.ids.iter().find(|(_, id)| **id == member).map(|(machine, _)| *machine)
     }
 
-    /// Somebody leads a group; true when it is the directory's and replicas move.
+    /// Whether a new leader of `group` leads the registry while replicas are moving.
     pub(super) fn on_lead(&self, group: GroupId) -> bool {
         let moves = self.newest.as_ref().is_some_and(|table| table.moving() > 0);
         group == GroupId::DIRECTORY && moves

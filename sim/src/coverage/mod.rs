@@ -1,7 +1,7 @@
-//! States that a run may pass through and rarely does. A swarm that never reaches one of them says nothing about it:
-//! the table of how many seeds did is what tells whether the plans are wild enough.
+//! Coverage points: states that a run rarely reaches. A swarm that never reaches one does not test
+//! it, so the table of how many seeds reached each shows whether the plans are aggressive enough.
 //!
-//! Everything is told from what passes between a node and its world; core has no hook for it.
+//! All points are inferred from the inputs and outputs of the nodes; core has no hooks for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,7 +22,7 @@ use ring_core::wire::message::AskError;
 
 macro_rules! coverage_points {
     ($($name:ident: $words:literal,)*) => {
-        /// A state that runs should reach.
+        /// A coverage point.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum CoveragePoint {
             $(#[doc = $words] $name,)*
@@ -32,7 +32,7 @@ macro_rules! coverage_points {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// What it is.
+            /// Its description.
             #[must_use]
             pub fn words(self) -> &'static str {
                 match self {
@@ -202,11 +202,11 @@ coverage_points! {
     Replaced: "churn: a replica of a member that is away replaced by another",
 }
 
-/// How often a run (or many) reached each.
+/// How often one or more runs reached each coverage point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reached(BTreeMap<CoveragePoint, u64>);
 
-/// Of many runs, how many reached each, and how often all together.
+/// For each coverage point: the number of runs that reached it, and the total count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     runs: u64,
@@ -250,7 +250,7 @@ impl Table {
         }
     }
 
-    /// What no run reached.
+    /// The coverage points that no run reached.
     pub fn missed(&self) -> impl Iterator<Item = CoveragePoint> + '_ {
         CoveragePoint::ALL.iter().copied().filter(|point| !self.rows.contains_key(point))
     }
@@ -271,23 +271,23 @@ impl fmt::Display for Table {
 mod churn;
 mod targeted;
 
-/// Looks at what passes between the nodes and their worlds.
+/// Observes the inputs and outputs of the nodes, and counts coverage points.
 #[derive(Debug, Default)]
 pub(crate) struct CoverageTracker {
     pub(crate) reached: Reached,
     members: Vec<Seen>,
     churn: churn::Churn,
-    /// Who stood for election.
+    /// The candidates of each election.
     candidates: BTreeMap<(GroupId, Term), usize>,
     applied: BTreeSet<(GroupId, SessionId, Seq)>,
     /// The last membership that was committed, of groups that had another than the first.
     shapes: BTreeMap<GroupId, Membership>,
 }
 
-/// What was seen of one member.
+/// The observations of one member.
 #[derive(Debug, Default)]
 struct Seen {
-    /// Of the present process.
+    /// The observations of its current process.
     alive: Life,
     /// The sessions that it opened, by the numbers of the attempts. It needs two in each group.
     openings: BTreeMap<GroupId, BTreeSet<u64>>,
@@ -302,7 +302,8 @@ struct Life {
     receiving: BTreeMap<GroupId, SnapshotId>,
     sending: BTreeMap<SnapshotId, u64>,
     restores: BTreeMap<GroupId, Term>,
-    /// Groups whose last membership in this member's log is joint, and those in which it has no vote.
+    /// Groups whose last membership in this member's log is joint, and those in which it has no
+    /// vote.
     joint: BTreeMap<GroupId, LogIndex>,
     outside: BTreeSet<GroupId>,
     targeted: targeted::Life,
@@ -337,7 +338,7 @@ impl CoverageTracker {
         self.members[member].alive.known_to.len()
     }
 
-    /// What a member that was started found.
+    /// Observes the state that a restarted member recovered.
     pub(crate) fn on_boot(&mut self, me: usize, log: &Recovered, store: &[StoreState], torn: bool) {
         self.members[me].alive = Life::default();
         self.reached.add_if(CoveragePoint::TornTail, torn);
@@ -465,7 +466,7 @@ impl CoverageTracker {
         }
     }
 
-    /// A batch goes to the log; `replaced` tells the term of what stood in a group's log at an index.
+    /// Observes a WAL batch. `replaced` returns the term previously at an index of a group's log.
     pub(crate) fn on_append(
         &mut self,
         me: usize,
@@ -536,7 +537,7 @@ impl CoverageTracker {
         }
     }
 
-    /// A task goes to the store; `news` when an entry at or beyond this index was applied nowhere yet.
+    /// Observes a store task. Entries from index `news` on have not been applied anywhere yet.
     pub(crate) fn on_task(&mut self, me: usize, task: &StoreTask, news: LogIndex) {
         let life = &mut self.members[me].alive;
         match task {
@@ -598,7 +599,7 @@ impl CoverageTracker {
         }
     }
 
-    /// A store has done something; `split` tells whether some link of the network is blocked.
+    /// Observes a store result. `split` returns whether any network link is blocked.
     pub(crate) fn on_done(&mut self, me: usize, done: &StoreDone, split: impl Fn() -> bool) {
         match done {
             StoreDone::Installed { state, .. } => {
@@ -638,7 +639,7 @@ impl CoverageTracker {
         }
     }
 
-    /// A node tells something.
+    /// Observes an event that a node emits.
     pub(crate) fn on_event(&mut self, me: usize, event: &Event) {
         match event {
             Event::LeaderChanged { group, term, leader } => {
@@ -751,7 +752,7 @@ fn has_vote(membership: &Membership, member: MemberId) -> bool {
 mod tests {
     use super::*;
 
-    /// What no run reached stands out, and runs are counted apart from times.
+    /// The table highlights missed coverage points, and counts runs separately from hits.
     #[test]
     fn the_table_counts_runs_and_times() {
         let mut reached = Reached::default();

@@ -1,5 +1,5 @@
-//! Situations in which bugs have hidden and that hardly come about by themselves; plans seek them
-//! ([`Scenario`](crate::plan::Scenario)).
+//! Coverage points of the targeted scenarios ([`Scenario`](crate::plan::Sought)): bug-prone
+//! situations that rarely arise by chance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,22 +8,24 @@ use ring_core::raft::message::{Entry, EntryBody};
 
 use super::{CoveragePoint, CoverageTracker};
 
-/// What was seen of a process.
+/// The observations of one process.
 #[derive(Debug, Default)]
 pub(super) struct Life {
-    /// The last entry with which it has changed the directory as its leader, while nobody knows whether that is committed.
+    /// The last registry change that it appended as leader, while that is not known to be
+    /// committed.
     writes: Option<LogIndex>,
-    /// It has lost that post since.
+    /// It has lost the leadership since.
     is_unseated: bool,
-    /// The leader's term by group, as it was told last.
+    /// The last reported leader term, by group.
     terms: BTreeMap<GroupId, Term>,
-    /// Snapshots that its store has as a whole and has not installed, with the term in which they came.
+    /// Snapshots that its store has as a whole and has not installed, with the term in which they
+    /// came.
     installing: BTreeMap<GroupId, Term>,
     alive: BTreeSet<MemberId>,
 }
 
 impl CoverageTracker {
-    /// Who leads the directory and has changed it, and does not know yet whether that is committed.
+    /// A registry leader with a change that it does not yet know to be committed.
     pub(crate) fn writing_controller(&self) -> Option<usize> {
         let writes = |life: &super::Life| {
             life.targeted.writes.is_some() && life.leads.contains_key(&GroupId::DIRECTORY)
@@ -80,7 +82,7 @@ impl CoverageTracker {
         self.members[me].alive.targeted.installing.remove(&group);
     }
 
-    /// A member hears who leads; `leads`: it is the one.
+    /// A member learns of a leader. `leads` is true if it is that leader.
     pub(super) fn seek_in_leaders(&mut self, me: usize, group: GroupId, term: Term, leads: bool) {
         let targeted = &mut self.members[me].alive.targeted;
         targeted.terms.insert(group, term);

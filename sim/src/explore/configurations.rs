@@ -1,4 +1,5 @@
-//! The bounds that are searched: by `cargo run --release -p sim --bin explore`, and the quick ones by a test.
+//! The bounds that are searched: by `cargo run --release -p sim --bin explore`, and the quick ones
+//! by a test.
 
 use super::{Bounds, Start, Times};
 
@@ -7,7 +8,7 @@ use super::{Bounds, Start, Times};
 pub struct Configuration {
     /// The name.
     pub name: &'static str,
-    /// What it is about.
+    /// A short description.
     pub about: &'static str,
     /// Whether it takes seconds only.
     pub quick: bool,
@@ -27,8 +28,8 @@ pub fn configurations() -> Vec<Configuration> {
         append_entries: 1024,
         times,
     };
-    // Figure 3.7 of the dissertation at (b), without the two servers that only follow: the first has an entry of
-    // term 2, the third one of term 3, and both were leaders.
+    // Figure 3.7 of the dissertation at (b), without the two servers that only follow: the first
+    // has an entry of term 2, the third one of term 3, and both were leaders.
     let crossed = |log: &[u64]| Start { term: 3, log: log.to_vec() };
     let crossed = Bounds {
         start: vec![crossed(&[2]), crossed(&[]), crossed(&[3])],

@@ -1,22 +1,23 @@
-//! What must hold of all replicas together, at every state.
+//! The invariants over all replicas, checked in every state.
 
 use ring_core::ids::{LogIndex, ReplicaId, Term};
 use ring_core::raft::message::Entry;
 
 use super::member::Held;
 
-/// What happened so far and later states are judged by.
+/// The history against which later states are checked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Past {
-    /// Who was seen to lead, sorted by term.
+    /// The leaders seen so far, sorted by term.
     leaders: Vec<(Term, ReplicaId)>,
-    /// Every entry that some replica has taken for committed, from index 1 on, and the term of the first that did.
+    /// Every entry that some replica has considered committed, from index 1, with the term of the
+    /// first such replica.
     committed: Vec<(Entry, Term)>,
     /// The reads asked for, and how much was committed then.
     reads: Vec<(u64, LogIndex)>,
 }
 
-/// What is judged of one replica.
+/// The checked state of one replica.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen<'a> {
     pub(super) id: ReplicaId,
@@ -30,10 +31,10 @@ pub(super) struct Seen<'a> {
 }
 
 impl Past {
-    /// A state follows in which the replica at place `changed` is another than before.
+    /// Checks a successor state in which the replica at position `changed` has changed.
     ///
     /// # Errors
-    /// What does not hold in it.
+    /// The invariant that the state violates.
     pub(super) fn follow(&mut self, all: &[Seen<'_>], changed: usize) -> Result<(), String> {
         let seen = &all[changed];
         if seen.leads {
@@ -51,7 +52,7 @@ impl Past {
         self.reads.push((read, self.last_committed()));
     }
 
-    /// A read may be answered at this index: everything that was committed when it was asked for must be in it.
+    /// Checks that a read index covers everything that was committed when the read was requested.
     pub(super) fn on_read_answered(&self, read: u64, index: LogIndex) -> Result<(), String> {
         match self.reads.iter().find(|asked| asked.0 == read) {
             Some(&(_, floor)) if index < floor => {
@@ -77,7 +78,7 @@ impl Past {
         }
     }
 
-    /// LEDGER: what was committed once is what everyone commits there.
+    /// LEDGER: all replicas commit the same entry at an index.
     fn on_commit(&mut self, seen: &Seen<'_>) -> Result<(), String> {
         for index in seen.log.cut_index.0 + 1..=seen.commit.0 {
             let entry =
@@ -97,7 +98,8 @@ impl Past {
         Ok(())
     }
 
-    /// LEDGER: a leader has everything that was committed in the terms before its own (section 3.6.3).
+    /// LEDGER: a leader has everything that was committed in the terms before its own (section
+    /// 3.6.3).
     fn check_leader(&self, leader: &Seen<'_>) -> Result<(), String> {
         for (entry, term) in &self.committed {
             let has =
@@ -110,7 +112,7 @@ impl Past {
         Ok(())
     }
 
-    /// What is committed is on the disks of a majority.
+    /// Checks that every committed entry is on the disks of a majority.
     fn check_durable(&self, all: &[Seen<'_>]) -> Result<(), String> {
         for (entry, _) in &self.committed {
             let has = |seen: &&Seen<'_>| {
@@ -133,7 +135,8 @@ impl Past {
     }
 }
 
-/// MATCH: where two logs have an entry of the same index and term, they are equal up to there (section 3.5).
+/// MATCH: where two logs have an entry of the same index and term, they are equal up to there
+/// (section 3.5).
 pub(super) fn check_match(one: &Held, other: &Held) -> Result<(), String> {
     let cut = one.cut_index.max(other.cut_index);
     let common: Vec<(&Entry, &Entry)> = one

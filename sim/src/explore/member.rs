@@ -1,8 +1,9 @@
-//! One replica with its disk and its store: everything that a step of it depends on, and nothing else.
+//! One replica with its disk and its store: everything that a step of it depends on, and nothing
+//! else.
 //!
-//! A step does what `ring_core::node` does with a replica in one turn: the input, the flush, the records into one
-//! batch, the promises held back until the batch of the replica's latest record is stored, committed entries to
-//! the store.
+//! A step mirrors one turn of `ring_core::node` for a replica: it handles the input, flushes, puts
+//! the WAL records into one batch, holds acknowledgements until the batch with the replica's latest
+//! record is stored, and passes committed entries to the store.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,22 +18,23 @@ use ring_core::store::StoreState;
 use ring_core::time::Instant;
 use ring_core::wal::record::Record;
 
-/// One replica of the group and what survives its crashes.
+/// One replica of the group, with its durable state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Member {
     raft: Raft,
     append_entries: usize,
     disk: Disk,
-    /// Batches that the disk has been given and not stored, oldest first; the first has the number 1.
+    /// Batches that the disk has been given and not stored, oldest first; the first has the
+    /// number 1.
     unstored: VecDeque<Vec<Record>>,
-    /// Promises, and the number of the batch that each waits for.
+    /// Held acknowledgements, each with the number of the batch that it waits for.
     held: Vec<(u64, Message)>,
-    /// Where the store stood when it was last synced and after each entry since: after a power cut it stands at one
-    /// of these.
+    /// The store's state at its last sync and after each entry since. A power cut leaves one of
+    /// these.
     applied: Vec<StoreState>,
 }
 
-/// What the records on a disk add up to: the slow twin of recovery.
+/// The state that the WAL records on a disk add up to: a simple model of recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Disk {
     pub(super) term: Term,
@@ -40,7 +42,7 @@ pub(super) struct Disk {
     pub(super) log: Held,
 }
 
-/// A log behind its cut.
+/// A Raft log after its compaction point.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Held {
     pub(super) cut_index: LogIndex,
@@ -49,19 +51,19 @@ pub(super) struct Held {
     pub(super) entries: Vec<Entry>,
 }
 
-/// What can happen to a replica.
+/// An input to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Input {
     /// A message arrives.
     Deliver(Message),
-    /// Its deadline comes: an election time-out, or a leader's quorum check that fails.
+    /// The deadline passes: an election timeout, or a leader's failed quorum check.
     Timeout,
     /// A leader's tick.
     Beat,
-    /// The disk has stored the oldest batch that it has not said so of.
+    /// The disk reports its oldest pending batch as stored.
     Stored,
-    /// Power cut and restart: so many unstored batches had reached the disk after all, and so many entries the
-    /// store since it was last synced.
+    /// Power cut and restart. `stored` pending batches had reached the disk, and `applied` entries
+    /// had reached the store since its last sync.
     Crash { stored: usize, applied: usize },
     /// An entry with this number is proposed.
     Propose(u8),
@@ -71,7 +73,7 @@ pub(super) enum Input {
     Transfer(ReplicaId),
 }
 
-/// What a step does to the rest of the world.
+/// The outputs of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sent {
     pub(super) messages: Vec<Message>,
@@ -89,8 +91,8 @@ pub struct Start {
 }
 
 const GROUP: GroupId = GroupId(1);
-/// The clock of every replica always shows this: with time-outs of no length every deadline has come whenever the
-/// search says so, and no state differs from another by the time alone.
+/// The constant time of every replica's clock. With timeouts of zero length, a deadline is due
+/// whenever the search chooses, and no states differ by time alone.
 const NOW: Instant = Instant(0);
 
 impl Member {
@@ -130,10 +132,10 @@ impl Member {
         Self { append_entries, raft, disk, unstored, held, applied: vec![store] }
     }
 
-    /// The replica after an input, and what it does to others. None when the input is not possible.
+    /// The replica after an input, and its outputs. `None` if the input is not possible.
     ///
     /// # Errors
-    /// What the step broke.
+    /// The invariant that the step violated.
     pub(super) fn step(&self, input: &Input) -> Result<Option<(Self, Sent)>, String> {
         let mut next = self.clone();
         match catch_unwind(AssertUnwindSafe(|| next.apply(input))) {
@@ -217,7 +219,7 @@ impl Member {
         Ok(())
     }
 
-    /// The oldest batch is stored: promises that waited for it leave.
+    /// Releases the acknowledgements that waited for the oldest batch, which is now stored.
     fn release(&mut self, sent: &mut Sent) -> Result<(), String> {
         for (batch, promise) in std::mem::take(&mut self.held) {
             if batch > 1 {
@@ -230,7 +232,7 @@ impl Member {
         Ok(())
     }
 
-    /// ONCE: what is applied follows what was applied.
+    /// ONCE: entries are applied consecutively.
     fn hand_over(&mut self) -> Result<(), String> {
         for entry in self.raft.take_committed(usize::MAX) {
             let mut store = self.store().clone();
@@ -259,12 +261,13 @@ impl Member {
         self.raft = restart((self.id(), self.append_entries), &self.disk, self.store(), fx);
     }
 
-    /// PROMISE: what leaves now would be true if this member's power failed now. Every message is looked at,
-    /// whichever way it leaves: a promise among those that need not wait is a defect.
+    /// `PROMISE`: an outgoing message must remain true if this member loses power now. Every
+    /// message is checked, because an acknowledgement among the messages that do not wait for the
+    /// disk is a bug.
     fn check_acknowledgement(&self, message: &Message) -> Result<(), String> {
         let Disk { term, vote, log } = &self.disk;
         if *term > message.term {
-            return Ok(()); // What it promised ended with its term, and that this ended is durable.
+            return Ok(()); // The acknowledgement is of an earlier term, whose end is durable.
         }
         let kept = match &message.body {
             Body::VoteAnswer { granted: true } => *vote == Some(message.to),
@@ -376,7 +379,7 @@ impl Held {
         self.entries.last().map_or(self.cut_index, |entry| entry.index)
     }
 
-    /// The entry at an index behind the cut.
+    /// The entry at an index after the compaction point.
     pub(super) fn entry(&self, index: LogIndex) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.index == index)
     }
@@ -388,7 +391,8 @@ impl Held {
         self.entries.extend(entries);
     }
 
-    /// Without the entry (`index`, `term`) what follows it is void too.
+    /// Compacts the log. If it lacks the entry (`index`, `term`), the later entries are discarded
+    /// too.
     fn on_cut(&mut self, index: LogIndex, term: Term, membership: Membership) {
         if self.entry(index).is_some_and(|entry| entry.term == term) {
             self.entries.retain(|entry| entry.index > index);

@@ -1,4 +1,4 @@
-//! Every state that copies of the real replica (`ring_core::raft::Raft`) can get into within some bounds.
+//! A bounded model checker for the real Raft replica (`ring_core::raft::Raft`).
 //!
 //! | file | what it is |
 //! |---|---|
@@ -9,24 +9,26 @@
 //! | `table.rs` | distinct things and their numbers |
 //! | `configurations.rs` | the bounds that are searched |
 //!
-//! At each state anything may happen next: any message on its way arrives, or arrives and stays for another time; a
-//! disk stores its oldest batch and says so; a time-out comes; power fails with any part of what was not stored
-//! kept; a leader ticks, is given an entry, is asked to read or to hand over. The search is breadth-first, so the
-//! way to a broken state is one of the shortest.
+//! In each state any event may come next: a message in flight is delivered, and may stay in flight
+//! as a duplicate; a disk stores its oldest batch and reports it; a timeout fires; the power fails,
+//! keeping any part of the unstored data; a leader ticks, or gets a proposal, a read or a
+//! leadership transfer. The search is breadth-first, so the path to a violation is a shortest one.
 //!
-//! What makes it small enough to be complete:
+//! These reductions keep the search small enough to be exhaustive:
 //!
-//! - *The real code runs once for each distinct pair of a replica's state and an input*; states of the whole are
-//!   tuples of numbers of what was seen before.
-//! - *Time-outs have no length*: every deadline has always come, and the search says when it is noticed. A replica
-//!   then never believes in a leader's life, so a vote or pre-vote that it would have refused for that is looked at;
-//!   what it would have refused is covered by the message's loss.
-//! - *A loss is a message that stays on its way for ever.* At most [`Bounds::in_flight`] messages are: when a step
-//!   would make them more, each way to lose the surplus is a state of its own. Equal messages are one.
-//! - A message that does nothing where it would arrive is not delivered, and one that can never do anything again
-//!   (an answer in a term that its receiver's disk is past) is dropped: the state without it can do nothing that
-//!   the state with it cannot.
-//! - Where all replicas begin alike, the first to act is the first: the others are the same under another name.
+//! - *The real code runs once for each distinct pair of replica state and input.* Global states are
+//!   tuples of interned ids.
+//! - *Timeouts have zero length*: every deadline is always due, and the search chooses when it
+//!   fires. A replica therefore never assumes a live leader, and considers votes and pre-votes that
+//!   it would otherwise refuse. Message loss covers the refusal.
+//! - *A lost message is one that stays in flight forever.* At most [`Bounds::in_flight`] messages
+//!   are in flight. When a step exceeds that, each way to drop the surplus is a separate state.
+//!   Equal messages count as one.
+//! - A message that would have no effect is not delivered, and one that can never have an effect (a
+//!   response of a term older than the receiver's durable term) is dropped. The state without it
+//!   can do nothing that the state with it cannot.
+//! - When all replicas start in the same state, the first replica acts first. The other cases are
+//!   symmetric.
 
 mod configurations;
 mod invariants;
@@ -48,32 +50,32 @@ pub struct Bounds {
     pub start: Vec<Start>,
     /// No replica gets into a term beyond this one.
     pub term: u64,
-    /// Messages on their way.
+    /// Maximum messages in flight.
     pub in_flight: usize,
     /// Batches that a disk has been given and not stored.
     pub unstored: usize,
     /// Entries in one append.
     pub append_entries: usize,
-    /// How often each thing happens on one way through the states.
+    /// How often each event may happen on one path.
     pub times: Times,
 }
 
-/// How often things happen, on one way through the states; [`Times::ANY`] for any number of times.
+/// How often events may happen on one path; [`Times::ANY`] means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Times {
-    /// Time-outs.
+    /// Timeouts.
     pub timeouts: u8,
     /// Power cuts.
     pub crashes: u8,
-    /// Messages that arrive and stay on their way.
+    /// Messages that are delivered and stay in flight.
     pub repeats: u8,
-    /// Ticks of leaders. With none of them and no reads, a new leader's first beats are lost too.
+    /// Leader ticks. Without ticks and reads, a new leader's first heartbeats are lost too.
     pub beats: u8,
     /// Entries proposed.
     pub proposals: u8,
     /// Reads asked for.
     pub reads: u8,
-    /// Hand-overs of leadership.
+    /// Leadership transfers.
     pub transfers: u8,
 }
 
@@ -81,7 +83,7 @@ impl Times {
     /// Any number of times.
     pub const ANY: u8 = 15;
 
-    /// Only time-outs, without limit.
+    /// Only timeouts, without limit.
     pub const CALM: Self = Self {
         timeouts: Self::ANY,
         crashes: 0,
@@ -119,7 +121,7 @@ impl Times {
     }
 }
 
-/// What a search found.
+/// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// Distinct states.
@@ -136,16 +138,16 @@ pub struct Report {
     pub took: Duration,
     /// Whether every state within the bounds was visited.
     pub complete: bool,
-    /// What is wrong with the last state of a way through them, and the way.
+    /// The violation, if one was found.
     pub broken: Option<Broken>,
 }
 
-/// A way to a state that must not be.
+/// A path to a state that violates an invariant.
 #[derive(Clone, Debug)]
 pub struct Broken {
-    /// What does not hold.
+    /// The violated invariant.
     pub what: String,
-    /// What happened before, one line each.
+    /// The steps of the path, one line each.
     pub steps: Vec<String>,
 }
 
@@ -174,8 +176,9 @@ impl fmt::Display for Report {
     }
 }
 
-/// Visits every state within the bounds, or stops after `states_max` of them, or at the first that must not be.
-/// `progress` hears of each step of depth: states so far, states to go on from, depth.
+/// Visits every state within the bounds, stopping after `states_max` states or at the first
+/// violation. `progress` is called at each depth with the states so far, the size of the frontier,
+/// and the depth.
 #[must_use]
 pub fn explore(
     bounds: &Bounds,

@@ -11,24 +11,24 @@ use super::member::{self, Held, Input, Member};
 use super::table::{QuickBuilder, Table, fingerprint, place};
 use super::{Bounds, Broken, Times};
 
-/// A state of the whole, as numbers.
+/// A global state, as interned ids.
 #[derive(Clone, Debug, Default)]
 struct State {
     members: Vec<u32>,
     past: u32,
     left: u32,
-    /// Messages on their way, sorted.
+    /// Messages in flight, sorted.
     messages: Vec<u32>,
 }
 
-/// States to go on from, one after the other.
+/// The states to expand, stored consecutively.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frontier {
     words: Vec<u32>,
     pub(super) count: usize,
 }
 
-/// What happens to one replica.
+/// An event at one replica.
 #[derive(Clone, Copy, Debug)]
 struct Action {
     /// The place of the replica.
@@ -36,11 +36,11 @@ struct Action {
     input: u32,
     /// The message that arrives, if one does.
     message: Option<u32>,
-    /// Whether it stays on its way.
+    /// Whether the message stays in flight.
     repeated: bool,
 }
 
-/// How a state was first reached: from which, and by what.
+/// The predecessor and the action by which a state was first reached.
 #[derive(Clone, Copy, Debug)]
 struct Way {
     from: u32,
@@ -49,7 +49,7 @@ struct Way {
     input: u32,
 }
 
-/// What a step of one replica leads to.
+/// The result of one replica's step.
 #[derive(Clone, Debug)]
 struct Outcome {
     member: u32,
@@ -57,7 +57,7 @@ struct Outcome {
     reads: Vec<(u64, LogIndex)>,
 }
 
-/// What is judged of a replica's state.
+/// The checked part of a replica's state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Face {
     id: ReplicaId,
@@ -68,7 +68,7 @@ struct Face {
     disk: u32,
 }
 
-/// What the search looks up of a replica's state.
+/// Cached properties of a replica's state.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     face: u32,
@@ -79,14 +79,14 @@ struct Known {
     unsynced: usize,
 }
 
-/// What the search looks up of a message.
+/// Cached properties of a message.
 #[derive(Clone, Copy, Debug)]
 struct Flying {
     input: u32,
     to: usize,
-    /// Nothing, once the receiver's disk is past this term.
+    /// The message has no effect once the receiver's durable term exceeds this.
     dead_after: Option<u64>,
-    /// It asks about a term beyond the bounds, or beats are out of bounds.
+    /// The message concerns a term beyond the bounds, or is a heartbeat that the bounds exclude.
     beyond: bool,
 }
 
@@ -167,7 +167,7 @@ impl<'a> Search<'a> {
         self.runs.len()
     }
 
-    /// Everything that can happen in these states.
+    /// Visits all successors of these states.
     pub(super) fn expand(&mut self, frontier: &Frontier, states_max: usize) -> Result<(), Broken> {
         let mut words = frontier.words.iter().copied();
         let mut state = State::default();
@@ -185,7 +185,7 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// What can happen in a state, and how often what may happen afterwards.
+    /// Lists the actions possible in a state, each with the event budget that remains after it.
     fn list(&mut self, state: &State, number: u32, actions: &mut Vec<(Action, u32)>) {
         let left = Times::unpack(state.left);
         for &message in &state.messages {
@@ -279,7 +279,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Visits the state with these messages, or, if they are too many, each with as many of them as may be.
+    /// Visits the state with these messages or, if they are too many, with each subset of the
+    /// maximum size.
     fn lose(&mut self, messages: &[u32], after: &mut State, way: Way) {
         let room = self.bounds.in_flight - after.messages.len();
         if messages.len() <= room {
@@ -304,7 +305,7 @@ impl<'a> Search<'a> {
     fn visit(&mut self, state: &State, way: Way) {
         let begin = self.next.words.len();
         state.write(u32::try_from(self.ways.len()).expect("memory ends before"), &mut self.next);
-        // The state's own number is no part of what it is.
+        // The state's own number is not part of its identity.
         if self.visited.insert(fingerprint(&self.next.words[begin + 1..])) {
             self.ways.push(way);
         } else {
@@ -523,8 +524,8 @@ fn less(times: u8) -> Option<u8> {
     }
 }
 
-/// The term past which a receiver takes no notice of a message, if there is one: see `Raft::answer_lower_term`.
-/// A pre-vote's answer is in the term that was asked for, or denies in the receiver's own.
+/// The term after which a receiver ignores a message, if any: see `Raft::answer_lower_term`. A
+/// pre-vote response carries the requested term or, if it denies, the voter's own.
 fn dead_after(message: &Message) -> Option<u64> {
     match message.body {
         Body::PreVoteAnswer { .. } => Some(message.term.0.saturating_sub(1)),

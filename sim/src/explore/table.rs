@@ -1,4 +1,4 @@
-//! Names for things: each distinct one is kept once, and is a number from then on.
+//! Interning: each distinct value is stored once and identified by a number.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
@@ -43,8 +43,8 @@ pub(super) fn place(number: u32) -> usize {
     usize::try_from(number).expect("usize has at least 32 bits")
 }
 
-/// 128 bits of words: states are told apart by these, so that of n states one is taken for another with a chance
-/// of about n²/2^129.
+/// A 128-bit hash that identifies a state. Among n states, a collision has a probability of about
+/// n²/2^129.
 pub(super) fn fingerprint(words: &[u32]) -> u128 {
     let (mut low, mut high) = (0x243f_6a88_85a3_08d3_u64, 0x1319_8a2e_0370_7344_u64);
     for &word in words {

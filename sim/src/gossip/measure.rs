@@ -1,4 +1,4 @@
-//! The life of one cluster, and what it shows.
+//! Runs one cluster through all phases and measures it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,7 +11,7 @@ use ring_core::time::Instant;
 
 use super::world::{Sent, World, config, id_of};
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// How many members.
@@ -24,9 +24,11 @@ pub struct Options {
     pub crashes: usize,
     /// Virtual time of the long phase, in which a process stalls again and again.
     pub long: Duration,
-    /// The longest stall of that process. It may be buried if it is longer than a suspicion.
+    /// The longest stall of that process. A stall longer than the suspicion timeout may get it
+    /// declared dead.
     pub stall: Duration,
-    /// Periods of quiet before traffic is measured; with as many as there are members each has met every other.
+    /// Quiet periods before traffic is measured. After as many periods as there are members, each
+    /// has met every other.
     pub warm: usize,
     /// Whether half of the members are cut off for a while at the end.
     pub split: bool,
@@ -35,7 +37,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The default run of so many members.
+    /// The default options for a cluster of `members` members.
     #[must_use]
     pub fn new(members: usize, seed: u64) -> Self {
         Self {
@@ -52,7 +54,7 @@ impl Options {
     }
 }
 
-/// What a run showed. Times in periods.
+/// The measurements of a run. Times are in protocol periods.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// How many members.
@@ -69,18 +71,18 @@ pub struct Report {
     pub member_hours: f64,
     /// Suspicions of members that ran, in the long phase.
     pub suspicions: usize,
-    /// Members that were healthy and were buried by somebody, in the long phase.
+    /// Healthy members that were declared dead in the long phase.
     pub false_deaths: usize,
-    /// Times that the stalling process was buried by somebody.
+    /// The number of times that the stalling process was declared dead.
     pub stalled_deaths: usize,
-    /// Longest that a half was cut off, and from its return until all saw all.
+    /// The duration of the split, and the time from its end until all members saw each other.
     pub heal: Option<(f64, Option<f64>)>,
-    /// Processor time of the whole simulation for one period of one member, in the quiet phase; zero where the
-    /// system does not tell.
+    /// The simulation's CPU time per member and period in the quiet phase; zero if the system does
+    /// not report it.
     pub processor: Duration,
 }
 
-/// What members sent, for each member and period.
+/// The traffic sent per member and period.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     /// Datagrams.
@@ -98,9 +100,9 @@ pub struct Traffic {
 pub struct Crash {
     /// From the crash to the first suspicion.
     pub suspected: f64,
-    /// From the crash to the first burial.
+    /// From the crash until the first member declares it dead.
     pub buried: f64,
-    /// From the first burial to the last.
+    /// From the first such declaration to the last.
     pub known: f64,
 }
 
@@ -110,7 +112,7 @@ const HEADERS: u64 = 28;
 /// Runs a cluster through its life.
 ///
 /// # Panics
-/// If something happens that no run may show.
+/// An invariant is violated.
 #[must_use]
 pub fn measure(options: &Options) -> Report {
     let mut world = World::new(options.config.clone(), options.seed);
@@ -197,7 +199,7 @@ impl Runner<'_> {
         }
     }
 
-    /// Kills one, waits until all have buried it, and starts it again.
+    /// Kills a member, waits until all have declared it dead, and restarts it.
     fn crash(&mut self) -> Option<Crash> {
         let victim = self.world.draw(self.options.members);
         let share = u32::try_from(self.world.draw(1000)).unwrap_or(0);
@@ -282,7 +284,8 @@ impl Runner<'_> {
         long
     }
 
-    /// Cuts a half off until each has buried the other, and for as long again; then lets them meet.
+    /// Splits the cluster until each half has declared the other dead, and for as long again; then
+    /// heals it.
     fn split(&mut self) -> (f64, Option<f64>) {
         let begun = self.world.now;
         let half = self.options.members / 2;
@@ -309,7 +312,7 @@ impl Runner<'_> {
 const QUIET_PERIODS: u32 = 100;
 
 impl Report {
-    /// What misses the aims; nothing in a good run.
+    /// The goals that the run missed.
     #[must_use]
     pub fn misses(&self) -> Vec<String> {
         let mut misses = Vec::new();
@@ -372,7 +375,7 @@ impl fmt::Display for Traffic {
     }
 }
 
-/// Processor time of this process so far.
+/// The CPU time of this process so far.
 fn processor() -> Duration {
     let text = fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
     let nanos = text.split_whitespace().next().and_then(|nanos| nanos.parse().ok());

@@ -1,10 +1,11 @@
-//! Many failure detectors on one simulated network, and how good they are.
+//! Measures and checks many failure detectors on one simulated network.
 //!
-//! A discrete-event loop of its own over the real [`ring_core::membership::Membership`]: no executor, one heap, so
-//! that a thousand members live an hour in minutes. [`measure()`] runs one cluster through its life: birth, quiet,
-//! crashes, a long time with loss and a process that stalls, a split. [`trial()`] draws the life of a small cluster
-//! from a seed, with whatever may go wrong, and judges it. What no run may show is an incarnation that falls, an
-//! invariant of the machine that does not hold, a datagram that is too long.
+//! A separate discrete-event loop drives the real [`ring_core::membership::Membership`] with one
+//! heap and no executor, so that an hour of 1,000 members takes minutes. [`measure()`] runs one
+//! cluster through these phases: startup, quiet, crashes, a long phase with loss and a stalling
+//! process, and a split. [`trial()`] generates a run of a small cluster with random faults from a
+//! seed, and checks it. No run may show a decreasing incarnation, a violated invariant of the state
+//! machine, or an oversized datagram.
 
 mod measure;
 mod trial;

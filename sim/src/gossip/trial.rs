@@ -1,14 +1,15 @@
-//! The life of a small cluster, drawn from a seed, and its judges.
+//! A random run of a small cluster, generated from a seed, and its checks.
 //!
-//! A few members start in any order; then crashes, restarts, stalls, splits, and other members at the addresses of
-//! dead ones, of this cluster and of another, follow each other, with loss and repeats. At the end everything is
-//! healed, and then one member is buried, comes back, and dies before many have heard of it.
+//! A few members start in any order. Crashes, restarts, stalls and splits follow, with lost and
+//! duplicated datagrams, and new members of this or another cluster start at the addresses of dead
+//! ones. At the end everything is healed. One member is then declared dead, returns, and dies
+//! before many members have learned of its return.
 //!
-//! | judge | what it says |
+//! | check | property |
 //! |---|---|
-//! | MEMBER | no incarnation falls; nobody who runs and could be heard for long is buried |
-//! | GHOST | who is dead, and known to be by all, is not added again |
-//! | MERGE | nobody of another cluster becomes a member |
+//! | MEMBER | no incarnation decreases; no member that has long been reachable is declared dead |
+//! | GHOST | a member that all know to be dead is not added again |
+//! | MERGE | no node of another cluster becomes a member |
 //! | LIVE | healed, all that run see exactly each other within a bounded time |
 //! | TOMB | of a dead member all know the latest incarnation in the end |
 //! | crash | the invariants of the machine, which it asserts itself |
@@ -26,7 +27,7 @@ use crate::panics;
 /// Runs the trial of a seed.
 ///
 /// # Errors
-/// What it showed that no run may show: a judge's word, or a panic after `crash: `.
+/// A failed check, or a panic message after `crash: `.
 pub fn trial(seed: u64) -> Result<(), String> {
     panics::catch(|| live(seed)).unwrap_or_else(|said| Err(format!("crash: {said}")))
 }
@@ -48,7 +49,7 @@ struct Trial {
     members: usize,
     /// Since when a member runs, and can be heard by all, without a break.
     sound: Vec<Instant>,
-    /// Since when nobody thinks that this member is present, although it was.
+    /// For each former member, the time since which no member considers it present.
     gone: BTreeMap<MemberId, Instant>,
     /// From when until when a process was stopped last.
     stopped: Vec<(Instant, Instant)>,
@@ -57,7 +58,7 @@ struct Trial {
 const PERIOD: Duration = Duration::from_secs(1);
 /// A suspicion of a member that was not sound is over by then, and so is the news of it.
 const SOUND: Duration = Duration::from_secs(60);
-/// Nothing that was sent before is still on its way.
+/// The time after which no earlier datagram is still in flight.
 const COLD: Duration = Duration::from_secs(10);
 /// Healed clusters agree within.
 const SETTLED: Duration = Duration::from_secs(300);
@@ -96,7 +97,7 @@ impl Trial {
         Ok(())
     }
 
-    /// One thing goes wrong, and some time passes.
+    /// Injects one fault and lets some time pass.
     fn act(&mut self) -> Result<(), String> {
         let place = self.world.draw(self.members);
         let seeds: Vec<usize> = (0..self.members).collect();
@@ -131,7 +132,7 @@ impl Trial {
         }
     }
 
-    /// Whatever is wrong with some is felt by all.
+    /// Marks all members as disturbed, because a fault of some affects all.
     fn disturbed(&mut self) {
         self.sound.fill(self.world.now);
     }
@@ -140,7 +141,7 @@ impl Trial {
         PERIOD * periods * u32::try_from(self.world.draw(1000)).unwrap_or(0) / 1000
     }
 
-    /// Everything works, and all that run find each other.
+    /// Ends all faults, and waits until all running members see each other.
     fn heal(&mut self) -> Result<(), String> {
         (self.world.split, self.world.loss) = (None, 0);
         for place in 0..self.members {
@@ -160,7 +161,8 @@ impl Trial {
         self.agree("the healed")
     }
 
-    /// One is buried while it is stopped, comes back, and dies when some have heard that it lives.
+    /// A stopped member is declared dead, returns, and dies when only some have learned of its
+    /// return.
     fn flap(&mut self) -> Result<(), String> {
         let victim = self.world.draw(self.members);
         if !self.world.is_up(victim) {
@@ -217,7 +219,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Time passes, and is judged.
+    /// Runs for `time` and checks the events.
     fn run(&mut self, time: Duration) -> Result<(), String> {
         let end = self.world.now + time;
         while self.world.now < end {
@@ -262,7 +264,8 @@ impl Trial {
         Ok(())
     }
 
-    /// Whoever runs has been heard. A process that was stopped may read late what was true when it was sent.
+    /// Checks that a running member is not wrongly declared dead. A stopped process may read a
+    /// message late that was true when sent.
     fn check_failure(&self, at: Instant, who: usize, id: MemberId) -> Result<(), String> {
         let owner = (0..self.members).find(|place| self.world.id(*place) == id);
         let Some(place) = owner.filter(|place| self.world.is_up(*place)) else { return Ok(()) };
@@ -288,7 +291,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Notes who is gone for all. A stopped process has what it knows, too.
+    /// Records the members that all consider gone. The view of a stopped process counts too.
     fn bury(&mut self) {
         let now = self.world.now;
         for place in 0..self.members {
@@ -303,7 +306,7 @@ impl Trial {
         }
     }
 
-    /// Nobody is stopped or cut off, with something unread or unsaid.
+    /// True if no member is stopped or cut off, and so none has messages left to read or send.
     fn is_calm(&self) -> bool {
         let running = |place| self.world.is_alive(place) == self.world.is_up(place);
         self.world.split.is_none() && (0..self.members).all(running)
@@ -315,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drawn_lives_show_nothing_that_they_may_not() {
+    fn random_trials_pass_all_checks() {
         for seed in 0..20 {
             assert_eq!(trial(seed), Ok(()), "seed {seed}");
         }

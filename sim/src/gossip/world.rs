@@ -23,11 +23,11 @@ pub struct World {
     pub repeats: u64,
     /// How long a datagram takes: from, to.
     pub delay: (Duration, Duration),
-    /// Members from this one on cannot talk to those before it.
+    /// Members from this position on are cut off from those before it.
     pub split: Option<usize>,
-    /// What members said since it was last emptied.
+    /// The events that members emitted since the list was last cleared.
     pub events: Vec<(Instant, usize, Event)>,
-    /// What no run may show.
+    /// The violations found.
     pub violations: Vec<String>,
     /// Datagrams, their bytes, and the bytes of comparisons since it was last set to zero.
     pub sent: Sent,
@@ -39,7 +39,7 @@ pub struct World {
     effects: Effects,
 }
 
-/// What was sent.
+/// Traffic counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     /// Datagrams.
@@ -59,7 +59,7 @@ struct Host {
     wake: Option<Instant>,
     durable: Incarnation,
     spoken: Incarnation,
-    /// What waits in the socket of a stopped process.
+    /// Datagrams queued in the socket of a stopped process.
     backlog: Vec<(usize, Vec<u8>)>,
 }
 
@@ -87,12 +87,12 @@ enum Happening {
     Resume(usize),
 }
 
-/// Datagrams that a socket holds while nobody reads; the rest is lost.
+/// The capacity of a socket's receive queue, in datagrams. Further ones are lost.
 const BACKLOG: usize = 256;
 const PORT: u16 = 7000;
 
 impl World {
-    /// Nobody, yet.
+    /// Creates a world without members.
     #[must_use]
     pub fn new(config: Config, seed: u64) -> Self {
         Self {
@@ -125,7 +125,7 @@ impl World {
         self.hosts.is_empty()
     }
 
-    /// The machine of one.
+    /// The state machine of the member at `place`.
     #[must_use]
     pub fn machine(&self, place: usize) -> &Membership {
         &self.hosts[place].machine
@@ -137,7 +137,7 @@ impl World {
         self.hosts[place].run == Run::Up
     }
 
-    /// Draws from the world's dice.
+    /// A random number below `bound` from the world's RNG.
     pub fn draw(&mut self, bound: usize) -> usize {
         len_usize(self.rng.below(len_u64(bound)))
     }
@@ -215,7 +215,7 @@ impl World {
         self.hosts[place].run = Run::Dead;
     }
 
-    /// A process does not run for a while. What comes waits in its socket.
+    /// Stops a process for `time`. Incoming datagrams queue in its socket.
     pub fn stop(&mut self, place: usize, time: Duration) {
         if self.hosts[place].run == Run::Up {
             let until = self.now + time;
@@ -224,14 +224,14 @@ impl World {
         }
     }
 
-    /// A stopped process goes on before its time.
+    /// Resumes a stopped process early.
     pub fn wake_up(&mut self, place: usize) {
         if matches!(self.hosts[place].run, Run::Stopped { .. }) {
             self.resume(place);
         }
     }
 
-    /// Goes on for a while.
+    /// Runs the simulation for `time`.
     pub fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while self.heap.peek().is_some_and(|Reverse((at, ..))| *at <= end) {
@@ -242,7 +242,8 @@ impl World {
         self.now = end;
     }
 
-    /// Goes on until all that run see exactly each other, at most so long. How long it took, if it came to that.
+    /// Runs until all running members see exactly each other, for at most `most`. Returns the time
+    /// taken, or `None` on timeout.
     pub fn settle(&mut self, most: Duration) -> Option<Duration> {
         let begun = self.now;
         while !self.is_settled() {
@@ -422,7 +423,7 @@ pub fn id_of(place: usize) -> MemberId {
     MemberId(FIRST_ID + len_u64(place))
 }
 
-/// Ids are as long as drawn ones: what they take in a datagram counts.
+/// Ids are as long as random ones, because their encoded size affects the measurements.
 const FIRST_ID: u64 = 0xA000_0000_0000_0001;
 
 /// How far the ids of members that follow each other at one place are apart.

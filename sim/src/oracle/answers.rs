@@ -1,13 +1,16 @@
-//! Answers are held against their questions and against what is committed (check ANSWER); the state machine that knows what
-//! is committed is in `truth.rs`.
+//! Checks responses against their requests and the committed state (check ANSWER). The reference
+//! model is in `oracle/model/mod.rs`.
 //!
-//! 1. What a client is told happened did: at that revision, on what was there then, and after all that anybody knew
-//!    when it asked. What it is told certainly did not happen is never committed.
-//! 2. A read finds what was there at one moment, and that is not before anything that was known when it was asked for.
-//! 3. A page holds the beginning of its range in the order asked for, not more than was asked for, and says whether there
-//!    is more; all of it is of the revision that it names.
-//! 4. A local read may be older, but not than it says: it has every write that was acknowledged longer ago than that.
-//! 5. Nobody is told early that the outcome is not known, unless his session was rightly forgotten just before.
+//! 1. A write reported as successful happened at the reported revision, on the state at that time,
+//!    and after everything that any client knew when it was requested. A write reported as
+//!    definitely failed is never committed.
+//! 2. A read returns the state of one moment, no older than anything known when it was requested.
+//! 3. A page holds the beginning of its range, in the requested order and within the limit, and
+//!    reports whether more follows. All of it is of the revision that it names.
+//! 4. A local read may be stale, but only by the age that it reports: it includes every write
+//!    acknowledged before that.
+//! 5. No call ends early with an unknown outcome, unless its session legitimately expired just
+//!    before.
 //! 6. Rules 2 and 4 count a transaction from its acknowledgement, also where it is still in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,49 +31,50 @@ use crate::oracle::model::ring::shard_of;
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
-/// What is committed, and what clients know of it.
+/// The committed state, and the clients' knowledge of it.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     /// How many shards the cluster has, or will have.
     pub(super) count: u32,
     pub(super) shards: BTreeMap<GroupId, Shard>,
     known: BTreeMap<GroupId, Known>,
-    /// What was certainly not written.
+    /// Writes that were reported as definitely failed.
     refused: BTreeSet<(Key, Value)>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The greatest revision that somebody was told of who asked for the truth.
+    /// The highest revision reported to a linearizable call.
     reported: u64,
-    /// When which revision was acknowledged to its writer; both rise.
+    /// Each acknowledged revision with the time of its acknowledgement. Both increase.
     acknowledged: Vec<(Nanos, u64)>,
-    /// When a caller was last told, rightly, that something is forgotten.
+    /// When a caller was last legitimately notified of a forgotten session or reply.
     forgotten: Option<Nanos>,
 }
 
-/// What was known when a client asked.
+/// The known state at the time of a client's request.
 #[derive(Clone, Copy, Debug)]
 pub struct Question {
     group: GroupId,
     at: Nanos,
     least: u64,
-    /// How many writes had failed at stuck parts.
+    /// The number of writes that had failed on stuck participants.
     stuck: u64,
 }
 
-/// How old a read says that it can be, and when it said so. None within: it does not know.
+/// The time of a read's reply, and its staleness bound if it has one.
 pub type Age = (Nanos, Option<Duration>);
 
-/// A clock that drifts by a hundredth, on the replica that measures and on the node that asks, and what a moment takes.
+/// Slack for 1% clock drift on both the replica and the calling node, and for processing time.
 const AGE_SLACK: (u64, Nanos) = (40, 100_000);
-/// Word that a session is forgotten may be so long on its way, while its owner still uses it.
+/// How long the notification of an expired session may be in flight while its owner still uses the
+/// session.
 const FORGOTTEN_FOR: Nanos = 30_000_000_000;
 
 type Found = Result<(), String>;
 
 impl Answers {
-    /// What is committed in a group.
+    /// The committed state of a group.
     pub(super) fn shard(&self, group: GroupId) -> Option<&Shard> {
         self.shards.get(&group)
     }
@@ -83,7 +87,7 @@ impl Oracle {
         shard_of(partition.as_bytes(), self.answers.count.max(1))
     }
 
-    /// The cluster is to have so many shards.
+    /// Sets the expected number of shards.
     pub fn expect_shards(&mut self, count: u32) {
         self.answers.count = count;
     }
@@ -114,14 +118,14 @@ impl Oracle {
         }
     }
 
-    /// Whether a table of the directory was ever agreed on: it is that of the genesis, or it was committed.
+    /// Whether a registry table is that of the genesis, or was committed.
     pub(super) fn is_agreed(&self, table: &Table) -> bool {
         let is_first = || self.genesis.as_ref().is_some_and(|g| Table::of_genesis(g) == *table);
         let directory = self.answers.shards.get(&GroupId::DIRECTORY);
         directory.is_none() || self.stored().any(|(stored, _)| stored == *table) || is_first()
     }
 
-    /// A store says what became of the entries that it has applied.
+    /// Checks the outcomes that a store reports for applied entries.
     pub fn on_outcomes(&mut self, member: usize, now: Nanos, done: &StoreDone) {
         let StoreDone::Applied { group, index, outcomes, .. } = done else { return };
         let dropping = self.members[member].dropping.contains(group);
@@ -142,7 +146,7 @@ impl Oracle {
         }
     }
 
-    /// A store that has applied a group's entries up to an index has answered a question.
+    /// Checks a store's response to a query at its applied index.
     pub fn on_store_read(
         &mut self,
         member: usize,
@@ -188,7 +192,8 @@ impl Oracle {
         }
     }
 
-    /// A client was told numbers about a partition; none: something else.
+    /// Checks the partition information that a client received. `None` stands for a reply of
+    /// another kind.
     pub fn on_numbers(&mut self, question: Question, info: Option<&PartitionInfo>) {
         let Question { group, least, .. } = question;
         let is_right = |info: &PartitionInfo| info.group == group && info.revision.0 >= least;
@@ -198,7 +203,7 @@ impl Oracle {
         }
     }
 
-    /// A client was told of its own change at this moment.
+    /// Records that a client's change was acknowledged at `now`.
     pub fn on_acknowledged(&mut self, question: Question, done: &Done, now: Nanos) {
         let is_change = match done {
             Done::Written { .. } => true,
@@ -221,7 +226,7 @@ impl Oracle {
         before.checked_sub(1).map_or(0, |place| known[place].1)
     }
 
-    /// A client was told that what it asked for has certainly not happened and never will.
+    /// Records that an operation was reported as definitely failed.
     pub fn on_refused(&mut self, op: &Op) {
         for (key, value) in writes_of(op) {
             self.answers.refused.insert((key.clone(), value.clone()));
@@ -233,7 +238,7 @@ impl Oracle {
         written_at(self.answers.shard(self.home_of(key.partition()))?, key, value)
     }
 
-    /// The run ends: what was certainly not to happen has not.
+    /// Checks, at the end of a run, that no definitely failed write was committed.
     pub fn on_answers_over(&mut self) {
         let mut refused = self.answers.refused.iter();
         let committed = refused.find(|(key, value)| self.committed_at(key, value).is_some());
@@ -243,7 +248,7 @@ impl Oracle {
         }
     }
 
-    /// A call has failed at this moment, and its caller would have waited for so long.
+    /// Checks a call's failure against its time and the caller's timeout.
     pub fn on_failure(
         &mut self,
         op: &Op,
@@ -274,7 +279,7 @@ fn fresh_since((now, age): Age) -> Nanos {
     age.map(nanos).map_or(0, |age| now.saturating_sub(age + age / part + moment))
 }
 
-/// The greatest revision that an answer tells of.
+/// The highest revision in a response.
 fn revision_of(done: &Done) -> u64 {
     match done {
         Done::Written { revision }
@@ -312,10 +317,10 @@ fn cells_of<'a>(shard: &'a Shard, key: &Key) -> &'a [Cell] {
     shard.cells(key.partition().as_bytes(), &name_of(key))
 }
 
-/// What a key is at some moment: its value and when it was set.
+/// A key's value at some moment, with its revision.
 type Sight<'a> = Option<(&'a Bytes, u64)>;
 
-/// What a key was at a revision and at each moment since.
+/// The states of a key from revision `least` on.
 fn sights_since<'a>(shard: &'a Shard, key: &Key, least: u64) -> impl Iterator<Item = Sight<'a>> {
     let cells = cells_of(shard, key);
     let later = cells.iter().filter(move |cell| cell.revision > least);
@@ -324,7 +329,7 @@ fn sights_since<'a>(shard: &'a Shard, key: &Key, least: u64) -> impl Iterator<It
     std::iter::once(first).chain(later)
 }
 
-/// Whether an answer is one to its question, and true at some moment that is not before `least`.
+/// Checks that a response matches its request, and was true at revision `least` or later.
 fn fits(shard: &Shard, op: &Op, done: &Done, least: u64) -> Found {
     let holds = match (op, done) {
         (Op::Put { key, value }, Done::Written { revision: Some(revision) }) => {

@@ -1,13 +1,13 @@
-//! Backups and recoveries, held against the committed entries. `truth/backups.rs` says what each
-//! step does, and LEASE sees that holds and snapshots end in time.
+//! Checks backups and recoveries against the committed entries. `oracle/model/backup.rs` models
+//! each step, and LEASE checks that holds and snapshots expire in time.
 //!
 //! | check | what must hold |
 //! |---|---|
 //! | BACKUP | each shard in a file is exactly its state after the entry that pinned it |
 //! | | that entry follows all that was committed when the backup began |
-//! | | no part is prepared there, and no transaction is there in part |
+//! | | no participant is prepared there, and no transaction is partly applied |
 //! | SALVAGE | a shard that is called complete has every committed entry |
-//! | | if all are, no transaction is there in part |
+//! | | if all are, no transaction is partly applied |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use super::Oracle;
 use super::model::Shard;
 use crate::coverage::Reached;
 
-/// What a cluster must hold that is founded from a backup or a recovery.
+/// The expected contents of a cluster that is restored from a backup or a recovery.
 #[derive(Debug, Default)]
 pub(crate) struct Legacy {
     pub(super) shards: BTreeMap<GroupId, Shard>,
@@ -48,12 +48,12 @@ impl Oracle {
         shards.find(|(_, shard)| shard.backups().is_held()).map(|(group, _)| *group)
     }
 
-    /// Adds what the steps of backups have reached.
+    /// Adds the coverage points that backup steps have reached.
     pub(crate) fn count_backups(&self, reached: &mut Reached) {
         self.answers.shards.values().for_each(|shard| reached.add_all(&shard.backups().reached));
     }
 
-    /// Judges the file that the try `id` has made. `begun` was committed before its first call.
+    /// Checks the file of attempt `id`. `begun` holds the commit indexes before its first call.
     pub(crate) fn check_backup(
         &self,
         id: u64,
@@ -74,7 +74,7 @@ impl Oracle {
         legacy.check_transactions().map(|()| legacy)
     }
 
-    /// Judges what was found on some disks just now.
+    /// Checks the data just recovered from some disks.
     pub(crate) fn check_salvage(
         &self,
         found: &BTreeMap<GroupId, Salvage>,
@@ -126,7 +126,7 @@ impl Oracle {
 }
 
 impl Legacy {
-    /// The prepared parts that have their decision, or those that lack it.
+    /// The prepared participants with a decision, or those without one.
     pub(crate) fn parts(&self, are_decided: bool) -> BTreeSet<(TxnId, GroupId)> {
         let (decided, shards) = (self.decided(), self.shards.iter());
         let all = shards.flat_map(|(group, its)| its.parts().prepared().map(|txn| (txn, *group)));
@@ -138,7 +138,7 @@ impl Legacy {
         self.shards.values().flat_map(|shard| shard.parts().decided()).collect()
     }
 
-    /// The parts that get written must be exactly those of the tries that have committed.
+    /// Checks that exactly the participants of committed attempts get written.
     fn check_transactions(&mut self) -> Found {
         let (mut due, mut written) = (BTreeSet::new(), self.parts(true));
         for (group, shard) in &mut self.shards {

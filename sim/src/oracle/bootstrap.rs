@@ -1,12 +1,14 @@
-//! BIRTH: a cluster is created once.
+//! BIRTH: a cluster is bootstrapped once.
 //!
-//! 1. It exists only when every founder holds its genesis durably, or did when its disk was emptied: nothing is founded
-//!    while one of the expected is missing. It has as many founders as were expected, each once.
-//! 2. There is one. Nobody writes down that another one exists, and no founder lets go of the genesis of one that does.
-//! 3. What a member says that it holds, proposes or belongs to is durable; what its proposer calls void it does not hold
-//!    and never founds.
+//! 1. The cluster exists only when every initial member holds its genesis durably, or did when its
+//!    disk was wiped. Bootstrap never completes while an expected member is missing. The initial
+//!    members are distinct and of the expected number.
+//! 2. There is one cluster. No member records that another exists, and no initial member discards
+//!    the genesis of one that exists.
+//! 3. A genesis that a member reports as held, proposed or joined is durable. A proposer neither
+//!    holds nor bootstraps a genesis that it has declared void.
 //!
-//! That it is born when the faults have ended is asked at the end of a run.
+//! The end of a run checks that bootstrap completes once the faults have ended.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,24 +20,25 @@ use ring_core::wire::message::Gather;
 
 use super::{Oracle, name};
 
-/// What is known of how the cluster is created.
+/// The known state of the bootstrap.
 #[derive(Debug, Default)]
 pub(super) struct Bootstraps {
-    /// So many are to found it, where they find each other.
+    /// The expected number of initial members, with peer discovery.
     expected: Option<usize>,
     /// By machine.
     logs: BTreeMap<usize, Log>,
-    /// What each member holds durably, also who has lost its disk since.
+    /// The cluster that each member holds durably, including members that have since lost their
+    /// disks.
     held: BTreeMap<MemberId, ClusterId>,
-    /// What was ever written down.
+    /// Every genesis ever recorded.
     genesis: BTreeMap<ClusterId, Genesis>,
-    /// What their proposers have given up.
+    /// Clusters that their proposers have abandoned.
     void: BTreeSet<ClusterId>,
-    /// The one that exists, as somebody has durably.
+    /// The cluster that some member has durably recorded as existing.
     founded: Option<ClusterId>,
 }
 
-/// What a machine's log says of it.
+/// The bootstrap state in a machine's WAL.
 #[derive(Debug, Default)]
 struct Log {
     durable: Held,
@@ -94,7 +97,7 @@ impl Bootstraps {
         }
     }
 
-    /// Somebody writes down that this cluster exists.
+    /// Checks that member `by` may record that this cluster exists.
     fn may_exist(&self, by: MemberId, genesis: &Genesis) -> Found {
         let cluster = genesis.cluster;
         if self.founded.is_some_and(|founded| founded != cluster) {
@@ -162,18 +165,18 @@ impl Bootstraps {
 }
 
 impl Oracle {
-    /// So many members are to find each other and found the cluster.
+    /// Sets the number of initial members that are to discover each other.
     pub fn expect_founders(&mut self, founders: usize) {
         self.births.expected = Some(founders);
     }
 
-    /// A restore has made the directory of the only founder.
+    /// A restore has created the data directory of the only initial member.
     pub(super) fn on_born_alone(&mut self, genesis: &Genesis) {
         self.births.held.insert(genesis.proposer(), genesis.cluster);
         self.births.founded = Some(genesis.cluster);
     }
 
-    /// A batch goes to a member's log.
+    /// A batch goes to a member's WAL.
     pub(super) fn on_birth_written(&mut self, machine: usize, batch: &Batch) {
         let written = self.births.on_append(machine, self.id_of(machine), batch);
         self.check_birth(machine, written);
@@ -184,16 +187,16 @@ impl Oracle {
         self.check_birth(machine, stored);
     }
 
-    /// A member says where its birth stands.
+    /// A member reports its bootstrap state.
     pub(super) fn on_gather(&mut self, machine: usize, said: &Gather) {
         let said = self.births.on_said(machine, self.id_of(machine), said);
         self.check_birth(machine, said);
     }
 
-    /// A member was started: what it found is what was written, up to some batch.
+    /// Checks that a restarted member recovered a prefix of the written batches.
     pub(super) fn on_birth_recovered(&mut self, machine: usize, log: &Recovered) {
         let found = Held { genesis: log.genesis.clone(), founded: log.founded };
-        // Of a directory that was put back nothing is known yet.
+        // Nothing is known yet about a restored data directory.
         let births = self
             .births
             .logs
@@ -218,13 +221,14 @@ impl Oracle {
         }
     }
 
-    /// Whether the cluster exists, as somebody has durably.
+    /// Whether some member has durably recorded that the cluster exists.
     #[must_use]
     pub fn is_born(&self) -> bool {
         self.births.founded.is_some()
     }
 
-    /// A machine whose member has proposed a cluster, and not decided over it, or not told everybody.
+    /// A machine whose member has proposed a cluster, and has not yet decided or notified all
+    /// others.
     #[must_use]
     pub fn proposer(&self) -> Option<usize> {
         let mut waiting = self.undecided();
@@ -235,7 +239,7 @@ impl Oracle {
         })
     }
 
-    /// A machine whose member holds a cluster that another one decides over, and has heard nothing yet.
+    /// A machine whose member holds another member's proposal and awaits the decision.
     #[must_use]
     pub fn founder(&self) -> Option<usize> {
         let mut waiting = self.undecided();
@@ -243,14 +247,15 @@ impl Oracle {
         found.map(|(machine, _)| machine)
     }
 
-    /// Who holds a genesis and does not know whether that cluster exists.
+    /// The machines that hold a genesis and do not know whether its cluster exists.
     fn undecided(&self) -> impl Iterator<Item = (usize, &Genesis)> {
         let logs = self.births.logs.iter().filter(|(_, log)| !log.written.founded);
         logs.filter_map(|(machine, log)| Some((*machine, log.written.genesis.as_ref()?)))
     }
 
-    /// Whether a machine's disk may be emptied before the cluster exists. Whoever has proposed one must be there to decide;
-    /// and a majority of what a founder holds must be left, should it be founded.
+    /// Whether a machine's disk may be wiped before the cluster exists. A proposer must survive to
+    /// decide. A majority must also survive for each genesis that the member holds, in case it is
+    /// bootstrapped.
     #[must_use]
     pub fn may_forget(&self, machine: usize) -> bool {
         let me = self.id_of(machine);

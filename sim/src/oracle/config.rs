@@ -1,4 +1,5 @@
-//! Memberships, and majorities counted anew: core's own count is among what is to be checked.
+//! Checks memberships. Majorities are counted independently, because core's counting is itself
+//! under test.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,7 @@ impl Oracle {
         }
         let facts = &self.groups[&group];
         let mirror = self.members[member].written.get(&group);
-        // A lost disk is not mirrored; what its own batch replaces again never counted.
+        // A lost disk is not mirrored, and an entry that its own batch replaces never counted.
         let Some(mirror) = mirror.filter(|m| m.term_at(entry.index) == Some(entry.term)) else {
             return;
         };
@@ -42,8 +43,8 @@ impl Oracle {
         }
     }
 
-    /// A replica goes by this membership, which it has at `index`; its log ends at `last` and is cut at `cut`. What
-    /// it goes by must be what it wrote.
+    /// Checks that the membership that a replica uses, at `index`, is the one that it wrote. Its
+    /// log ends at `last` and is compacted up to `cut`.
     pub fn on_goes_by(
         &mut self,
         member: usize,
@@ -86,7 +87,8 @@ impl Oracle {
     }
 }
 
-/// Whether these replicas decide: more than half of the voters and, in a joint configuration, of the outgoing ones.
+/// Whether these replicas are a quorum: more than half of the voters and, in a joint configuration,
+/// of the outgoing voters.
 pub(super) fn decides(shape: &Membership, holds: impl Fn(ReplicaId) -> bool) -> bool {
     let majority = |voters: &[Replica]| {
         let holders = voters.iter().filter(|voter| holds(voter.id)).count();
@@ -95,7 +97,7 @@ pub(super) fn decides(shape: &Membership, holds: impl Fn(ReplicaId) -> bool) -> 
     majority(&shape.voters) && (shape.outgoing.is_empty() || majority(&shape.outgoing))
 }
 
-/// Whether some replicas decide in one membership while the others decide in the other.
+/// Whether the two memberships have disjoint quorums.
 pub(super) fn may_part(one: &Membership, other: &Membership) -> bool {
     let shapes = [one, other];
     let voters = shapes.iter().flat_map(|shape| shape.voters.iter().chain(&shape.outgoing));

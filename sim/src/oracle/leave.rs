@@ -1,7 +1,8 @@
-//! LEAVE: nobody is let go, unless by force, when those who would be left could decide nothing.
+//! LEAVE: no member may leave, except by force, if the remaining members would lack a majority.
 //!
-//! Where all that are left are to hold a shard, what comes into force without whoever goes is a majority of them. If so many of
-//! them are lost that there is none, and nobody is connected to these any more, the director knows it, and must refuse.
+//! When every remaining member is to hold a shard, the membership without the leaving member needs
+//! a majority of them. If too many are lost and no member is connected to them any more, the
+//! registry controller knows it and must refuse.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +11,12 @@ use ring_core::registry::{Standing, Table};
 
 use super::Oracle;
 
-/// Who asks to go.
+/// The requests to leave.
 #[derive(Debug, Default)]
 pub(super) struct Leaves {
-    /// By machine: whom its process has a link to.
+    /// By machine: the members to which its process has a link.
     links: BTreeMap<usize, BTreeSet<MemberId>>,
-    /// Who asked, and who was lost then, as far as everyone knew it.
+    /// By requesting member: the members that all knew to be lost at the time.
     asked: BTreeMap<MemberId, BTreeSet<MemberId>>,
     forced: BTreeSet<MemberId>,
 }
@@ -40,7 +41,7 @@ impl Oracle {
         self.leaves.links.remove(&machine);
     }
 
-    /// Whether somebody has a link to a member that is lost for good, and may take it for present.
+    /// Whether any member has a link to a permanently lost member, and may consider it present.
     #[must_use]
     pub fn is_lost_linked(&self) -> bool {
         self.lost().any(|id| self.is_linked(id))
@@ -54,7 +55,7 @@ impl Oracle {
         self.leaves.asked.insert(id, missed);
     }
 
-    /// ... whatever it costs.
+    /// The member on a machine leaves by force.
     pub fn on_leave_forced(&mut self, machine: usize) {
         let id = self.id_of(machine);
         self.leaves.forced.insert(id);

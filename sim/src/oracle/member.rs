@@ -1,11 +1,11 @@
-//! MEMBER: what members think of each other.
+//! MEMBER: checks the members' views of each other.
 //!
-//! 1. Nobody goes back: what a process thinks of a member's incarnation never falls, and each start of a member begins
-//!    above all that it ever said.
-//! 2. Nobody is made up: nobody knows a greater incarnation of a member than that member has said.
-//! 3. When all is well nobody who lives is dead to anyone.
+//! 1. The incarnation that a process knows of a member never decreases, and each start of a member
+//!    begins above every incarnation that it has announced.
+//! 2. No process knows a higher incarnation of a member than that member has announced.
+//! 3. In a healthy cluster, no live member is declared dead.
 //!
-//! That views are equal when all is well is asked at the end: [`Oracle::views`].
+//! [`Oracle::views`] checks at the end of a run that the views of a healthy cluster are equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +15,14 @@ use ring_core::membership::{Incarnation, Membership, State};
 use super::{Oracle, name};
 use crate::world::clock::Nanos;
 
-/// What members think of each other, as their processes showed it.
+/// The members' views of each other, as their processes reported them.
 #[derive(Debug, Default)]
 pub(super) struct Views {
-    /// By id: the greatest incarnation that it has said, over all its starts.
+    /// By id: the highest incarnation that the member has announced, over all its starts.
     said: BTreeMap<MemberId, Incarnation>,
     /// By machine: what its present process knows.
     known: BTreeMap<usize, Known>,
-    /// All is well from now on.
+    /// The cluster is healthy from now on.
     quiet: bool,
 }
 
@@ -31,12 +31,12 @@ struct Known {
     incarnations: BTreeMap<MemberId, Incarnation>,
     digest: Option<u64>,
     alive: BTreeSet<MemberId>,
-    /// Somebody is suspected.
+    /// The process suspects a member.
     suspects: bool,
 }
 
 impl Oracle {
-    /// What the node on a machine thinks, after a turn.
+    /// Checks the view of the node on a machine after a turn.
     pub fn on_view(
         &mut self,
         machine: usize,
@@ -53,7 +53,7 @@ impl Oracle {
         let own = gossip.incarnation();
         let said = self.views.said.entry(me).or_default();
         if self.members[machine].lost || self.members[machine].restored {
-            // What was put back says again what was said before, until a peer refuses it.
+            // A member on a restored disk repeats earlier incarnations until a peer refuses it.
             *said = own.max(*said);
             return;
         }
@@ -83,28 +83,28 @@ impl Oracle {
         self.views.known.remove(&machine);
     }
 
-    /// A member is dead to the node on a machine, and runs.
+    /// The node on a machine has declared a running member dead.
     pub fn on_false_death(&mut self, machine: usize, id: MemberId) {
         if self.views.quiet {
             self.fail("MEMBER", format!("{}: {id} is dead, and lives", name(machine)));
         }
     }
 
-    /// Everything is well from now on: nobody has a reason to take somebody who runs for dead.
+    /// Marks the cluster as healthy: from now on no running member may be declared dead.
     pub fn be_quiet(&mut self, now: Nanos) {
         self.views.quiet = true;
         self.be_quiet_about_requests(now);
         self.be_quiet_about_leases(now);
     }
 
-    /// True when everything is well.
+    /// True once the cluster is healthy.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
         self.views.quiet
     }
 
-    /// What is different in what these machines think, all of which run: each must hold exactly these members for
-    /// alive, and all must have the same view.
+    /// Describes a difference between the views of these running machines. Each must consider
+    /// exactly these members alive, and all views must be equal.
     #[must_use]
     pub fn views(&self, machines: &[usize]) -> Option<String> {
         let ids: BTreeSet<MemberId> = machines.iter().map(|m| self.id_of(*m)).collect();
@@ -117,7 +117,8 @@ impl Oracle {
                 let alive = &known.alive;
                 return Some(format!("to {} {alive:?} are alive; {ids:?} are", name(*machine)));
             }
-            // What began under faults must be over: its end is nothing that happened when all was well.
+            // Wait for suspicions that began under faults, so that their outcome does not count
+            // against the healthy phase.
             if known.suspects {
                 return Some(format!("{} suspects somebody", name(*machine)));
             }

@@ -1,4 +1,4 @@
-//! What members say to each other, and above all what they promise.
+//! Checks the messages between members, especially acknowledgements.
 
 use ring_core::ids::{GroupId, LogIndex, MemberId, ReplicaId, Term, len_u64};
 use ring_core::raft::message::{Body, Message as RaftMessage};
@@ -7,7 +7,7 @@ use ring_core::wire::Message;
 use super::{Oracle, name};
 
 impl Oracle {
-    /// A message goes out. True when it makes a promise.
+    /// Checks an outgoing message. Returns true if it is an acknowledgement that must be durable.
     pub fn on_send(&mut self, member: usize, message: &Message) -> bool {
         self.messages += 1;
         match message {
@@ -120,14 +120,15 @@ impl Oracle {
         }
     }
 
-    /// A voter whose log is newer than the candidate's could be the only one that holds what is committed.
+    /// Checks a granted vote. A voter with a newer log than the candidate's could be the only
+    /// holder of a committed entry.
     fn on_granted(&mut self, member: usize, group: GroupId, term: Term, candidate: ReplicaId) {
         let stood = self.groups.get(&group).and_then(|g| g.candidates.get(&(term, candidate)));
         let mirror = self.members[member].written.get(&group);
         let (Some(&stood), Some(mirror)) = (stood, mirror) else {
             return;
         };
-        // A slow disk may let the grant go only when its voter follows a later leader, which has given it more.
+        // A slow disk may delay the grant until the voter has received entries from a later leader.
         if mirror.term > term {
             return;
         }
@@ -135,7 +136,7 @@ impl Oracle {
         let Some(last_term) = mirror.term_at(last) else {
             return;
         };
-        // What is of the term itself came from the candidate, which has been elected meanwhile.
+        // Entries of this term came from the candidate, which has since been elected.
         if last_term < term && (last_term, last) > stood {
             let problem = format!(
                 "{} votes in {group} {term} for {candidate}, whose log ends at {} {}; its own at {last} {last_term}",
@@ -207,7 +208,7 @@ impl Oracle {
         true
     }
 
-    /// A member acts as leader, or says who leads.
+    /// A member acts as leader, or names the leader.
     pub fn on_leader(&mut self, group: GroupId, term: Term, leader: MemberId) {
         let known = *self.groups.entry(group).or_default().leaders.entry(term).or_insert(leader);
         if known != leader {

@@ -11,18 +11,18 @@ use super::state::entry_hash;
 /// Term, vote and log of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LogMirror {
-    /// Whose log it is; none where no record told of its making.
+    /// The replica that owns the log; `None` if no WAL record created it.
     pub(super) replica: Option<ReplicaId>,
     pub(super) term: Term,
     pub(super) vote: Option<ReplicaId>,
-    /// What is cut off the log.
+    /// The last compacted index.
     pub(super) cut: LogIndex,
     cut_term: Term,
-    /// Terms of the entries behind the cut.
+    /// The terms of the entries after the compaction point.
     terms: VecDeque<Term>,
 }
 
-/// What one record says.
+/// The content of one WAL record.
 #[derive(Clone, Debug)]
 pub(super) enum Fact {
     Vote {
@@ -87,7 +87,7 @@ impl LogMirror {
         LogIndex(self.cut.0 + len_u64(self.terms.len()))
     }
 
-    /// The term of the entry at an index, if the log still says it.
+    /// The term of the entry at an index, if the log still has it.
     pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.cut {
             return Some(self.cut_term);
@@ -96,7 +96,8 @@ impl LogMirror {
         self.terms.get(len_usize(place)).copied()
     }
 
-    /// Says how a recovered log differs; where one of the two is cut only what both hold is compared.
+    /// Describes how a recovered log differs. If either log is compacted, only the common range is
+    /// compared.
     pub(super) fn differs_from(&self, found: &Self) -> Option<String> {
         if !found.is_of(self.replica) {
             return Some(format!("is of {:?}, not {:?}", found.replica, self.replica));
@@ -161,7 +162,7 @@ impl Fact {
         }
     }
 
-    /// Whether it may follow what the log says already.
+    /// Checks that this fact may follow the log so far.
     pub(super) fn fits(&self, mirror: Option<&LogMirror>) -> Result<(), String> {
         let Some(mirror) = mirror else {
             return Ok(());
@@ -226,7 +227,7 @@ impl Fact {
     }
 }
 
-/// What a batch says about groups.
+/// The facts about groups in a WAL batch.
 pub(super) fn facts_of(batch: &Batch) -> Vec<Fact> {
     let mut facts = Vec::with_capacity(batch.records.len());
     for record in &batch.records {

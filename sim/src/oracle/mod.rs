@@ -1,35 +1,58 @@
-//! Sees all members at once and fails the run when two of them contradict each other, or one its own promises.
+//! The oracle observes all members at once. It fails the run when two members contradict each
+//! other, or a member contradicts its own acknowledgements.
 //!
-//! | check | what must hold |
-//! |---|---|
-//! | ELECT | one leader for each group and term; who votes for a candidate has no log that is newer than the candidate's (section 3.6.1) |
-//! | MATCH | equal index and term: equal entry, and equal term of the entry before; a replica's log ends where what it wrote ends; a snapshot takes nothing from a log that holds its last entry (asked by the process) |
-//! | LEDGER | what is applied at an index is the same everywhere; no leader is without it, nobody overwrites it |
-//! | COMMIT | what is applied is durable on a majority of the group's voters; and a majority stored, while in some term, an entry of that very term at its index or behind it |
-//! | PROMISE | what a vote or an acceptance says is durable on its sender |
-//! | READ | a leader that is asked which index a read must wait for names none before what was applied anywhere when it was asked |
-//! | CONFIG | each membership shares a voter of every majority with the one before it in its log; a replica goes by the last membership that its log holds |
-//! | HASH | equal applied index: equal digest of the state |
-//! | ONCE | entries are handed out and applied one after the other, each once, from where the store stood, and none to a state that a whole snapshot is about to replace |
-//! | ORDER, TABLE, R22 | what the directory asks for and what the groups do about it fit together: see `oracle/directory.rs` |
-//! | BEAT | who leads shows itself tick by tick, whatever its disk does (asked by the process) |
-//! | RECOVER | what a log says after a crash is what was written, up to some batch, and never less than was durable; nothing is cut off a log that its store does not hold durably, and no state is forgotten before the log says durably that its replica is gone |
-//! | REQUEST | what is to be handled once is, an answer is of its request, and every request ends by its deadline, and when all is well it is answered: see `oracle/requests.rs` |
-//! | STREAM | what is read of a stream is what was written, within its window, and every stream ends: see `oracle/streams.rs` |
-//! | WATCH | a watch tells exactly what was committed in its range, in order and once, or that it cannot: see `oracle/watches.rs` |
-//! | LEASE | what nodes take themselves to hold fits, and ends in time: see `oracle/leases.rs` |
-//! | ATOM, TXN, DOUBT, BANK, SKEW | transactions are whole and end: see `oracle/transactions.rs` |
-//! | TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT | logs and claims: see `oracle/topics.rs` |
-//! | BACKUP, SALVAGE, RESTORE | see `oracle/backups.rs` and `oracle/heir.rs` |
-//! | LEAVE | nobody is let go, unless by force, when those who would be left could decide nothing: see `oracle/leave.rs` |
-//! | REPLICAS | no setting of the number of replicas is undone: see `oracle/replicas.rs` |
-//! | TRUTH | every command does and every read finds what a state machine of the simulator's own says: see `oracle/truth.rs` |
-//! | RING | when all is well every member's ring is that of those who live (asked by the process) |
-//! | ANSWER | what a client is told answers its question and is true, and as fresh as it must be: see `oracle/answers.rs` |
-//! | BIRTH | a cluster is created once, by as many as were expected, all of whom hold its genesis: see `oracle/birth.rs` |
-//! | MEMBER | incarnations of members never fall and nobody makes one up; nobody who lives is dead when all is well: see `oracle/member.rs` |
+//! The checks, by the name under which they are reported:
 //!
-//! It keeps a mirror of each log: what was appended, and how far it is durable.
+//! - ELECT: each group has one leader per term, and no voter's log is newer than that of its
+//!   candidate (section 3.6.1).
+//! - MATCH: entries with equal index and term are equal, as are the terms of their predecessors. A
+//!   replica's log ends where its writes end. A snapshot removes nothing from a log that holds the
+//!   snapshot's last entry (checked by the process).
+//! - LEDGER: the entry applied at an index is the same everywhere, no leader lacks it, and no
+//!   replica overwrites it.
+//! - COMMIT: an applied entry is durable on a majority of the group's voters. In some term, a
+//!   majority stored an entry of that term at the same or a later index.
+//! - `PROMISE`: the state that a vote or an acceptance acknowledges is durable on its sender.
+//! - READ: a leader's read index covers everything that was applied anywhere when the index was
+//!   requested.
+//! - CONFIG: every majority of a membership intersects every majority of its predecessor in the
+//!   log. A replica uses the last membership in its log.
+//! - HASH: states with equal applied index have equal digests.
+//! - ONCE: entries are handed out and applied in order, each once, starting from the store's
+//!   position. None is applied to a state that a complete snapshot is about to replace.
+//! - ORDER, TABLE, R22: the groups follow the registry's orders. See `oracle/registry.rs`.
+//! - `BEAT`: a leader sends heartbeats on every tick, regardless of its disk (checked by the
+//!   process).
+//! - RECOVER: after a crash, the WAL holds a prefix of the written batches that includes all
+//!   durable ones. No entry is compacted before the store holds it durably, and no state is dropped
+//!   before the WAL durably records the replica's removal.
+//! - REQUEST: an at-most-once request is handled at most once, and a response belongs to its
+//!   request. Every request ends by its deadline, and is answered in a healthy cluster. See
+//!   `oracle/requests.rs`.
+//! - STREAM: a stream delivers the bytes written, within its window, and every stream ends. See
+//!   `oracle/streams.rs`.
+//! - WATCH: a watch reports exactly the changes committed in its range, in order and once, or
+//!   reports that it cannot. See `oracle/watches.rs`.
+//! - LEASE: the leases that nodes believe they hold are compatible, and expire in time. See
+//!   `oracle/semaphore.rs`.
+//! - ATOM, TXN, DOUBT, BANK, SKEW: transactions are atomic and terminate. See
+//!   `oracle/transaction.rs`.
+//! - TOPIC, CLAIM, NAME, WAKE, LOG, EFFECT: topic records and claims. See `oracle/topic.rs`.
+//! - BACKUP, SALVAGE, RESTORE: see `oracle/backup.rs` and `oracle/restored.rs`.
+//! - LEAVE: no member may leave, except by force, if the remaining members would lack a majority.
+//!   See `oracle/leave.rs`.
+//! - REPLICAS: no setting of the number of replicas is undone. See `oracle/replicas.rs`.
+//! - `TRUTH`: every command and read agrees with the reference model. See `oracle/model/mod.rs`.
+//! - RING: in a healthy cluster, every member's ring consists of the live members (checked by the
+//!   process).
+//! - ANSWER: a response matches its request, is correct, and is as fresh as required. See
+//!   `oracle/answers.rs`.
+//! - BIRTH: a cluster is bootstrapped once, by the expected number of members, all of which hold
+//!   its genesis. See `oracle/bootstrap.rs`.
+//! - MEMBER: incarnations never decrease and are never invented. In a healthy cluster, no live
+//!   member is declared dead. See `oracle/member.rs`.
+//!
+//! The oracle mirrors each Raft log: its appended entries, and how far they are durable.
 //!
 //! | module | what it checks |
 //! |---|---|
@@ -101,11 +124,11 @@ use watches::Watches;
 pub struct Violation {
     /// The check, as in the table.
     pub check: &'static str,
-    /// Who, where, what.
+    /// A description of the violation and where it occurred.
     pub problem: String,
 }
 
-/// What the oracle knows. Members are numbered as the machines that they live on.
+/// The oracle's state. Members are numbered by their machines.
 #[derive(Debug, Default)]
 pub struct Oracle {
     genesis: Option<Genesis>,
@@ -122,9 +145,9 @@ pub struct Oracle {
     transactions: Transactions,
     watches: Watches,
     answers: Answers,
-    /// The shards of the cluster from which this one was founded, at its end.
+    /// The final shards of the cluster from which this one was restored.
     former: BTreeMap<GroupId, model::Shard>,
-    /// Logs of replicas that are no more, as they were last durable: what they said before still counts.
+    /// The last durable logs of removed replicas, whose earlier acknowledgements still count.
     buried: BTreeMap<(GroupId, ReplicaId), LogMirror>,
     violation: Option<Violation>,
     promises: u64,
@@ -134,42 +157,43 @@ pub struct Oracle {
 #[derive(Debug, Default)]
 struct GroupFacts {
     leaders: BTreeMap<Term, MemberId>,
-    /// What was applied, from index 1 on.
+    /// The applied entries, from index 1.
     ledger: Vec<(Term, u64)>,
-    /// By index: digest of the state and who said it first.
+    /// By index: the digest of the state, and the member that first reported it.
     digests: BTreeMap<LogIndex, (u64, usize)>,
     /// By index and term: hash of the entry and term of the one before.
     entries: BTreeMap<(LogIndex, Term), (u64, Term)>,
     /// By index and term: the memberships that any log holds or held; at 0 that of the genesis.
     shapes: BTreeMap<(LogIndex, Term), Membership>,
-    /// By term and replica: the last index of that term which the replica has stored while in that term. A leader
-    /// commits by counting these, and nothing else.
+    /// By term and replica: the last index of that term which the replica has stored while in that
+    /// term. A leader commits by counting these, and nothing else.
     stored: BTreeMap<Term, BTreeMap<(usize, Option<ReplicaId>), LogIndex>>,
     /// By term and candidate: with which last entry it stood.
     candidates: BTreeMap<(Term, ReplicaId), (Term, LogIndex)>,
-    /// By asker and number: what was applied when a read index was asked for.
+    /// By replica and request number: the applied index when a read index was requested.
     asked: BTreeMap<(ReplicaId, u64), LogIndex>,
 }
 
 #[derive(Debug, Default)]
 struct MemberFacts {
-    /// Its id, once a process of it has started; a founder's follows from its place.
+    /// Its id, once a process has started. An initial member's id follows from its position.
     id: Option<MemberId>,
     durable: BTreeMap<GroupId, LogMirror>,
     written: BTreeMap<GroupId, LogMirror>,
-    /// What its disk held durably before it forgot some of it. A leader may have committed with that.
+    /// The durable logs from before the disk lost writes. A leader may have counted them for a
+    /// commit.
     forgotten: BTreeMap<GroupId, LogMirror>,
     votes: BTreeMap<(GroupId, Term), ReplicaId>,
     queue: VecDeque<(LogSeq, Vec<Fact>)>,
     durable_upto: LogSeq,
     progress: BTreeMap<GroupId, Progress>,
-    /// Groups whose state the store is to forget: what it did before concerns nobody.
+    /// Groups whose state the store is about to drop. Earlier results for them are ignored.
     dropping: BTreeSet<GroupId>,
-    /// Groups of which the store has a whole snapshot that is about to take the place of their state.
+    /// Groups whose state the store is about to replace with a complete snapshot.
     replacing: BTreeSet<GroupId>,
-    /// It came back on an earlier copy of its disk: nothing that it was counts.
+    /// The member returned on an earlier copy of its disk. Its old state does not count.
     restored: bool,
-    /// Its disk is gone: what it promised stays known, and it must not promise anything again.
+    /// The disk is lost. The member's acknowledgements stay known, and it must send no new ones.
     lost: bool,
 }
 
@@ -182,7 +206,7 @@ struct Progress {
 }
 
 impl Oracle {
-    /// Watches so many members.
+    /// Creates an oracle for `members` members.
     #[must_use]
     pub fn new(members: usize) -> Self {
         Self { members: (0..members).map(|_| MemberFacts::default()).collect(), ..Self::default() }
@@ -201,19 +225,19 @@ impl Oracle {
         Some(*leader)
     }
 
-    /// The last index that anyone has applied.
+    /// The last index that any replica has applied.
     #[must_use]
     pub fn applied(&self, group: GroupId) -> LogIndex {
         LogIndex(self.groups.get(&group).map_or(0, |g| len_u64(g.ledger.len())))
     }
 
-    /// The term of what a member has written at an index of a group's log, if its log holds it.
+    /// The term of the entry that a member has written at an index of a group's log, if any.
     #[must_use]
     pub fn written(&self, member: usize, group: GroupId, index: LogIndex) -> Option<Term> {
         self.members[member].written.get(&group)?.term_at(index)
     }
 
-    /// How many promises were looked at.
+    /// The number of acknowledgements checked.
     #[must_use]
     pub fn promises(&self) -> u64 {
         self.promises
@@ -225,13 +249,13 @@ impl Oracle {
         self.messages
     }
 
-    /// The cluster's founding record, once any member knows it.
+    /// The cluster's genesis, once any member knows it.
     #[must_use]
     pub fn genesis(&self) -> Option<&Genesis> {
         self.genesis.as_ref()
     }
 
-    /// A rule was broken that something else checks.
+    /// Records a violation, unless an earlier one is recorded.
     pub fn fail(&mut self, check: &'static str, problem: String) {
         self.violation.get_or_insert(Violation { check, problem });
     }
@@ -253,7 +277,8 @@ impl Oracle {
         self.genesis = Some(genesis.clone());
     }
 
-    /// A member's disk has lost its last moments. What the member says from its next start on must hold on what is left.
+    /// Records that a member's disk lost its most recent writes. From the next start, the member's
+    /// messages must agree with the remaining data.
     pub fn on_forgot(&mut self, member: usize) {
         let MemberFacts { id, durable: forgotten, .. } = std::mem::take(&mut self.members[member]);
         self.members[member] = MemberFacts { id, forgotten, ..MemberFacts::default() };
@@ -266,7 +291,7 @@ impl Oracle {
 }
 
 impl GroupFacts {
-    /// Where the membership stands that is in force at an index of what was applied.
+    /// The index and term of the membership in force at an applied index.
     fn in_force(&self, index: LogIndex) -> (LogIndex, Term) {
         let applied = |at: LogIndex, term: Term| {
             let known = at.0.checked_sub(1).and_then(|i| self.ledger.get(len_usize(i)));

@@ -1,15 +1,20 @@
-//! Members that come and go, as the oracle sees them: which machine a member lives on, and whether what the directory
-//! asks for and what the groups do about it fit together.
+//! Checks membership changes: tracks the machine of each member, and checks that the groups follow
+//! the registry's orders.
 //!
-//! | check | what must hold |
-//! |---|---|
-//! | TABLE | one content a version, whoever holds it; a node's version never falls within a life; a replica id has one owner |
-//! | ORDER | a group's committed memberships never follow an older order than before; the newest table names every replica of a committed membership, and of that of the leader of the highest term; who drops a replica is in no committed membership, who leaves in none but as a learner that was never made; no replica is made twice |
-//! | READY | a voter that an order brings in was a learner, and holds what was applied when the membership was written that has it as one, before the voters change |
-//! | R22 | a replica promises nothing that its member's log does not have, and none that was dropped ever promises again |
+//! - TABLE: each version has the same content on all nodes. A node's version never decreases within
+//!   a process. A replica id has one owner.
+//! - ORDER: a group's committed memberships never return to an older order. The newest table names
+//!   every replica of a committed membership, and of the membership of the leader of the highest
+//!   term. A dropped replica is in no committed membership. A leaving member is in none either,
+//!   except as a learner that was never created. No replica is created twice.
+//! - READY: a voter added by an order was a learner first. Before the voters change, it holds
+//!   everything that was applied when its membership as a learner was written.
+//! - R22: a replica acknowledges nothing that is missing from its member's WAL, and a dropped
+//!   replica never acknowledges again.
 //!
-//! A table is known from the moment when any node has it, a committed membership from the moment when any replica knows
-//! that it is committed. A leader says that an order is settled only after that, so neither is ever behind the other.
+//! A table is known as soon as any node has it, and a committed membership as soon as any replica
+//! knows that it is committed. A leader reports an order as settled only after that, so neither
+//! lags behind the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +27,7 @@ use super::mirror::{Fact, LogMirror};
 use super::{MemberFacts, Oracle, name};
 use crate::world::member_id;
 
-/// What is known of the directory and of replicas as such.
+/// The known state of the registry and of the replicas.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     /// Where members live or lived.
@@ -35,13 +40,14 @@ pub(super) struct Registry {
     gone: BTreeSet<(GroupId, ReplicaId)>,
     /// The newest membership that any replica knows to be committed, and where.
     committed: BTreeMap<GroupId, (LogIndex, Membership)>,
-    /// What was applied when the leader of the highest term wrote its last membership that has a replica as a learner.
+    /// By learner: the applied index when the leader of the highest term last wrote a membership
+    /// with that learner.
     learned: BTreeMap<(GroupId, ReplicaId), (Term, LogIndex)>,
     /// The order of the last membership that was applied.
     orders: BTreeMap<GroupId, u64>,
 }
 
-/// What a replica goes by at the end of a turn.
+/// The membership that a replica uses at the end of a turn.
 #[derive(Clone, Copy, Debug)]
 pub struct GoesBy<'a> {
     /// The group.
@@ -57,7 +63,7 @@ pub struct GoesBy<'a> {
 type Found = Result<(), String>;
 
 impl Registry {
-    /// A record goes to a member's log; `mirror` is what the log says of the group so far.
+    /// Checks a WAL record. `mirror` is the group's state in the WAL so far.
     pub(super) fn on_fact(&self, fact: &Fact, mirror: Option<&LogMirror>) -> Found {
         match fact {
             Fact::Made { group, replica } if self.made.contains(&(*group, *replica)) => {
@@ -166,8 +172,8 @@ impl Oracle {
         self.directory.known.remove(&machine);
     }
 
-    /// A machine has another, empty disk from now on: whoever starts on it is another member. What the one before
-    /// had stored and said stays known.
+    /// Records that a machine has an empty disk, so its next process is a new member. The previous
+    /// member's writes and messages stay known.
     pub fn on_renewed(&mut self, machine: usize) {
         self.on_birth_forgotten(machine);
         let facts = std::mem::take(&mut self.members[machine]);
@@ -180,12 +186,12 @@ impl Oracle {
         if let Some(id) = facts.id {
             self.directory.machines.insert(id, machine);
         }
-        // Until a process has started nobody lives there.
+        // The machine has no member until a process starts.
         self.members[machine] = MemberFacts { id: Some(MemberId(0)), ..MemberFacts::default() };
     }
 
-    /// A machine whose member has gone for good has its disk as it was before: it may come back under its id, but nothing
-    /// that it was counts any more.
+    /// Records that the disk of a departed member was restored. The member may return under its id,
+    /// but its old state no longer counts.
     pub fn on_restored(&mut self, machine: usize) {
         let id = self.members[machine].id;
         self.on_renewed(machine);
@@ -212,13 +218,13 @@ impl Oracle {
         self.directory.machines.get(&member).copied().or_else(by_place)
     }
 
-    /// The newest directory that any node has.
+    /// The newest registry table that any node has.
     #[must_use]
     pub fn newest_table(&self) -> Option<&Table> {
         self.directory.newest()
     }
 
-    /// The version of the directory that the process on a machine has.
+    /// The registry version of the process on a machine.
     #[must_use]
     pub fn table_version(&self, machine: usize) -> u64 {
         self.directory.known.get(&machine).copied().unwrap_or_default()
@@ -231,7 +237,7 @@ impl Oracle {
         committed.or_else(|| Some(self.genesis()?.membership(group)))
     }
 
-    /// What a replica has stored, or had when it was dropped or its disk was lost.
+    /// The stored log of a replica, or its log when it was dropped or its disk was lost.
     pub(super) fn mirror_of(&self, group: GroupId, replica: &Replica) -> Option<&LogMirror> {
         let lives = || {
             let mirror = self.members[self.machine_of(replica.member)?].durable.get(&group)?;
@@ -240,10 +246,10 @@ impl Oracle {
         lives().or_else(|| self.buried.get(&(group, replica.id)))
     }
 
-    /// A replica says something that binds it.
+    /// Checks that a replica may send an acknowledgement.
     pub(super) fn on_acknowledgement_of(&mut self, member: usize, group: GroupId, from: ReplicaId) {
         if self.members[member].lost {
-            return; // another check is about those
+            return; // another check covers lost disks
         }
         let gone = self.directory.gone.contains(&(group, from));
         let mirror = self.members[member].written.get(&group);
@@ -289,7 +295,7 @@ impl Oracle {
         }
     }
 
-    /// What a replica goes by.
+    /// Checks the membership that a replica uses.
     pub fn on_replica(
         &mut self,
         machine: usize,
@@ -330,7 +336,7 @@ impl Oracle {
         }
         let applied = self.applied(group);
         for learner in &shape.learners {
-            // Not what a leader writes that has been deposed and has not noticed.
+            // Ignore the writes of a deposed leader that has not noticed yet.
             let learned = self.directory.learned.entry((group, learner.id)).or_default();
             *learned = (*learned).max((entry.term, applied));
         }
@@ -349,7 +355,7 @@ impl Oracle {
         }
     }
 
-    /// Whether a replica that is to be a voter does not hold what was applied when it became a learner, if it did.
+    /// Whether a future voter lacks entries that were applied when it became a learner.
     fn is_late(&self, group: GroupId, voter: &Replica) -> bool {
         let first = self.genesis.as_ref().map(|genesis| genesis.membership(group));
         let founding = first.is_some_and(|first| first.learners.contains(voter));
@@ -359,8 +365,9 @@ impl Oracle {
         self.mirror_of(group, voter).is_none_or(|mirror| mirror.last() < least)
     }
 
-    /// A member says that it may be closed for good. One that does not know that it is registered may be named as a
-    /// learner that it never made: nothing of that can count, and the cluster takes it for lost.
+    /// A member reports that it has left. A member unaware of its registration may still be named
+    /// as a learner that it never created. Such a learner cannot count, and the cluster treats it
+    /// as lost.
     pub fn on_left(&mut self, machine: usize) {
         let id = self.id_of(machine);
         let made = &self.directory.made;
@@ -379,14 +386,15 @@ impl Oracle {
         }
     }
 
-    /// Whether a machine's disk may be lost: of every membership that is, or is ordered and so may come, into force in
-    /// any group the replicas that are left decide. Who leads may put in force what is ordered before it can know of the loss,
-    /// but not while an ordered voter is late, which stays so when it is lost.
+    /// Whether a machine's disk may be lost: the remaining replicas must be a quorum of every
+    /// current or ordered membership of every group. A leader may put an ordered membership in
+    /// force before it learns of the loss, but not while an ordered voter lags, and a lost voter
+    /// keeps lagging.
     #[must_use]
     pub fn may_lose(&self, machine: Option<usize>, leaves: impl Fn(usize) -> bool) -> bool {
         let there = |replica: &Replica| self.machine_of(replica.member);
         let intact = |replica: &Replica| {
-            // Who came back on a copy may yet be refused by somebody who knows better.
+            // A member that returned on a copy may still be refused by a peer with newer knowledge.
             let is_sound = |m: usize| !self.members[m].lost && !self.members[m].restored;
             there(replica).is_some_and(|m| Some(m) != machine && is_sound(m))
         };
@@ -420,7 +428,7 @@ impl Oracle {
     }
 }
 
-/// Everyone who takes part.
+/// All voters, outgoing voters and learners.
 fn all(shape: &Membership) -> impl Iterator<Item = &Replica> {
     shape.voters.iter().chain(&shape.outgoing).chain(&shape.learners)
 }

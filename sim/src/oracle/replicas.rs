@@ -1,4 +1,4 @@
-//! The number of replicas, as the directory's group has committed it.
+//! Checks the number of replicas that the registry's group has committed.
 //!
 //! REPLICAS: each stored table keeps the setting of the one before it, or has the next serial.
 
@@ -20,7 +20,7 @@ impl Oracle {
         stored.map(|(_, set)| set.map_or(first, |set| set.replicas)).min().unwrap_or(first)
     }
 
-    /// An entry of the directory's group was applied for the first time.
+    /// Checks the setting after an entry of the registry's group is first applied.
     pub(super) fn check_replicas(&mut self) {
         let mut settings = self.stored().map(|(_, set)| set);
         let (last, before) = (settings.next().flatten(), settings.next().flatten());
@@ -31,7 +31,7 @@ impl Oracle {
         }
     }
 
-    /// The committed values of the directory, the newest first.
+    /// The committed values of the registry, newest first.
     pub(super) fn stored(&self) -> impl Iterator<Item = (Table, Option<Replication>)> + '_ {
         let shard = self.answers.shard(GroupId::DIRECTORY);
         let values = shard.into_iter().flat_map(|shard| shard.values().rev());

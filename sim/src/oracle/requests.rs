@@ -1,14 +1,16 @@
-//! Requests: what their callers and their handlers saw must fit together (check REQUEST).
+//! Checks that the callers and the handlers of requests agree (check REQUEST).
 //!
-//! 1. What is handled was asked for, and as it was asked; its handler leads its partition, or owns its key by the
-//!    simulator's ring of those who live as far as the handler knows (asked by the process).
-//! 2. What is to be handled once is handled at most once, as is whatever has streams, and whatever a handler sees as one
-//!    attempt. Each attempt has the name of the first, and no other request has it; a later one is sent with a higher
-//!    number.
-//! 3. Who is told that it was certainly not handled is right, then and for ever.
+//! 1. A handled request was sent, and is unchanged. Its handler leads its partition, or owns its
+//!    key in the simulator's ring of the members that the handler considers alive (checked by the
+//!    process).
+//! 2. An at-most-once request is handled at most once, as are a request with streams and each
+//!    single attempt. All attempts share the name of the first, which no other request has. A later
+//!    attempt has a higher number.
+//! 3. A request reported as definitely not handled is never handled.
 //! 4. An answer is one that a handler of this request has given.
-//! 5. Every request ends once, by its deadline (asked by the process), here and where it is handled.
-//! 6. When all is well, what a handler answers promptly is answered within half of the time that there is.
+//! 5. Every request ends once and by its deadline, at both caller and handler (checked by the
+//!    process).
+//! 6. In a healthy cluster, a request with a prompt handler is answered within half of its timeout.
 
 use std::collections::BTreeMap;
 
@@ -25,35 +27,35 @@ pub(super) struct Requests {
     all: BTreeMap<u64, Facts>,
     names: BTreeMap<RequestName, u64>,
     next: u64,
-    /// When everything was well for the first time.
+    /// When the cluster became healthy.
     quiet_since: Option<Nanos>,
-    /// Who lives then.
+    /// The live members at that time.
     living: Option<Set>,
 }
 
 #[derive(Debug)]
 struct Facts {
     asking: Asking,
-    /// As what it was sent last.
+    /// The number of the last attempt sent.
     sent: u32,
-    /// Who handled it, and as which attempt.
+    /// The machines that handled it, each with the attempt.
     handled: Vec<(usize, u32)>,
     name: Option<RequestName>,
-    /// Digests of what handlers answered.
+    /// Digests of the handlers' responses.
     answers: Vec<u64>,
     outcome: Option<Asked>,
     /// It must be answered by then.
     due: Option<Nanos>,
 }
 
-/// What somebody asks.
+/// A request, as its caller made it.
 #[derive(Clone, Copy, Debug)]
 pub struct Asking {
     /// The machine that asks.
     pub caller: usize,
-    /// What it expects.
+    /// The kind of request.
     pub kind: Kind,
-    /// Of headers and body.
+    /// The digest of headers and body.
     pub digest: u64,
     /// How many streams it opens.
     pub streams: u64,
@@ -61,7 +63,7 @@ pub struct Asking {
     pub at: Nanos,
     /// How long it waits.
     pub patience: Nanos,
-    /// Its handler answers at once, and nobody gives it up.
+    /// The handler responds at once, and the request is not cancelled.
     pub prompt: bool,
     /// That answer is an error.
     pub fails: bool,
@@ -83,17 +85,17 @@ pub enum Asked {
 /// How many requests there were.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestCounts {
-    /// Those that a handler was to answer promptly.
+    /// Requests with a prompt handler.
     pub asked: u64,
-    /// Of these the answered ones.
+    /// The number of those that were answered.
     pub answered: u64,
-    /// All that had to be answered, as all was well.
+    /// Requests that had to be answered, because the cluster was healthy.
     pub due: u64,
-    /// All that were handled more than once.
+    /// Requests that were handled more than once.
     pub repeated: u64,
 }
 
-/// Whoever waits for less is not promised an answer.
+/// The shortest timeout for which a response is guaranteed.
 const TIMEOUT_MIN: Nanos = 2_000_000_000;
 
 impl Oracle {
@@ -103,29 +105,30 @@ impl Oracle {
         self.requests.next
     }
 
-    /// Everything has been well since then.
+    /// Records that the cluster is healthy from `now` on.
     pub(super) fn be_quiet_about_requests(&mut self, now: Nanos) {
         self.requests.quiet_since.get_or_insert(now);
     }
 
-    /// All is well, and these live, with their weights: every member's ring is made of them from now on.
+    /// Records the live members of the healthy cluster, with their weights. Every member's ring
+    /// must consist of them from now on.
     pub(crate) fn on_living(&mut self, living: Set) {
         self.requests.living = Some(living);
     }
 
-    /// Who lives, when all is well.
+    /// The live members, if the cluster is healthy.
     pub(crate) fn living(&self) -> Option<&Set> {
         self.requests.living.as_ref()
     }
 
-    /// Who lived when a request was asked for, if all was well then.
+    /// The live members when a request was made, if the cluster was healthy then.
     pub(crate) fn ring_of(&self, number: u64) -> Option<Set> {
         let facts = self.requests.all.get(&number)?;
         let is_later = self.requests.quiet_since.is_some_and(|since| facts.asking.at >= since);
         self.requests.living.clone().filter(|_| is_later)
     }
 
-    /// Somebody is about to ask.
+    /// A caller is about to make a request.
     pub fn on_asking(&mut self, number: u64, asking: Asking) {
         let requests = &mut self.requests;
         let is_due = requests.quiet_since.is_some()
@@ -156,7 +159,7 @@ impl Oracle {
         }
     }
 
-    /// Somebody begins to handle a request.
+    /// A handler begins to handle a request.
     pub fn on_handled(
         &mut self,
         handler: usize,
@@ -202,7 +205,7 @@ impl Oracle {
         }
     }
 
-    /// A caller hears how its request ended.
+    /// Checks the outcome that a caller received.
     pub fn on_outcome(&mut self, number: u64, outcome: Asked, now: Nanos) {
         let Some(facts) = self.requests.all.get_mut(&number) else { return };
         let fits = match outcome {
@@ -223,7 +226,7 @@ impl Oracle {
         }
     }
 
-    /// The run ends: whatever had to be answered by now was.
+    /// Checks, at the end of a run, that every request that was due has been answered.
     pub fn on_requests_over(&mut self, now: Nanos) {
         let open =
             self.requests.all.iter().find(|(_, facts)| {
@@ -235,7 +238,7 @@ impl Oracle {
         }
     }
 
-    /// True when whatever belongs to this request must succeed.
+    /// True when this request and its streams must succeed.
     pub(super) fn is_request_due(&self, number: u64) -> bool {
         let facts = self.requests.all.get(&number);
         facts.is_some_and(|facts| facts.due.is_some() && !facts.asking.fails)

@@ -1,10 +1,10 @@
-//! A cluster that is founded from a backup or a recovery. Its oracle begins with the old one's
-//! truth, so every other check judges it, too.
+//! Checks a cluster that is restored from a backup or a recovery. Its oracle starts from the old
+//! cluster's reference model, so all other checks apply too.
 //!
 //! | check | what must hold |
 //! |---|---|
-//! | RESTORE | exactly the parts without a decision are reported as dropped |
-//! | | no token and no claim of the old cluster counts (asked by `swarm/heir.rs`) |
+//! | RESTORE | exactly the participants without a decision are reported as dropped |
+//! | | no token and no claim of the old cluster counts (checked by `swarm/restored.rs`) |
 //! | | new revisions and tokens are above all of the old cluster, and no claim gets an old id |
 //! | | with another number of shards, above those of every old shard |
 
@@ -28,12 +28,12 @@ use crate::check::history::{Key, Value, parse};
 use crate::world::net;
 
 impl Oracle {
-    /// The old cluster has ended. The legacy takes all that it has ever given.
+    /// Moves the final shards of the old cluster, with all ids that it issued, into `legacy`.
     pub(crate) fn bequeath(&mut self, legacy: &mut Legacy) {
         legacy.last = std::mem::take(&mut self.answers.shards);
     }
 
-    /// The first machine has founded this cluster at `wall_ms`, and has not started yet.
+    /// Records that the first machine restored this cluster at `wall_ms` and has not started yet.
     pub(crate) fn inherit(
         &mut self,
         mut legacy: Legacy,
@@ -70,7 +70,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// A restore knows no address. The founder tells the genesis with the one at which it runs.
+    /// Whether this is the restored genesis. A restore has no address, so the initial member adds
+    /// its own when it reports the genesis.
     pub(super) fn is_restored_genesis(&self, genesis: &Genesis) -> bool {
         let Some(mut told) = self.genesis.clone().filter(|_| !self.former.is_empty()) else {
             return false;
@@ -88,7 +89,8 @@ impl Oracle {
         all.map(|(key, value, revision)| (revision, named(key), parse(value))).collect()
     }
 
-    /// Questions about all that either cluster has had, each with its name. TRUTH judges them.
+    /// Queries for everything that either cluster has held, each with its name. The reference model
+    /// checks the responses.
     pub(crate) fn inventory(&self) -> Vec<(Bytes, Action)> {
         let mut all = Vec::new();
         let (none, count) = (Shard::default(), self.answers.count);
@@ -116,7 +118,7 @@ impl Oracle {
             }
             new.topics().now.names.keys().for_each(|name| ask(name, TopicQuery::Find, None));
             for topic in new.topics().logs.keys() {
-                // A page may end after any log.
+                // A page may end after any record.
                 for seq in new.topics().now.kept(topic) {
                     let (from, to) = (Bound::Included(Position::Seq(seq)), Bound::Unbounded);
                     ask(topic, TopicQuery::Range { from, to, reverse: false, limit: 1 }, None);

@@ -1,24 +1,24 @@
-//! Semaphores, locks, elections and living keys, as those who use them count (check LEASE).
+//! Checks semaphores, locks, elections and ephemeral keys from their users' point of view (check
+//! LEASE).
 //!
-//! A *claim* is what a caller takes itself to hold: from the moment at which its node says so until
-//! its own clock has passed what it was told, its node says that it is lost, or it is given back.
-//! One that its node keeps goes on until the node says so, if that is not stopped. Who is stopped
-//! may go on in any moment, and then has only its clock to go by.
+//! A *claim* is a caller's belief that it holds a lease. It begins with the node's reply, and ends
+//! when the caller's clock passes the reported expiry, the node reports the loss, or the caller
+//! releases it. A claim that the node renews lasts until the node reports the loss, unless the
+//! process is stopped. A stopped process may resume at any moment, and can then rely only on its
+//! clock.
 //!
-//! 1. Never is there more claimed of a name than it has room for, and nobody shares a lock that is
-//!    held alone.
-//! 2. Who is told that it holds something does so at that moment, and has a place of its name in
+//! 1. The claims on a name never exceed its capacity, and an exclusive lock is never shared.
+//! 2. A caller that is granted a lease holds it at that moment, and has a place under its name in
 //!    the group's state.
-//! 3. Tokens rise: with each new holding after one that somebody was told of, and for whoever holds
-//!    something alone.
+//! 3. Tokens increase: for each new holding after one that was reported to a caller, and for each
+//!    exclusive holder.
 //! 4. Every call ends by its deadline.
-//! 5. What nobody renews ends: a lease within its time and a second. Each change of leader may add
-//!    two election time-outs and a tenth of what was left, a second at least. Time without a
-//!    leader, or in which something is broken, does not count.
-//! 6. When all is well no call fails; who waits is told within moments that its turn has come, and
-//!    nobody who came later is told before it; and what was given up or back is gone within
-//!    moments.
-//! 7. An acquire that fails changes nothing: see `leases/failures.rs`.
+//! 5. A lease that is not renewed expires within its duration plus 1 s. Each leader change may add
+//!    two election timeouts and a tenth of the remaining time, at least 1 s. Time without a leader
+//!    or with a fault does not count.
+//! 6. In a healthy cluster no call fails. A waiter is notified promptly of its turn, and before any
+//!    later waiter. A cancelled or released place is removed promptly.
+//! 7. An acquire that fails changes nothing: see `oracle/semaphore/failures.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,21 +34,21 @@ use crate::world::clock::Nanos;
 
 mod failures;
 
-/// What nodes hold and ask for, as far as they know.
+/// The leases that nodes believe they hold, and their pending calls.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     calls: BTreeMap<(usize, RequestId), Asked>,
     claims: Vec<Claim>,
-    /// Of each name, what tokens somebody was told of, and when.
+    /// By name: the tokens reported to callers, and when.
     reported: BTreeMap<String, Vec<Told>>,
-    /// Who does not want a place any more, and since when.
+    /// Holders that no longer want their place, and since when.
     left: BTreeMap<Seeker, Left>,
     acquires: failures::Acquires,
-    /// By machine: how often its living keys may have ended.
+    /// By machine: how often its ephemeral keys may have expired.
     lives: BTreeMap<usize, u64>,
-    /// Calls that somebody was served before who came later; when that was, and who.
+    /// Calls that a later waiter overtook, with the time and that waiter's claim.
     overtaken: Vec<((usize, RequestId), Nanos, Claim)>,
-    /// Counts what is asked and told.
+    /// A counter that orders calls and replies.
     order: u64,
     groups: BTreeMap<GroupId, Timing>,
     looked: Nanos,
@@ -59,12 +59,12 @@ pub(super) struct Leases {
 /// A name and the holder's.
 type Seeker = (String, Bytes);
 
-/// How much was held.
+/// Counts of holdings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseCounts {
-    /// How often somebody was told that it holds something...
+    /// The number of grants reported to callers.
     pub held: u64,
-    /// ... and how often after it had waited.
+    /// The number of those grants that followed a wait.
     pub waited: u64,
     /// How often a holding ended because it was lost.
     pub lost: u64,
@@ -77,7 +77,7 @@ struct Asked {
     due: Nanos,
     /// None: nothing that can be held.
     what: Option<Wish>,
-    /// It changes something. A question may wait for longer than its asker.
+    /// The call changes state. A query, by contrast, may wait beyond its caller's timeout.
     must_succeed: bool,
     is_cancelled: bool,
 }
@@ -125,7 +125,7 @@ struct Left {
     has_failed: bool,
 }
 
-/// Who leads a group, and when what it holds must have ended.
+/// A group's leaders, and the deadlines by which its expiring items must be gone.
 #[derive(Debug, Default)]
 struct Timing {
     leads: BTreeMap<usize, Term>,
@@ -156,7 +156,7 @@ pub(crate) struct Health {
     pub(crate) well: bool,
     /// By machine: whether it runs and is not stopped.
     pub(crate) runs: Vec<bool>,
-    /// The longest election time-out.
+    /// The longest election timeout.
     pub(crate) election: Nanos,
 }
 
@@ -165,7 +165,7 @@ const SECOND: Nanos = 1_000_000_000;
 const HITCH: Nanos = SECOND / 2;
 /// A node looks at its deadlines this often, at least.
 const MOMENT: Nanos = 50_000_000;
-/// What has to be so within moments is so after this.
+/// The time limit for events that must happen promptly.
 const MOMENTS: Nanos = 2 * SECOND;
 
 /// How many may hold something of this name at once: names of semaphores say it.
@@ -277,12 +277,12 @@ impl Oracle {
             };
             let before = leases.claims.len();
             leases.claims.retain(|claim| !is_it(claim));
-            // Of somebody else's token it means nothing.
+            // Releasing another holder's token has no effect.
             if token.is_none() || leases.claims.len() < before {
                 leases.left.insert(seeker, left);
             }
         } else if let Action::Semaphore(SemaphoreAction::ReleaseAll) = &call.action {
-            // What a holder renews by itself it goes on to have.
+            // A holder keeps the leases that it renews itself.
             let is_given = |claim: &mut Claim| claim.machine == machine && claim.keep;
             let all = leases.claims.extract_if(.., is_given);
             let all: Vec<Seeker> = all.map(|claim| claim.seeker).collect();
@@ -314,7 +314,7 @@ impl Oracle {
             && asked.must_succeed
             && asked.due >= asked.at + MOMENTS
             && *failure != (Failure::Closed { maybe: false })
-            // Nobody knows which release a member speaks that is gone for good.
+            // The version of a permanently lost member is unknown.
             && (*failure != Failure::Older || runs().iter().all(|runs| *runs))
         {
             let problem = format!("{}: when all is well {failure}: {asked:?}", name(machine));
@@ -337,7 +337,7 @@ impl Oracle {
                 self.fail("LEASE", format!("{}: {wish:?} is answered: held", name(machine)));
             }
             (None, Kind::Renew) => {
-                // It had been given back meanwhile, or it was lost and is there again.
+                // The lease was released meanwhile, or was lost and acquired again.
                 let is_left = leases.left.get(&wish.seeker).is_some_and(|l| l.order > asked.order);
                 let Some(want) = self.want_of(&wish.seeker, token).filter(|_| !is_left) else {
                     return;
@@ -363,7 +363,7 @@ impl Oracle {
         }
     }
 
-    /// What the holder of a token wanted, if it has or had such a place.
+    /// The mode that the holder of a token requested, if it has or had such a place.
     fn want_of(&self, (name, holder): &Seeker, token: Token) -> Option<Want> {
         let shard = self.answers.shard(self.home_of_name(name))?;
         let place = shard.queues().place(token)?;
@@ -391,8 +391,8 @@ impl Oracle {
         }
     }
 
-    /// Notes who has waited for longer than somebody that is told now. Both may have got their turn
-    /// in one moment, and are told in another order; so it is looked at a little later.
+    /// Records the waiters that are older than the one just granted. Both may have been granted at
+    /// once and notified out of order, so the check is made a little later.
     fn note_overtaken(&mut self, claim: &Claim, asked: Nanos, now: Nanos) {
         let leases = &mut self.leases;
         let Some(since) = leases.quiet_since else { return };
@@ -413,7 +413,7 @@ impl Oracle {
         self.check_claims(&name, (now, runs));
     }
 
-    /// Whether all who take themselves to hold something of this name can.
+    /// Checks that all current claims on this name are compatible.
     fn check_claims(&mut self, name: &str, (now, runs): (Nanos, &[bool])) {
         let claims = self.leases.claims.iter();
         let held: Vec<&Claim> =
@@ -427,7 +427,7 @@ impl Oracle {
         }
     }
 
-    /// A node says that something which it keeps lasts on.
+    /// A node reports that it has renewed a lease.
     pub(crate) fn on_lease_renewed(
         &mut self,
         machine: usize,
@@ -443,7 +443,7 @@ impl Oracle {
         }
     }
 
-    /// A node says that something is lost; without a name it is what its living keys are bound to.
+    /// A node reports a lost lease. An empty name denotes the lease of its ephemeral keys.
     pub(crate) fn on_lease_lost(&mut self, machine: usize, (name, holder): Seeker, token: Token) {
         if name.is_empty() {
             *self.leases.lives.entry(machine).or_default() += 1;
@@ -458,12 +458,12 @@ impl Oracle {
         self.leases.counts.lost += u64::from(self.leases.claims.len() < before);
     }
 
-    /// A holder stops counting on its lease: a transaction is to give it back.
+    /// Ends a holder's claims, because a transaction is about to release its lease.
     pub(crate) fn on_lease_transacted(&mut self, holder: &Bytes) {
         self.leases.claims.retain(|claim| claim.seeker.1 != holder);
     }
 
-    /// A process has ended, and whoever lived in it.
+    /// Forgets the calls and claims of a process that has ended.
     pub fn on_holders_lost(&mut self, machine: usize) {
         let leases = &mut self.leases;
         leases.calls.retain(|(of, _), _| *of != machine);
@@ -503,7 +503,7 @@ impl Oracle {
         self.leases.quiet_since.get_or_insert(now);
     }
 
-    /// Looks at everything that time decides. To be called often.
+    /// Checks all time limits. Must be called frequently.
     pub(crate) fn watch_leases(&mut self, now: Nanos, health: &Health) {
         let passed = now - std::mem::replace(&mut self.leases.looked, now);
         let mut calls = self.leases.calls.iter();
@@ -558,7 +558,7 @@ impl Oracle {
         leads.any(|(machine, led)| Some(led) == term && health.runs[*machine])
     }
 
-    /// What of a group ends, and when in its time; and that time.
+    /// A group's shard time, and its expiring items with their expiry times.
     fn what_ends(&self, group: GroupId) -> Option<(u64, Vec<(Thing, u64)>)> {
         let shard = self.answers.shard(group)?;
         let places = shard.queues().open();
@@ -570,7 +570,8 @@ impl Oracle {
         Some((shard.stamp(), places.chain(keys).chain(backups).collect()))
     }
 
-    /// When all is well, whose turn it is knows it, and who has gone has left nothing.
+    /// Checks that, in a healthy cluster, each granted waiter is notified and each abandoned place
+    /// is removed.
     fn watch_turns(&mut self, group: GroupId, passed: Nanos, is_well: bool) {
         let leases = &mut self.leases;
         let Some(quiet) = leases.quiet_since else { return };
@@ -605,7 +606,7 @@ impl Oracle {
         }
     }
 
-    /// How much was held.
+    /// Counts of holdings.
     #[must_use]
     pub fn leases(&self) -> LeaseCounts {
         self.leases.counts

@@ -1,4 +1,4 @@
-//! What is committed, applied and kept by the stores.
+//! Checks the entries that are committed, applied and persisted by the stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ impl Oracle {
         }
         match task {
             StoreTask::Apply { group, entries, .. } => self.on_apply(member, *group, entries),
-            // What was handed to a state that is forgotten is owed to nobody.
+            // Entries handed to a dropped state need not be applied.
             StoreTask::Drop { group } => {
                 let facts = &mut self.members[member];
                 facts.progress.remove(group);
@@ -142,7 +142,8 @@ impl Oracle {
             let forgotten = machine.and_then(|m| self.members[m].forgotten.get(&group));
             self.mirror_of(group, replica).is_some_and(has_it) || forgotten.is_some_and(has_it)
         };
-        // Its leader counted by the last membership in its log: the one in force there, or one that came after.
+        // The leader counted by the last membership in its log: the one in force at this index, or
+        // a later one.
         let from = facts.in_force(entry.index);
         let has_quorum = |holds: &dyn Fn(&Replica) -> bool| {
             facts.shapes.range(from..).any(|(_, shape)| {
@@ -281,7 +282,7 @@ impl Oracle {
     }
 }
 
-/// A hash of what an entry says.
+/// A hash of an entry's content.
 pub(super) fn entry_hash(entry: &Entry) -> u64 {
     let mut hash = Hash64::default();
     hash.mix(entry.term.0);

@@ -1,13 +1,14 @@
-//! Streams: what was read of each direction is what was written (check STREAM).
+//! Checks that each direction of a stream delivers the bytes that were written (check STREAM).
 //!
-//! 1. What is read was written, in order and without a gap; a direction that ends well was read to its end.
-//! 2. A writer is never further ahead of its reader than [`STREAM_WINDOW`], and is never allowed more; so neither end
-//!    holds more than that.
-//! 3. Each end is over once, and nothing is said of it afterwards (asked by the process).
-//! 4. When one end is over, so is the other after bounded time; on wild links that lose what core takes for sent a
-//!    direction may stay until its ends give it up.
-//! 5. When all is well, a direction whose ends both do their part is read to its end within bounded time, whatever other
-//!    streams do on the same connections.
+//! 1. The bytes read were written, in order and without a gap. A direction that ends cleanly was
+//!    read to its end.
+//! 2. A writer is never more than [`STREAM_WINDOW`] ahead of its reader, and never gets more
+//!    credit, so neither end buffers more than that.
+//! 3. Each end closes once, and has no events afterwards (checked by the process).
+//! 4. When one end closes, the other closes within bounded time. On wild links, which lose frames
+//!    that core considers sent, a direction may stay open until its ends cancel it.
+//! 5. In a healthy cluster, a direction with two cooperating ends is read to its end within bounded
+//!    time, regardless of other streams on the same connections.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ pub struct Pipe {
 }
 
 impl Pipe {
-    /// What its writer writes at an offset.
+    /// The byte that its writer writes at an offset.
     #[must_use]
     pub fn byte(self, at: u64) -> u8 {
         let stream = self.number << 17 | u64::from(self.index) << 1 | u64::from(self.upward);
@@ -41,7 +42,7 @@ impl Pipe {
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     all: BTreeMap<Pipe, Facts>,
-    /// Connections may lose what they were given.
+    /// Connections may lose frames.
     lossy: bool,
     done: u64,
 }
@@ -63,18 +64,18 @@ struct Facts {
 struct End {
     machine: usize,
     opened: Nanos,
-    /// It does its part.
+    /// The end cooperates.
     willing: bool,
     over: Option<Nanos>,
     /// How often it was still open when the other end was over.
     shown: u32,
 }
 
-/// The other end of one that is over has heard of it after so long...
+/// The time within which an end must learn that the other has closed.
 const ORPHAN_MAX: Nanos = 25_000_000_000;
-/// ... in which its process had so many turns.
+/// The number of turns that its process must have had in that time.
 const ORPHAN_TURNS: u32 = 20;
-/// When all is well a stream is read to its end within this.
+/// The time within which a stream is read to its end in a healthy cluster.
 const DONE_WITHIN: Nanos = 3_000_000_000;
 
 impl Facts {
@@ -85,7 +86,7 @@ impl Facts {
         }
     }
 
-    /// When it must be done, if both ends do their part.
+    /// When the direction must be done, if both ends cooperate.
     fn due(&self) -> Option<Nanos> {
         let (writer, reader) = (self.writer?, self.reader?);
         let willing = writer.willing && reader.willing;
@@ -94,7 +95,7 @@ impl Facts {
 }
 
 impl Oracle {
-    /// Connections may lose what they were given.
+    /// Connections may lose frames.
     pub fn expect_losses(&mut self) {
         self.streams.lossy = true;
     }
@@ -117,7 +118,7 @@ impl Oracle {
         }
     }
 
-    /// A writer may write so much in all.
+    /// A writer gets credit for `upto` bytes in total.
     pub fn on_credit(&mut self, pipe: Pipe, upto: u64) {
         let Some(facts) = self.streams.all.get(&pipe) else { return };
         if upto > facts.taken + STREAM_WINDOW {
@@ -126,12 +127,13 @@ impl Oracle {
         }
     }
 
-    /// A writer writes, and ends the direction if these are the last bytes; its end is over when those are read.
+    /// A writer writes, and ends the direction if `last` is set. Its end closes when those bytes
+    /// are read.
     pub fn on_wrote(&mut self, pipe: Pipe, bytes: u64, last: bool) {
         let Some(facts) = self.streams.all.get_mut(&pipe) else { return };
         facts.written += bytes;
         facts.complete = last;
-        // It has no end yet if nobody has begun to read; then its bytes would wait somewhere.
+        // The reading end may not exist yet; the bytes would then be buffered somewhere.
         if facts.written > facts.taken + STREAM_WINDOW {
             let problem = format!("{pipe:?}: more is written than the window holds: {facts:?}");
             self.fail("STREAM", problem);
@@ -158,13 +160,13 @@ impl Oracle {
         }
     }
 
-    /// A reader has done with so many bytes more.
+    /// A reader has consumed `bytes` more bytes.
     pub fn on_took(&mut self, pipe: Pipe, bytes: u64) {
         let Some(facts) = self.streams.all.get_mut(&pipe) else { return };
         facts.taken += bytes;
     }
 
-    /// An end was given up by its process.
+    /// A process has cancelled an end.
     pub fn on_gave_up(&mut self, pipe: Pipe, half: Half, now: Nanos) {
         let Some(facts) = self.streams.all.get_mut(&pipe) else { return };
         if let Some(end) = facts.end(half) {
@@ -173,7 +175,7 @@ impl Oracle {
         }
     }
 
-    /// A process hears that a direction has ended before its time.
+    /// A process learns that a direction has ended prematurely.
     pub fn on_broken(&mut self, pipe: Pipe, half: Half, now: Nanos) {
         let is_due = self.is_request_due(pipe.number);
         let Some(facts) = self.streams.all.get_mut(&pipe) else { return };
@@ -214,7 +216,7 @@ impl Oracle {
         }
     }
 
-    /// The run ends: whatever had to be read to its end by now was.
+    /// Checks, at the end of a run, that every direction that was due has been read to its end.
     pub fn on_streams_over(&mut self, now: Nanos) {
         let open = self.streams.all.iter().find(|(pipe, facts)| {
             !facts.done
@@ -289,7 +291,8 @@ mod tests {
             |oracle| oracle.on_wrote(PIPE, STREAM_WINDOW, false),
             // An end is open twice.
             |oracle| oracle.on_end_opened(1, PIPE, Half::Read, true, 7),
-            // An end is left behind by one that was given up, by a dead process, by a broken connection.
+            // An end stays open after its peer was cancelled, its peer's process died, or the
+            // connection broke.
             |oracle| {
                 oracle.on_gave_up(PIPE, Half::Write, 7);
                 show(oracle, Half::Read, 7);

@@ -95,7 +95,7 @@ fn elect_sees_a_second_leader() {
     assert_eq!(check(&oracle), Some("ELECT"));
 }
 
-/// Trap R4 and R17: a vote for a candidate with an older log.
+/// A vote for a candidate with an older log.
 #[test]
 fn elect_sees_a_vote_for_an_older_log() {
     for (last_term, is_older) in [(0, true), (1, false)] {
@@ -131,7 +131,7 @@ fn match_sees_a_gap() {
     assert_eq!(check(&oracle), Some("MATCH"));
 }
 
-/// Trap R3: a second vote in one term.
+/// A second vote in one term.
 #[test]
 fn match_sees_a_vote_that_is_taken_back() {
     for other in [None, Some(2)] {
@@ -167,7 +167,7 @@ fn ledger_sees_an_applied_entry_given_up_but_not_a_late_leader() {
     assert_eq!(check(&oracle), Some("LEDGER"));
 }
 
-/// Trap R7: the leader counts its own disk before it has written.
+/// The leader counts its own disk before it has written.
 #[test]
 fn commit_sees_too_few_durable_copies() {
     let mut oracle = three();
@@ -179,7 +179,7 @@ fn commit_sees_too_few_durable_copies() {
     assert_eq!(check(&oracle), Some("COMMIT"));
 }
 
-/// Trap R1: a majority has an entry of an older term, but nothing of its leader's own.
+/// A majority has an entry of an older term, but none of the leader's own term.
 #[test]
 fn commit_sees_an_old_entry_committed_by_its_copies() {
     let mut oracle = three();
@@ -208,9 +208,9 @@ fn commit_counts_an_entry_of_the_leaders_own_term() {
     assert_eq!(oracle.violation(), None);
 }
 
-/// Trap R2: the answer before the vote is on disk.
+/// The response is sent before the vote is on disk.
 #[test]
-fn promise_sees_a_vote_that_is_not_durable() {
+fn ack_check_sees_a_vote_that_is_not_durable() {
     let mut oracle = three();
     oracle.on_append(0, &batch(2, vec![vote(2, Some(2))]));
     oracle.on_send(0, &message(2, Body::VoteAnswer { granted: true }));
@@ -218,7 +218,7 @@ fn promise_sees_a_vote_that_is_not_durable() {
 }
 
 #[test]
-fn promise_sees_an_acceptance_that_is_not_durable_or_does_not_match() {
+fn ack_check_sees_an_acceptance_that_is_not_durable_or_does_not_match() {
     let mut oracle = three();
     oracle.on_append(1, &batch(2, vec![entries(vec![entry(2, 1, "b")])]));
     oracle.on_send(1, &message(1, Body::Accepted { index: LogIndex(2) }));
@@ -235,9 +235,9 @@ fn promise_sees_an_acceptance_that_is_not_durable_or_does_not_match() {
     assert_eq!(check(&oracle), Some("PROMISE"));
 }
 
-/// Trap R21: an empty disk under an old name.
+/// An empty disk under an old name.
 #[test]
-fn promise_sees_a_member_on_an_empty_disk() {
+fn ack_check_sees_a_member_on_an_empty_disk() {
     let mut oracle = three();
     oracle.on_lost(0);
     oracle.on_boot(0, &Recovered::default(), &[]);
@@ -246,7 +246,7 @@ fn promise_sees_a_member_on_an_empty_disk() {
     assert_eq!(check(&oracle), Some("PROMISE"));
 }
 
-/// Trap R8: a leader that does not know what is committed tells a read to wait for too little.
+/// A leader that does not know the commit index returns a read index that is too low.
 #[test]
 fn read_sees_an_index_before_what_was_applied() {
     for (index, is_stale) in [(0, true), (1, false)] {
@@ -285,7 +285,8 @@ fn once_sees_an_entry_applied_again() {
     assert_eq!(check(&oracle), Some("ONCE"));
 }
 
-/// Between the last part of a snapshot and word that it is installed or refused nothing is applied.
+/// Nothing is applied between the last part of a snapshot and the report that it is installed or
+/// refused.
 #[test]
 fn once_sees_entries_applied_under_a_snapshot() {
     let install = |last| StoreTask::Install {
@@ -350,7 +351,7 @@ fn recovered(next_seq: u64, term: u64, entries: Vec<Entry>) -> Recovered {
     log
 }
 
-/// Trap W3: the log ends before what was durable; or says something else.
+/// The recovered WAL lacks durable batches, or differs from what was written.
 #[test]
 fn recover_sees_what_is_missing_or_wrong() {
     let mut oracle = three();
@@ -371,7 +372,7 @@ fn recover_sees_what_is_missing_or_wrong() {
     }
 }
 
-/// What was written and not synced may be there after a crash, up to any batch.
+/// Any prefix of the unsynced batches may survive a crash.
 #[test]
 fn recover_takes_any_prefix_of_what_was_not_durable() {
     for kept in 0..=2 {
@@ -412,7 +413,7 @@ fn log_change(oracle: &mut Oracle, seq: u64, changes: Vec<Entry>) {
     changes.iter().for_each(|entry| oracle.on_shape(0, G, entry));
 }
 
-/// Trap R14: from three voters to one at once, both may decide without the other.
+/// In a direct change from three voters to one, each membership may decide without the other.
 #[test]
 fn config_sees_a_change_without_a_common_majority() {
     let mut oracle = three();
@@ -420,7 +421,7 @@ fn config_sees_a_change_without_a_common_majority() {
     log_change(&mut oracle, 2, vec![change(2, 1, &steps[0]), change(3, 1, &steps[1])]);
     assert_eq!(oracle.violation(), None);
 
-    // What a later leader puts in its place follows the genesis, and not what it replaces.
+    // A later leader's replacement follows the genesis, not the membership that it replaces.
     log_change(&mut oracle, 3, vec![change(2, 2, &shape(&[2], &[1, 2, 3]))]);
     assert_eq!(oracle.violation(), None);
 
@@ -428,7 +429,7 @@ fn config_sees_a_change_without_a_common_majority() {
     assert_eq!(check(&oracle), Some("CONFIG"));
 }
 
-/// Trap R15: a replica goes by a membership that its log does not hold, or no longer.
+/// A replica uses a membership that is not, or is no longer, in its log.
 #[test]
 fn config_sees_a_membership_that_is_not_in_the_log() {
     let (old, joint) = (shape(&[1, 2, 3], &[]), shape(&[1], &[1, 2, 3]));
@@ -450,7 +451,7 @@ fn config_sees_a_membership_that_is_not_in_the_log() {
     }
 }
 
-/// Trap R19: a snapshot takes back what was applied.
+/// A snapshot reverts applied entries.
 #[test]
 fn once_sees_an_older_snapshot_installed() {
     for (at, is_older) in [(1, true), (2, false)] {

@@ -1,14 +1,15 @@
-//! Topics and procs as their callers see them. `truth/topics.rs` says what each entry does.
+//! Checks topics and procs (durable consumers) from their callers' point of view.
+//! `oracle/model/topic.rs` models each entry.
 //!
 //! | check | what must hold |
 //! |---|---|
 //! | TOPIC | an answer was true at a moment of its call, and shows all that was committed before |
-//! | CLAIM | a claim has its proc's next logs, goes to one caller, and is acked once |
+//! | CLAIM | a claim has its proc's next records, goes to one caller, and is acked once |
 //! | | it stays open for as long as its holder counts on it |
 //! | NAME | between transactions each proc has its name, and each name its proc |
-//! | WAKE | when all is well: waiters are answered within 1.5 s, and time-outs come as promptly |
-//! | | a claim that no caller got is given back |
-//! | LOG, EFFECT | see `topics/logs.rs` |
+//! | WAKE | in a healthy cluster, responses to waiters and timeouts come within 1.5 s |
+//! | | a claim that no caller received is released |
+//! | LOG, EFFECT | see `oracle/topic/records.rs` |
 
 mod records;
 
@@ -41,7 +42,7 @@ pub(super) struct TopicCalls {
     commits: BTreeMap<u64, records::Commit>,
     /// Claims that callers got, by topic and id.
     held: BTreeMap<(Bytes, ClaimId), Held>,
-    /// What has to happen soon, and since when.
+    /// The events that are due soon, and since when.
     owed: BTreeMap<String, Nanos>,
     /// The last entry of each shard when all had become well.
     quiet_from: BTreeMap<GroupId, u64>,
@@ -56,7 +57,7 @@ struct Call {
     action: Action,
     /// The last entry of each shard at its beginning.
     begun: BTreeMap<GroupId, u64>,
-    /// What was committed then, and still in doubt in its shard.
+    /// Operations that were committed then, but still in doubt in their shards.
     unwritten: Vec<(TxnId, GroupId, Op<Bytes>)>,
 }
 
@@ -129,7 +130,7 @@ impl Oracle {
         self.watch_holders(now);
     }
 
-    /// Looks at what time decides. To be called every 100 ms.
+    /// Checks all time limits. Must be called every 100 ms.
     pub(crate) fn watch_topics(&mut self, now: Nanos) {
         if self.topics.events == 0 {
             return;
@@ -155,12 +156,12 @@ impl Oracle {
         }
     }
 
-    /// The id of the last log of a topic.
+    /// The id of the last record of a topic.
     pub(crate) fn last_record(&self, topic: &Bytes) -> Option<LogId> {
         self.topics_of(topic).all(topic).last().map(|(log, _)| log.id)
     }
 
-    /// The id of a log.
+    /// The id of a record.
     pub(crate) fn log_at(&self, topic: &Bytes, seq: u64) -> Option<LogId> {
         self.topics_of(topic).all(topic).get(len_usize(seq)).map(|(log, _)| log.id)
     }
@@ -169,14 +170,15 @@ impl Oracle {
         self.topics_of(topic).now.proc(topic, name).is_some()
     }
 
-    /// Adds what topics have reached.
+    /// Adds the coverage points that topics have reached.
     pub(crate) fn count_topics(&self, reached: &mut Reached) {
         for more in self.all_topics().map(|topics| &topics.reached).chain([&self.topics.reached]) {
             reached.add_all(more);
         }
     }
 
-    /// Whether a question had this answer at a moment of a call, and no committed part was missing.
+    /// Whether a query had this result at some moment of a call, with no committed participant
+    /// missing.
     fn was_true(
         &self,
         call: &Call,
@@ -215,7 +217,7 @@ impl Oracle {
             && self.topics.held.insert(key, Held { until, is_acked: false }).is_none()
     }
 
-    /// Whether a call for a claim has rightly got none.
+    /// Whether it is correct that a call for a claim got none.
     fn had_nothing(&self, call: &Call, wish: &ClaimWish, reply: &Reply) -> bool {
         let was = |source: &Source, answer| {
             self.was_true(
@@ -315,7 +317,7 @@ impl Oracle {
         }
     }
 
-    /// What has to happen, and after how many nanoseconds.
+    /// The events that are due, each with its delay in nanoseconds.
     fn owed(&self) -> Vec<(String, Nanos)> {
         let mut owed = Vec::new();
         for (number, call) in &self.topics.open {
@@ -380,7 +382,7 @@ impl Call {
         self.begun.get(&group).copied().unwrap_or(0)
     }
 
-    /// What it does to logs and procs, by topic.
+    /// The call's operations on records and procs, by topic.
     fn ops(&self) -> Vec<(Bytes, TopicOp<Bytes>)> {
         let (topic, action) = (self.topic.clone(), self.action.clone());
         if let Action::Topic(TopicAction::Write(TopicCommand::Commit { bodies })) = action {
@@ -397,7 +399,7 @@ impl Call {
     }
 }
 
-/// Whether an answer has to show a committed operation. Lists and waiting questions need not.
+/// Whether a response must show a committed operation. Lists and waiting queries need not.
 fn must_show((asked, query): (&Bytes, &TopicQuery), op: &Op<Bytes>, state: &State) -> bool {
     let Op::Topic { topic, op } = op else { return false };
     let end = state.kept(topic).end;
@@ -438,5 +440,5 @@ fn refusal_in(reply: &Reply) -> Option<TopicError> {
     if let Reply::Topic(TopicOutcome::Refused(error)) = reply { Some(*error) } else { None }
 }
 
-/// When all is well, what is due happens within this time.
+/// The time within which a due event must happen in a healthy cluster.
 const PROMPT: Nanos = 1_500_000_000;

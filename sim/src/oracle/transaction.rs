@@ -1,19 +1,21 @@
-//! Transactions, seen in all shards at once. `truth/parts.rs` says what each step does in its own.
+//! Checks transactions across all shards. `oracle/model/transaction.rs` models each step within one
+//! shard.
 //!
 //! | check | what must hold |
 //! |---|---|
-//! | ATOM | a part has exactly its caller's operations for that shard |
-//! | | a call commits at most once, and only while all its other parts are prepared |
-//! | | a part is written if its try has committed, and dropped if not |
-//! | | a decision is kept until all its parts are written |
+//! | ATOM | a participant has exactly its caller's operations for that shard |
+//! | | a call commits at most once, and only while all its other participants are prepared |
+//! | | a participant is written if its attempt has committed, and dropped if not |
+//! | | a decision is kept until all its participants are written |
 //! | TXN | a caller hears "committed" only after the commit, and a conflict only of a real one |
 //! | | a call that "did not happen" never commits, and each ends by its deadline |
-//! | DOUBT | while all shards are led and connected no part stays in doubt for more than 5 s |
+//! | DOUBT | while all shards are led and connected, no participant is in doubt for over 5 s |
 //! | BANK | each committed read of all accounts finds the same total |
 //! | SKEW | no committed read finds two bookings of a room |
 //!
-//! Each part expects a key `#n` to be absent, which nobody writes: `n` is the number of its call.
-//! The transactions by which a node changes a proc have no such mark. Each try counts as a call.
+//! Each participant expects a key `#n`, which is never written, to be absent; `n` is the number of
+//! its call. The transactions by which a node changes a proc have no such mark, and each of their
+//! attempts counts as a call.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +40,7 @@ pub(super) struct Transactions {
     calls: Vec<Call>,
     /// Calls without an answer, and for how long their nodes may still run.
     unanswered: BTreeMap<usize, Nanos>,
-    /// Tries of which a shard keeps a part or the decision.
+    /// Attempts of which a shard keeps a participant or the decision.
     open: BTreeMap<TxnId, Try>,
     /// By key: when which call that writes it was acknowledged.
     acknowledged: BTreeMap<Key, Vec<(Nanos, usize)>>,
@@ -51,9 +53,9 @@ pub(super) struct Transactions {
 struct Call {
     machine: usize,
     ops: Vec<(GroupId, Op<Bytes>)>,
-    /// The revision after each part that is carried out. Empty until the commit.
+    /// The revision after each applied participant. Empty until the commit.
     written: BTreeMap<GroupId, u64>,
-    /// Conditions that did not hold in some try.
+    /// Conditions that did not hold in some attempt.
     conflicts: Vec<Op<Bytes>>,
     /// Its caller has heard that it did not happen.
     is_denied: bool,
@@ -64,7 +66,7 @@ struct Call {
 #[derive(Debug, Default)]
 struct Try {
     call: usize,
-    /// Parts in doubt, and for how long all has been well meanwhile.
+    /// The in-doubt participants, each with its time in doubt while the cluster was healthy.
     parts: BTreeMap<GroupId, Nanos>,
     is_committed: bool,
     is_inquired: bool,
@@ -73,7 +75,8 @@ struct Try {
 type Found<T = ()> = Result<T, String>;
 
 impl Oracle {
-    /// A caller is about to commit, and waits for `timeout`. Marks the parts; returns the number.
+    /// Registers a call that is about to commit, with `timeout`. Marks its participants and returns
+    /// its number.
     pub(crate) fn on_transaction(
         &mut self,
         machine: usize,
@@ -185,7 +188,7 @@ impl Oracle {
         self.transactions.looked = now;
     }
 
-    /// Looks at what time decides. To be called every 100 ms.
+    /// Checks all time limits. Must be called every 100 ms.
     pub(crate) fn watch_transactions(&mut self, now: Nanos, health: &Health) {
         let is_well = health.well && self.groups.keys().all(|group| self.is_led(*group, health));
         let Transactions { calls, unanswered, open, looked, doubt_max, .. } =
@@ -213,12 +216,12 @@ impl Oracle {
         }
     }
 
-    /// A try of which a part or the decision is left.
+    /// An attempt of which a participant or the decision remains.
     pub(crate) fn open_transaction(&self) -> Option<String> {
         self.transactions.open.first_key_value().map(|(txn, open)| format!("{txn}: {open:?}"))
     }
 
-    /// The operations of committed tries that their shards have yet to carry out.
+    /// The operations of committed attempts that their shards have yet to apply.
     pub(super) fn unwritten(&self) -> Vec<(TxnId, GroupId, Op<Bytes>)> {
         let mut all = Vec::new();
         for (txn, open) in self.transactions.open.iter().filter(|(_, open)| open.is_committed) {
@@ -229,12 +232,12 @@ impl Oracle {
         all
     }
 
-    /// Whether any part is prepared.
+    /// Whether any participant is prepared.
     pub(crate) fn has_prepared(&self) -> bool {
         self.transactions.open.values().any(|open| !open.parts.is_empty())
     }
 
-    /// A key that a prepared part writes.
+    /// A key that a prepared participant writes.
     pub(crate) fn key_in_doubt(&self) -> Option<Key> {
         self.transactions.open.values().find_map(|open| {
             let ops = self.transactions.calls[open.call].ops.iter();
@@ -242,7 +245,7 @@ impl Oracle {
         })
     }
 
-    /// The machine of a party to a try that is in this phase now.
+    /// The machine of a party to an attempt that is in this phase now.
     pub(crate) fn party(&self, party: Party, phase: Phase) -> Option<usize> {
         let (txn, open) = self.transactions.open.iter().find(|(_, open)| open.phase() == phase)?;
         let call = &self.transactions.calls[open.call];
@@ -254,12 +257,12 @@ impl Oracle {
         self.machine_of(self.leader(group)?)
     }
 
-    /// The longest time for which a part was in doubt while all was well.
+    /// The longest time for which a participant was in doubt in a healthy cluster.
     pub(crate) fn doubt_max(&self) -> Nanos {
         self.transactions.doubt_max
     }
 
-    /// Adds what transactions have reached.
+    /// Adds the coverage points that transactions have reached.
     pub(crate) fn count_transactions(&self, reached: &mut Reached) {
         reached.add_all(&self.transactions.reached);
         for shard in self.groups.keys().filter_map(|group| self.answers.shard(*group)) {
@@ -321,7 +324,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Notes what a shard has said to a part. Returns the number of its call.
+    /// Records a shard's response to a participant. Returns the number of its call.
     fn on_part(
         &mut self,
         (txn, group): (Option<TxnId>, GroupId),
@@ -418,7 +421,7 @@ fn is_of_proc(op: &Op<Bytes>) -> bool {
     matches!(op, Op::Topic { op: TopicOp::Proc { .. }, .. })
 }
 
-/// An operation as its caller gave it: the coordinator adds the time of logs.
+/// An operation as its caller gave it, without the record timestamp that the coordinator adds.
 fn undated(mut op: Op<Bytes>) -> Op<Bytes> {
     if let Op::Topic { op: TopicOp::Append { ms, .. }, .. } = &mut op {
         *ms = None;
@@ -435,9 +438,9 @@ pub(super) fn home_name(name: &Bytes) -> Bytes {
     name.iter().position(|byte| *byte == b'}').map_or(name.clone(), |end| name.slice(1..end))
 }
 
-/// The longest time in doubt while all is well.
+/// The maximum time in doubt in a healthy cluster.
 const IN_DOUBT_MAX: Nanos = 5_000_000_000;
-/// Time is counted from look to look, so a call may seem this much longer than it is.
+/// Time is measured between periodic checks, so a call may seem this much longer than it is.
 const LOOKS: Nanos = 300_000_000;
 
 #[cfg(test)]

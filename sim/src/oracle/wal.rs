@@ -1,4 +1,4 @@
-//! What a member's log holds: as it is written, as it becomes durable, and as it is found after a crash.
+//! Checks a member's WAL as it is written, becomes durable, and is recovered after a crash.
 
 use ring_core::ids::{GroupId, LogIndex, LogSeq, Term, len_usize};
 use ring_core::store::StoreState;
@@ -9,13 +9,13 @@ use super::mirror::{EntryFact, Fact, LogMirror, facts_of};
 use super::{Oracle, Progress, name};
 
 impl Oracle {
-    /// A member was started: what it found must be what was written, up to some batch.
+    /// Checks that a restarted member recovered a prefix of the written batches.
     pub fn on_boot(&mut self, member: usize, log: &Recovered, store: &[StoreState]) {
         if self.members[member].lost {
             return;
         }
         self.on_recovered(member, log);
-        // What is found was durable before it could be said so.
+        // Recovered batches were durable, even if that was not yet reported.
         self.on_stored(member, LogSeq(log.tail.next_seq.0.max(1) - 1));
         self.on_birth_recovered(member, log);
         let facts = &mut self.members[member];
@@ -55,7 +55,8 @@ impl Oracle {
         }
     }
 
-    /// A log directory, or a copy of one as a power cut would leave it, says this. It changes nothing.
+    /// Checks the recovered contents of a WAL, or of a copy as a power cut would leave it. The
+    /// mirrors do not change.
     pub fn on_recovered(&mut self, member: usize, log: &Recovered) {
         let facts = &self.members[member];
         if facts.lost {
@@ -88,7 +89,7 @@ impl Oracle {
         }
     }
 
-    /// A batch goes to the log.
+    /// A batch goes to the WAL.
     pub fn on_append(&mut self, member: usize, batch: &Batch) {
         if self.members[member].lost {
             return;
@@ -146,7 +147,8 @@ impl Oracle {
                 return Err(("MATCH", problem));
             }
             let applied = index.0.checked_sub(1).and_then(|i| facts.ledger.get(len_usize(i)));
-            // A leader of the past may well append here what never commits; but nobody gives up what was committed.
+            // A deposed leader may append entries that never commit, but no replica may replace a
+            // committed entry.
             if let Some((applied, _)) = applied
                 && *applied != term
                 && *replaced == Some(*applied)
@@ -178,7 +180,8 @@ impl Oracle {
                     facts.votes.retain(|(voted, _), _| *voted != group);
                     let mirror = facts.durable.get(&group);
                     if let Some((replica, mirror)) = mirror.and_then(|m| Some((m.replica?, m))) {
-                        // One that came back on an old copy has been buried with all that it said.
+                        // For a replica that returned on an old copy, keep the original log with
+                        // all its acknowledgements.
                         self.buried.entry((group, replica)).or_insert_with(|| mirror.clone());
                         self.directory.on_gone(group, replica);
                     }

@@ -1,16 +1,19 @@
-//! Watches: what they tell is exactly what was committed (check WATCH).
+//! Checks that watches report exactly the committed changes (check WATCH).
 //!
-//! A *known change* is one that a client was told of, that somebody read, or that some watch has told: a key had this
-//! value at this revision. What a watch has *covered* are the revisions between the one it asked after and the one that
-//! it was told everything up to.
+//! A *known change* is a key's value at a revision that was acknowledged to a client, read, or
+//! reported by a watch. A watch has *covered* the revisions from the one after which it started to
+//! the one up to which it has received everything.
 //!
-//! 1. Who begins to watch begins behind everything that was known when it asked.
-//! 2. Each answer goes on where the last one ended: its changes lie behind what was covered, rise, each key once in a
-//!    revision, and lie in the watch's range.
-//! 3. Equal revision and key: equal value, for all who watch, read and write; and somebody wrote that value to that key.
-//! 4. Every known change in the range at a covered revision was told: nothing is left out.
-//! 5. Who is told that changes are forgotten had asked for such; when all is well nobody who has seen everything is.
-//! 6. When all is well every watch covers everything that is known, in bounded time (asked by the run).
+//! 1. A new watch starts after everything that was known when it was requested.
+//! 2. Each response continues where the last one ended. Its changes follow the covered revisions,
+//!    are in increasing order, name each key once per revision, and lie in the watch's range.
+//! 3. All watchers, readers and writers see the same value for a key and revision, and some client
+//!    wrote that value to that key.
+//! 4. Every known change in the range at a covered revision was reported.
+//! 5. Compaction is reported only to a watch that requested compacted changes. In a healthy cluster
+//!    it is never reported to a watch that is up to date.
+//! 6. In a healthy cluster, every watch covers all known changes within bounded time (checked by
+//!    the run).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -22,17 +25,17 @@ use crate::check::history::{Done, Key, Op, Value};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WatchId(usize);
 
-/// All watches of a run, and what is known of what they watch.
+/// All watches of a run, and the known changes.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     all: Vec<Watch>,
     /// By partition, revision and key.
     known: BTreeMap<String, BTreeMap<(u64, Key), Option<Value>>>,
-    /// What clients have tried to write.
+    /// The writes that clients have attempted.
     written: BTreeSet<(Key, Value)>,
     reported: u64,
     compacted: u64,
-    /// Something changes also when all is well.
+    /// Keys keep changing in the healthy phase too.
     always_news: bool,
 }
 
@@ -42,9 +45,9 @@ struct Watch {
     to: Option<Key>,
     covered: Vec<RangeInclusive<u64>>,
     reported: BTreeSet<(u64, Key)>,
-    /// It has covered everything up to there since it began anew.
+    /// The revision up to which it has covered everything since its last restart.
     upto: Option<u64>,
-    /// There was nothing more to tell then, and all was well.
+    /// The watch was up to date then, and the cluster was healthy.
     well: bool,
 }
 
@@ -61,7 +64,7 @@ impl Watch {
 }
 
 impl Oracle {
-    /// Somebody begins to watch a range.
+    /// Registers a new watch of a range.
     pub fn on_watch_begun(&mut self, from: Key, to: Option<Key>) -> WatchId {
         let watch = Watch {
             from,
@@ -75,7 +78,8 @@ impl Oracle {
         WatchId(self.watches.all.len() - 1)
     }
 
-    /// Something will change also when all is well: whoever looks away for a while may miss it.
+    /// Declares that keys keep changing in the healthy phase, so a watcher that pauses may fall
+    /// behind.
     pub fn expect_news(&mut self) {
         self.watches.always_news = true;
     }
@@ -88,7 +92,8 @@ impl Oracle {
         last.map_or(0, |((revision, _), _)| *revision)
     }
 
-    /// A watch begins (anew) behind this revision; that much was known when it asked.
+    /// A watch starts or restarts after revision `after`. Revision `known` was known when it was
+    /// requested.
     pub fn on_watch_set(&mut self, watch: WatchId, after: u64, known: u64) {
         let facts = &mut self.watches.all[watch.0];
         facts.upto = Some(after);
@@ -173,7 +178,8 @@ impl Oracle {
         }
     }
 
-    /// A watch that had covered everything up to `after` is told of these changes, and that they are all up to `upto`.
+    /// A watch that had covered everything up to `after` receives these changes, as all changes up
+    /// to `upto`.
     pub fn on_watched(
         &mut self,
         watch: WatchId,
@@ -229,7 +235,8 @@ impl Oracle {
         }
     }
 
-    /// A watch that had covered everything up to `after` is told that changes before `first` are forgotten.
+    /// A watch that had covered everything up to `after` is notified that changes before `first`
+    /// are compacted.
     pub fn on_watch_compacted(&mut self, watch: WatchId, after: u64, first: u64) {
         let quiet = self.is_quiet() && !self.watches.always_news;
         let facts = &mut self.watches.all[watch.0];
@@ -243,7 +250,7 @@ impl Oracle {
         }
     }
 
-    /// A watch that has not covered what is known of its range.
+    /// A watch that has not covered all known changes of its range.
     #[must_use]
     pub fn watch_behind(&self) -> Option<String> {
         self.watches.all.iter().find_map(|watch| {
@@ -257,7 +264,7 @@ impl Oracle {
         })
     }
 
-    /// Watches, what they told, and how often changes were forgotten.
+    /// The numbers of watches, reported changes and reported compactions.
     #[must_use]
     pub fn watches(&self) -> (u64, u64, u64) {
         let count = ring_core::ids::len_u64(self.watches.all.len());
@@ -327,7 +334,7 @@ mod tests {
                 let done = Done::Value(Some((Value::Number(7), Some(8))));
                 oracle.on_done_for_watches(&Op::Get { key: key("c"), local: false }, &done);
             },
-            // Told twice, out of order, from before, from beyond, from outside.
+            // A change is duplicated, out of order, too early, too late, or outside the range.
             |oracle, watch| {
                 oracle.on_watched(watch, 2, &[put(3, "a", 1), put(3, "a", 1), put(4, "b", 2)], 4);
             },
@@ -340,7 +347,7 @@ mod tests {
             |oracle, watch| {
                 oracle.on_watched(watch, 2, &[put(3, "a", 1), put(4, "b", 2), put(5, "e", 3)], 5);
             },
-            // Another value, one that nobody wrote, a gap between two answers.
+            // A wrong value, a value that was never written, and a gap between two responses.
             |oracle, watch| oracle.on_watched(watch, 2, &[put(3, "a", 2), put(4, "b", 2)], 4),
             |oracle, watch| {
                 oracle.on_watched(watch, 2, &[put(3, "a", 1), put(4, "b", 2), put(5, "c", 9)], 5);

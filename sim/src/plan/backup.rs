@@ -1,4 +1,4 @@
-//! Plans about backups, and those of the clusters that are founded from them.
+//! Plans with backups, and plans for the clusters restored from them.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::plan::{Origin, partition_of};
 use crate::world::net::nanos;
 
 impl Plan {
-    /// A plan about transactions or topics, with operators, holders and keys that end beside them.
+    /// A plan about transactions or topics that also has operators, holders and expiring keys.
     #[must_use]
     pub fn backups(seed: u64) -> Self {
         let rng = &mut Rng::new(seed).fork(90);
@@ -20,7 +20,7 @@ impl Plan {
             (plan.workload.holders, plan.workload.keepers) = (3, 2);
         }
         plan.limits.chunk_bytes = *pick(rng, &[256, 1 << 10, plan.limits.chunk_bytes]);
-        // These seeds restore a backup: see `ORIGINS` in `swarm/backups.rs`.
+        // These seeds restore a backup: see `ORIGINS` in `swarm/backup.rs`.
         if seed.is_multiple_of(5) {
             let other = *pick(rng, &[1, 2, 3, 4, 5, 6, 8, 12]);
             let (old, new) = match seed / 5 % 4 {
@@ -49,9 +49,9 @@ impl Plan {
         partition_of(number, self.former_shards.unwrap_or(self.shards))
     }
 
-    /// The plan of a cluster that one machine founds from what this one has left. Others join it,
-    /// processes die, and the founder may leave. Unless all transactions are whole, neither the
-    /// bank nor the pipeline can go on.
+    /// The plan of a cluster that one machine restores from this cluster's data. Others join it,
+    /// processes die, and the initial member may leave. The bank and the pipeline can continue only
+    /// if all transactions are whole.
     pub(crate) fn restored(&self, origin: Origin) -> Self {
         let is_whole = origin != Origin::TooFewDisks;
         let rng = &mut Rng::new(self.seed).fork(93);

@@ -1,7 +1,9 @@
-//! Clusters whose founders are told only how many they are, and what happens to them before the cluster exists.
+//! Plans that bootstrap by peer discovery, with only the number of initial members configured, and
+//! the faults before the cluster exists.
 //!
-//! Whom each is told to join leads to one machine in the end: sets of which neither was told of the other found two
-//! clusters, which nobody can prevent. More machines may begin than are expected; they join what the others found.
+//! The configured join addresses all lead to one machine. Two sets of machines that do not know of
+//! each other would unavoidably bootstrap two clusters. More machines may start than are expected;
+//! the surplus joins the cluster that the others bootstrap.
 
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
@@ -10,21 +12,23 @@ use serde::{Deserialize, Serialize};
 use super::faults::{KINDS, Kind, draw};
 use super::{Change, Fault, MS, Plan, SECOND, Scheduled, Who, pick};
 
-/// How the founders find each other.
+/// How the initial members discover each other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Birth {
-    /// The machines that begin, and whom each is told to join; the plan's `members` are expected of them.
+    /// For each starting machine, the machines that it is configured to join. The plan's `members`
+    /// is the expected number.
     pub told: Vec<Vec<usize>>,
 }
 
 impl Birth {
-    /// So many machines that are all told to join the first.
+    /// `machines` machines that are all configured to join the first.
     #[must_use]
     pub fn star(machines: usize) -> Self {
         Self { told: vec![vec![0]; machines] }
     }
 
-    /// As many machines as are expected, or some more, of which each is told something else; everything leads to one.
+    /// Generates the expected number of machines, or some more, with varied join lists that all
+    /// lead to one machine.
     pub(super) fn draw(plan: &Plan, rng: &mut Rng) -> Self {
         let more = match rng.below(3) {
             0 => 0,
@@ -32,7 +36,7 @@ impl Birth {
             _ => plan.spares,
         };
         let machines = plan.members + more;
-        // Those who are told of must all be among the founders.
+        // Machines in join lists must all be among the initial members.
         let mut core: Vec<usize> = (0..machines).collect();
         for place in (1..core.len()).rev() {
             core.swap(place, len_usize(rng.below(len_u64(place) + 1)));
@@ -47,7 +51,7 @@ impl Birth {
                 // Each leads to the one before it.
                 (1, Some(place)) => vec![core[place.saturating_sub(1)]],
                 (2, _) => vec![core[0]],
-                // The one to whom everything leads need not be told anything.
+                // The machine to which all lists lead needs no list.
                 (_, Some(0)) => Vec::new(),
                 (_, place) => {
                     let mut some = core.clone();
@@ -61,11 +65,11 @@ impl Birth {
     }
 }
 
-/// What goes wrong while they find each other: quick faults one after the other, above all of those who decide.
+/// The faults during peer discovery: short, frequent ones, mainly of the members that decide.
 pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let Some(birth) = &plan.birth else { return Vec::new() };
     let machines = birth.told.len();
-    // To these everyone who begins is as good as a member.
+    // These faults treat every starting machine as a member.
     let clients = plan.members + plan.spares + plan.clients - machines;
     let all = Plan { members: machines, clients, ..plan.clone() };
     let others: Vec<Kind> = KINDS

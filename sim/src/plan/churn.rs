@@ -1,8 +1,9 @@
-//! Plans in which members come and go: few found the cluster, others join it, leave, are replaced, and lose their
-//! disks and come back as new members.
+//! Plans with membership changes. A few members bootstrap the cluster. Others join, leave, are
+//! replaced, or lose their disks and return as new members.
 //!
-//! Who holds what at a given moment is not known before the run. So whether a disk may be lost, or a member go, is
-//! looked up at that moment, and a change that would exceed the budget has nobody to hit.
+//! The placement of replicas at a given time is not known before the run. Whether a disk may be
+//! lost or a member may leave is therefore decided at run time, and a change that would exceed the
+//! fault budget is skipped.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,64 +17,66 @@ use super::steady::clock;
 use super::{Birth, Fault, MS, Plan, SECOND, Scheduled, Who, bootstrap, pick, targeted};
 use crate::world::clock::Nanos;
 
-/// Who is a member changes.
+/// A membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// A machine that is no member gets an empty disk, starts, and joins through these machines.
     Join(usize, Name, Vec<usize>),
-    /// A member asks to go, if so many others are there to stay.
+    /// A member asks to leave, if at least this number of others stay.
     Leave(Who, usize),
-    /// A member asks to go, and is killed after so long and started again, knowing nothing of it.
+    /// A member asks to leave, is killed after this time, and restarts unaware of its request.
     LeaveAndDie(Who, Nanos),
     /// A member is lost with its disk.
     Bury(Who),
-    /// A member's disk is emptied; after so long it joins again, through these machines.
+    /// A member's disk is wiped. After this time it joins again through these machines.
     Renew(Who, Nanos, Name, Vec<usize>),
     /// A machine whose member has left starts again on the directory that it left.
     Revive(usize),
-    /// No word of the directory reaches a machine, whatever else does.
+    /// No registry update reaches a machine, while other messages do.
     Uninform(usize, Nanos),
-    /// A member asks to go when some are lost, if a majority of every group is there; after so long it goes by force, and gives
-    /// up who is away.
+    /// A member asks to leave while some are lost, if every group has a majority. After this time
+    /// it leaves by force, and the absent members are declared lost.
     Abandon(Who, Nanos),
-    /// A member's directory is copied, unless one of its groups is so small that the copy alone could decide.
+    /// A member's directory is copied, unless one of its groups is so small that the copy alone
+    /// could decide.
     Copy(usize),
-    /// A machine whose member has left starts on the copy of before; one of a run.
+    /// A machine whose member has left starts on the earlier copy; at most once per run.
     Restore(usize),
-    /// A machine that is to found the cluster loses its disk before there is one, and begins anew after so long.
+    /// An initial member loses its disk before bootstrap, and restarts after this time.
     Forget(usize, Nanos),
     /// The node on a machine sets the number of replicas.
     Replicate(usize, u32),
 }
 
-/// What a machine that joins calls itself.
+/// The name under which a machine joins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Name {
     /// The machine's name.
     Own,
-    /// A name that nobody had.
+    /// A name that was never used.
     Other,
 }
 
-/// What a run is about.
+/// The theme of a run.
 #[derive(Clone, Copy)]
 enum Theme {
     Any,
-    /// Who is there grows.
+    /// The cluster grows.
     Growth,
     /// Few stay.
     Exodus,
     /// Disks are lost and members replaced.
     Losses,
-    /// Whoever gives the orders goes away.
+    /// The registry's leader fails.
     Headless,
-    /// Somebody goes by an old directory, and leaders change.
+    /// A member has a stale registry table while leaders change.
     Uninformed,
 }
 
-/// Names the dice for how the founders find each other: plans stay what they were but for this.
+/// The RNG stream for peer discovery. It is separate so that it does not change other parts of a
+/// plan.
 const BIRTHS: u64 = 36;
-/// Most machines that may be members.
+/// Maximum number of machines that may be members.
 const MACHINES_MAX: u64 = 8;
 
 /// The plan of a seed.
@@ -122,7 +125,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     plan
 }
 
-/// The founders find each other, and some of it goes wrong.
+/// Makes the plan bootstrap by peer discovery, with faults.
 fn gather(plan: &mut Plan, rng: &mut Rng) {
     // Any number of them; where few are expected two sets are there.
     let machines = plan.members + plan.spares;
@@ -135,7 +138,7 @@ fn gather(plan: &mut Plan, rng: &mut Rng) {
     plan.faults.extend(bootstrap::faults(plan, rng));
 }
 
-/// Those who have left come back, each on its old directory.
+/// Members that have left return, each with its old data directory.
 fn returns(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
     let end = crate::world::net::nanos(plan.chaos);
@@ -174,7 +177,8 @@ fn restores(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// As many are lost as a majority of all bears, nobody is given up yet, and another one wants to go.
+/// Loses as many members as a majority tolerates. Before any of them is declared lost, another asks
+/// to leave.
 fn abandon(plan: &mut Plan, rng: &mut Rng) {
     let lost = match plan.members {
         3 => 1,
@@ -185,7 +189,7 @@ fn abandon(plan: &mut Plan, rng: &mut Rng) {
     plan.timers.replace_after = Duration::from_secs(8 + rng.below(5));
     let at = 5 * SECOND + rng.below(5 * SECOND);
     let until = at + 12 * SECOND;
-    // Until then the members are who they were.
+    // The membership is fixed until then.
     plan.faults.retain(|scheduled| {
         let is_birth = matches!(scheduled.fault, Fault::Churn(Change::Forget(..)));
         scheduled.at >= until || is_birth || !matches!(scheduled.fault, Fault::Churn(_))
@@ -200,8 +204,8 @@ fn abandon(plan: &mut Plan, rng: &mut Rng) {
     plan.faults.extend(changes);
 }
 
-/// One after the other hears nothing of the directory, while leaders change all the time: who is elected may know an
-/// order that its group has left behind.
+/// Withholds registry updates from one member after another while leaders change constantly. A new
+/// leader may then know only an order that its group has already passed.
 fn old_tables(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let machines = len_u64(plan.members + plan.spares);
     let end = crate::world::net::nanos(plan.chaos);
@@ -229,7 +233,7 @@ fn old_tables(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
 fn faults(plan: &Plan, theme: Theme, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = joins(plan, rng);
     let end = crate::world::net::nanos(plan.chaos);
-    // Quick ones follow each other before the cluster has come to rest.
+    // With a short gap, a change begins before the cluster has converged.
     let gap = *pick(rng, &[2 * SECOND, 5 * SECOND, 10 * SECOND]);
     let mut at = 3 * SECOND + rng.below(5 * SECOND);
     while at < end {
@@ -265,7 +269,7 @@ pub(super) fn changes(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// The machines beyond the founders come one by one, or all at once.
+/// The machines beyond the initial members join one by one, or all at once.
 fn joins(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let at_once = rng.chance(1, 3);
     let end = crate::world::net::nanos(plan.chaos);
@@ -279,8 +283,8 @@ fn joins(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     joins.collect()
 }
 
-/// The addresses that a machine joins through: those of all that may be members in some order, its own among them,
-/// and one behind which there is nobody.
+/// The addresses through which a machine joins: those of all possible members in random order,
+/// including its own, and a vacant one.
 fn through(plan: &Plan, rng: &mut Rng) -> Vec<usize> {
     let machines = plan.members + plan.spares;
     let mut all: Vec<usize> = (0..machines).collect();
@@ -333,8 +337,8 @@ fn change(plan: &Plan, theme: Theme, rng: &mut Rng) -> Change {
     }
 }
 
-/// Something else goes wrong meanwhile: any fault, or one of whoever gives the orders, or an absence that is long
-/// enough for a member to be given up.
+/// A concurrent fault: a random one, one of the registry's leader, or an absence long enough for a
+/// member to be declared lost.
 fn disturbance(plan: &Plan, theme: Theme, kinds: &[Kind], rng: &mut Rng) -> Fault {
     let directory = Who::Leader(GroupId::DIRECTORY);
     if matches!(theme, Theme::Headless) || kinds.is_empty() || rng.chance(1, 5) {
@@ -355,13 +359,13 @@ fn disturbance(plan: &Plan, theme: Theme, kinds: &[Kind], rng: &mut Rng) -> Faul
             _ => Fault::Isolate(who, long),
         };
     }
-    // Whoever may be a member is as good as a founder to these.
+    // These faults treat every possible member as an initial member.
     let all = Plan { members: plan.members + plan.spares, ..plan.clone() };
     draw(&all, *pick(rng, kinds), rng)
 }
 
 impl Change {
-    /// Whom it hits, if that is looked up.
+    /// The target, if it is resolved at run time.
     pub(crate) fn who(&mut self) -> Option<&mut Who> {
         match self {
             Self::Leave(who, _)
@@ -396,7 +400,7 @@ impl Change {
         }
     }
 
-    /// Who joins does so under the machine's name.
+    /// Makes a joining member use the machine's name.
     pub(crate) fn use_own_name(&mut self) {
         if let Self::Join(_, name, _) | Self::Renew(_, _, name, _) = self {
             *name = Name::Own;

@@ -1,4 +1,4 @@
-//! Faults and their moments, as dice draw them for a plan.
+//! Generates the faults of a plan and their schedule.
 
 use ring_core::ids::{GroupId, len_u64, len_usize};
 use ring_core::rng::Rng;
@@ -9,7 +9,7 @@ use crate::world::clock::Nanos;
 use crate::world::machine_of;
 use crate::world::net::Link;
 
-/// What happens to disks: mostly what only a member itself can notice.
+/// The kinds of disk loss, mostly those that only the member itself can detect.
 const LOSSES: [Loss; 7] = [
     Loss::Wiped,
     Loss::Rotten,
@@ -20,7 +20,7 @@ const LOSSES: [Loss; 7] = [
     Loss::RolledBack,
 ];
 
-/// Kinds of fault that a run may have; each run draws a handful, so that some runs are about one thing.
+/// The kinds of fault. Each run selects a few, so that some runs concentrate on one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Crash,
@@ -76,12 +76,12 @@ pub(super) const KINDS: [Kind; 22] = [
     Kind::Reshape,
 ];
 
-/// What a run is about.
+/// The theme of a run.
 #[derive(Clone, Copy)]
 pub(super) enum Theme {
-    /// Whatever was drawn.
+    /// No particular theme.
     Any,
-    /// Followers that lag behind short logs, and what interrupts the snapshots that they get.
+    /// Followers that lag behind short logs, and faults that interrupt their snapshots.
     Snapshots,
     /// Leaders that are deposed and do not know it.
     Deposed,
@@ -89,13 +89,13 @@ pub(super) enum Theme {
     Changes,
     /// Members that are back before the slow stores of others have answered them.
     Restarts,
-    /// Connections that break while a slow disk has not yet confirmed what came over them, and leaders that cut their logs
-    /// meanwhile: a snapshot ends inside of the log that it comes to.
+    /// Connections break before a slow disk has synced the entries that they carried, while leaders
+    /// compact their logs. A snapshot then ends inside the receiver's log.
     Resets,
-    /// Disks that forget what they had confirmed.
+    /// Disks that lose synced writes.
     Torn,
-    /// Holders and leaders that go away, stop or are cut off, with time between for what they held
-    /// to end.
+    /// Holders and leaders that die, stop or are cut off, with enough time between faults for their
+    /// leases to expire.
     Leases,
 }
 
@@ -140,7 +140,7 @@ impl Theme {
     }
 }
 
-/// `sought`: what the plan is to have above all.
+/// Generates the faults of a plan, including the targeted scenarios in `targeted_faults`.
 pub(super) fn faults(
     plan: &Plan,
     theme: Theme,
@@ -153,15 +153,15 @@ pub(super) fn faults(
     let kinds = theme.kinds(rng);
     let mut outages = Outages::new(plan);
     let mut faults = Vec::new();
-    // What a smaller group holds may be on a minority of its replicas.
-    // And while one is gone that nobody has heard of, nobody can hold anything.
+    // A reshaped group's data may be on a minority of its replicas. In lease plans, an undetected
+    // loss of a member would prevent all acquires.
     if !kinds.contains(&Kind::Reshape) && !matches!(theme, Theme::Leases) {
         lose_disks(plan, rng, &mut faults);
     }
     faults.retain(|fault| outages.admit(fault));
     faults.extend(targeted_faults.into_iter().filter(|fault| outages.admit(fault)));
     let end = crate::world::net::nanos(plan.chaos);
-    // Some clusters are founded in peace, others by members that die meanwhile.
+    // Some clusters bootstrap without faults, others while members die.
     let mut at = if rng.chance(1, 2) { 0 } else { 5 * SECOND };
     let mut more = if rng.chance(1, 6) { births(plan, rng) } else { Vec::new() };
     let mut gap = *pick(rng, &[SECOND / 2, SECOND, 3 * SECOND, 8 * SECOND]);
@@ -187,7 +187,7 @@ pub(super) fn faults(
     faults
 }
 
-/// Members die while the cluster is founded.
+/// Members die during bootstrap.
 fn births(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let deaths = (0..1 + rng.below(6)).map(|_| {
         let who = Who::Machine(len_usize(rng.below(len_u64(plan.members))));
@@ -210,13 +210,15 @@ fn stop_candidate(rng: &mut Rng) -> Fault {
     }
 }
 
-/// All faults end at once, and it is in the middle of elections: nothing that comes later helps those who are stuck.
+/// Ends all faults at once in the middle of elections, so that no later fault can unblock a stuck
+/// group.
 fn finale(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let end = crate::world::net::nanos(plan.chaos);
     let (least, most) = (plan.timers.election_min, plan.timers.election_max * 2);
     let mut faults = Vec::new();
     if rng.chance(1, 2) {
-        // Who is deposed gets its groups back later, one by one: heirs stand without having asked anybody.
+        // The deposed leader later regains its groups one by one, by transfers in which the
+        // successor stands without a pre-vote.
         let who = Who::Machine(len_usize(rng.below(len_u64(plan.members))));
         faults.push(Scheduled { at: end - 9 * SECOND, fault: Fault::Isolate(who, 2 * SECOND) });
         let before = rng.below(6 * SECOND);
@@ -346,7 +348,8 @@ fn bad_link(plan: &Plan, rng: &mut Rng) -> Link {
     }
 }
 
-/// Loses as many disks as the budget allows, in some of the runs: never half of any group's replicas.
+/// Loses as many disks as the budget allows, in some of the runs: never half of any group's
+/// replicas.
 fn lose_disks(plan: &Plan, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
     if rng.chance(1, 2) {
         return;
@@ -366,7 +369,8 @@ fn lose_disks(plan: &Plan, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
         let at = 10 * SECOND + rng.below(crate::world::net::nanos(plan.chaos) - 15 * SECOND);
         let loss = *pick(rng, &LOSSES);
         if loss == Loss::Rotten && rng.fork(len_u64(member)).chance(1, 2) {
-            // A start closes the file before. Cut off, the member writes nothing new that would contradict its loss.
+            // A restart closes the previous file. While cut off, the member writes nothing new that
+            // would contradict its loss.
             let who = Who::Machine(member);
             let alone = Fault::Isolate(who, 2 * SECOND);
             faults.push(Scheduled { at: at - 1_600 * MS, fault: alone });

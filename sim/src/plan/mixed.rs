@@ -77,7 +77,7 @@ fn limits(rng: &mut Rng) -> Limits {
 fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| rng.chance(1, 3)).collect();
     kinds.push(Kind::Jump);
-    // With churn the directory decides who votes.
+    // With churn, the registry chooses the voters.
     kinds.retain(|kind| *kind != Kind::Reshape || !plan.churns());
     let mut outages = Outages::new(plan);
     let mut faults = Vec::new();

@@ -1,8 +1,9 @@
-//! What a seed turns into: machines, limits, clocks, network, workload, and every fault with its moment.
+//! The plan that a seed generates: machines, limits, clocks, network, workload, and the schedule of
+//! faults.
 //!
-//! A plan stays inside the fault budget of the design and goes up to it: any number of crashes, power cuts, pauses
-//! and partitions, also of all members at once, but for a part of the time only; disks are lost only for a minority
-//! of each group's replicas.
+//! A plan may reach, but never exceeds, the design's fault budget. It allows any number of crashes,
+//! power cuts, pauses and network splits, even of all members at once, but only for part of the
+//! time. Disks are lost only for a minority of each group's replicas.
 
 use std::time::Duration;
 
@@ -43,12 +44,13 @@ pub use transaction::{Party, Phase};
 pub struct Plan {
     /// The seed.
     pub seed: u64,
-    /// Members that found the cluster.
+    /// The number of initial members.
     pub members: usize,
     /// Further machines that may become members.
     #[serde(default)]
     pub spares: usize,
-    /// How the founders find each other. None: each is given the list of them.
+    /// How the initial members discover each other. With `None`, each is configured with the full
+    /// list.
     #[serde(default)]
     pub birth: Option<Birth>,
     /// Further machines, each with a client node.
@@ -69,26 +71,27 @@ pub struct Plan {
     pub limits: Limits,
     /// How quick machines are.
     pub pace: Pace,
-    /// A message takes between these.
+    /// The range of message latencies.
     pub latency: (Duration, Duration),
     /// Links lose, repeat and reorder frames inside connections.
     pub wild: bool,
-    /// Drift of each machine's clock, in millionths, and how far its wall clock is off, in milliseconds.
+    /// Drift of each machine's clock, in millionths, and how far its wall clock is off, in
+    /// milliseconds.
     pub clocks: Vec<(i64, i64)>,
-    /// What the clients do.
+    /// The client workload.
     pub workload: Workload,
     /// How long the faults last.
     pub chaos: Duration,
-    /// What happens, in order of time.
+    /// The faults, in time order.
     pub faults: Vec<Scheduled>,
 }
 
-/// What the clients do.
+/// The client workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
     /// Logical clients.
     pub clients: usize,
-    /// Operations of all of them a second, about.
+    /// The approximate total rate, in operations per second.
     pub rate: u64,
     /// Partitions.
     pub partitions: u64,
@@ -100,15 +103,16 @@ pub struct Workload {
     pub timeout: Duration,
     /// Weights of get, put, delete, cas, cas by revision, batch, scan.
     pub mix: [u64; 7],
-    /// Of 100 reads so many may be stale.
+    /// The percentage of reads that may be stale.
     pub local: u64,
-    /// So many of the clients only read, and nothing stale: a write that nobody answers would stop them.
+    /// The number of clients that make only linearizable reads, so that no unanswered write can
+    /// block them.
     #[serde(default)]
     pub readers: usize,
     /// Logical clients that watch.
     #[serde(default)]
     pub watchers: usize,
-    /// Logical clients that only look at what replicas have, closely one after the other.
+    /// Logical clients that make only local reads, in rapid bursts.
     #[serde(default)]
     pub peekers: usize,
     /// Logical clients that hold semaphores, locks and leaderships.
@@ -117,7 +121,7 @@ pub struct Workload {
     /// Named holders that repeat their calls, use old tokens and take long leases.
     #[serde(default)]
     pub repeaters: usize,
-    /// Logical clients that set keys which end.
+    /// Logical clients that put expiring keys.
     #[serde(default)]
     pub keepers: usize,
     /// Logical clients that run transactions.
@@ -142,67 +146,67 @@ pub struct Workload {
 pub struct Scheduled {
     /// True time.
     pub at: Nanos,
-    /// What happens.
+    /// The fault.
     pub fault: Fault,
 }
 
-/// Whom a fault hits.
+/// The target of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Who {
     /// This machine.
     Machine(usize),
-    /// Whoever leads the group then.
+    /// The leader of the group at that time.
     Leader(GroupId),
-    /// Whoever sends a snapshot; waited for.
+    /// A member that sends a snapshot. The fault waits for one.
     Sender,
-    /// Whoever receives a snapshot; waited for.
+    /// A member that receives a snapshot. The fault waits for one.
     Receiver,
-    /// Whoever stands for election; waited for.
+    /// A member that stands for election. The fault waits for one.
     Candidate,
-    /// Whoever has proposed a cluster and not decided over it; waited for.
+    /// A member that has proposed a cluster and not yet decided. The fault waits for one.
     Proposer,
-    /// Whoever holds a cluster that another decides over; waited for.
+    /// A member that holds another member's undecided proposal. The fault waits for one.
     Founder,
-    /// A party to a transaction in this phase; waited for.
+    /// A party to a transaction in this phase. The fault waits for one.
     Party(Party, Phase),
 }
 
-/// Something that goes wrong, and for how long.
+/// A fault and its duration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
     /// A process dies; the system lives.
     Crash(Who, Nanos),
     /// A machine loses its power.
     PowerCut(Who, Nanos),
-    /// A machine loses its power, and again the second time after it was given back: while it recovers, if that
-    /// is short.
+    /// A machine loses power for the first duration, and again the second duration after power
+    /// returns. If that is short, the second cut interrupts recovery.
     Relapse(Who, Nanos, Nanos),
-    /// A machine loses its power, and what its disk was told in the time before that, synced or not; it is back after
-    /// the second time.
+    /// A machine loses power, and its disk loses all writes of the preceding first duration, synced
+    /// or not. It restarts after the second duration.
     Forget(Who, Nanos, Nanos),
     /// All members lose their power.
     Blackout(Nanos),
     /// A process stops and goes on later.
     Pause(Who, Nanos),
-    /// These machines and the others cannot talk.
+    /// These machines are cut off from the others.
     Split(Vec<usize>, Nanos),
-    /// What the first sends does not reach the second.
+    /// Messages from the first machine do not reach the second.
     OneWay(usize, usize, Nanos),
-    /// A machine cannot talk to anyone.
+    /// A machine is cut off from all others.
     Isolate(Who, Nanos),
-    /// A machine and these cannot talk to the others.
+    /// The target and these machines are cut off from the others.
     Island(Who, Vec<usize>, Nanos),
-    /// All links do this.
+    /// All links have these faults.
     Storm(Link, Nanos),
-    /// Links to and from a machine do this.
+    /// Links to and from a machine have these faults.
     BadLink(usize, Link, Nanos),
     /// Connections between two machines break.
     Reset(usize, usize),
-    /// Disk and store of a machine take so many times longer.
+    /// The disk and the store of a machine slow down by this factor.
     Slow(Who, u64, Nanos),
-    /// The next sync of the log fails.
+    /// The next sync of the WAL fails.
     SyncFails(Who),
-    /// The next write of the log fails.
+    /// The next write of the WAL fails.
     WriteFails(Who),
     /// There is no room on the disk.
     Full(Who, Nanos),
@@ -212,15 +216,16 @@ pub enum Fault {
     StoreSyncFails(Who),
     /// A process dies, and its disk cannot be read for a while.
     Unreadable(Who, Nanos),
-    /// A wall clock jumps by so many milliseconds.
+    /// A wall clock jumps by this number of milliseconds.
     Jump(usize, i64),
-    /// A group gets these members as voters and learners, if it has replicas on them, and later all again.
+    /// A group gets these members as voters and learners, if it has replicas on them, and later all
+    /// again.
     Reshape(GroupId, Vec<usize>, Vec<usize>, Nanos),
-    /// A member's disk is lost; it may be started on what is left, and must notice.
+    /// A member's disk is lost. The member may be started on the remains, and must detect the loss.
     Lose(usize, Loss),
-    /// Who is a member changes.
+    /// A membership change.
     Churn(Change),
-    /// A rare situation is waited for, and lasts about so long.
+    /// A targeted scenario, which waits for its precondition and lasts about this long.
     Seek(Scenario, Nanos),
 }
 
@@ -229,7 +234,7 @@ pub enum Fault {
 pub enum Loss {
     /// It is empty.
     Wiped,
-    /// A bit of what was synced before the last batch has flipped.
+    /// A bit has flipped in data that was synced before the last batch.
     Rotten,
     /// A batch was written over another one.
     Misdirected,
@@ -258,19 +263,19 @@ impl Plan {
         churn::plan(seed)
     }
 
-    /// A plan in which the members stay who they are.
+    /// A plan with a fixed set of members.
     #[must_use]
     pub fn steady(seed: u64) -> Self {
         steady::plan(seed)
     }
 
-    /// A plan in which disks forget what they had confirmed.
+    /// A plan in which disks lose synced writes.
     #[must_use]
     pub fn torn(seed: u64) -> Self {
         steady::plan_about(faults::Theme::Torn, seed)
     }
 
-    /// A plan about semaphores, locks, elections and keys that end.
+    /// A plan about semaphores, locks, elections and expiring keys.
     #[must_use]
     pub fn leases(seed: u64) -> Self {
         let mut plan = steady::plan_about(faults::Theme::Leases, seed);
@@ -302,8 +307,8 @@ impl Plan {
         self
     }
 
-    /// A plan from its text. Limits and timers that it does not name are the usual ones: a plan outlives those that
-    /// there were when it was written.
+    /// Parses a plan. Missing limits and timers get their defaults, so that a saved plan stays
+    /// valid when fields are added.
     ///
     /// # Errors
     /// The text is not that of a plan.
@@ -320,7 +325,7 @@ impl Plan {
         serde_json::to_string_pretty(self).expect("a plan has only plain data")
     }
 
-    /// True when nobody loses more disks than the design bears.
+    /// True when no group loses more disks than the design tolerates.
     #[must_use]
     pub fn is_within_budget(&self) -> bool {
         let lost = self.faults.iter().filter_map(|scheduled| match scheduled.fault {
@@ -355,7 +360,7 @@ impl Plan {
         (lost.is_empty() || !reshapes) && within_budget(self, &lost)
     }
 
-    /// True when members may come and go: where everything is in the end is then for the directory to say.
+    /// True when members may join and leave. The registry then determines the final placement.
     #[must_use]
     pub fn churns(&self) -> bool {
         self.spares > 0 || self.faults.iter().any(|f| matches!(f.fault, Fault::Churn(_)))
@@ -375,7 +380,7 @@ impl Plan {
 }
 
 impl Workload {
-    /// What one of the clients does.
+    /// The workload of one client.
     #[must_use]
     pub fn of(&self, client: usize) -> Self {
         if client >= self.readers {
@@ -385,7 +390,7 @@ impl Workload {
     }
 }
 
-/// Names and addresses of so many members.
+/// The names and addresses of `members` members.
 #[must_use]
 pub fn founders(members: usize) -> Vec<(String, String)> {
     (0..members)
@@ -393,7 +398,7 @@ pub fn founders(members: usize) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Adds what a part of a plan does not name.
+/// Fills in the missing fields of one part of a plan.
 fn complete(plan: &mut Json, part: &str, usual: &impl Serialize) -> Result<(), serde_json::Error> {
     let Some(Json::Object(part)) = plan.get_mut(part) else { return Ok(()) };
     if let Json::Object(usual) = serde_json::to_value(usual)? {
@@ -420,7 +425,7 @@ fn within_budget(plan: &Plan, lost: &[usize]) -> bool {
     })
 }
 
-/// What the members of a plan will agree on, but for what they draw.
+/// The genesis that the members of a plan will agree on, except for its random values.
 pub(crate) fn genesis(plan: &Plan) -> Genesis {
     let founders = plan.founders().into_iter().enumerate();
     Genesis {
@@ -445,7 +450,7 @@ pub(crate) enum Origin {
     Backup,
     /// Disks on which all shards are complete.
     Disks,
-    /// Disks that may lack writes, and hold transactions in part.
+    /// Disks that may lack writes and hold incomplete transactions.
     TooFewDisks,
 }
 
@@ -457,13 +462,13 @@ pub(crate) fn partition_of(number: u64, shards: u32) -> String {
     found.expect("each shard has names")
 }
 
-/// In one of so many rounds it is busy elsewhere...
+/// A watcher pauses in one of this number of rounds.
 pub(crate) const IS_BUSY: u64 = 30;
 
 /// ... for at most this long.
 pub(crate) const BUSY: Duration = Duration::from_secs(3);
 
-/// What that is for each round, in nanoseconds.
+/// The mean pause per round, in nanoseconds.
 const PAUSES: u64 = BUSY.as_secs() * 1_000_000_000 / 2 / IS_BUSY;
 
 #[cfg(test)]
@@ -485,7 +490,7 @@ mod tests {
         }
     }
 
-    /// What was written before there was a limit has the usual one.
+    /// A plan saved before a limit existed gets that limit's default.
     #[test]
     fn a_plan_outlives_its_fields() {
         let plan = Plan { limits: Limits::default(), ..Plan::steady(1) };
@@ -513,7 +518,7 @@ mod tests {
         assert!(most >= 2, "five replicas bear two lost disks");
     }
 
-    /// Whatever is drawn, groups have a majority for most of the time; and plans go up to that bound.
+    /// In every plan, groups have a majority for most of the time, and some plans reach that bound.
     #[test]
     fn plans_leave_groups_a_majority_for_most_of_the_time() {
         let mut near = 0;

@@ -1,9 +1,10 @@
-//! How long a plan keeps groups from working.
+//! Bounds the time for which a plan makes groups unavailable.
 //!
-//! A group works while one of its voters runs and is connected, both ways, to a majority of them. Any number of
-//! members may be down or cut off at once; but a run in which hardly anything can happen says little, so only a part
-//! of its time may pass without such majorities. Whom a fault hits is mostly not known before the run (the leader of
-//! a group, who sends a snapshot): it is taken for the worst, another voter each time.
+//! A group is available while one of its voters runs and is connected, both ways, to a majority.
+//! Any number of members may be down or cut off at once, but a run without progress tests little,
+//! so only a part of its time may pass without such majorities. The target of a fault (a group's
+//! leader, the sender of a snapshot) is usually unknown before the run. The worst case is assumed:
+//! a different voter each time.
 
 use ring_core::ids::{GroupId, len_u64, len_usize};
 
@@ -11,15 +12,15 @@ use super::{Fault, Plan, Scenario, Scheduled, Who, genesis};
 use crate::world::clock::Nanos;
 use crate::world::machine_of;
 
-/// Of the faults' time, over all groups, at most this part (in hundredths) may pass without a connected majority.
+/// The maximum percentage of the fault phase, over all groups, without a connected majority.
 pub(super) const STALLED_MAX: u64 = 35;
 
-/// When a fault ends its group still has to elect somebody.
+/// The time allowed for an election after a fault ends.
 const ELECTION: Nanos = 1_000_000_000;
-/// Who halts because of its disk is started again after about this.
+/// The approximate restart delay of a member that halted on a disk failure.
 const PATROL: Nanos = 1_500_000_000;
 
-/// What a plan's faults take away, and when.
+/// The outages that a plan's faults cause.
 pub(super) struct Outages {
     members: usize,
     /// The voters of each group.
@@ -40,7 +41,7 @@ enum Takes {
     /// A member; none: it is not known which.
     One(Option<usize>),
     All,
-    /// These and the others cannot talk.
+    /// These members are cut off from the others.
     Split(Vec<usize>),
     OneWay(usize, usize),
     /// A group may have no other voters than these.
@@ -48,7 +49,7 @@ enum Takes {
 }
 
 impl Outages {
-    /// Of a plan without faults.
+    /// Starts with no outages.
     pub(super) fn new(plan: &Plan) -> Self {
         let genesis = genesis(plan);
         let layout = genesis.layout();
@@ -65,7 +66,7 @@ impl Outages {
         }
     }
 
-    /// Adds a fault, unless groups would be without a majority for too long; false then.
+    /// Adds a fault. Returns false instead if groups would lack a majority for too long.
     pub(super) fn admit(&mut self, scheduled: &Scheduled) -> bool {
         let more = self.outages_of(scheduled);
         let (Some(from), Some(until)) =
@@ -100,7 +101,7 @@ impl Outages {
             | Fault::Isolate(who, long)
             | Fault::Unreadable(who, long) => vec![one(*who, *long)],
             Fault::Relapse(who, long, again) => vec![one(*who, 2 * long + again)],
-            // It is hit when what it forgets has begun.
+            // The outage begins with the first write that is lost.
             Fault::Forget(who, forgets, down) => vec![one(*who, forgets + down)],
             Fault::Full(who, long) => vec![one(*who, long + PATROL)],
             Fault::SyncFails(who)
@@ -157,8 +158,8 @@ impl Outages {
         stalled
     }
 
-    /// Whether a group has, whomever the faults hit, a voter that is connected to a majority; in each of the shapes
-    /// that it may have.
+    /// Whether a group has a voter that is connected to a majority, for any choice of fault targets
+    /// and in each of its possible memberships.
     fn works(&self, group: usize, now: &[&Outage]) -> bool {
         let shapes = now.iter().filter_map(|o| match &o.takes {
             Takes::Shape(id, voters) if len_usize(id.0.into()) == group + 1 => Some(voters),
@@ -189,7 +190,7 @@ impl Takes {
         }
     }
 
-    /// Whether two members cannot talk, in one direction at least.
+    /// Whether two members are cut off from each other in at least one direction.
     fn parts(&self, a: usize, b: usize) -> bool {
         match self {
             Self::Split(side) => side.contains(&a) != side.contains(&b),
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_three_may_be_missing_for_ever() {
+    fn one_of_three_may_be_missing_forever() {
         let (outages, admitted) =
             outages(&[(0, Fault::Isolate(Who::Leader(GroupId(1)), 99 * SECOND))]);
         assert_eq!((outages.share(), admitted), (0, 1));

@@ -17,7 +17,7 @@ impl Plan {
             let machine = len_usize(rng.below(machines));
             let change = Change::Replicate(machine, *pick(&mut rng, &[3, 3, 4, 5, 5]));
             plan.faults.push(Scheduled { at, fault: Fault::Churn(change) });
-            // Calls meet each other, moves that are under way, or a cluster at rest.
+            // A call may meet another call, moves in progress, or an idle cluster.
             let gap = *pick(&mut rng, &[10 * MS, SECOND, 15 * SECOND]);
             at += rng.below(gap);
         }

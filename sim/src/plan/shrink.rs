@@ -1,8 +1,10 @@
-//! Makes a failing plan smaller: fewer faults, machines, clients and operations, a shorter run, usual knobs.
+//! Shrinks a failing plan: fewer faults, machines, clients and operations, a shorter run, and
+//! default settings.
 //!
-//! Faults are taken away by halves, then quarters, down to single ones (Zeller and Hildebrandt's `ddmin`); numbers
-//! are halved; knobs are set to what people use. Whatever leaves the failure as it was is kept, and all of it is tried
-//! again until nothing helps any more. Each attempt is a whole run, and runs are deterministic, so the result is.
+//! Faults are removed by halves, then quarters, down to single ones (Zeller and Hildebrandt's
+//! `ddmin`). Numbers are halved, and settings are reset to their defaults. Each change that
+//! preserves the failure is kept, and the passes repeat until none helps. Each attempt is a whole
+//! deterministic run, so the result is deterministic.
 
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ use crate::plan::{Birth, Change, Fault, Plan, Scheduled, Who};
 use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
-/// What came of shrinking.
+/// The result of shrinking.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shrunk {
     /// The smallest plan found.
@@ -25,7 +27,7 @@ pub struct Shrunk {
     pub tries: usize,
 }
 
-/// A plan on its way to a smaller one.
+/// The state of the search for a smaller plan.
 struct Search<F> {
     plan: Plan,
     fails: F,
@@ -36,7 +38,8 @@ struct Search<F> {
 /// A gap between two faults is not made shorter than half of this.
 const GAP_MIN: Nanos = 1_000_000_000;
 
-/// The smallest plan that `fails` still says yes to, found from a plan that it says yes to, in at most so many tries.
+/// Shrinks `plan`, for which `fails` returns true, to the smallest such plan found in at most
+/// `tries_max` tries.
 pub fn shrink(plan: &Plan, tries_max: usize, fails: impl FnMut(&Plan) -> bool) -> Shrunk {
     let mut search = Search { plan: plan.clone(), fails, tries: 0, tries_max };
     loop {
@@ -184,7 +187,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
         self.attempt(|plan| plan.pace.window_bytes = plan.pace.window_bytes.max(1 << 20));
     }
 
-    /// Sets whatever differs from the usual to that: all at once, or one by one.
+    /// Resets fields to their defaults, all at once or one by one.
     fn usual<T: Serialize + DeserializeOwned + Clone>(
         &mut self,
         usual: &T,
@@ -214,7 +217,7 @@ impl<F: FnMut(&Plan) -> bool> Search<F> {
                     change.use_own_name();
                 }
             });
-            // Whom a machine joins through, one by one.
+            // Remove the join addresses one by one.
             let mut place = 0;
             while place < self.plan.faults[n].fault.through().map_or(0, |through| through.len()) {
                 let is_kept = self.attempt(|plan| {
@@ -302,7 +305,7 @@ impl Fault {
         if let Self::Churn(change) = self { change.through() } else { None }
     }
 
-    /// Whom it hits, if that is looked up.
+    /// The target, if it is resolved at run time.
     fn who(&mut self) -> Option<&mut Who> {
         match self {
             Self::Crash(who, _)
@@ -430,7 +433,8 @@ mod tests {
         assert_eq!(shrink(&plan, 2_000, cut_and_split), shrunk, "it is deterministic");
     }
 
-    /// Of members that come and go those stay who matter; machines, names and addresses that do not matter go.
+    /// Only the membership changes that matter stay. Irrelevant machines, names and addresses are
+    /// removed.
     #[test]
     fn plans_in_which_members_come_and_go_get_smaller() {
         let renewed = |f: &Scheduled| {
@@ -453,7 +457,8 @@ mod tests {
         assert_eq!(renewed, Some((Name::Own, vec![0])), "{small}");
     }
 
-    /// A knob and a fault that only fail together both stay, and a number stops where it still fails.
+    /// A knob and a fault that only fail together both stay, and a number stops where it still
+    /// fails.
     #[test]
     fn what_matters_stays() {
         let fails = |plan: &Plan| {
@@ -469,7 +474,8 @@ mod tests {
         assert_eq!(small.limits, usual);
     }
 
-    /// The whole way: real runs, a real failure of its own class, and the text of the result fails alike.
+    /// End to end: a real failure keeps its class when shrunk, and the saved result fails in the
+    /// same way.
     #[test]
     fn a_real_failure_stays_what_it_was() {
         let mut plan = Plan::steady(5);

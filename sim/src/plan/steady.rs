@@ -1,4 +1,4 @@
-//! Plans in which the members stay who they are: machines, limits, clocks, network and workload.
+//! Generates plans with a fixed set of members: machines, limits, clocks, network and workload.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use super::faults::{Theme, faults};
 use super::{MS, Plan, Workload, pick, targeted};
 use crate::world::Pace;
 
-/// Seconds of faults: mostly a minute; in some runs long enough for sessions to be forgotten meanwhile.
+/// Durations of the fault phase in seconds: usually a minute, sometimes long enough for sessions to
+/// expire.
 const CHAOS: [u64; 12] = [20, 20, 60, 60, 60, 60, 60, 60, 60, 60, 60, 180];
 
-/// So long a run is about calls that outlast what groups remember.
+/// A run of this length tests calls that outlast the session timeout.
 const OUTLASTING: Duration = Duration::from_secs(180);
 
 /// The plan of a seed.
@@ -44,11 +45,12 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
         *pick(&mut rng, &[(50, 300), (100, 1_000), (500, 5_000), (1_000, 10_000), (5_000, 30_000)]);
     let mut pace = pace(&mut root.fork(3));
     if matches!(theme, Theme::Restarts) {
-        // Who returns is let in long before its questions of the life before are answered.
+        // A restarted member is admitted long before the queries of its previous process are
+        // answered.
         (pace.sync, pace.store) = (100_000, 2 * MS);
     }
-    // What a leader may have on its way to one peer, over all shards, must fit its queue, as the defaults do: a
-    // queue that overflows costs the connection.
+    // A leader's in-flight data to one peer, over all shards, must fit its queue, as it does with
+    // the defaults. An overflowing queue closes the connection.
     let flight = 3 * limits.append_bytes + limits.chunk_bytes;
     let least = flight * len_usize(u64::from(shards)) + (256 << 10);
     pace.queue_bytes = pace.queue_bytes.max(least);
@@ -75,8 +77,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     plan.workload.rate = plan.workload.rate.min(keeps_up(&plan));
     let Limits { calls, reads, .. } = plan.limits;
     if calls.min(reads) < WATCHED_CALLS || tells(&plan) < 4 * plan.workload.rate {
-        // A watch is a call that waits: a few would take the place of all others. And who is told less in a second than
-        // happens in one is never told all.
+        // A watch is a waiting call, so a few would crowd out all others. Also, a watcher that
+        // receives changes more slowly than they happen never catches up.
         plan.workload.watchers = 0;
     }
     if calls.min(reads) < WATCHED_CALLS {
@@ -110,8 +112,8 @@ pub(super) fn plan_about(theme: Theme, seed: u64) -> Plan {
     plan
 }
 
-/// So many operations a second leave a replica that joins room to catch up, in a group that takes them one by one: what
-/// a follower is sent in a round trip bounds what it can take in.
+/// The rate, in operations per second, at which a joining replica can still catch up if each
+/// operation is one entry. The entries sent per round trip bound a follower's throughput.
 fn keeps_up(plan: &Plan) -> u64 {
     let Limits { append_entries, append_bytes, appends_in_flight, .. } = plan.limits;
     let entries = append_entries.min((append_bytes / ENTRY_BYTES).max(1));
@@ -121,7 +123,8 @@ fn keeps_up(plan: &Plan) -> u64 {
     (in_flight.saturating_mul(second) / round_trip / 4).max(5)
 }
 
-/// So many changes a second a watch is told of that fetches page after page, and pauses now and then.
+/// The changes per second that a watcher receives when it fetches page after page with occasional
+/// pauses.
 fn tells(plan: &Plan) -> u64 {
     let Limits { scan_keys, scan_bytes, .. } = plan.limits;
     let page =
@@ -130,13 +133,13 @@ fn tells(plan: &Plan) -> u64 {
     len_u64(page).saturating_mul(1_000_000_000) / (round_trip + super::PAUSES)
 }
 
-/// A caller that may have fewer calls under way, or a member that holds fewer of them, has nobody watch.
+/// The minimum limit on concurrent calls, of callers and members, for a plan to have watchers.
 const WATCHED_CALLS: usize = 16;
-/// Who holds and waits for something has calls of its own under way.
+/// The same minimum for holders, whose leases and waits need calls of their own.
 const HELD_CALLS: usize = 64;
 /// Leases are renewed all the time.
 const HELD_RATE: u64 = 100;
-/// What an entry of a small command takes.
+/// The size of an entry with a small command.
 const ENTRY_BYTES: usize = 64;
 
 fn timers(rng: &mut Rng) -> Timers {
@@ -156,7 +159,8 @@ fn timers(rng: &mut Rng) -> Timers {
     timers
 }
 
-/// Limits that are reached within a minute, each on its own or all at once; in some runs those that people use.
+/// Generates limits that are reached within a minute, singly or all at once. Some runs use the
+/// defaults.
 fn limits(theme: Theme, rng: &mut Rng) -> Limits {
     let mut limits = Limits::default();
     if matches!(theme, Theme::Leases) && rng.chance(2, 3) {
@@ -167,7 +171,7 @@ fn limits(theme: Theme, rng: &mut Rng) -> Limits {
         return limits;
     }
     if matches!(theme, Theme::Resets) {
-        // Much is on its way, and little is kept of what was sent.
+        // Much data is in flight, and little of the sent log is retained.
         limits.log_bytes = *pick(rng, &[12 << 10, 16 << 10]);
         limits.segment_bytes = 3 << 10;
         limits.log_tail_bytes = *pick(rng, &[0, 1 << 10]);
@@ -215,7 +219,7 @@ fn limits(theme: Theme, rng: &mut Rng) -> Limits {
     limits
 }
 
-/// How many changes those who watch may be behind.
+/// Generates the limits on how far a watcher may lag.
 fn remember(limits: &mut Limits, rng: &mut Rng) {
     if rng.chance(1, 2) {
         limits.history_bytes = *pick(rng, &[300, 2 << 10, 16 << 10]);
@@ -242,10 +246,10 @@ fn pace_transfers(limits: &mut Limits, rng: &mut Rng) {
     }
 }
 
-/// What makes the log's files turn over, be cut, and leave followers behind.
+/// Generates limits that make the WAL rotate and compact, and leave followers behind.
 fn log_limits(rng: &mut Rng, all: bool, limits: &mut Limits) {
     if all || rng.chance(1, 2) {
-        // Larger than a checkpoint with its directory: a segment of less holds nothing else.
+        // A segment must be larger than a checkpoint with the registry, or it holds nothing else.
         limits.segment_bytes = *pick(rng, &[3 << 10, 4 << 10, 16 << 10, 64 << 10]);
     }
     if all || rng.chance(1, 2) {
@@ -265,7 +269,7 @@ fn pace(rng: &mut Rng) -> Pace {
         queue_bytes: *pick(rng, &[256 << 10, 4 << 20, 64 << 20]),
         window_bytes: *pick(rng, &[4 << 10, 64 << 10, 1 << 20]),
         promise_sample: 300,
-        // Of dice of their own: plans stay what they were but for this.
+        // Separate RNG streams keep the other parts of a plan unchanged.
         requests: *pick(&mut rng.fork(41), &[0, 30 * MS, 300 * MS]),
         compactions: *pick(&mut rng.fork(156), &[0, 0, 300 * MS, 3000 * MS]),
     }
@@ -304,7 +308,7 @@ fn workload(rng: &mut Rng) -> Workload {
         mix: *pick(rng, &mixes),
         local: *pick(rng, &[0, 10, 30]),
         readers: *pick(rng, &[0, 0, 2, 4]),
-        // Of dice of their own, as all that came later: plans stay what they were but for this.
+        // Separate RNG streams keep the other parts of a plan unchanged.
         watchers: *pick(&mut rng.fork(51), &[0, 2, 3, 5]),
         peekers: *pick(&mut rng.fork(55), &[0, 1, 2]),
         holders: *pick(&mut rng.fork(61), &[0, 0, 0, 4, 8]),

@@ -1,4 +1,5 @@
-//! Situations that hardly come about by themselves: each is waited for, and brought about when its moment has come.
+//! Targeted scenarios: situations that rarely arise by chance. Each is triggered when its
+//! precondition holds.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,17 +11,18 @@ use serde::{Deserialize, Serialize};
 use super::{Change, Fault, MS, Name, Plan, SECOND, Scheduled, Who};
 use crate::world::net::nanos;
 
-/// What is waited for, and done then.
+/// A targeted scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scenario {
-    /// The director has a write under way. Nobody can talk to anybody; then for a while the others only to it, so that it
-    /// is elected again.
+    /// The registry controller has a write in progress. All members are cut off from each other.
+    /// For a while the others can then reach only the controller, so that it is elected again.
     Unseat,
-    /// A group is about to change its voters. Its leader is cut off and stopped, so that it does not notice, and goes on together
-    /// with a former voter as soon as that has dropped its replica.
+    /// A group is about to change its voters. Its leader is cut off and stopped, so that it does
+    /// not notice. It resumes, connected to a former voter, as soon as that voter has dropped its
+    /// replica.
     Strand,
-    /// One replica of a group is cut off until it needs a snapshot, and is slow to install it; another one is slow to store and
-    /// still has the whole log when it becomes the next leader.
+    /// One replica of a group is cut off until it needs a snapshot, and is slow to install it;
+    /// another one is slow to store and still has the whole log when it becomes the next leader.
     Overtake,
 }
 
@@ -34,11 +36,11 @@ impl fmt::Display for Scenario {
     }
 }
 
-/// Adds those that take members that come and go.
+/// Adds the scenarios that need membership changes.
 pub(super) fn among_changes(plan: &mut Plan, rng: &mut Rng) {
     let faults = match rng.below(8) {
         0 | 1 => {
-            // Longer than an election time-out, or nobody is deposed.
+            // The split must outlast an election timeout to depose the leader.
             let (least, most) = (nanos(plan.timers.election_max), SECOND);
             seek(plan, Scenario::Unseat, (least, most), 2 * SECOND, rng)
         }
@@ -48,8 +50,8 @@ pub(super) fn among_changes(plan: &mut Plan, rng: &mut Rng) {
     plan.faults.extend(faults);
 }
 
-/// Leaders that are left with a former voter, while somebody joins and leaves again and again: replicas move from who
-/// stays to who comes.
+/// Strands leaders with a former voter, while one member repeatedly joins and leaves so that
+/// replicas move to it.
 fn stranded(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut faults = seek(plan, Scenario::Strand, (SECOND, 4 * SECOND), 3 * SECOND, rng);
     let guest = plan.members;
@@ -67,7 +69,7 @@ fn stranded(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Again and again the same, for so long and up to so much more.
+/// Repeats a scenario, each time for `least` plus up to `more` nanoseconds.
 fn seek(
     plan: &Plan,
     scenario: Scenario,
@@ -91,7 +93,8 @@ pub(super) fn overtaken_snapshots(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> 
     seek(plan, Scenario::Overtake, (2 * SECOND, 3 * SECOND), 10 * SECOND, rng)
 }
 
-/// One member is dead to all and comes back, and another dies, while others are stopped and hear of both at once.
+/// One member that all consider dead returns and another dies, while other members are stopped and
+/// learn of both at once.
 pub(super) fn swaps(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let end = nanos(plan.chaos);
     let mut faults = Vec::new();
@@ -111,7 +114,8 @@ pub(super) fn swaps(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Calls that outlast what groups remember: their callers wait for long, and are cut off meanwhile.
+/// Makes calls outlast the session timeout: their callers have long timeouts and are cut off
+/// meanwhile.
 pub(super) fn outlast(plan: &mut Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let end = nanos(plan.chaos);
     plan.workload.timeout = Duration::from_secs(100);

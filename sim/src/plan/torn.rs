@@ -1,8 +1,9 @@
-//! Plans about disks that forget their last moments, although these were synced: a disk that lied, a copy of a running
-//! member's directory that was put back.
+//! Plans in which disks lose their most recent synced writes, as with a disk that ignores fsync or
+//! a restored copy of a running member's data directory.
 //!
-//! The design bears one such disk at a time, while the other members are up or were away since before what is lost.
-//! So an episode begins when the one before is long over, and nothing else keeps members apart meanwhile.
+//! The design tolerates one such disk at a time, while the other members are up or have been down
+//! since before the lost writes. An episode therefore begins long after the previous one, and no
+//! other fault separates members meanwhile.
 
 use ring_core::ids::{len_u64, len_usize};
 use ring_core::rng::Rng;
@@ -11,7 +12,7 @@ use super::faults::a_group;
 use super::{Fault, MS, Plan, SECOND, Scheduled, Who, pick};
 use crate::world::clock::Nanos;
 
-/// An episode ends when everybody has caught up; so much time is left for it.
+/// The time allowed for an episode, including the catch-up of all members.
 const EPISODE: Nanos = 16 * SECOND;
 
 pub(super) fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
@@ -40,7 +41,7 @@ fn episode(plan: &Plan, at: Nanos, rng: &mut Rng, faults: &mut Vec<Scheduled>) {
             add(at, Fault::Crash(Who::Machine(third), 9 * SECOND));
             add(at + 3 * SECOND, Fault::Forget(Who::Machine(victim), forgets, down));
         }
-        // A leader whose own disk is slow commits with the words of others.
+        // A leader with a slow disk commits with the acknowledgements of others.
         1 => {
             let slow = Fault::Slow(Who::Leader(a_group(plan, rng)), 20 + rng.below(200), SECOND);
             add(at + 2 * SECOND, slow);

@@ -13,7 +13,7 @@ use super::{Fault, MS, Plan, SECOND, Scheduled, Who, Workload, churn, genesis, p
 use crate::world::machine_of;
 use crate::world::net::nanos;
 
-/// A node that has a hand in a transaction over several shards.
+/// A node involved in a transaction over several shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Party {
     /// The node that coordinates it.
@@ -27,13 +27,13 @@ pub enum Party {
 /// How far such a transaction has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// Some or all parts are prepared.
+    /// Some or all participants are prepared.
     Prepared,
-    /// It has committed, and some or all parts are in doubt.
+    /// The transaction has committed, and some or all participants are in doubt.
     Decided,
-    /// A part has inquired, and is still in doubt.
+    /// A participant has inquired, and is still in doubt.
     Inquired,
-    /// All parts are written, and the decision is not forgotten yet.
+    /// All participants are written, and the decision is still kept.
     Resolved,
 }
 
@@ -81,7 +81,7 @@ fn set_theme(plan: &mut Plan, rng: &mut Rng) {
             churn::changes(plan, rng)
         }
         _ if plan.shards == 1 => Vec::new(),
-        // The deciding shard alone has no majority, until parts are stuck.
+        // Only the deciding shard lacks a majority, until participants are stuck.
         15..23 => {
             plan.workload.timeout = Duration::from_secs(1);
             let last = GroupId(plan.shards);
@@ -93,7 +93,8 @@ fn set_theme(plan: &mut Plan, rng: &mut Rng) {
                 at(3, Fault::Isolate(decider, 8 * SECOND)),
             ]
         }
-        // Two members, which may both lead, cannot talk. Decisions then travel by inquiry.
+        // Two members, which may both lead, are cut off from each other. Decisions then travel by
+        // inquiry.
         23..33 => {
             let one = len_usize(rng.below(3));
             let cut = |from, to| at(3, Fault::OneWay(from, to, 8 * SECOND));
@@ -110,7 +111,7 @@ fn set_theme(plan: &mut Plan, rng: &mut Rng) {
     };
 }
 
-/// Half of the plans have short logs, so that parts reach stores and snapshots.
+/// Half of the plans have short logs, so that participants reach stores and snapshots.
 fn limits(rng: &mut Rng) -> Limits {
     let mut limits = Limits::default();
     if rng.chance(1, 2) {
@@ -130,7 +131,7 @@ fn limits(rng: &mut Rng) -> Limits {
 fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     let mut kinds: Vec<Kind> = KINDS.into_iter().filter(|_| rng.chance(1, 3)).collect();
     kinds.push(Kind::Storm);
-    // With churn the directory says who votes.
+    // With churn, the registry chooses the voters.
     kinds.retain(|kind| *kind != Kind::Reshape || !plan.churns());
     let gap = *pick(rng, &[1, 2, 3]) * nanos(plan.chaos) / 14;
     let mut outages = Outages::new(plan);
@@ -147,7 +148,8 @@ fn faults(plan: &Plan, rng: &mut Rng) -> Vec<Scheduled> {
     faults
 }
 
-/// Hits a party for a moment, for about the patience of a part, or until the part is stuck.
+/// A fault of one party that lasts a moment, about as long as a participant waits before it
+/// inquires, or until the participant is stuck.
 pub(super) fn between_steps(rng: &mut Rng) -> Fault {
     use Phase::{Decided, Inquired, Prepared, Resolved};
     let party = *pick(rng, &[Party::Caller, Party::Decider, Party::Participant]);

@@ -27,7 +27,7 @@ pub(super) struct Operators {
 }
 
 impl Operators {
-    /// They take backups until `end`, and one more recovers.
+    /// Starts the operators. They take backups until `end`, and one more runs recoveries.
     pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
         let mut all =
             Self { crowd: crowd.clone(), restore_sources: Arc::default(), tasks: Vec::new() };
@@ -52,14 +52,14 @@ impl Operators {
         none_left(cluster, "holds", ENDED_MAX, held).await
     }
 
-    /// Begins one more backup when all is well.
+    /// Begins one more backup in the healthy cluster.
     pub(super) fn work_quietly(&mut self, cluster: &Cluster) {
         if !self.tasks.is_empty() {
             self.tasks.push(self.crowd.spawn(self.operator(cluster, 0).back_up_quietly()));
         }
     }
 
-    /// Waits until no store keeps a snapshot. Returns what a new cluster is to be founded from.
+    /// Waits until no store keeps a snapshot. Returns the data from which to restore a new cluster.
     pub(super) async fn finish(self, cluster: &Cluster) -> Result<Option<RestoreSource>, Failure> {
         if self.tasks.is_empty() {
             return Ok(None);
@@ -95,12 +95,12 @@ impl Operators {
     }
 }
 
-/// What the seeds found their new clusters from, in turn.
+/// The sources from which consecutive seeds restore their new clusters.
 const ORIGINS: [Origin; 5] =
     [Origin::Backup, Origin::Disks, Origin::Backup, Origin::Disks, Origin::TooFewDisks];
 /// How long a backup may last in a cluster that has settled. Some steps have 70 s.
 const ENDED_MAX: Duration = Duration::from_secs(120);
 /// One seed in this number waits until the snapshots of dead callers end by themselves.
 const EXPIRY_EVERY: u64 = 24;
-/// Their five minutes, and what new leaders may add.
+/// The five minutes of such a snapshot, plus the time that leader changes may add.
 const EXPIRY_MAX: Duration = Duration::from_secs(360);

@@ -1,8 +1,9 @@
-//! One seed, one run, one verdict.
+//! Runs a seed and checks the result.
 //!
-//! A run has two phases. Under faults nothing false may happen; after everything is well again all must finish in
-//! bounded time: every operation ends, every group has a leader, all replicas have applied the same. Then
-//! everything is read once more, and checkers judge what the clients saw.
+//! A run has two phases. Under faults, safety must hold. After all faults have ended, liveness must
+//! hold too: within bounded time every operation ends, every group has a leader, and all replicas
+//! have applied the same entries. All data is then read once more, and the checkers check the
+//! client history.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -69,12 +70,12 @@ pub struct Options {
     pub chaos: Option<Duration>,
 }
 
-/// What came of a seed.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What was to happen.
+    /// The plan that was run.
     pub plan: Plan,
-    /// What went wrong, if anything did.
+    /// The failure, if any.
     pub failure: Option<Failure>,
     /// Hash over everything that happened; equal whenever the seed is run again.
     pub trace_hash: u64,
@@ -82,11 +83,11 @@ pub struct Report {
     pub simulated: Duration,
     /// Operations and their ends.
     pub counts: Counts,
-    /// Faults carried out, and those that had nobody to hit.
+    /// The numbers of faults injected, and of faults skipped for lack of a target.
     pub faults: (u64, u64),
     /// Entries applied by all groups, each counted once.
     pub applied: u64,
-    /// Rare states that were reached.
+    /// The coverage points that were reached.
     pub reached: Reached,
     /// Messages that members sent.
     pub messages: u64,
@@ -94,35 +95,35 @@ pub struct Report {
     pub requests: RequestCounts,
     /// Directions of streams, and those read to their end.
     pub streams: (u64, u64),
-    /// Watches, what they told, and how often changes were forgotten.
+    /// The numbers of watches, reported changes and reported compactions.
     pub watches: (u64, u64, u64),
-    /// What was held.
+    /// Counts of holdings.
     pub leases: LeaseCounts,
-    /// The longest time for which a part of a transaction was in doubt while all was well.
+    /// The longest time for which a transaction participant was in doubt in a healthy cluster.
     pub doubt_max: Duration,
-    /// Checkers that could not judge the history, and why.
+    /// The checkers that were inconclusive, with their reasons.
     pub unchecked: Vec<String>,
-    /// What the clients saw.
+    /// The client history.
     pub history: History,
     /// The last events of each machine; empty when all went well.
     pub last_events: String,
 }
 
-/// What went wrong.
+/// The failure of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Which kind of wrong.
+    /// Its class.
     pub class: Class,
-    /// By which check, and what it says.
+    /// The name of the check, and its message.
     pub problem: String,
 }
 
-/// The kinds of wrong.
+/// The classes of failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
     /// An assertion failed.
     Crash,
-    /// Something false happened.
+    /// A safety property was violated.
     Safety,
     /// Something did not happen in time.
     Liveness,
@@ -130,7 +131,7 @@ pub enum Class {
     Divergence,
 }
 
-/// What a run leaves behind even when it panics.
+/// The state of a run that survives a panic.
 #[derive(Default)]
 struct Remains {
     sim: Option<Arc<Sim>>,
@@ -139,22 +140,24 @@ struct Remains {
     recorder: Recorder,
     notes: Arc<Mutex<Notes>>,
     faults: (u64, u64),
-    /// At first what the cluster is founded from, in the end what it leaves to the next.
+    /// At the start, the data from which the cluster is restored; at the end, the data for the next
+    /// cluster.
     restore_source: Option<RestoreSource>,
 }
 
-/// After the faults every call must have ended by then, beyond its own time-out...
+/// The time after the faults by which every call must have ended, in addition to its own timeout.
 const CALLS_MAX: Duration = Duration::from_secs(30);
-/// ... and the cluster have agreed by then.
+/// The time by which the cluster must then have settled.
 const SETTLE_MAX: Duration = Duration::from_secs(60);
-/// How long the members may take to see each other alike after that. Who was unwell for long has become as patient as it
-/// can be: nine periods to a probe, and half a minute for a suspect whom nobody else suspects.
+/// The time that the members' views may then take to agree. A member that was unhealthy for long
+/// has reached its longest timeouts: nine periods per probe, and 30 s for an unconfirmed suspicion.
 const AGREE_MAX: Duration = Duration::from_secs(150);
-/// Whoever watches knows everything by then: it may have to ask members that are gone, and pauses now and then.
+/// The time by which every watcher must have caught up. It may have to try members that are gone,
+/// and pauses occasionally.
 const WATCHED_MAX: Duration = Duration::from_secs(30);
-/// So long leases are used once more when all is well.
+/// How long leases are used again in the healthy cluster.
 const HELD: Duration = Duration::from_secs(15);
-/// How long nobody who lives may be taken for dead then, at least.
+/// The minimum time for which no live member may then be declared dead.
 const QUIET: Duration = Duration::from_secs(5);
 
 /// Runs a seed from its plan to its verdict. Must not be called inside a simulation.
@@ -184,8 +187,8 @@ impl Options {
     }
 }
 
-/// Makes a failing plan smaller, as [`shrink()`] does; `each` is told of every plan that was tried and what failed.
-/// None: the plan does not fail. A run that never ends counts as one that does not fail.
+/// Shrinks a failing plan, as [`shrink()`] does. `each` is called with every plan tried and its
+/// failure. Returns `None` if the plan does not fail. A run that never ends counts as passing.
 pub fn shrink_plan(
     plan: &Plan,
     tries_max: usize,
@@ -205,13 +208,13 @@ fn run_bounded(plan: &Plan) -> Report {
     let (sender, receiver) = mpsc::channel();
     let mine = plan.clone();
     std::thread::spawn(move || {
-        // Nobody listens any more when it took too long.
+        // The receiver is gone if the run timed out.
         let _ = sender.send(run_plan(&mine, &Options::default()));
     });
     receiver.recv_timeout(HUNG_AFTER).unwrap_or_else(|_| Report::hung(plan.clone()))
 }
 
-/// Runs a plan, and then the cluster that is founded from what its operators have saved.
+/// Runs a plan, and then the cluster restored from the data that its operators saved.
 #[must_use]
 pub fn run_plan(plan: &Plan, options: &Options) -> Report {
     let mut restore_source = None;
@@ -222,7 +225,7 @@ pub fn run_plan(plan: &Plan, options: &Options) -> Report {
     report
 }
 
-/// Runs a plan; also hands out what all its machines shared, which nothing holds any more.
+/// Runs a plan. Also returns a weak reference to its shared state, which should be freed by then.
 fn run_world(
     plan: &Plan,
     options: &Options,
@@ -239,7 +242,7 @@ fn run_world(
     buried.expect("what is killed does nothing any more");
     *restore_source = lock(&remains).restore_source.take();
     let remains = lock(&remains);
-    // What a check has noticed before an assertion failed in the same turn says more than that.
+    // A violation found earlier in the same turn is more informative than the failed assertion.
     let noticed = || remains.sim.as_ref().and_then(|sim| sim.violation(None));
     let mut failure = match result {
         Ok(Ok(())) => None,
@@ -297,8 +300,8 @@ fn run_world(
     (report, sim.map_or_else(Weak::new, Arc::downgrade))
 }
 
-/// Ends every task of a run. A task that waits lives as long as what may wake it, and that is often something it
-/// holds itself (its inbox, its connections, the time): without this nothing of a run would ever be freed.
+/// Ends every task of a run. A waiting task lives as long as its waker, which the task often holds
+/// itself (through its inbox, connections or timers). Without this, no run would ever be freed.
 fn bury(runtime: &Runtime, remains: &Mutex<Remains>) {
     let mut nodes: Vec<NodeId> = Vec::new();
     {
@@ -408,7 +411,7 @@ async fn live(plan: Plan, options: Options, remains: Arc<Mutex<Remains>>) -> Res
     cluster.sim.violation(None).map_or(Ok(()), |violation| Err(broken(violation)))
 }
 
-/// Begins the clients that only watch or look, and the checks of what time decides.
+/// Starts the watchers, the local readers, and the checks of time limits.
 fn observe(cluster: &Cluster, plan: &Plan, crowd: &NodeHandle, end: Nanos) {
     for watcher in watchers(cluster, plan) {
         crowd.spawn(watcher.work());
@@ -440,7 +443,7 @@ fn clients<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Cli
 fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Watcher> + 'a {
     let mut rng = Rng::new(plan.seed).fork(52);
     let Workload { watchers, keepers, .. } = plan.workload;
-    // Also where keys end, if anybody watches anything.
+    // A plan with watchers also watches the partitions of expiring keys.
     let more = if watchers.min(keepers) > 0 { len_usize(ttl::PARTITIONS) } else { 0 };
     (0..watchers + more).map(move |n| {
         let home = len_usize(rng.below(len_u64(cluster.sim.machines.len())));
@@ -455,14 +458,15 @@ fn watchers<'a>(cluster: &'a Cluster, plan: &'a Plan) -> impl Iterator<Item = Wa
     })
 }
 
-/// A cluster also looks settled while the directory has yet to hear that a member wants to leave.
+/// Waits for pending departures. A cluster also looks settled before the registry has received a
+/// request to leave.
 async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
     let sim = Arc::clone(&cluster.sim);
     let one_leaves = || sim.serving().iter().any(|m| sim.machines[*m].state().leaving);
     if !one_leaves() {
         return Ok(());
     }
-    // It may rightly have to stay.
+    // The member may legitimately have to stay.
     let end = sim.now() + nanos(CALLS_MAX);
     while one_leaves() && sim.now() < end {
         cluster.pass(sim.now() + 100_000_000).await.map_err(broken)?;
@@ -471,7 +475,7 @@ async fn departed(cluster: &mut Cluster) -> Result<(), Failure> {
     cluster.agreed(AGREE_MAX).await.map(drop).map_err(stuck)
 }
 
-/// Waits until every watcher has been told of everything.
+/// Waits until every watcher has received all changes.
 async fn watched(cluster: &Cluster) -> Result<(), Failure> {
     let end = cluster.sim.now() + nanos(WATCHED_MAX);
     while let Some(problem) = cluster.sim.oracle(|oracle| oracle.watch_behind()) {
@@ -500,7 +504,7 @@ async fn ended(cluster: &Cluster, long: Duration) -> Result<(), Failure> {
     }
 }
 
-/// A client that asks last, when all is well: of any node, or of the first one that runs.
+/// A client for the final calls in the healthy cluster, on any node or on the first running one.
 fn last_client(cluster: &mut Cluster, plan: &Plan, anywhere: bool) -> Client {
     let runs = |m: &usize| {
         let state = cluster.sim.machines[*m].state();
@@ -519,7 +523,8 @@ async fn ask_last(client: &mut Client, op: &Op) -> Result<(), Failure> {
     answered.map(drop).ok_or_else(unanswered)
 }
 
-/// When all is well nobody is told that the outcome of a write is not known: one goes to each partition, through any node.
+/// Writes to each partition through any node. In a healthy cluster, no write may have an unknown
+/// outcome.
 async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Failure> {
     for partition in 0..plan.workload.partitions {
         let op = Op::Put {
@@ -532,7 +537,7 @@ async fn write_everywhere(cluster: &mut Cluster, plan: &Plan) -> Result<(), Fail
     Ok(())
 }
 
-/// The key of a partition that is written when all is well.
+/// The key of a partition that is written in the healthy phase.
 fn last_key(partition: &str) -> Key {
     Key::new(partition, "last")
 }
@@ -561,7 +566,7 @@ async fn read_everything(
     Ok(())
 }
 
-/// Lets every checker judge the history, of a run without faults more strictly.
+/// Runs every checker on the history, with stricter bounds for a run without faults.
 fn check_history(
     (history, committed): (&History, Committed<'_>),
     lists: &Lists,
@@ -605,8 +610,8 @@ fn stuck(stuck: Stuck) -> Failure {
     Failure { class: Class::Liveness, problem: stuck.0 }
 }
 
-/// Runs many seeds on so many threads and hands each report out as it comes, until `each` answers false. A run in
-/// which real time passes and simulated time does not is given up as a failure; its thread is left behind.
+/// Runs many seeds on `jobs` threads, and passes each report to `each` until that returns false. A
+/// run whose simulated time stops advancing counts as a failure, and its thread is leaked.
 pub fn run_many(
     seeds: Range<u64>,
     jobs: usize,
@@ -655,7 +660,7 @@ pub fn run_many(
     }
 }
 
-/// What a thread says.
+/// A message from a worker thread.
 enum News {
     Begun(u64),
     Ended(Box<Report>),
@@ -696,14 +701,14 @@ impl Report {
 }
 
 impl Failure {
-    /// True when the same check found the same kind of wrong, whatever the numbers are.
+    /// True when the same check found the same class of failure, ignoring numbers.
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
         (self.class, self.check()) == (other.class, other.check())
     }
 
-    /// What found it: the check's name, the place of a panic, the beginning of what did not happen; no numbers but
-    /// those of a place.
+    /// Identifies the failure by the check's name, the location of a panic, or the start of a
+    /// liveness message. It contains no numbers except those of a location.
     fn check(&self) -> String {
         let first = self.problem.lines().next().unwrap_or_default();
         match self.class {

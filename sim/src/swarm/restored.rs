@@ -1,4 +1,5 @@
-//! The second run of a seed: a cluster is founded from what the first has left, and others join it.
+//! The second run of a seed: a cluster is restored from the data of the first, and other members
+//! join it.
 //!
 //! It is a run like any other, in a world of its own. All that was inherited is read before the
 //! clients begin, and again at the end.
@@ -27,7 +28,7 @@ use crate::world::call::{Ask, Ended};
 use crate::world::machine::Joins;
 use crate::world::wal::{begin_wal, recover_disk};
 
-/// Runs the new cluster, and adds what comes of it to the report of the old one.
+/// Runs the restored cluster, and adds its results to the report of the old one.
 pub(super) fn run(report: &mut Report, restore_source: RestoreSource, options: &Options) {
     let RestoreSource { origin, ref legacy, .. } = restore_source;
     report.reached.add(match origin {
@@ -59,7 +60,7 @@ pub(super) fn run(report: &mut Report, restore_source: RestoreSource, options: &
     }
 }
 
-/// Starts all machines. With an estate, the first one founds the cluster from it.
+/// Starts all machines. With an `restore_source`, the first one restores the cluster from it.
 pub(super) async fn boot(
     cluster: &mut Cluster,
     restore_source: Option<RestoreSource>,
@@ -96,7 +97,7 @@ pub(super) async fn audit(cluster: &Cluster) -> Result<(), Failure> {
     call_all(cluster, sim.oracle(|oracle| oracle.stale_calls()), is_fenced).await
 }
 
-/// Makes the directory of the first machine.
+/// Creates the data directory of the first machine.
 fn restore(cluster: &mut Cluster, restore_source: RestoreSource) -> Result<(), String> {
     let machine = &cluster.sim.machines[0];
     let new = NewCluster {

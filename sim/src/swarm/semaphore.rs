@@ -59,5 +59,5 @@ fn names(plan: &Plan, own: &[&str]) -> Vec<String> {
 /// The first letter of a name is its kind, and a semaphore's digit is its number of permits. Some
 /// names are in the shard of a partition.
 const HELD: [&str; 8] = ["s1.0", "s2.0", "s3.0", "l0", "e0", "{p0}l1", "s2.1", "{p1}s1.1"];
-/// Separate names, because a long lease of a dead node blocks its name for the rest of the run.
+/// Separate names, because a long lease of a dead node blocks its name until the run ends.
 const REPEATED: [&str; 4] = ["s1.2", "s3.2", "l2", "e2"];

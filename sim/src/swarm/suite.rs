@@ -29,7 +29,7 @@ pub enum Suite {
 }
 
 impl Suite {
-    /// What `swarm` takes for each.
+    /// The `swarm` flag of each suite.
     pub(super) const FLAGS: [(Self, &str); 10] = [
         (Self::Any, ""),
         (Self::Churn, " --churn"),

@@ -21,7 +21,7 @@ pub(super) struct TopicUsers {
 }
 
 impl TopicUsers {
-    /// They work until `end`.
+    /// Starts the users, which work until `end`.
     pub(super) fn start(cluster: &Cluster, crowd: &NodeHandle, end: Nanos) -> Self {
         let scene = Arc::new(Scene::new(cluster.plan()));
         let mut all = Self { crowd: crowd.clone(), scene, tasks: Vec::new() };
@@ -34,7 +34,8 @@ impl TopicUsers {
         all
     }
 
-    /// Waits until all nodes are linked, the users have stopped, and no part or decision is left.
+    /// Waits until all nodes are linked, the users have stopped, and no participant or decision is
+    /// left.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         if !self.tasks.is_empty() {
             clients_linked(cluster).await?;
@@ -42,7 +43,8 @@ impl TopicUsers {
         all_ended(cluster, &self.tasks, "calls about topics", ENDED_MAX).await
     }
 
-    /// When all is well they work once more. Then the pipeline drains, and all logs are judged.
+    /// Runs the users once more in the healthy cluster, then drains the pipeline and checks all
+    /// records.
     pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
@@ -96,7 +98,7 @@ pub(super) async fn clients_linked(cluster: &Cluster) -> Result<(), Failure> {
 
 /// How long their work may last in a cluster that has settled.
 const ENDED_MAX: Duration = Duration::from_secs(60);
-/// How long they work when all is well.
+/// How long the users work in the healthy cluster.
 const QUIET_WORK: Duration = Duration::from_secs(2);
 /// Where calls may outlast this, one more user commits all the time...
 const SESSION_MEMORY: Duration = Duration::from_secs(60);
@@ -104,5 +106,5 @@ const SESSION_MEMORY: Duration = Duration::from_secs(60);
 const PRODUCED: Duration = Duration::from_secs(16);
 /// One seed in this number waits for the leases of subscriptions.
 const LEASES_EVERY: u64 = 25;
-/// Two leases and a little more: a new leader may count one anew.
+/// Two leases and a margin, because a new leader may restart one.
 const LEASES_MAX: Duration = Duration::from_secs(130);

@@ -26,7 +26,8 @@ pub(super) struct Transactors {
 }
 
 impl Transactors {
-    /// They work until `end`. If the plan has watchers, one follows a partition of theirs.
+    /// Starts the transactors, which work until `end`. If the plan has watchers, one follows a
+    /// partition of theirs.
     pub(super) fn start(
         cluster: &Cluster,
         crowd: &NodeHandle,
@@ -63,12 +64,12 @@ impl Transactors {
         }
     }
 
-    /// Waits until they have stopped, and no part or decision is left.
+    /// Waits until the transactors have stopped, and no participant or decision is left.
     pub(super) async fn ended(&self, cluster: &Cluster) -> Result<(), Failure> {
         all_ended(cluster, &self.tasks, "transactions", ENDED_MAX).await
     }
 
-    /// When all is well they work once more, and then everything is read.
+    /// Runs the transactors once more in the healthy cluster, then reads everything.
     pub(super) async fn finish(mut self, cluster: &Cluster) -> Result<(), Failure> {
         if self.tasks.is_empty() {
             return Ok(());
@@ -89,7 +90,7 @@ impl Transactors {
     }
 }
 
-/// Waits until the tasks have ended, and no part or decision is left.
+/// Waits until the tasks have ended, and no participant or decision is left.
 pub(super) async fn all_ended(
     cluster: &Cluster,
     tasks: &[JoinHandle<()>],
@@ -121,9 +122,9 @@ pub(super) async fn none_left(
     }
 }
 
-/// How long calls, parts and decisions may last in a cluster that has settled.
+/// How long calls, participants and decisions may last in a cluster that has settled.
 const ENDED_MAX: Duration = Duration::from_secs(30);
 /// Plain clients on the keys of the transactions, in a mixed plan.
 const CONTENDERS: usize = 4;
-/// How long they work when all is well.
+/// How long the transactors work in the healthy cluster.
 const QUIET_WORK: Duration = Duration::from_millis(1_300);

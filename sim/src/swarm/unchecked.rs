@@ -1,22 +1,23 @@
-//! Histories that a checker could not judge. They say nothing, so a suite with one of them fails.
+//! Counts histories on which a checker was inconclusive. They prove nothing, so any one fails its
+//! suite.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::swarm::Report;
 
-/// Of a suite's histories, those that were not judged.
+/// The inconclusive histories of a suite.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unchecked {
     histories: u64,
     unchecked: u64,
-    /// How many were not, by checker.
+    /// Their number, by checker.
     checkers: BTreeMap<String, u64>,
     /// The first of them.
     example: Option<String>,
 }
 
-/// What a suite says that fails by it alone.
+/// The message of a suite that fails only because of inconclusive histories.
 pub const NOT_ALL_CHECKED: &str = "FAILED: not all histories were judged";
 
 impl Unchecked {
@@ -35,7 +36,7 @@ impl Unchecked {
         }
     }
 
-    /// True when every history was judged.
+    /// True when every history was checked conclusively.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.unchecked == 0
@@ -60,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn histories_are_counted_by_who_gave_up() {
+    fn inconclusive_histories_are_counted_by_checker() {
         let mut unchecked = Unchecked::default();
         unchecked.add_reasons(0, &[]);
         assert!(unchecked.is_empty());

@@ -1,4 +1,4 @@
-//! Operators who take backups, and who recover from copies of disks, while a cluster runs.
+//! Operators that take backups, and recover from copies of disks, while a cluster runs.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -29,13 +29,13 @@ pub(crate) struct Operator {
     sim: Arc<Sim>,
     rng: Rng,
     restore_sources: Arc<Mutex<Vec<RestoreSource>>>,
-    /// The longest pause between two of its jobs.
+    /// The longest pause between two jobs.
     rest: Duration,
     round_trip: Duration,
     time_limit: Duration,
 }
 
-/// What a new cluster can be founded from.
+/// The data from which a new cluster can be restored.
 pub(crate) struct RestoreSource {
     pub(crate) origin: Origin,
     pub(crate) pieces: Vec<Piece>,
@@ -45,7 +45,7 @@ pub(crate) struct RestoreSource {
 }
 
 impl Operator {
-    /// What passes its judges is added to `estates`.
+    /// Creates an operator. Results that pass its checks are added to `restore_sources`.
     pub(crate) fn new(
         sim: &Arc<Sim>,
         restore_sources: &Arc<Mutex<Vec<RestoreSource>>>,
@@ -62,7 +62,8 @@ impl Operator {
         }
     }
 
-    /// Rests, and then mostly waits a while for a part in doubt. False: `until` has passed.
+    /// Pauses, then usually waits a while for an in-doubt participant. Returns false once `until`
+    /// has passed.
     async fn await_turn(&mut self, until: Nanos) -> bool {
         let left = Duration::from_nanos(until.saturating_sub(self.sim.now()));
         self.sim.time.sleep(self.rng.duration(Duration::ZERO, self.rest).min(left)).await;

@@ -1,4 +1,4 @@
-//! Logical clients: each asks one thing at a time and records what it saw.
+//! Logical clients: each makes one call at a time and records the result.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -30,8 +30,8 @@ pub struct Client {
     padding: u64,
 }
 
-/// The keys that all clients work on. A key is retired after about a hundred writes, so that the history of each
-/// stays short enough to be judged.
+/// The keys that all clients use. A key is retired after about 100 writes, so that its history
+/// stays short enough to check.
 #[derive(Debug)]
 pub struct Keys {
     partitions: Vec<String>,
@@ -45,11 +45,11 @@ pub struct Keys {
 struct Slot {
     generation: u64,
     writes: u64,
-    /// What a client saw or wrote last.
+    /// The value and revision that a client last read or wrote.
     seen: Option<(Value, u64)>,
 }
 
-/// A key is retired after so many writes.
+/// The number of writes after which a key is retired.
 const WRITES_MAX: u64 = 100;
 /// Groups forget a session that is idle for longer than this.
 const SESSION_MEMORY: Nanos = 60_000_000_000;
@@ -117,7 +117,7 @@ impl Keys {
         Value::Number(self.next_value)
     }
 
-    /// Draws an operation.
+    /// Generates an operation.
     fn draw(&mut self, workload: &Workload, rng: &mut Rng) -> Op {
         let place = len_usize(rng.below(len_u64(self.slots.len())));
         let local = rng.chance(workload.local, 100);
@@ -181,7 +181,7 @@ impl Keys {
         Op::Scan { from, to, limit: 1 + rng.below(12), reverse: rng.chance(1, 3), local }
     }
 
-    /// Remembers what an answer said, for later comparisons.
+    /// Remembers a response's value and revision for later compare-and-sets.
     fn learn(&mut self, op: &Op, done: &Done) {
         let (key, seen) = match (op, done) {
             (Op::Get { key, .. }, Done::Value(found)) => {
@@ -228,7 +228,7 @@ impl Client {
         }
     }
 
-    /// Asks one thing after the other, until `until`.
+    /// Performs one operation at a time until `until`.
     pub async fn work(mut self, keys: Arc<Mutex<Keys>>, workload: Workload, until: Nanos) {
         let pause = 2_000_000_000 * len_u64(workload.clients) / workload.rate.max(1);
         while self.sim.now() < until {
@@ -241,13 +241,13 @@ impl Client {
         }
     }
 
-    /// Does one operation and records it. None: it did not happen, or nobody knows.
+    /// Performs and records one operation. Returns `None` if it failed or its outcome is unknown.
     pub async fn perform(&mut self, op: &Op) -> Option<Done> {
         let machine = self.host();
         self.perform_at(machine, op, action_of(op, self.padding)).await
     }
 
-    /// Sets a key that ends, by the node of this machine.
+    /// Puts an expiring key through the node of `machine`.
     pub(crate) async fn put_living(
         &mut self,
         machine: usize,
@@ -280,7 +280,8 @@ impl Client {
             self.sim.tracker(|tracker| tracker.reach(CoveragePoint::CallOutlasts));
         }
         let (age, done) = match ended {
-            // The node's lease had ended, to which a key was to be bound: nothing happened.
+            // The key was to be bound to the node's lease, which had expired. The call had no
+            // effect.
             Ended::Answered(Ok(Reply::Semaphore(_))) => {
                 (None, Err(Ended::Answered(Err(Failure::Closed { maybe: false }))))
             }
@@ -344,7 +345,7 @@ impl Client {
         len_usize(self.rng.below(machines))
     }
 
-    /// Turns a reply into what is recorded; fetches the rest of a scan.
+    /// Converts a reply to its recorded form, fetching the remaining pages of a scan.
     async fn complete(&mut self, machine: usize, op: &Op, reply: Reply) -> Done {
         match reply {
             Reply::Written { revision } => Done::Written { revision: Some(revision.0) },
@@ -387,7 +388,7 @@ impl Client {
         Done::Value(found.map(|(value, revision)| (self.read(&value), Some(revision.0))))
     }
 
-    /// A value as it was written; one whose padding is not as it was is none that anybody wrote.
+    /// Decodes a value. With wrong padding, the result matches no written value.
     fn read(&self, bytes: &[u8]) -> Value {
         let value = parse(bytes);
         match encode(&value, self.padding) == bytes {
@@ -453,17 +454,17 @@ impl Client {
     }
 }
 
-/// An answer that fits no question like this one; the checkers say so.
+/// Records a reply that does not fit its request, for the checkers to report.
 fn odd(reply: &impl std::fmt::Debug) -> Done {
     Done::Other(Json::from(format!("{reply:?}")))
 }
 
-/// A page names a cursor if there is more, and goes on then.
+/// Whether a page has a cursor exactly when more items follow, and is not empty then.
 fn is_sound(page: &Page, cursor: Option<CursorId>) -> bool {
     cursor.is_some() == page.more && !(page.more && page.items.is_empty())
 }
 
-/// How old a read says that it can be, if it does.
+/// The staleness bound that a read reports, if any.
 fn age_of(reply: &Reply) -> Option<Option<Duration>> {
     let (Reply::Local { age, .. } | Reply::Page { age, .. }) = reply else { return None };
     Some(*age)

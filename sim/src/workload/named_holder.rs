@@ -1,4 +1,5 @@
-//! Named holders that use everything the manual allows them. `oracle/leases.rs` checks the results.
+//! Named holders that use everything the manual allows them. `oracle/semaphore.rs` checks the
+//! results.
 //!
 //! - A holder repeats its acquire while it holds, through any node and with any deadline.
 //! - It cancels acquires, before or after their answer.
@@ -36,7 +37,7 @@ pub(crate) struct NamedHolder {
     released: Vec<(Seeker, Token)>,
 }
 
-/// What is asked for, and under which holder name.
+/// The name and mode to acquire, and the holder name.
 #[derive(Clone)]
 struct Seeker {
     name: String,
@@ -44,7 +45,7 @@ struct Seeker {
     want: Want,
 }
 
-/// What an acquire tells its caller.
+/// The result of an acquire.
 enum Acquired {
     Held(Token),
     /// It did not happen.
@@ -274,7 +275,7 @@ impl NamedHolder {
 const DISPUTED: &str = "s2.disputed";
 /// The timeout of a renewal or a release.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A lease that is not released blocks its name for the rest of the run.
+/// Maximum attempts to release a lease. An unreleased lease blocks its name until the run ends.
 const RELEASES_MAX: u32 = 12;
 /// Old tokens are taken from this number of the first leases.
 const OLDEST: usize = 4;

@@ -1,6 +1,6 @@
-//! Logical clients that hold semaphores, locks and leaderships, ask about them, and do what callers
-//! do: they renew, give up, die, release twice, or try to release what is another's. What nodes
-//! tell them is judged by `oracle/leases.rs`.
+//! Logical clients that acquire and query semaphores, locks and leaderships. Like real callers,
+//! they renew, cancel, die, release twice, or try to release another holder's lease.
+//! `oracle/semaphore.rs` checks the replies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::world::Sim;
 use crate::world::call::{Ask, Ended, Pending};
 use crate::world::clock::Nanos;
 
-/// A client asks for something after a pause of up to this.
+/// The longest pause between two calls of a client.
 const PAUSE: Duration = Duration::from_millis(1500);
-/// How often leases are looked at.
+/// The interval between checks of the leases.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// A client of one machine's node while that is up.
@@ -29,14 +29,14 @@ pub(crate) struct Holder {
     names: Vec<String>,
     home: usize,
     shards: u32,
-    /// How the names of its holdings begin, and how many there were.
+    /// The prefix of its holder names, and their count.
     mark: String,
     count: u64,
-    /// What it had asked for when its node died: it asks for that again, under the same name.
+    /// The acquire that was pending when its node died. It is repeated under the same holder name.
     again: Option<(String, Bytes)>,
 }
 
-/// Something that it holds.
+/// A lease that the client holds.
 struct Held {
     name: String,
     holder: Bytes,
@@ -57,7 +57,7 @@ impl Holder {
         Self { sim, rng, names, home, shards, mark, count: 0, again: None }
     }
 
-    /// Does one thing after the other, until `until`.
+    /// Runs one operation at a time until `until`.
     pub(crate) async fn work(mut self, until: Nanos) {
         while self.sim.now() < until {
             self.pause(PAUSE).await;
@@ -91,7 +91,7 @@ impl Holder {
         self.sim.machines[machine].inbox.call(ask)
     }
 
-    /// Asks and waits for the answer, mostly for long enough.
+    /// Makes a call and waits for the reply, usually with a sufficient timeout.
     async fn ask(&mut self, machine: usize, name: &str, action: SemaphoreAction) -> Ended {
         let long = match self.rng.chance(1, 6) {
             true => self.rng.duration(Duration::from_millis(1), Duration::from_millis(800)),
@@ -113,7 +113,7 @@ impl Holder {
         self.rng.duration(Duration::from_millis(least), Duration::from_millis(most))
     }
 
-    /// Wants to know how things stand.
+    /// Queries the state of a semaphore.
     async fn ask_about(&mut self) {
         let (machine, name) = (self.host(), self.a_name());
         let action = match self.rng.below(4) {
@@ -147,7 +147,7 @@ impl Holder {
         self.ask(machine, &name, action).await;
     }
 
-    /// Asks for something, and holds it for a while.
+    /// Acquires a lease and holds it for a while.
     async fn hold(&mut self, until: Nanos) {
         let machine = self.host();
         self.count += 1;
@@ -196,7 +196,7 @@ impl Holder {
         }
     }
 
-    /// Holds something for a while, and lets it go in one way or another.
+    /// Holds a lease for a while, then ends it in a random way.
     async fn stay(&mut self, mut held: Held, until: Nanos) {
         let most = if self.rng.chance(1, 4) { 12 } else { 3 };
         let stay = self.rng.duration(Duration::ZERO, Duration::from_secs(most));
@@ -216,7 +216,7 @@ impl Holder {
         }
         let Held { name, holder, token, machine, keep, .. } = held;
         if !keep && self.rng.chance(1, 3) {
-            return; // As a process would that died.
+            return; // Like a process that died.
         }
         if self.rng.chance(1, 6) {
             let stranger = Bytes::from_static(b"stranger");
@@ -243,7 +243,7 @@ impl Holder {
         }
     }
 
-    /// Gives something back, as often as its node has no room for that.
+    /// Releases a lease, retrying while the node has no room for the call.
     async fn release(&mut self, machine: usize, name: &str, holder: &Bytes, token: Option<Token>) {
         loop {
             let action = SemaphoreAction::Release { holder: holder.clone(), token };
@@ -255,7 +255,7 @@ impl Holder {
     }
 }
 
-/// A way to hold what the name stands for.
+/// A random mode of acquisition that suits the name.
 pub(crate) fn a_want(name: &str, rng: &mut Rng) -> Want {
     match room(name) {
         Some(room) => {
@@ -268,7 +268,7 @@ pub(crate) fn a_want(name: &str, rng: &mut Rng) -> Want {
     }
 }
 
-/// Looks at all leases and transactions again and again, for ever.
+/// Checks all leases and transactions periodically, forever.
 pub(crate) async fn watch(sim: Arc<Sim>, election: Nanos) {
     loop {
         sim.time.sleep(LOOK_EVERY).await;

@@ -1,6 +1,6 @@
-//! Logical clients that ask replicas for what they have, closely one after the other, above all one that receives a
-//! snapshot: what they are answered, and how old it says that it is, is held against the truth. None of it is in the run's
-//! history.
+//! Logical clients that make bursts of local reads, preferably from a replica that is receiving a
+//! snapshot. The results and their staleness bounds are checked against the reference model. They
+//! are not part of the run's history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::world::Sim;
 use crate::world::call::{Ask, Ended};
 use crate::world::clock::Nanos;
 
-/// A client that only looks.
+/// A client that only makes local reads.
 pub(crate) struct StaleReader {
     sim: Arc<Sim>,
     rng: Rng,
@@ -25,9 +25,9 @@ pub(crate) struct StaleReader {
     workload: Workload,
 }
 
-/// Between two rounds it waits for up to this long, and between two questions of a round for up to that.
+/// The longest pauses between two rounds, and between two reads of a round.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(2_500), Duration::from_millis(15));
-/// So many questions at most in a round.
+/// Maximum reads per round.
 const ROUND_MAX: u64 = 8;
 
 impl StaleReader {
@@ -37,7 +37,7 @@ impl StaleReader {
         Self { sim, rng, client, workload: workload.clone() }
     }
 
-    /// Looks until `until`.
+    /// Reads until `until`.
     pub(crate) async fn work(mut self, until: Nanos) {
         while self.sim.now() < until {
             let pause = self.rng.duration(Duration::ZERO, PAUSES.0);
@@ -56,7 +56,7 @@ impl StaleReader {
         }
     }
 
-    /// Who receives a snapshot, if anybody does; else anybody.
+    /// Picks a machine, preferring one that receives a snapshot.
     fn home(&mut self) -> usize {
         let receiver = self.sim.tracker(|tracker| tracker.receiver());
         let any = len_usize(self.rng.below(len_u64(self.sim.machines.len())));
@@ -69,7 +69,7 @@ impl StaleReader {
         let slot = rng.below(self.workload.keys);
         match rng.below(4) {
             0 => Op::Get { key: Key::new(&partition, &format!("k{slot}.0")), local: true },
-            // However short, a page tells of which revision it is.
+            // Even a short page reports its revision.
             kind => {
                 let limit = if kind == 1 { 100 } else { 1 };
                 let from = Key::new(&partition, "");

@@ -1,4 +1,5 @@
-//! Logical clients that use topics and procs. `oracle/topics.rs` judges what they hear.
+//! Logical clients that use topics and procs (durable consumers). `oracle/topic.rs` checks the
+//! replies.
 //!
 //! | topics | work |
 //! |---|---|
@@ -45,7 +46,7 @@ pub(crate) struct TopicUser {
     token: Option<ClaimToken>,
 }
 
-/// What the users of a run share.
+/// The state that the users of a run share.
 pub(crate) struct Scene {
     /// The proc of each stage, and the topic of its outputs.
     pub(crate) stages: [(Source, Bytes); 2],
@@ -53,7 +54,7 @@ pub(crate) struct Scene {
     /// The other topics.
     topics: Vec<Bytes>,
     partitions: Vec<String>,
-    /// These dice name the topic and the work of each burst.
+    /// The RNG that chooses the topic and the work of each burst.
     bursts: Rng,
     burst_every: Nanos,
     round_trip: Duration,
@@ -181,7 +182,7 @@ impl TopicUser {
             topics.push(pick(&mut self.rng, &self.scene.topics));
         }
         let mut ops: Vec<_> = topics.iter().map(|topic| append(topic, self.bodies())).collect();
-        // A key that rivals lock aborts a try whose logs are still being placed.
+        // A key that rivals lock aborts an attempt whose records are still being placed.
         if self.rng.chance(1, 2) {
             ops.push(self.put(&self.scene.partitions[2], "last", &self.number().to_string()));
         }
@@ -335,7 +336,7 @@ impl TopicUser {
         )
     }
 
-    /// A place at a log, beside it, or a little in the future.
+    /// A position at a record, beside it, or slightly in the future.
     fn a_position(&mut self, topic: &Bytes) -> Position {
         let last = self.sim.oracle(|oracle| oracle.last_record(topic)).unwrap_or_default();
         let seq = self.rng.below(last.seq + 4);
@@ -375,5 +376,5 @@ fn pick<T: Clone>(rng: &mut Rng, from: &[T]) -> T {
 
 /// Bursts while the faults last.
 const BURSTS: u64 = 16;
-/// How long a call may take when all is well.
+/// The timeout of a call in a healthy cluster.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(15);

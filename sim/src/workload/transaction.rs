@@ -1,14 +1,14 @@
 //! Logical clients that run transactions, and plain calls on the same keys.
 //!
-//! They work in bursts: all begin within a few round trips, on one kind of keys. So few calls meet
-//! many locks.
+//! They work in bursts: all begin within a few round trips, on one kind of keys. This produces many
+//! lock conflicts with few calls.
 //!
-//! | keys | work | judged by |
+//! | keys | work | checked by |
 //! |---|---|---|
 //! | `l…` | lists are read and appended to | `check/lists.rs` |
 //! | `a` | money moves between accounts, and all are read at once | BANK |
 //! | `r`, `s…` | a room is booked if gets, or scans, find no booking | SKEW |
-//! | `k…` | blind changes, plain writes, keys that end, releases of locks | TRUTH, ANSWER |
+//! | `k…` | blind changes, plain writes, expiring keys, releases of locks | `TRUTH`, ANSWER |
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -40,7 +40,7 @@ pub(crate) struct Transactor {
     sim: Arc<Sim>,
     notes: Arc<Mutex<Notes>>,
     rng: Rng,
-    /// The same dice for all transactors: they name the work of each burst.
+    /// An RNG with the same seed for all transactors, which chooses the work of each burst.
     bursts: Rng,
     burst_every: Nanos,
     round_trip: Duration,
@@ -50,7 +50,7 @@ pub(crate) struct Transactor {
     partitions: Vec<String>,
     /// Numbers and the names of lists begin here.
     first_value: u64,
-    /// All is well, so no call may fail.
+    /// The cluster is healthy, so no call may fail.
     is_quiet: bool,
     /// Other kinds of clients use its keys and locks too.
     is_mixed: bool,
@@ -58,7 +58,7 @@ pub(crate) struct Transactor {
     released: Option<TxnOp<Bytes>>,
 }
 
-/// What the transactors of a run share.
+/// The state that the transactors of a run share.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     pub(crate) lists: Lists,
@@ -145,7 +145,7 @@ impl Transactor {
         }
     }
 
-    /// Reads what all the work has left.
+    /// Reads the final state of all keys.
     pub(crate) async fn read_everything(mut self) {
         self.roam();
         for list in 0..LISTS {
@@ -277,7 +277,7 @@ impl Transactor {
         self.commit(draft).await
     }
 
-    /// Gives locks back together with some changes. The shard of one decides, so only a second
+    /// Releases locks together with some changes. The shard of one decides, so only a second
     /// release is ever prepared.
     async fn release(&mut self) -> Option<()> {
         let mut held = vec![self.acquire().await?];
@@ -308,7 +308,7 @@ impl Transactor {
         Some(())
     }
 
-    /// Asks for a lock that a transaction has just released, maybe in a part that is in doubt.
+    /// Acquires a lock that a transaction has just released, possibly in an in-doubt participant.
     async fn acquire_again(&mut self, name: String, holder: Bytes) -> Option<()> {
         self.roam();
         self.sim.tracker(|tracker| tracker.reach(CoveragePoint::ReleasedAsksAgain));
@@ -469,7 +469,7 @@ impl Transactor {
         self.sim.machines[self.home].inbox.call(ask).await
     }
 
-    /// What must hold when all is well.
+    /// Fails the run if `holds` is false in a healthy cluster.
     fn expect(&self, holds: bool, problem: impl FnOnce() -> String) {
         if self.is_quiet && !holds {
             let problem = format!("n{}: when all is well {}", self.home + 1, problem());
@@ -546,5 +546,5 @@ const LISTS: u64 = 8;
 const DESKS: u64 = 3;
 /// Bursts while the faults last.
 const BURSTS: u64 = 18;
-/// How long a call may take when all is well.
+/// The timeout of a call in a healthy cluster.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(10);

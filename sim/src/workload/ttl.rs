@@ -1,5 +1,5 @@
-//! Logical clients that set keys which end, and look for them: such a key is never gone early. That
-//! it is gone in time, `oracle/leases.rs` sees.
+//! Logical clients that put expiring keys and read them back, to check that none expires early.
+//! `oracle/semaphore.rs` checks that they expire in time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::world::net::nanos;
 
 /// Partitions with such keys: no others are in them.
 pub(crate) const PARTITIONS: u64 = 2;
-/// Between two looks at a key it waits for up to this.
+/// The longest pause between two reads of a key.
 const PAUSE: Duration = Duration::from_millis(900);
-/// It looks at a key for up to this.
+/// The longest time for which a key is polled.
 const STAY: Duration = Duration::from_secs(12);
 
 /// A client with a key of its own.
@@ -30,7 +30,7 @@ pub(crate) struct TtlClient {
     client: Client,
     partition: String,
     name: String,
-    /// A key is given up when nobody knows what it is.
+    /// Changes when a key is abandoned because its state is unknown.
     generation: u64,
     values: u64,
 }
@@ -42,7 +42,7 @@ pub(crate) fn partition_of(number: u64) -> String {
 
 impl TtlClient {
     pub(crate) fn new(sim: Arc<Sim>, rng: Rng, number: u64, workload: &Workload) -> Self {
-        // Nobody had a key of this name before.
+        // The time makes the key name unique.
         let generation = sim.now();
         let recorder = Recorder::new(Map::new());
         let client = Client::new(Arc::clone(&sim), recorder, rng.fork(1), 0, workload);
@@ -50,7 +50,7 @@ impl TtlClient {
         Self { sim, rng, client, partition, name, generation, values: workload.first_value }
     }
 
-    /// Sets its key and looks for it, again and again until `until`.
+    /// Repeatedly puts its key and polls it, until `until`.
     pub(crate) async fn work(mut self, until: Nanos) {
         while self.sim.now() < until {
             let machine = len_usize(self.rng.below(len_u64(self.sim.machines.len())));
@@ -82,7 +82,7 @@ impl TtlClient {
                 }
                 let now = self.sim.now();
                 let is_early = match life {
-                    // The shard's clock may run a hundredth too fast.
+                    // The shard's clock may run 1% fast.
                     KeyLife::For(time) => now < begun + nanos(time) / 100 * 99,
                     KeyLife::WithNode => {
                         let is_bound = self.sim.oracle(|oracle| oracle.life_of(machine)) == bound;

@@ -1,5 +1,5 @@
-//! Logical watchers: each follows what changes in a range, over whatever happens to the cluster, and tells the oracle
-//! what it was told.
+//! Logical watchers. Each follows the changes of a range across all faults, and reports them to the
+//! oracle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(crate) struct Watcher {
     to: Option<Key>,
 }
 
-/// How long a watcher waits when nobody could be asked, at most.
+/// The longest pause after no node could be reached.
 const PAUSE: Duration = Duration::from_millis(300);
 
 impl Watcher {
@@ -54,7 +54,7 @@ impl Watcher {
         Self { sim, rng, home, timeout: workload.timeout, watch, from, to }
     }
 
-    /// Watches for ever.
+    /// Watches forever.
     pub(crate) async fn work(mut self) {
         let mut at = None;
         loop {
@@ -69,7 +69,7 @@ impl Watcher {
                     self.sim.time.sleep(pause).await;
                 }
             }
-            // Whoever is busy elsewhere falls behind.
+            // A watcher that pauses falls behind.
             if self.rng.chance(1, IS_BUSY) {
                 let pause = self.rng.duration(Duration::ZERO, BUSY);
                 self.sim.time.sleep(pause).await;
@@ -77,7 +77,8 @@ impl Watcher {
         }
     }
 
-    /// A revision to watch from: the one that is, or that of a scan. None: nobody could be asked.
+    /// A revision to watch from: the current one, or that of a scan. Returns `None` if no node
+    /// could be reached.
     async fn begin(&mut self) -> Option<Option<u64>> {
         let action = match self.rng.chance(1, 2) {
             true => self.action(None, 1),
@@ -107,7 +108,8 @@ impl Watcher {
         Some(Some(revision.0))
     }
 
-    /// What comes after a revision, and up to where; none within: it must begin anew.
+    /// Fetches the changes after a revision, and returns the revision reached. `Some(None)` means
+    /// that the watch must restart.
     async fn next(&mut self, after: u64) -> Option<Option<u64>> {
         let limit = if self.rng.chance(1, 4) { 1 + self.rng.below(3) } else { 1_000 };
         let limit = u32::try_from(limit).expect("small");

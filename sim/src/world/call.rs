@@ -12,14 +12,15 @@ use ring_core::ids::RequestId;
 
 use crate::lock;
 
-/// What a client asks of a node; the deadline runs on the node's clock from the moment it takes the call.
+/// A client's call to a node. The timeout runs on the node's clock from the moment the node accepts
+/// the call.
 #[derive(Clone, Debug)]
 pub struct Ask {
     /// How long the node may take.
     pub timeout: Duration,
     /// The partition.
     pub partition: String,
-    /// What to do with it.
+    /// The operation on the partition.
     pub action: Action,
 }
 
@@ -28,11 +29,11 @@ pub struct Ask {
 pub enum Ended {
     /// The node answered.
     Answered(Result<Reply, Failure>),
-    /// The node did not take it: nothing happened.
+    /// The node refused the call, so it had no effect.
     Refused(Refused),
-    /// The node died. It may have happened only if the node had taken the call.
+    /// The node died. The call can have taken effect only if the node had accepted it.
     Lost {
-        /// Whether it had.
+        /// Whether the node had accepted the call.
         taken: bool,
     },
 }
@@ -108,7 +109,7 @@ impl Drop for ReplySender {
 }
 
 impl Pending {
-    /// The node's name for the call, while it is under way there.
+    /// The node's id for the call, while the call is in progress there.
     pub(crate) fn request(&self) -> Option<RequestId> {
         let slot = lock(&self.slot);
         slot.request.filter(|_| slot.ended.is_none())

@@ -8,11 +8,11 @@ pub type Nanos = u64;
 /// Maps true time to what one machine reads, and back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Clock {
-    /// What the monotonic clock shows at true time 0.
+    /// The reading of the monotonic clock at true time 0.
     offset: u64,
     /// How much faster than true time it runs, in millionths; negative: slower.
     drift_ppm: i64,
-    /// What the wall clock shows at true time 0, in milliseconds since 1970.
+    /// The reading of the wall clock at true time 0, in milliseconds since 1970.
     wall_ms: u64,
 }
 
@@ -32,7 +32,7 @@ impl Clock {
         Self { offset, drift_ppm, wall_ms }
     }
 
-    /// What the machine reads at true time `at`.
+    /// The machine's clock readings at true time `at`.
     #[must_use]
     pub fn now(&self, at: Nanos) -> Now {
         let run = i128::from(at) * (MILLION + i128::from(self.drift_ppm)) / MILLION;
@@ -40,7 +40,8 @@ impl Clock {
         Now { instant: Instant(self.offset + run), wall_ms: self.wall_ms + run / 1_000_000 }
     }
 
-    /// The first true time at which the monotonic clock shows `instant`; 0 if it lies before the run.
+    /// The first true time at which the monotonic clock shows `instant`; 0 if it lies before the
+    /// run.
     #[must_use]
     pub fn true_time(&self, instant: Instant) -> Nanos {
         if instant == Instant::NEVER {
@@ -52,7 +53,7 @@ impl Clock {
         Nanos::try_from(at).unwrap_or(Nanos::MAX)
     }
 
-    /// The wall clock jumps by so many milliseconds, either way.
+    /// Moves the wall clock forwards or backwards by `ms` milliseconds.
     pub fn jump(&mut self, ms: i64) {
         self.wall_ms = self.wall_ms.saturating_add_signed(ms);
     }

@@ -1,15 +1,15 @@
 //! The directory of one member on a simulated disk.
 //!
-//! What a process writes sits in the page cache until a sync makes it durable. A power cut keeps, loses or tears each
-//! unsynced change on its own, in any order; changes of the directory likewise. A crash of the process alone
-//! keeps everything that was written.
+//! Writes stay in the page cache until a sync makes them durable. A power cut keeps, loses or tears
+//! each unsynced change independently, in any order; the same holds for changes of the directory. A
+//! process crash keeps everything that was written.
 //!
-//! Beyond that a disk may be lost, as far as the plan's budget goes: it rots, or a write has gone to a wrong place.
+//! Within the plan's budget, a disk may also be damaged by bit rot or a misdirected write.
 //!
 //! Invariants:
-//! 1. what a successful sync covered is never changed by a power cut;
-//! 2. after a failed sync the changes it covered are either durable or for ever only in the cache: a later sync does
-//!    not write them (as Linux does, since it marks the pages clean).
+//! 1. a power cut never changes data that a successful sync covered;
+//! 2. after a failed sync, the changes that it covered are either durable or remain only in the
+//!    cache: a later sync does not write them (as on Linux, which marks the pages clean).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,7 +33,7 @@ pub struct Disk {
     faults: DiskFaults,
 }
 
-/// What is wrong with a disk at the moment.
+/// The current faults of a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskFaults {
     /// The next sync fails.
@@ -50,12 +50,12 @@ pub struct DiskFaults {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(u64);
 
-/// An operation failed; the words are those a system would use.
+/// A failed disk operation, worded as an operating system would report it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskError {
     /// The file, or `.` for the directory.
     pub name: String,
-    /// What happened.
+    /// The cause.
     pub problem: &'static str,
 }
 
@@ -65,7 +65,7 @@ struct FileId(u64);
 #[derive(Clone, Debug, Default)]
 struct File {
     durable: Vec<u8>,
-    /// Readable, and lost with the power: a sync over them failed.
+    /// Changes whose sync failed: readable, but lost in a power cut.
     stranded: Vec<Change>,
     pending: Vec<Change>,
 }
@@ -96,11 +96,11 @@ struct Placed {
     id: FileId,
     offset: u64,
     len: u64,
-    /// It speaks of groups, and no later batch speaks of those.
+    /// The batch has records of groups that no later batch mentions.
     is_last_word: bool,
 }
 
-/// How a power cut treats what is not synced: extremes are as likely as mixtures.
+/// How a power cut treats unsynced changes. The extremes are as likely as mixtures.
 #[derive(Clone, Copy)]
 enum Mood {
     LosesAll,
@@ -118,7 +118,7 @@ impl Disk {
         Self::default()
     }
 
-    /// What is wrong at the moment; set by the plan.
+    /// The current faults, set by the plan.
     pub fn faults(&mut self) -> &mut DiskFaults {
         &mut self.faults
     }
@@ -223,7 +223,7 @@ impl Disk {
         Mark(self.changes)
     }
 
-    /// A sync of one file ends that began at `mark`.
+    /// Completes a sync of one file that began at `mark`.
     ///
     /// # Errors
     /// The sync failed: what it covered may or may not be durable, and no later sync makes it so.
@@ -252,7 +252,7 @@ impl Disk {
         Ok(())
     }
 
-    /// A sync of the directory ends that began at `mark`.
+    /// Completes a sync of the directory that began at `mark`.
     ///
     /// # Errors
     /// The sync failed: names may or may not be durable.
@@ -272,8 +272,8 @@ impl Disk {
         Ok(())
     }
 
-    /// True when a failed sync has left something that only the cache shows. Whoever reads it now believes it
-    /// durable; only a restart of the system shows the truth.
+    /// True when a failed sync has left data that exists only in the cache. A reader would consider
+    /// it durable until the system restarts.
     #[must_use]
     pub fn deceives(&self) -> bool {
         let mut names = self.durable_names.clone();
@@ -330,10 +330,10 @@ impl Disk {
         self.drop_unnamed();
     }
 
-    /// Flips a bit of durable data of which a later batch of the log says that it was durable; rot of what no later
-    /// batch speaks of looks like a torn end, and nothing is promised about it. Half of the time it hits the last
-    /// file before the newest, which holds what the log ends with. Answers the file and the offset; none when there
-    /// is no such data.
+    /// Flips a bit of data that a later WAL batch declares durable. Corruption of other data looks
+    /// like a torn tail, and no guarantee covers it. Half of the time the bit is in the second
+    /// newest file, which holds the end of the WAL. Returns the file and the offset, or `None` if
+    /// there is no such data.
     pub fn rot(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
         let mut lens = self.old_lens();
         if lens.len() > 1 && rng.chance(1, 2) {
@@ -353,11 +353,11 @@ impl Disk {
         None
     }
 
-    /// A batch was written over an earlier one, of which a later batch says that it was durable: the last write
-    /// before the power failed went to a wrong place. If batches of its length are there it takes the place of one
-    /// of them, so that everything around still fits. Half of the time both are, if there are such, the last ones
-    /// that speak of their groups, so that nothing later contradicts the loss. Answers the file and the offset; none
-    /// when there are no such batches.
+    /// Simulates a misdirected last write before a power cut: a batch overwrites an earlier one
+    /// that a later batch declares durable. A victim of equal length is preferred, so that the
+    /// surrounding data still parses. Half of the time both batches are, if possible, the last ones
+    /// of their groups, so that nothing later contradicts the loss. Returns the file and the
+    /// offset, or `None` if there are no such batches.
     pub fn misdirect(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
         let batches = self.old_batches();
         let last: Vec<Placed> = batches.iter().filter(|b| b.is_last_word).cloned().collect();
@@ -373,7 +373,7 @@ impl Disk {
         Some((victim.name, victim.offset))
     }
 
-    /// The batches of which a later batch says that they were durable, in the order in which they were written.
+    /// The batches that a later batch declares durable, in write order.
     fn old_batches(&self) -> Vec<Placed> {
         let mut batches: Vec<Placed> = Vec::new();
         let mut groups: Vec<Vec<GroupId>> = Vec::new();
@@ -401,7 +401,7 @@ impl Disk {
         batches
     }
 
-    /// The durable files, by name: how much of each was durable to the knowledge of what was written later.
+    /// The durable files by name, each with the length that later writes knew to be durable.
     fn old_lens(&self) -> Vec<(String, FileId, u64)> {
         let last = self.last_synced;
         let old_len = |id: &FileId, file: &File| match last {
@@ -421,7 +421,7 @@ impl Disk {
         named.map_or("", |(name, _)| name)
     }
 
-    /// Everything is gone.
+    /// Erases the disk.
     pub fn wipe(&mut self) {
         *self = Self { next_file: self.next_file, changes: self.changes, ..Self::default() };
     }
@@ -523,7 +523,7 @@ fn put(content: &mut Vec<u8>, offset: u64, data: &[u8]) {
     content[start..end].copy_from_slice(data);
 }
 
-/// Applies what a power cut leaves of one change.
+/// Applies the part of a change that survives a power cut.
 fn apply_torn(content: &mut Vec<u8>, change: ChangeKind, rng: &mut Rng) {
     let (offset, data) = match change {
         ChangeKind::Truncate { .. } => {
@@ -551,7 +551,8 @@ fn apply_torn(content: &mut Vec<u8>, change: ChangeKind, rng: &mut Rng) {
     }
 }
 
-/// Writes some of the sectors, in no order; lost ones inside the file's new length hold zeroes or, rarely, garbage.
+/// Writes a random subset of the sectors. Lost sectors within the file's new length hold zeroes or,
+/// rarely, garbage.
 fn put_some_sectors(content: &mut Vec<u8>, offset: u64, data: &[u8], rng: &mut Rng) {
     let garbage = rng.chance(1, 8);
     let old_len = len_u64(content.len());
@@ -570,7 +571,7 @@ fn put_some_sectors(content: &mut Vec<u8>, offset: u64, data: &[u8], rng: &mut R
     }
 }
 
-/// The groups that a batch says anything about.
+/// The groups that have records in a batch.
 fn groups_of(batch: &Batch) -> Vec<GroupId> {
     let mut groups = Vec::new();
     for record in &batch.records {
@@ -582,7 +583,8 @@ fn groups_of(batch: &Batch) -> Vec<GroupId> {
     groups
 }
 
-/// A batch and an earlier one in whose place it could stand: one of equal length, or, if that will do, a longer one.
+/// Picks a batch and an earlier one that it could overwrite: one of equal length or, with `longer`,
+/// a longer one.
 fn misplaced(batches: &[Placed], longer: bool, rng: &mut Rng) -> Option<(Placed, Placed)> {
     let at = |rng: &mut Rng, count: usize| len_usize(rng.below(len_u64(count)));
     if batches.is_empty() {

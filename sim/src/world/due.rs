@@ -8,7 +8,7 @@ use crate::world::inbox::Delivery;
 use crate::world::requests::RequestTask;
 use crate::world::wal::WalEvent;
 
-/// What is due in a process at some moment.
+/// A scheduled event of a process.
 pub(crate) enum Due {
     Log(WalEvent),
     /// The store thread begins with these.
@@ -18,15 +18,15 @@ pub(crate) enum Due {
     Delivery(Delivery),
     /// A connection with a backlog may have room again.
     Pump(ConnId),
-    /// What core awaits of a connection may have been sent.
+    /// The data that core waits for on a connection may have been sent.
     Sent(ConnId),
     /// An operator, or an idle store, asks for a compaction of the WAL.
     CompactWal,
-    /// It does something about its requests.
+    /// A task of the request workload.
     RequestTask(RequestTask),
 }
 
-/// Something due, in the order of time and then of asking.
+/// A scheduled event, ordered by time and then by insertion.
 pub(crate) struct Timed {
     pub(crate) at: Nanos,
     pub(super) number: u64,

@@ -47,17 +47,17 @@ pub(crate) struct SimWorld {
     pub(crate) log: WalWriter,
     pub(crate) tasks: Vec<StoreTask>,
     pub(crate) store_busy: bool,
-    /// The store has a sync under way, which the store thread will hear of.
+    /// The store has a pending sync, whose result the store thread will receive.
     pub(crate) syncing: bool,
     pub(crate) promises: BTreeMap<RequestId, ReplySender>,
-    /// What core said of requests in this turn.
+    /// Core's request effects in this turn.
     pub(crate) effects: Vec<Effect>,
     pub(crate) halted: Option<Halt>,
     /// Members to which the node has a link.
     pub(crate) linked: BTreeSet<MemberId>,
-    /// When a leader of this process last showed itself.
+    /// When a leader of this process last sent a heartbeat.
     pub(crate) heartbeat_at: Nanos,
-    /// The ring, as the node told of it last; only if it was to.
+    /// The ring that the node last emitted, if it watches the ring.
     pub(crate) placement: Option<Arc<Placement>>,
 }
 
@@ -100,7 +100,8 @@ impl SimWorld {
         if self.rng.chance(1, 100) { drawn + self.rng.below(usual * 20) } else { drawn }
     }
 
-    /// What the beginning or the end of a round of the store takes: half of the time nothing, unless it is stalled.
+    /// The latency at the start or end of a store round: zero half of the time, unless the store is
+    /// stalled.
     pub(crate) fn store_latency(&mut self) -> Nanos {
         let slow = lock(&self.sim.machines[self.me].state).slow_store;
         if slow > 1 {
@@ -112,7 +113,7 @@ impl SimWorld {
         if self.rng.chance(1, 2) { 0 } else { self.latency(self.sim.pace.store) }
     }
 
-    /// Ends a turn: what was sent in it goes on its way, the log and the store thread begin what they were given.
+    /// Ends a turn: ships its messages, and starts the queued WAL and store work.
     pub(crate) fn end_turn(&mut self) {
         for conn in mem::take(&mut self.to_ship) {
             self.pump(conn);
@@ -185,7 +186,7 @@ impl SimWorld {
         self.conns.insert(id, conn);
     }
 
-    /// Decodes what came; `false`: the connection is broken by it (or was gone) and must be given up.
+    /// Decodes a parcel. Returns false if the connection is broken and must be closed.
     pub(crate) fn receive(&mut self, id: ConnId, parcel: &Parcel, out: &mut Vec<Message>) -> bool {
         parcel.flight.fetch_sub(parcel.bytes.len(), Ordering::Relaxed);
         let Some(conn) = self.conns.get_mut(&id) else {
@@ -206,7 +207,7 @@ impl SimWorld {
         }
     }
 
-    /// Closes every connection to a machine; answers which they were.
+    /// Closes every connection to a machine, and returns their ids.
     pub(crate) fn reset(&mut self, peer: usize) -> Vec<ConnId> {
         let of_peer = |(id, conn): (&ConnId, &Conn)| (conn.wire.peer == peer).then_some(*id);
         let ids: Vec<ConnId> = self.conns.iter().filter_map(of_peer).collect();
@@ -369,7 +370,7 @@ impl World for SimWorld {
             }
             Event::Member { peer, change: MemberChange::Failed } => {
                 let sim = &self.sim;
-                // Who goes by links alone has lost a link, no more.
+                // Without gossip, this only means that a link was lost.
                 let gossips = |m: usize| sim.machines[m].config.gossip.is_some();
                 let machine = sim.oracle(|oracle| oracle.machine_of(peer.id));
                 let lives = |m: usize| gossips(m) && sim.machines[m].inbox.is_up();
@@ -467,7 +468,7 @@ fn decode_stream(
     true
 }
 
-/// What somebody sends again arrives after this.
+/// The delay of a replayed datagram.
 const REPLAY_LATE: Nanos = 200_000;
 
 /// How often a connection with a backlog looks for room.

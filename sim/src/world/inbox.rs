@@ -1,4 +1,4 @@
-//! What waits for a process: deliveries of the network and calls of clients. It outlives the process.
+//! The input queue of a process: network deliveries and client calls. It outlives the process.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::world::call::{Ask, Pending, ReplySender, call};
 use crate::world::clock::Nanos;
 use crate::world::net::{Parcel, Wire};
 
-/// What the network has for a process.
+/// An input from the network.
 pub(crate) enum Delivery {
     Connected {
         conn: ConnId,
@@ -34,7 +34,7 @@ pub(crate) enum Delivery {
         from: SocketAddr,
         bytes: Vec<u8>,
     },
-    /// The member is asked to change who takes part in a group.
+    /// Asks the member to change a group's voters and learners.
     Reshape {
         group: GroupId,
         voters: Vec<MemberId>,
@@ -44,7 +44,7 @@ pub(crate) enum Delivery {
     Leave {
         force: bool,
     },
-    /// The node is told more addresses to dial.
+    /// Gives the node more addresses to dial.
     Join {
         addresses: Vec<String>,
     },
@@ -60,7 +60,7 @@ pub(crate) struct Submission {
     pub(crate) promise: ReplySender,
 }
 
-/// The queue before a process.
+/// The input queue of a process.
 #[derive(Default)]
 pub struct Inbox {
     state: Mutex<State>,
@@ -83,7 +83,7 @@ struct State {
     waker: Option<Waker>,
 }
 
-/// What the inbox has for a process that looks into it.
+/// The state of the inbox, as a process polls it.
 pub(crate) enum Look {
     Paused,
     Empty,
@@ -91,7 +91,7 @@ pub(crate) enum Look {
 }
 
 impl Inbox {
-    /// A process begins: whatever came for an earlier one is dropped.
+    /// Opens the inbox for a new process, and drops the inputs of an earlier one.
     pub(crate) fn open(&self) {
         let mut state = lock(&self.state);
         state.up = true;
@@ -128,7 +128,7 @@ impl Inbox {
         state.up && !state.stopped
     }
 
-    /// Stops the process between two turns; what comes piles up.
+    /// Pauses the process between two turns. Its inputs queue up.
     pub fn pause(&self) {
         let mut state = lock(&self.state);
         (state.paused, state.stopped) = (true, true);
@@ -139,7 +139,7 @@ impl Inbox {
         std::mem::take(&mut lock(&self.state).stopped)
     }
 
-    /// Lets the process go on.
+    /// Resumes the process.
     pub fn resume(&self) {
         let mut state = lock(&self.state);
         state.paused = false;
@@ -182,7 +182,7 @@ impl Inbox {
         }
     }
 
-    /// A datagram that arrives at this moment; lost if nobody takes those that came before.
+    /// Queues a datagram that arrives at `at`. It is lost if the queue is full.
     pub(crate) fn push_datagram(&self, at: Nanos, from: SocketAddr, bytes: Vec<u8>) {
         let mut state = lock(&self.state);
         if state.up && state.datagrams < DATAGRAMS_MAX {
@@ -192,7 +192,7 @@ impl Inbox {
         }
     }
 
-    /// What is there; if nothing is, `waker` is told when something comes.
+    /// Polls the inbox. If it is empty, `waker` is woken by the next input.
     pub(crate) fn look(&self, waker: &Waker) -> Look {
         let mut state = lock(&self.state);
         let idle = state.deliveries.is_empty() && state.late.is_empty() && state.calls.is_empty();
@@ -225,7 +225,7 @@ impl Inbox {
     }
 }
 
-/// So many datagrams a process that is stopped finds when it goes on; the rest is lost.
+/// The maximum number of queued datagrams. Further ones are lost.
 const DATAGRAMS_MAX: usize = 256;
 
 impl State {

@@ -15,9 +15,9 @@ use crate::world::inbox::Inbox;
 use crate::world::net;
 use crate::world::store::SimStore;
 
-/// One machine: what outlives the process on it.
+/// One machine: the state that outlives its process.
 pub struct Machine {
-    /// What its process is configured with, unless it joins.
+    /// The configuration of its process, unless that joins.
     pub config: Config,
     /// How its process joins a cluster, if that is what it does.
     pub joins: Mutex<Option<Joins>>,
@@ -29,7 +29,7 @@ pub struct Machine {
     pub store: SimStore,
     /// Its clocks.
     pub clock: Mutex<Clock>,
-    /// What its process is like at the moment.
+    /// The current state of its process.
     pub state: Mutex<MachineState>,
     /// madsim's name of it.
     pub(crate) node: OnceLock<NodeId>,
@@ -51,7 +51,7 @@ impl Machine {
         }
     }
 
-    /// What a process that starts on it now is configured with.
+    /// The configuration of a process that starts on it now.
     #[must_use]
     pub fn config(&self, machine: usize) -> Config {
         let mut config = self.config.clone();
@@ -82,7 +82,7 @@ pub struct Joins {
     pub through: Vec<String>,
 }
 
-/// What is known of a machine's process.
+/// The state of a machine's process.
 #[derive(Clone, Debug, Default)]
 pub struct MachineState {
     /// A process is being started on it, or runs.
@@ -91,34 +91,36 @@ pub struct MachineState {
     pub founded: bool,
     /// Why its node stopped for good.
     pub halted: Option<Halt>,
-    /// Its log could not be recovered.
+    /// Its WAL could not be recovered.
     pub unrecoverable: Option<String>,
     /// Its disk was damaged beyond the plan's repair: it may stay down.
     pub lost: bool,
     /// Its disk is lost and nothing is left to start it on.
     pub gone: bool,
-    /// It was started on an earlier copy of the directory that its member has left: it may be refused.
+    /// It was started on an earlier copy of the directory that its member has left: it may be
+    /// refused.
     pub restored: bool,
-    /// It has not been told to join anything, or has left for good.
+    /// It is not configured to join a cluster, or has left permanently.
     pub idle: bool,
-    /// Its node has been told that it may be closed for good.
+    /// Its node has reported that it has left and may be closed.
     pub left: bool,
     /// Its node was asked to go.
     pub leaving: bool,
-    /// What its node was told that others have forgotten.
+    /// The data losses that other members reported to its node.
     pub forgotten: Vec<(GroupId, Loss)>,
-    /// No word of the directory reaches it.
+    /// No registry update reaches it.
     pub uninformed: bool,
-    /// Disk and store take so many times longer.
+    /// The slowdown factor of the disk and the store.
     pub slow: u64,
-    /// The store takes so many times longer than that.
+    /// The additional slowdown factor of the store.
     pub slow_store: u64,
     /// When the last round of the slowed store ends. A heal does not shorten it.
     pub stalled_until: Nanos,
 }
 
 impl MachineState {
-    /// True when it must not be started again: its disk is gone, or it has seen that what is left cannot be used.
+    /// True when the machine must not be started again: its disk is gone, or it has detected that
+    /// the remains are unusable.
     #[must_use]
     pub fn down_for_good(&self) -> bool {
         let noticed = self.halted.is_some() || self.unrecoverable.is_some();

@@ -1,4 +1,5 @@
-//! The simulated world: what all machines share, and how one process carries out what its node asks for.
+//! The simulated world: the state that all machines share, and the code that carries out a node's
+//! outputs.
 //!
 //! | module | contents |
 //! |---|---|
@@ -49,7 +50,8 @@ pub struct Sim {
     pub time: TimeHandle,
     /// How quick the machines are.
     pub pace: Pace,
-    /// Founders first, in order of their ids; then those that may join; then machines with clients only.
+    /// The initial members in order of their ids, then machines that may join, then client-only
+    /// machines.
     pub machines: Vec<Machine>,
     /// How many of the machines are members, or may become some.
     pub members: usize,
@@ -61,17 +63,18 @@ pub struct Sim {
 /// How quick machines are; drawn by the plan. Times are in nanoseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pace {
-    /// A sync of the log takes about this long.
+    /// The typical duration of a WAL sync.
     pub sync: Nanos,
     /// A round of store tasks takes about this long.
     pub store: Nanos,
-    /// Most inputs that a process takes in one turn.
+    /// Maximum inputs that a process takes in one turn.
     pub turn_inputs: usize,
-    /// A connection with more bytes than this on its way or queued is closed.
+    /// A connection with more bytes than this in flight or queued is closed.
     pub queue_bytes: usize,
-    /// Bytes on their way at once on a connection.
+    /// Maximum bytes in flight on a connection.
     pub window_bytes: usize,
-    /// One in so many promises is checked by recovering a copy of the disk; 0: none.
+    /// One in this number of acknowledgements is checked by recovering a copy of the disk; 0
+    /// disables the check.
     pub promise_sample: u64,
     /// Each node asks others about this often; 0: never.
     #[serde(default)]
@@ -93,7 +96,7 @@ const WIDE_QUEUE: usize = 4 << 20;
 /// Less would carry no large body in the time that a caller has.
 const WIDE_WINDOW: usize = 64 << 10;
 
-/// What watches the run.
+/// The observers of a run.
 struct Watch {
     oracle: Oracle,
     trace: Trace,
@@ -133,7 +136,7 @@ impl Sim {
         net::nanos(self.time.elapsed())
     }
 
-    /// Asks or tells the oracle.
+    /// Runs a closure on the oracle.
     pub fn oracle<T>(&self, ask: impl FnOnce(&mut Oracle) -> T) -> T {
         let mut watch = lock(&self.watch);
         let answer = ask(&mut watch.oracle);
@@ -145,7 +148,7 @@ impl Sim {
         answer
     }
 
-    /// The first rule that was broken, if any; else `waker` is told when one is.
+    /// The first violation, if any. Otherwise `waker` is woken by the first one.
     pub fn violation(&self, waker: Option<&Waker>) -> Option<Violation> {
         let mut watch = lock(&self.watch);
         let violation = watch.oracle.violation().cloned();
@@ -162,12 +165,12 @@ impl Sim {
         add(&mut lock(&self.watch).trace)
     }
 
-    /// Tells the lookout.
+    /// Runs a closure on the coverage observer.
     pub(crate) fn tracker<T>(&self, update: impl FnOnce(&mut CoverageTracker) -> T) -> T {
         update(&mut lock(&self.watch).tracker)
     }
 
-    /// A batch goes to a member's log.
+    /// A batch goes to a member's WAL.
     fn on_append(&self, me: usize, batch: &Batch) {
         {
             let Watch { oracle, tracker, .. } = &mut *lock(&self.watch);

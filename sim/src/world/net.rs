@@ -1,15 +1,17 @@
 //! Connections between machines, over madsim's network, with faults of our own on top.
 //!
-//! madsim carries parcels from endpoint to endpoint with its latency and its notion of a dead machine. On each
-//! directed link we add: loss, delay, duplication, reordering and corruption of frames, partitions (one way or both),
-//! and connections that break late when a machine loses power.
+//! madsim carries parcels between endpoints, and models latency and dead machines. On each directed
+//! link this module adds loss, delay, duplication, reordering and corruption of frames, one-way and
+//! two-way splits, and connections that break late after a machine loses power.
 //!
-//! A link is *tame* or *wild*. A tame one behaves as TCP does: bytes arrive in order or the connection breaks, and a
-//! lost packet is a delay. A wild one loses, repeats and reorders single frames inside a connection, more than
-//! any transport that core is promised; nothing false may happen there either.
+//! A link is *tame* or *wild*. A tame link behaves like TCP: bytes arrive in order or the
+//! connection breaks, and a lost packet is a delay. A wild link loses, duplicates and reorders
+//! single frames within a connection. That is worse than core's transport contract allows, but
+//! safety must still hold.
 //!
-//! Datagrams go from inbox to inbox, each by itself: on any link they are lost, repeated and late, and come out of order.
-//! One that is damaged is dropped: the seal or the checksum that the world puts on it finds that.
+//! Datagrams travel from inbox to inbox independently. Any link may lose, duplicate, delay or
+//! reorder them. A corrupted datagram is dropped, because the world's seal or checksum detects the
+//! damage.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -48,19 +50,19 @@ struct State {
     waiters: Vec<Waker>,
     /// By machine: ends of connections to it notice its death only after this moment.
     half_open_until: Vec<Nanos>,
-    /// Ends of connections that stand still, or of which the other end is gone.
+    /// The number of connection ends that are stalled or half-open.
     unwell: usize,
     rng: Rng,
-    /// For datagrams alone, so that they do not shift what else is drawn.
+    /// A separate RNG for datagrams, so that they do not shift other random choices.
     datagrams: Rng,
-    /// Somebody records datagrams, and sends them again later.
+    /// Records datagrams and replays them later.
     recorder: Option<Recorder>,
-    /// A datagram takes between these.
+    /// The range of datagram latencies.
     latency: (Duration, Duration),
     counts: Counts,
 }
 
-/// What one directed link does to what travels on it. Chances are in 10,000 frames.
+/// The faults of one directed link. Probabilities are per 10,000 frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// Nothing passes.
@@ -75,11 +77,11 @@ pub struct Link {
     pub reordering: u64,
     /// A bit is flipped.
     pub corruption: u64,
-    /// Everything is late by up to this.
+    /// The maximum added delay.
     pub delay_max: Nanos,
 }
 
-/// What the network did so far, for reports.
+/// Network counters, for reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Parcels that arrived.
@@ -98,19 +100,19 @@ pub struct Counts {
     pub datagrams: u64,
     /// ... and of those lost, damaged ones included.
     pub datagrams_lost: u64,
-    /// Datagrams sent again by somebody else.
+    /// Datagrams replayed by the recorder.
     pub replayed: u64,
 }
 
-/// Who listens, and sends what was sent before once more: to whom it was for or to somebody else, before and after that one
-/// was started again. In some runs only.
+/// An eavesdropper, present in some runs, that replays earlier datagrams to their receiver or to
+/// another machine, also after that machine has restarted.
 #[derive(Debug)]
 struct Recorder {
     rng: Rng,
     old: VecDeque<(usize, (SocketAddr, Vec<u8>))>,
 }
 
-/// The machine that gets it; whom it says to be from, and its bytes.
+/// The receiving machine, the claimed sender address, and the bytes.
 pub(crate) type Replay = (usize, (SocketAddr, Vec<u8>));
 
 impl Recorder {
@@ -142,16 +144,16 @@ impl Recorder {
     }
 }
 
-/// So many datagrams are recorded; then any of them is forgotten for each that comes.
+/// The maximum number of recorded datagrams. Each further one replaces a random one.
 const RECORDED_MAX: usize = 300;
 
-/// What one machine ships to another at once: frames of one connection.
+/// Frames of one connection that a machine ships to another at once.
 #[derive(Debug)]
 pub(crate) struct Parcel {
     pub(crate) bytes: Vec<u8>,
     /// Where each frame ends.
     pub(crate) ends: Vec<usize>,
-    /// Bytes on their way on this connection and direction.
+    /// Bytes in flight on this connection and direction.
     pub(crate) flight: Arc<AtomicUsize>,
 }
 
@@ -171,14 +173,14 @@ const BREAK_AFTER_MAX: Duration = Duration::from_secs(12);
 const OVERTAKEN_MAX: Duration = Duration::from_millis(300);
 /// A dial to a machine that does not answer fails after a time up to this.
 const DIAL_TIMEOUT_MAX: Duration = Duration::from_secs(3);
-/// Of 10,000 datagrams so many are lost on a link that is well...
+/// Datagrams lost per 10,000 on a healthy link.
 const DATAGRAM_LOSS: u64 = 20;
-/// ... and so many come twice.
+/// Datagrams duplicated per 10,000 on a healthy link.
 const DATAGRAM_REPEATS: u64 = 20;
 const PORT: u16 = 7000;
 
 impl Net {
-    /// Links between so many machines, all well.
+    /// Creates healthy links between `machines` machines.
     #[must_use]
     pub fn new(machines: usize, seed: u64) -> Self {
         let state = State {
@@ -229,7 +231,7 @@ impl Net {
         lock(&self.state).links.iter().any(|link| link.blocked)
     }
 
-    /// Whether no link does any harm, and no connection stands still.
+    /// Whether no link has a fault and no connection is stalled.
     #[must_use]
     pub fn is_well(&self) -> bool {
         let state = lock(&self.state);
@@ -237,7 +239,7 @@ impl Net {
         state.unwell == 0 && state.links.iter().all(is_well)
     }
 
-    /// All links are well again; tame ones stay tame, wild ones wild, without faults.
+    /// Removes the faults of all links. Each stays tame or wild.
     pub fn heal(&self) {
         self.change_all(|_, _, link| {
             *link = Link { wild: link.wild, ..Link::default() };
@@ -249,24 +251,24 @@ impl Net {
         lock(&self.state).half_open_until[machine] = until;
     }
 
-    /// Whether some connection stands still, or a process has not noticed yet that its other end is gone.
+    /// Whether any connection is stalled or half-open.
     #[must_use]
     pub fn is_unwell(&self) -> bool {
         lock(&self.state).unwell > 0
     }
 
-    /// What the network did so far.
+    /// The network counters so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
         lock(&self.state).counts
     }
 
-    /// From now on a datagram takes between these.
+    /// Sets the range of datagram latencies.
     pub fn set_latency(&self, latency: (Duration, Duration)) {
         lock(&self.state).latency = latency;
     }
 
-    /// How late a datagram arrives, each time that it does.
+    /// The delay of each delivered copy of a datagram.
     pub(crate) fn datagram(&self, from: usize, to: usize) -> Vec<Nanos> {
         let state = &mut *lock(&self.state);
         let link = state.links[from * state.machines + to];
@@ -289,7 +291,7 @@ impl Net {
         arrivals.collect()
     }
 
-    /// A datagram that was sent long ago, and is sent again now: where to, and what.
+    /// Records a datagram, and may return an earlier one to replay.
     pub(crate) fn recorded(&self, to: usize, datagram: &(SocketAddr, Vec<u8>)) -> Option<Replay> {
         let state = &mut *lock(&self.state);
         let recorder = state.recorder.as_mut()?;
@@ -303,7 +305,7 @@ impl Net {
         lock(&self.state).rng.duration(low, high)
     }
 
-    /// Waits until nothing blocks the link any more; false if that takes longer than a connection lives.
+    /// Waits until the link is unblocked. Returns false if the connection times out first.
     async fn opened(&self, time: &TimeHandle, from: usize, to: usize) -> bool {
         if !self.link(from, to).blocked {
             return true;
@@ -330,8 +332,9 @@ impl Net {
     }
 }
 
-/// The time in which a connection stands still, though its links may be well again: a packet that was lost is not sent
-/// again yet, also that of a dial, or its other side has ended and this one has not noticed. It ends with the process, too.
+/// A guard that counts a connection as stalled, even if its links have healed: a lost packet
+/// (including that of a dial) has not been resent yet, or the other end has closed unnoticed. The
+/// guard is also dropped with the process.
 struct Unwell<'a>(&'a Net);
 
 impl<'a> Unwell<'a> {
@@ -421,7 +424,7 @@ pub(crate) async fn dial(
         return inbox.push(Delivery::DialFailed { dial });
     };
     let blocked = |from, to| sim.net.link(from, to).blocked;
-    // Who is up again answers, though ends of earlier connections have not noticed that it was gone.
+    // A restarted machine answers, even while earlier connections to it are still half-open.
     let is_up = sim.machines[peer].inbox.is_up();
     let powerless = lock(&sim.net.state).half_open_until[peer] > sim.now() && !is_up;
     if blocked(me, peer) || blocked(peer, me) || powerless {
@@ -438,7 +441,7 @@ pub(crate) async fn dial(
     receive(Arc::clone(&sim), me, peer, conn, receiver).await;
 }
 
-/// Takes parcels off a connection, lets the link do its worst, and hands them to the process.
+/// Receives parcels from a connection, applies the link's faults, and delivers them to the process.
 async fn receive(sim: Arc<Sim>, me: usize, peer: usize, conn: ConnId, mut receiver: Receiver) {
     let inbox = &sim.machines[me].inbox;
     // After a damaged length the reader waits for the rest of a frame, until the link times out.

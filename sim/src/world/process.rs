@@ -1,8 +1,8 @@
 //! One process: a node and its loop, from its start to its death.
 //!
-//! The loop gathers what waits (deliveries, calls, finished work of the disk and the store, the deadline that the
-//! node named), lets the node handle all of it, and carries out what it asks for. It lives on a madsim node of its
-//! own, so that a crash can end it between any two turns.
+//! The loop collects the pending inputs (deliveries, calls, completions of the disk and the store,
+//! the node's deadline), passes them to the node, and carries out its outputs. It runs on its own
+//! madsim node, so that a crash can end it between any two turns.
 
 use std::cmp::Reverse;
 use std::future::poll_fn;
@@ -55,14 +55,16 @@ struct Process {
     traffic: Traffic,
     /// Since when it leads a group of which it can reach another replica.
     leads_since: Option<Nanos>,
-    /// What the failure detector had counted when its view was looked at last, and which members were alive.
+    /// The failure detector's counters and the version of the live members when the view was last
+    /// checked.
     viewed: Option<Viewed>,
-    /// Its ring was judged when these members were alive, by their version.
+    /// The version of the live members at which the ring was last checked.
     ring_checked: Option<u64>,
     scratch: Scratch,
 }
 
-/// Datagrams received and sent, the version of the view, the own incarnation; the version of the members alive.
+/// Datagrams received and sent, the version of the view, the own incarnation; the version of the
+/// members alive.
 type Viewed = (Option<(u64, u64, u64, Incarnation)>, u64);
 
 /// Buffers used again in each turn.
@@ -109,7 +111,8 @@ pub(crate) async fn run(sim: Arc<Sim>, me: usize, seed: u64) {
     }
 }
 
-/// Reads what is durable. None: the directory cannot be used; the machine's state says why.
+/// Reads the durable state. Returns `None` if the data directory is unusable; the machine's state
+/// has the reason.
 async fn boot(
     sim: &Arc<Sim>,
     me: usize,
@@ -255,7 +258,7 @@ impl Process {
         Poll::Pending
     }
 
-    /// One turn: all that waits goes in, what the node asks for goes out.
+    /// Runs one turn: passes all pending inputs to the node, and carries out its outputs.
     fn turn(&mut self) {
         self.world.now = self.world.sim.now();
         let now = lock(&self.machine().clock).now(self.world.now);
@@ -306,14 +309,14 @@ impl Process {
         });
     }
 
-    /// What core said of requests.
+    /// Handles core's request effects.
     fn on_effects(&mut self, now: ring_core::time::Now) {
         let sim = Arc::clone(&self.world.sim);
         for effect in std::mem::take(&mut self.world.effects) {
             self.traffic.on_effect(&sim, self.world.me, &self.node, effect);
         }
         self.plan_request_tasks();
-        // Who halts has said nothing more, and its world ends what was open.
+        // A halted node emits nothing more, and its world ends the open requests.
         if self.world.halted.is_none() {
             self.traffic.check(&sim, self.world.me, &self.node, now.instant);
         }
@@ -340,7 +343,8 @@ impl Process {
         holds.then(|| (state.group, log.last_index()))
     }
 
-    /// What follows a snapshot in such a log was accepted and may be committed: it stays (Raft, section 7).
+    /// Checks that such a log keeps the entries after the snapshot: they were accepted and may be
+    /// committed (Raft, section 7).
     fn watch_end(&self, end: Option<(GroupId, LogIndex)>) {
         let Some((group, end)) = end else { return };
         let log = self.node.view().group(group).map(|group| group.raft().log().last_index());
@@ -351,7 +355,8 @@ impl Process {
         }
     }
 
-    /// Each replica goes by the last membership that its log holds, and the groups by what the directory asks for.
+    /// Checks that each replica uses the last membership in its log, and that the groups follow the
+    /// registry.
     fn watch_memberships(&self) {
         let (view, me) = (self.node.view(), self.world.me);
         if view.is_halted() {
@@ -366,7 +371,8 @@ impl Process {
             if let Some(table) = table {
                 oracle.on_table(me, table);
             }
-            // Until it is durable that the cluster exists, what this process has made of it may never have been.
+            // Until the bootstrap is durable, a crash may undo the replicas that this process has
+            // created.
             let exists = self.world.sim.machines[me].state().founded;
             for (group, replica) in view.touched().filter(|_| exists) {
                 let raft = replica.raft();
@@ -391,7 +397,7 @@ impl Process {
         }
     }
 
-    /// What the node thinks of the others, after each turn that may have changed it.
+    /// Checks the node's view of the other members after each turn that may have changed it.
     fn watch_view(&mut self) {
         let (view, me) = (self.node.view(), self.world.me);
         if view.is_halted() || me >= self.world.sim.members {
@@ -411,7 +417,7 @@ impl Process {
         self.world.sim.oracle(|oracle| oracle.on_view(me, view.me(), alive, view.gossip()));
     }
 
-    /// When all is well every member's ring is the one of those who live.
+    /// Checks that, in a healthy cluster, the member's ring consists of the live members.
     fn watch_ring(&mut self) {
         let (version, me) = (self.node.view().alive_version(), self.world.me);
         if self.ring_checked == Some(version) || me >= self.world.sim.members {
@@ -421,7 +427,7 @@ impl Process {
         self.ring_checked = Some(version);
         let ring = Ring::of(&living);
         let asked = Arc::clone(self.node.ring().placement());
-        // Who watches the ring is told of each change; what it was told last counts.
+        // A node that watches the ring emits each change; the last one counts.
         let told = match self.machine().config.watch_ring {
             true => self.world.placement.clone(),
             false => Some(Arc::clone(&asked)),
@@ -433,7 +439,8 @@ impl Process {
         }
     }
 
-    /// A leader shows itself with each tick, whatever its disk, its store and its other groups do.
+    /// Checks that a leader sends heartbeats on every tick, regardless of its disk, its store and
+    /// its other groups.
     fn check_heartbeats(&mut self) {
         let (now, linked) = (self.world.now, &self.world.linked);
         let view = self.node.view();
@@ -458,7 +465,7 @@ impl Process {
         &self.world.sim.machines[self.world.me]
     }
 
-    /// Turns what waits into inputs, in the order in which it came.
+    /// Turns the pending work into inputs, in arrival order.
     fn gather(&mut self) {
         let most = match self.world.sim.pace.turn_inputs {
             most if self.world.rng.chance(1, 4) => most,
@@ -680,7 +687,7 @@ fn trace_done(done: &StoreDone) -> u64 {
     }
 }
 
-/// So many ticks without a sign of life of a leader are a defect, and not the drift of its clock.
+/// The number of ticks without a leader's heartbeat that indicates a bug rather than clock drift.
 const HEARTBEATS_LOST_MAX: u64 = 3;
 
 /// True when a member that stopped for this reason may be started again on the same directory.

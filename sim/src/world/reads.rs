@@ -1,4 +1,4 @@
-//! What the store of a process is asked: each answer is held against what its replica has applied at that moment.
+//! Checks each read from a process's store against the replica's applied state at that moment.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use ring_core::store::StoreState;
 
 use crate::world::Sim;
 
-/// Where the groups of a store stand, and what it was asked.
+/// The applied index of each group of a store, and its open reads.
 #[derive(Debug, Default)]
 pub(crate) struct StoreReads {
     applied: BTreeMap<GroupId, LogIndex>,
     open: BTreeMap<ReadId, (GroupId, Query)>,
-    /// What was applied when a read was last deferred. A count in steps shows that moment.
+    /// The applied index when a read was last deferred. An incremental count reflects that index.
     deferred: BTreeMap<ReadId, LogIndex>,
 }
 
 impl StoreReads {
-    /// Of a store that a process finds like this.
+    /// Creates the checker for a store recovered in these states.
     pub(crate) fn of(states: &[StoreState]) -> Self {
         let applied = states.iter().map(|state| (state.group, state.index));
         Self { applied: applied.collect(), ..Self::default() }
@@ -36,7 +36,7 @@ impl StoreReads {
         }
     }
 
-    /// What came of them, in the order in which it was done.
+    /// Checks the results of tasks, in completion order.
     pub(crate) fn on_done(&mut self, sim: &Sim, me: usize, done: &[StoreDone]) {
         for done in done {
             match done {

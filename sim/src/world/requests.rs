@@ -1,8 +1,9 @@
-//! Requests between the nodes under faults: each asks now and then, and handles what comes: at once, late, with an error
-//! or never. Some are given up by those who asked, and some have streams beside them: see `requests/streams.rs`.
+//! The workload of requests between nodes. Each node sends requests periodically, and handles
+//! incoming ones at once, late, with an error or never. Callers cancel some requests, and some have
+//! streams: see `requests/streams.rs`.
 //!
-//! A request's body begins with its number in the oracle's book, and says how it is to be handled; the rest of it, and of
-//! its answer, is told by the number, so that whoever gets it can tell whether it is what was meant.
+//! A request's body begins with its number in the oracle and says how to handle it. The remainder
+//! of the body and the response are derived from the number, so that the receiver can verify them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,31 +40,33 @@ pub(crate) struct Traffic {
     open: BTreeMap<RequestId, Open>,
     handling: BTreeMap<HandleId, Handling>,
     ends: Ends,
-    /// What it is to do, and after how long.
+    /// The scheduled tasks, each with its delay.
     later: Vec<(Duration, RequestTask)>,
-    /// Requests of others that came in this turn for a member or a leader, which the node was when they came.
+    /// Requests that arrived in this turn for a member or a leader, and for which this node was
+    /// responsible on arrival.
     responsible: Vec<u64>,
-    /// Requests on connections that are not up yet: the node looks whether it is the one when they are.
+    /// Requests on connections that are not up yet. The node checks its responsibility once they
+    /// are.
     early: Vec<(ConnId, Box<Ask>)>,
     owners: Owners,
     /// Connections carry as much as large bodies and streams need.
     wide: bool,
 }
 
-/// Something that a process does by itself.
+/// A scheduled task of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestTask {
-    /// It asks somebody something.
+    /// Send a request.
     Ask,
-    /// It wants no answer any more.
+    /// Cancel a request.
     Cancel(RequestId),
-    /// It answers what it was asked.
+    /// Respond to a request.
     Answer(HandleId),
-    /// It writes to a stream.
+    /// Write to a stream.
     Write(StreamId),
-    /// It has done with so many bytes of a stream.
+    /// Consume this number of bytes of a stream.
     Take(StreamId, u64),
-    /// It gives up one direction of a stream.
+    /// Cancel one direction of a stream.
     Leave(StreamId, Half),
 }
 
@@ -85,18 +88,18 @@ struct Handling {
     streams: usize,
 }
 
-/// What a handler does.
+/// The behaviour of a handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Conduct {
-    /// It answers after so many milliseconds.
+    /// Respond after this number of milliseconds.
     Answer(u64),
-    /// It answers with an error after so many milliseconds.
+    /// Respond with an error after this number of milliseconds.
     Fail(u64),
-    /// It never answers.
+    /// Never respond.
     Forget,
 }
 
-/// Who is prompt answers within this many milliseconds.
+/// The longest delay of a prompt handler, in milliseconds.
 const PROMPT: u64 = 30;
 /// The number, how it is to be handled, after how long.
 const HEAD: usize = 8 + 1 + 8;
@@ -151,13 +154,13 @@ impl Traffic {
         }
     }
 
-    /// It will ask, if requests come about this often.
+    /// Schedules the next request, at an average interval of `usual`.
     pub(crate) fn begin(&mut self, usual: Nanos) {
         let pause = usual / 2 + self.rng.below(usual.max(1));
         self.later.push((Duration::from_nanos(pause), RequestTask::Ask));
     }
 
-    /// What is to be done later that was not told yet.
+    /// Takes the newly scheduled tasks.
     pub(crate) fn request_tasks(&mut self) -> std::vec::Drain<'_, (Duration, RequestTask)> {
         self.later.drain(..)
     }
@@ -187,7 +190,7 @@ impl Traffic {
         }
     }
 
-    /// Asks somebody something.
+    /// Sends a request.
     fn ask(&mut self, sim: &Sim, me: usize, node: &mut Node, now: Now) {
         let quiet = sim.oracle(|oracle| oracle.is_quiet());
         let target = self.target(node, quiet);
@@ -223,7 +226,7 @@ impl Traffic {
             streams: len_u64(ways.len()),
             at: sim.now(),
             patience: crate::world::net::nanos(patience),
-            // A client goes by its links, and may not know yet who has come.
+            // A client node relies on its links, and may not know of new members yet.
             prompt: conduct.is_prompt() && !cancelled && me < sim.members,
             fails: matches!(conduct, Conduct::Fail(_)),
         };
@@ -287,7 +290,7 @@ impl Traffic {
         }
     }
 
-    /// Something has come; whether the node is the one to handle it is looked up before it does so.
+    /// Records whether the node is responsible for an incoming request, before it handles it.
     pub(crate) fn on_message(&mut self, node: &Node, conn: ConnId, message: &Message) {
         let Message::Request { part: Part::Ask(ask), .. } = message else { return };
         if matches!(ask.target, Target::Key(_)) {
@@ -301,7 +304,8 @@ impl Traffic {
         }
     }
 
-    /// Something happens to the node, or has happened: it may be the one for what came early now.
+    /// Checks again, around a change of the node's state, whether it is responsible for the early
+    /// requests.
     pub(crate) fn check_early(&mut self, node: &Node) {
         for (_, ask) in &self.early {
             if is_responsible(node, &ask.target) {
@@ -310,7 +314,7 @@ impl Traffic {
         }
     }
 
-    /// What core says.
+    /// Handles an effect from core.
     pub(crate) fn on_effect(&mut self, sim: &Sim, me: usize, node: &Node, effect: Effect) {
         match effect {
             Effect::Handle(handle) => self.on_handle(sim, me, node, &handle),
@@ -421,7 +425,7 @@ impl Traffic {
             true => rng.below(200_000),
             false => rng.below(100),
         };
-        // Of a number that no request has, so that nobody takes a question for its answer.
+        // Use a number that no request has, so that a request is never mistaken for its response.
         let kind = Conduct::Answer(u64::from(attempt) << 32 | len_u64(me));
         let body = body_of(number | 1 << 63, kind, len_usize(padding));
         let headers = vec![(String::from("of"), Bytes::copy_from_slice(&number.to_le_bytes()))];
@@ -458,7 +462,7 @@ pub(crate) fn sent(message: &Message) -> Option<(u64, u32)> {
     Some((number_of(&ask.body), ask.attempt))
 }
 
-/// Whether a node is to handle what is for a member or for a leader, as far as it knows itself.
+/// Whether a node, in its own view, is responsible for a request addressed to a member or a leader.
 fn is_responsible(node: &Node, target: &Target) -> bool {
     let view = node.view();
     match target {
@@ -480,7 +484,7 @@ fn a_way(rng: &mut Rng) -> Way {
     }
 }
 
-/// A body that begins with this number; what follows the head is told by it.
+/// A body that begins with this number. The bytes after the head are derived from it.
 fn body_of(number: u64, conduct: Conduct, padding: usize) -> Bytes {
     let (code, wait) = conduct.code();
     let mut body = Vec::with_capacity(HEAD + padding);

@@ -1,8 +1,10 @@
-//! The ordered store of one member: in memory, with exactly the durability that core's contract promises.
+//! The ordered store of one member. It is in memory, with exactly the durability that core's
+//! contract requires.
 //!
-//! Batches since the last sync can be undone from the end: a power cut keeps a drawn prefix of them that ends with a
-//! whole one. A crash of the process does the same, since `write` need not have reached the system. A sync that the worker does not wait for is
-//! done some time after it has begun; until then a cut may undo what it covers.
+//! Batches since the last sync can be undone from the end: a power cut keeps a random prefix of
+//! them that ends with a whole batch. A process crash does the same, since `write` need not have
+//! reached the operating system. An asynchronous sync completes some time after it begins; until
+//! then a power cut may undo the batches that it covers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -36,7 +38,7 @@ struct Content {
     map: Arc<Map>,
     /// The batches since the last sync, oldest first.
     unsynced: Vec<Undo>,
-    /// Batches written so far: draws when a whole one is wanted.
+    /// The number of batches written. It seeds the choice of when a whole batch is wanted.
     written: u64,
     syncing: VecDeque<Syncing>,
     /// Syncs begun, and the last of them that is done.
@@ -48,10 +50,10 @@ struct Content {
     syncs: u64,
 }
 
-/// What undoes a batch.
+/// The undo record of a batch.
 #[derive(Clone, Debug)]
 struct Undo {
-    /// What the batch replaced.
+    /// The values that the batch replaced.
     replaced: Vec<(Bytes, Option<Bytes>)>,
     /// Whether it was a whole one.
     whole: bool,
@@ -63,7 +65,7 @@ struct Syncing {
     number: SyncNumber,
     /// How many of the batches in `unsynced` it covers.
     batches: usize,
-    /// It is not done before it was asked for so many times more.
+    /// The number of further polls before the sync completes.
     asks: u64,
 }
 
@@ -74,8 +76,8 @@ impl SimStore {
         Self::default()
     }
 
-    /// The process or the machine died: of the batches since the last sync some prefix survives that ends with a
-    /// whole one.
+    /// Simulates a crash or a power cut. Of the batches since the last sync, a prefix survives that
+    /// ends with a whole batch.
     pub fn cut(&self, rng: &mut Rng) {
         let content = &mut *lock(&self.content);
         let batches = content.unsynced.iter().zip(1..);
@@ -93,14 +95,15 @@ impl SimStore {
         content.repair();
     }
 
-    /// A handle for a new process. What the last one wrote after its last whole batch was in its memory only.
+    /// A handle for a new process. The previous process's writes after its last whole batch were
+    /// only in memory, and are dropped.
     #[must_use]
     pub fn open(&self) -> Self {
         lock(&self.content).drop_loose();
         self.clone()
     }
 
-    /// Everything is gone.
+    /// Erases the store.
     pub fn wipe(&self) {
         *lock(&self.content) = Content::default();
     }
@@ -131,12 +134,12 @@ impl SimStore {
         lock(&self.content).sync_fails = true;
     }
 
-    /// Reads fail, until the store is cut.
+    /// Makes reads fail until the next simulated crash.
     pub fn fail_reads(&self) {
         lock(&self.content).reads_fail = true;
     }
 
-    /// Whatever was to fail does not.
+    /// Clears all injected failures.
     pub fn repair(&self) {
         lock(&self.content).repair();
     }
@@ -175,7 +178,7 @@ impl Content {
         }
     }
 
-    /// Undoes what follows the last whole batch.
+    /// Undoes the batches after the last whole one.
     fn drop_loose(&mut self) {
         let end = self.unsynced.iter().rposition(|batch| batch.whole).map_or(0, |last| last + 1);
         self.undo_after(end);
@@ -261,7 +264,7 @@ impl Store for SimStore {
         Ok(())
     }
 
-    /// Now and then: what is written meanwhile is lost together.
+    /// True only occasionally, so that the batches in between are lost together.
     fn wants_whole(&self) -> bool {
         Rng::new(lock(&self.content).written).chance(1, 4)
     }
@@ -362,7 +365,7 @@ mod tests {
         found
     }
 
-    /// A cut leaves the state after some number of batches, never fewer than were synced, and every such number.
+    /// A crash leaves any prefix of the batches that includes all synced ones.
     #[test]
     fn a_cut_leaves_a_prefix_that_holds_the_last_sync() {
         let writes: [&[(&str, Option<&str>)]; 5] = [
@@ -399,7 +402,7 @@ mod tests {
 
     /// A sync that was begun covers what was written before it, and only once it is done.
     #[test]
-    fn a_sync_under_way_promises_nothing_yet() {
+    fn a_pending_sync_guarantees_nothing() {
         let keys = ["a", "b", "c", "d", "e", "f"];
         let mut lost = 0;
         for seed in 0..40 {

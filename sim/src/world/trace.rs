@@ -1,6 +1,7 @@
-//! What happened in a run, as one number and as the last few lines of each machine.
+//! The trace of a run: one hash, and the last few lines of each machine.
 //!
-//! Two runs of a seed must give the same number: it covers every input, message and output with its time.
+//! Two runs of a seed must give the same hash. It covers every input, message and output with its
+//! time.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -60,20 +61,21 @@ pub struct Trace {
 /// One thing that happened on a machine.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// When.
+    /// The true time.
     pub at: Nanos,
-    /// What.
+    /// The event.
     pub what: What,
 }
 
-/// What happened.
+/// The content of a trace line.
 #[derive(Clone, Debug)]
 pub enum What {
     /// A message came.
     Received(ConnId, Brief),
     /// A message went out.
     Sent(ConnId, Brief),
-    /// The node told of something. Few are ever shown, and to put one into words is dear.
+    /// The node emitted an event. It is formatted lazily, because that is expensive and few are
+    /// shown.
     Event(Box<Event>),
     /// Something rarer, in words.
     Said(String),
@@ -93,7 +95,7 @@ pub struct Brief {
 const LINES_MAX: usize = 60;
 
 impl Trace {
-    /// A trace of so many machines; `aloud` prints each line at once to the error output.
+    /// A trace of `machines` machines. With `aloud`, each line is printed to stderr at once.
     #[must_use]
     pub fn new(machines: usize, aloud: bool) -> Self {
         Self {

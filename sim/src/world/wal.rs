@@ -1,7 +1,8 @@
-//! The log's files as one process writes them: group commit on the simulated disk.
+//! The WAL writer of one process: group commit on the simulated disk.
 //!
-//! One round at a time: everything that waits is written and then synced together. A segment is synced whole before
-//! the next one is made, and a new file's name is synced with its first batch, before `Stored` is said.
+//! One round runs at a time: all queued batches are written and then synced together. A segment is
+//! fully synced before the next one is created. A new file's name is synced with its first batch,
+//! before `Stored` is reported.
 
 use std::collections::VecDeque;
 
@@ -19,7 +20,7 @@ use crate::world::disk::{Disk, DiskError, Mark};
 use crate::world::due::Due;
 use crate::world::host::SimWorld;
 
-/// What waits for the disk, and what is on its way to it.
+/// The queued and in-flight WAL batches.
 #[derive(Default)]
 pub(crate) struct WalWriter {
     queue: VecDeque<Batch>,
@@ -42,7 +43,7 @@ pub(crate) enum WalEvent {
     },
 }
 
-/// What the node is to be told.
+/// The result to report to the node.
 pub(crate) enum WalResponse {
     Nothing,
     Stored(LogSeq),
@@ -66,7 +67,7 @@ impl WalWriter {
         }
     }
 
-    /// Writes what waits, up to the end of a segment.
+    /// Writes the queued batches, up to the end of a segment.
     fn write(&mut self, disk: &mut Disk) -> Result<Option<WalEvent>, DiskError> {
         let mut round: Option<(SegmentId, LogSeq, bool)> = None;
         while let Some(batch) = self.queue.front() {
@@ -175,18 +176,18 @@ fn sync(
     Ok(())
 }
 
-/// Makes one batch the durable log of an empty disk.
+/// Writes one batch as the durable WAL of an empty disk.
 pub(crate) fn begin_wal(disk: &mut Disk, batch: Batch, rng: &mut Rng) -> Result<(), DiskError> {
     WalWriter { queue: [batch].into(), ..WalWriter::default() }.write(disk)?;
     settle_disk(disk, rng)
 }
 
-/// What the log on a disk says.
+/// Recovers the WAL on a disk.
 pub(crate) fn recover_disk(disk: &Disk) -> Result<Recovered, RecoveryError> {
     recover(&mut Source(disk))
 }
 
-/// Makes everything durable that recovery has read: what only the cache holds must not be built on.
+/// Syncs everything that recovery has read, so that nothing depends on data that is only cached.
 pub(crate) fn settle_disk(disk: &mut Disk, rng: &mut Rng) -> Result<(), DiskError> {
     let mark = disk.mark();
     let names: Vec<String> = disk.names().map(str::to_owned).collect();

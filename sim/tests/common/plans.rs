@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use sim::plan::Plan;
 use sim::swarm::{Options, run_plan};
 
-/// Runs every plan in `tests/plans` whose name begins with this word. They are kept as plans, not
-/// as seeds, as a seed stands for another plan whenever something is drawn anew.
+/// Runs every plan in `tests/plans` whose name begins with `kind`. Plans are saved rather than
+/// seeds, because a seed's plan changes with the generator.
 pub(crate) fn every_plan_passes(kind: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/plans");
     let files = fs::read_dir(&folder).expect("the folder is part of the sources");

@@ -1,4 +1,4 @@
-//! What the suites of many seeds share.
+//! Shared code of the suites that run many seeds.
 
 use sim::swarm::unchecked::Unchecked;
 use sim::swarm::{Options, run_many};
@@ -33,7 +33,8 @@ pub(crate) fn every_seed_passes(seeds: (&str, u64), options: &Options) {
     assert!(ended > 0 && told > 0, "{ended} streams ended well, {told} changes told");
 }
 
-/// Of 100 requests whose handlers are prompt so many are answered at least, faults or not.
+/// The minimum percentage of requests with prompt handlers that must be answered, even under
+/// faults.
 const ANSWERED_MIN: u64 = 70;
 
 fn number(variable: &str, default: u64) -> u64 {

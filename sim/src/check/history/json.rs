@@ -12,7 +12,7 @@ impl History {
     /// Writes it as JSON lines, `meta` first.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Writing to `out` fails.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         let mut meta = self.meta.clone();
         meta.insert("type".to_owned(), json!("meta"));
@@ -67,7 +67,7 @@ impl History {
 pub struct ReadError {
     /// The line, counted from 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// A description of the problem.
     pub problem: String,
 }
 

@@ -1,16 +1,16 @@
-//! What the clients saw: events in the order in which one recorder saw them, kept typed in memory,
-//! written as and read from JSON lines ([`History::write`], [`History::read`]).
+//! The client history: events in the order of one recorder, typed in memory and stored as JSON
+//! lines ([`History::write`], [`History::read`]).
 //!
-//! `ok` means that it happened, `fail` that it certainly did not and never will, `info` that nobody
-//! knows: it may take effect now, later or never. A process does one thing at a time, and after an
-//! `info` its number is retired.
+//! `ok` means that an operation took effect, `fail` that it did not and never will, and `info` that
+//! the outcome is unknown: it may take effect now, later or never. A process runs one operation at
+//! a time, and its number is retired after an `info`.
 //!
-//! Beside the common fields of the format, events of the workload `kv` carry what the store says
-//! about revisions, which makes the checkers sharper and which other tools may skip:
+//! Besides the common fields of the format, events of the workload `kv` carry the revisions that
+//! the store reported. These make the checkers stricter, and other tools may ignore them:
 //!
 //! | field of `ok` | with | meaning |
 //! |---|---|---|
-//! | `rev` | put, get, del, cas, scan | revision of the change, of the value found, of the snapshot |
+//! | `rev` | put, get, del, cas, scan | revision of the change, value or snapshot |
 //! | `revs` | scan | revision of each item |
 //! | `existed` | del | whether the key was there |
 //! | `more` | scan | the answer ended before the range did |
@@ -109,24 +109,25 @@ impl Recorder {
         inner.push_client(time, process, node, Phase::Invoke(op));
     }
 
-    /// It happened.
+    /// Records that the operation took effect.
     pub fn ok(&self, time: u64, process: ProcessId, done: Done) {
         self.complete(time, process, Phase::Ok(done));
     }
 
-    /// It certainly did not happen and never will.
+    /// Records that the operation did not take effect and never will.
     pub fn fail(&self, time: u64, process: ProcessId, error: impl Into<String>) {
         let error = error.into();
         self.complete(time, process, Phase::Fail { error });
     }
 
-    /// Nobody knows. The process is retired: the client goes on under a new number.
+    /// Records an unknown outcome. The process is retired, and the client continues under a new
+    /// number.
     pub fn info(&self, time: u64, process: ProcessId, error: impl Into<String>) {
         let error = error.into();
         self.complete(time, process, Phase::Info { error });
     }
 
-    /// Something was done to the cluster.
+    /// A fault was injected into the cluster.
     pub fn fault(&self, time: u64, name: impl Into<String>, fields: Map<String, Json>) {
         let what = What::Fault { name: name.into(), fields };
         self.lock().push(time, what);
@@ -252,11 +253,11 @@ pub struct Event {
     pub index: u64,
     /// Nanoseconds of true time.
     pub time: u64,
-    /// What happened.
+    /// The content of the event.
     pub what: What,
 }
 
-/// What an event says.
+/// The content of an event.
 #[derive(Clone, Debug, PartialEq)]
 pub enum What {
     /// A client asked or was answered.
@@ -265,10 +266,10 @@ pub enum What {
         process: ProcessId,
         /// The node that was asked.
         node: Option<u64>,
-        /// Which of the two, and what.
+        /// The invocation or the completion.
         phase: Phase,
     },
-    /// Something was done to the cluster.
+    /// A fault was injected into the cluster.
     Fault {
         /// Its kind: crash, partition, disk, clock, ...
         name: String,
@@ -296,7 +297,7 @@ pub enum Phase {
     },
 }
 
-/// What a client asks.
+/// A client operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Op {
     /// Set a key.
@@ -322,9 +323,9 @@ pub enum Op {
     Cas {
         /// The key.
         key: Key,
-        /// What it must be; none: absent.
+        /// The expected value; `None` for an absent key.
         old: Option<Value>,
-        /// What it becomes; none: removed.
+        /// The new value; `None` removes the key.
         new: Option<Value>,
     },
     /// Set or remove a key if it last changed at this revision.
@@ -333,7 +334,7 @@ pub enum Op {
         key: Key,
         /// The revision; 0: the key must be absent.
         revision: u64,
-        /// What it becomes; none: removed.
+        /// The new value; `None` removes the key.
         new: Option<Value>,
     },
     /// Several changes of one partition at once; later ones win.
@@ -347,7 +348,7 @@ pub enum Op {
         from: Key,
         /// End (exclusive); none: the end of the partition.
         to: Option<Key>,
-        /// Most items wanted.
+        /// The maximum number of items.
         limit: u64,
         /// Begin at the end.
         reverse: bool,
@@ -367,7 +368,7 @@ pub enum Op {
     },
 }
 
-/// What a client was answered. Revisions are none when the store did not say.
+/// The result of an operation. Revisions are `None` if the store did not report them.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Done {
     /// Put or batch.
@@ -422,7 +423,7 @@ impl Key {
         Self(text.into())
     }
 
-    /// As it stands in a history.
+    /// The key's text in a history.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
@@ -444,7 +445,7 @@ impl fmt::Display for Key {
 /// A value: the simulator writes numbers; anything else found in the store is shown as text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Value {
-    /// What the simulator writes.
+    /// A number, as the simulator writes it.
     Number(u64),
     /// Anything else.
     Text(Arc<str>),
@@ -474,7 +475,7 @@ impl fmt::Display for Value {
 /// An operation from end to end.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Operation<'h> {
-    /// Who.
+    /// The client.
     pub process: ProcessId,
     /// The node that was asked.
     pub node: Option<u64>,
@@ -482,13 +483,13 @@ pub struct Operation<'h> {
     pub invoked: u64,
     /// Index of the completion; none: still open at the end of the history.
     pub completed: Option<u64>,
-    /// What was asked.
+    /// The operation.
     pub op: &'h Op,
-    /// What became of it.
+    /// Its outcome.
     pub outcome: Outcome<'h>,
 }
 
-/// What became of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Outcome<'h> {
     /// Happened.

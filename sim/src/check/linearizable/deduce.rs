@@ -1,24 +1,24 @@
-//! What follows from the operations of one partition before any search: which writes must have
-//! taken effect, until when, at which revision. Everything found here holds in every legal order,
-//! so that a contradiction is a violation, and the search that follows has little left to choose.
+//! Deductions from the operations of one partition, made before the search: which writes must have
+//! taken effect, by when, and at which revision. They hold in every legal order, so a contradiction
+//! is a violation, and the search has few choices left.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::tasks::{ABSENT, Names, Task, UNSEEN, Want};
 
-/// Written by an operation without a known outcome, and seen by nobody.
+/// A value that an operation with an unknown outcome wrote and no read saw.
 const SOME_VALUE: u32 = u32::MAX;
 
 /// Operations that cannot all be true.
 #[derive(Debug)]
 pub(super) struct Conflict {
-    /// What is wrong.
+    /// A description of the conflict.
     pub(super) what: String,
     /// The tasks' operations.
     pub(super) operations: Vec<usize>,
 }
 
-/// Sharpens the tasks in place and drops those that no answer could depend on.
+/// Tightens the tasks in place, and drops those that no response could depend on.
 pub(super) fn deduce(tasks: &mut Vec<Task>, names: &Names) -> Result<(), Conflict> {
     let mut deduction = Deduction::new(tasks, names);
     deduction.know_values()?;
@@ -86,7 +86,7 @@ impl<'a> Deduction<'a> {
         Ok(())
     }
 
-    /// Who saw a value together with its revision tells the revision of the write.
+    /// Derives the revision of a write from a read that saw its value together with a revision.
     fn pair_values_with_revisions(&mut self) -> Result<(), Conflict> {
         for at in 0..self.tasks.len() {
             if !self.tasks[at].mandatory {
@@ -139,8 +139,8 @@ impl<'a> Deduction<'a> {
         }
     }
 
-    /// A revision that was seen without its value, and that no write is known to have had: if just
-    /// one write can have had it, that one did. Repeated until nothing new is learnt.
+    /// Assigns a revision that was seen without its value to the only write that can have had it,
+    /// if there is exactly one. Repeats until nothing changes.
     fn resolve_revisions(&mut self) -> Result<(), Conflict> {
         let mut seen = Vec::new();
         for (at, task) in self.tasks.iter().enumerate() {
@@ -194,8 +194,8 @@ impl<'a> Deduction<'a> {
         }
     }
 
-    /// Revisions that are still nobody's become [`Want::Unseen`]; wants that others imply are
-    /// dropped.
+    /// Turns revisions without a known write into [`Want::Unseen`], and drops wants that others
+    /// imply.
     fn settle_wants(&mut self) -> Result<(), Conflict> {
         for at in 0..self.tasks.len() {
             let mut wants = core::mem::take(&mut self.tasks[at].wants);
@@ -234,8 +234,8 @@ impl<'a> Deduction<'a> {
         Ok(())
     }
 
-    /// Whether a key of which `seen` is true can be as `want` says: always, never, or perhaps
-    /// (none).
+    /// Whether `seen` implies that the key satisfies `want` (true), rules it out (false), or leaves
+    /// it open (`None`).
     fn implied(&self, key: usize, seen: Want, want: Want) -> Option<bool> {
         let Want::Is(value) = seen else {
             return None;
@@ -257,7 +257,7 @@ impl<'a> Deduction<'a> {
         }
     }
 
-    /// Who must have happened makes the writes that it saw happen before its own deadline.
+    /// Propagates deadlines: the writes that a mandatory task saw must happen before its deadline.
     fn spread(&mut self) {
         let mut todo: Vec<usize> =
             (0..self.tasks.len()).filter(|&at| self.tasks[at].mandatory).collect();
@@ -300,8 +300,8 @@ impl<'a> Deduction<'a> {
     }
 }
 
-/// A write without a known outcome matters only if somebody saw what could be its effect. Values
-/// that nobody saw are all alike.
+/// Drops writes with an unknown outcome whose possible effect no operation saw. Unseen values are
+/// interchangeable.
 fn drop_useless(tasks: &mut Vec<Task>) {
     let mut seen: HashMap<usize, Seen> = HashMap::new();
     let mut wanted: HashMap<(usize, u32), ()> = HashMap::new();
@@ -349,9 +349,9 @@ fn drop_useless(tasks: &mut Vec<Task>) {
 
 #[derive(Clone, Copy, Default)]
 struct Seen {
-    /// Somebody found the key absent, or may have.
+    /// An operation found the key absent, or may have.
     absent: bool,
-    /// Somebody found a value without telling which.
+    /// An operation found a value, but did not report which.
     some: bool,
 }
 

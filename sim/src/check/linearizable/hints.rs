@@ -1,9 +1,9 @@
 //! A second attempt at a history whose search is exhausted.
 //!
-//! The search grows with the number of writes whose outcome is unknown. Each value is written
-//! once, so the committed entries tell whether such a write took effect, and at which revision.
-//! The search then has only to verify that order. A wrong hint cannot hide a violation: an order
-//! that is legal with the hints is also legal for the history as it was recorded.
+//! The search grows with the number of writes whose outcome is unknown. Each value is written once,
+//! so the committed entries show whether such a write took effect, and at which revision. The
+//! search then only verifies that order. A wrong hint cannot hide a violation: an order that is
+//! legal with the hints is also legal for the recorded history.
 
 use super::{Linearizable, Verdict};
 use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};

@@ -1,25 +1,27 @@
-//! Is there one order of all operations that explains every answer and respects real time?
+//! Checks linearizability: one order of all operations must explain every response and respect real
+//! time.
 //!
-//! Linearizability is local (Herlihy and Wing, 1990, theorem 1), so partitions are judged one by
-//! one, and within a partition, keys that no batch or scan ties together. [`deduce`] finds what
-//! must hold in every order, above all which unknown writes took effect and the order of revisions;
-//! [`search`] looks for an order. A violation is then reduced: to the shortest prefix that is
-//! already wrong (prefixes of legal histories are legal), to one or two keys, and to few operations
-//! (a history stays legal when reads are left out and answers of writes forgotten).
+//! Linearizability is local (Herlihy and Wing, 1990, theorem 1), so each partition is checked
+//! separately, as are keys that no batch or scan connects. [`deduce`] finds facts that hold in
+//! every order, mainly which unknown writes took effect and the order of revisions; [`search`]
+//! looks for an order. A violation is then reduced to the shortest illegal prefix (prefixes of
+//! legal histories are legal), to one or two keys, and to few operations (a history stays legal
+//! when reads and the responses to writes are dropped).
 //!
 //! # What an order must explain
-//! Values, absence, results of compare-and-set, scans as one snapshot, batches as one change; and
-//! revisions: each change of a partition has its own, they rise along the order, a value is always
-//! seen at the revision of its write, a scan's snapshot lies between two changes.
+//! The checker covers values, absence, results of compare-and-set, scans as one snapshot, and
+//! batches as one change. It also covers revisions: each change of a partition has its own, they
+//! increase along the order, a value is always seen at the revision of its write, and a scan's
+//! snapshot lies between two changes.
 //!
 //! # Limits
-//! - Effort is bounded ([`Linearizable::budget`]); past it keys are judged one by one and in pairs,
-//!   and if these are fine the verdict is [`Verdict::Unknown`]. A run of the simulator then gets
-//!   its verdict from [`hints`].
-//! - Numbers between revisions are not counted: an unknown write finds room between revisions 4 and
-//!   5. When two unknown writes may be the one whose revision a failed compare-and-set saw, any of
-//!   them will do, at any place.
-//! - What shards tie together (partitions of one shard share revisions) is not judged.
+//! - Effort is bounded ([`Linearizable::budget`]). Beyond the budget, keys are checked singly and
+//!   in pairs, and if these pass the verdict is [`Verdict::Unknown`]. A simulator run then gets its
+//!   verdict from [`hints`].
+//! - Gaps between revisions are not counted: an unknown write fits between revisions 4 and 5. When
+//!   a failed compare-and-set saw a revision that may belong to either of two unknown writes,
+//!   either is accepted, at any position.
+//! - Constraints across partitions (those of one shard share revisions) are not checked.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +40,7 @@ mod tasks;
 /// The checker of linearizability.
 #[derive(Clone, Copy, Debug)]
 pub struct Linearizable {
-    /// Most steps (writes placed) of one search.
+    /// Maximum steps (writes placed) of one search.
     pub budget: u64,
 }
 
@@ -80,7 +82,7 @@ impl Linearizable {
         Verdict::Unknown { why: unknown.join("; ") }
     }
 
-    /// Judges operations of one partition.
+    /// Checks the operations of one partition.
     pub(super) fn check_operations(&self, operations: &[Operation<'_>]) -> Verdict {
         let mut case = Case { operations, names: Names::of(operations), budget: self.budget };
         let mut beliefs = vec![Belief::Whole; operations.len()];
@@ -156,7 +158,7 @@ struct Broken {
 }
 
 impl Case<'_, '_> {
-    /// Judges what is believed of the operations, on some keys or (none) on all.
+    /// Checks the operations under `beliefs`, on the keys in `focus` or on all keys.
     fn check_beliefs(&mut self, beliefs: &[Belief], focus: Option<&[usize]>) -> Checked {
         let mut tasks = Vec::with_capacity(self.operations.len());
         for (at, operation) in self.operations.iter().enumerate() {
@@ -199,7 +201,8 @@ impl Case<'_, '_> {
         }
     }
 
-    /// Too much together: keys alone, then in pairs. What is wrong there is wrong.
+    /// Checks keys singly, then in pairs, when the whole exceeds the budget. A violation in a
+    /// subset is a violation of the whole.
     fn check_parts(&self, tasks: &[Task], keys: &[usize]) -> Checked {
         if keys.len() < 2 {
             return Checked::Exhausted;
@@ -265,7 +268,7 @@ impl Case<'_, '_> {
             chunk /= 2;
         }
         if tries < TRIES_MAX && !broken.plain {
-            // What is still believed is needed, if only for what it says about the others.
+            // Every operation that is still believed is needed, if only to constrain the others.
             for (at, operation) in self.operations.iter().enumerate() {
                 let answered = matches!(operation.outcome, Outcome::Ok(_));
                 if answered && beliefs[at] == Belief::Whole {
@@ -308,7 +311,7 @@ impl Case<'_, '_> {
         self.operations.iter().map(believed).collect()
     }
 
-    /// One key, or two, on which it is wrong already.
+    /// Finds one or two keys that suffice to show the violation.
     fn narrow(&mut self, beliefs: &[Belief], broken: &mut Broken) -> Vec<usize> {
         let keys = broken.keys.clone();
         let mut parts: Vec<Vec<usize>> = keys.iter().map(|&key| vec![key]).collect();
@@ -377,7 +380,7 @@ fn touched(task: &Task) -> impl Iterator<Item = usize> {
     wants.chain(task.writes.iter().map(|&(key, _)| key))
 }
 
-/// The tasks as far as they concern some keys, which are numbered anew.
+/// Projects the tasks onto some keys, which are renumbered.
 fn project(tasks: &[Task], keys: &[usize], all: usize) -> Vec<Task> {
     let mut renamed = vec![None; all];
     for (new, &key) in keys.iter().enumerate() {
@@ -400,9 +403,9 @@ fn project(tasks: &[Task], keys: &[usize], all: usize) -> Vec<Task> {
     part.collect()
 }
 
-/// Most parts of a partition that are tried one by one.
+/// Maximum subsets of a partition's keys that are checked separately.
 const PARTS_MAX: usize = 300;
-/// Most attempts to make a violation smaller.
+/// Maximum attempts to reduce a violation.
 const TRIES_MAX: usize = 400;
 
 #[cfg(test)]

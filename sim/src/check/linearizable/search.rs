@@ -1,7 +1,6 @@
-//! The search for a legal order: depth first, one operation after the other, as in Wing and Gong,
-//! "Testing and verifying concurrent objects" (1993), with Lowe's memory of configurations that
-//! lead nowhere ("Testing for linearizability", 2017). Four reductions, none of which loses an
-//! order that others could not replace:
+//! The depth-first search for a legal order, as in Wing and Gong, "Testing and verifying concurrent
+//! objects" (1993), with Lowe's cache of dead configurations ("Testing for linearizability", 2017).
+//! It uses four reductions, each of which leaves a legal order if there is one:
 //!
 //! 1. A read that fits now is placed now: it changes nothing, and placing it only widens what may
 //!    come next.
@@ -11,8 +10,8 @@
 //!    towards the end until the next operation that looks at its key; if that one overwrites the
 //!    key unseen, the write can be left out.) Writes of several keys are exempt: they are tried
 //!    everywhere, last.
-//! 4. A dead configuration also condemns those with the same writes and state, no more reads placed
-//!    and no fewer unknown writes spent.
+//! 4. A dead configuration also rules out those with the same writes and state, no more reads
+//!    placed and no fewer unknown writes spent.
 
 use std::collections::HashMap;
 
@@ -29,7 +28,7 @@ pub(super) enum Found {
     Exhausted,
 }
 
-/// The furthest that any order came.
+/// The furthest point that any order reached.
 #[derive(Debug, Default)]
 pub(super) struct Stuck {
     /// Operations placed.
@@ -40,7 +39,7 @@ pub(super) struct Stuck {
     pub(super) state: Vec<(usize, u32)>,
 }
 
-/// Most dead configurations remembered of one kind.
+/// Maximum cached dead configurations of one kind.
 const DEAD_MAX: usize = 64;
 
 /// Looks for a legal order of `tasks` over `keys` keys, in at most `budget` steps (each places one
@@ -83,7 +82,7 @@ struct Search<'t> {
 }
 
 struct Frame {
-    /// What can be placed here; taken from the end.
+    /// The tasks that can be placed here, taken from the end.
     choices: Vec<usize>,
     /// How long `undo` was before the choice.
     mark: usize,
@@ -174,7 +173,7 @@ impl<'t> Search<'t> {
                 if steps > budget {
                     return Found::Exhausted;
                 }
-                // The frame's own reads stay; what the choice does is undone to here when it fails.
+                // The frame's own reads stay. A failed choice is undone back to this point.
                 let at = self.undo.len();
                 self.place(task);
                 self.frames.push(Frame { choices: Vec::new(), mark: at });
@@ -227,7 +226,7 @@ impl<'t> Search<'t> {
         limit
     }
 
-    /// What may come next, the most promising last.
+    /// The tasks that may come next, with the best candidate last.
     fn choices(&mut self) -> Vec<usize> {
         let limit = self.limit();
         let mut direct = Vec::new();
@@ -406,7 +405,7 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Whether a dead configuration condemns this one (reduction 4).
+    /// Whether a dead configuration rules out this one (reduction 4).
     fn is_dead(&self) -> bool {
         let Some(known) = self.dead.get(&self.hash) else {
             return false;
@@ -430,8 +429,8 @@ impl<'t> Search<'t> {
             return;
         }
         let known = self.dead.entry(self.hash).or_default();
-        // What is not remembered is only searched again; a longer list would cost more than it saves, and make the
-        // budget of steps no bound of the time.
+        // An uncached configuration is merely searched again. A longer list would cost more than it
+        // saves, and the step budget would no longer bound the time.
         if known.len() < DEAD_MAX {
             known.push(Dead {
                 placed: self.placed.clone(),

@@ -1,5 +1,5 @@
-//! Operations of one partition as the search sees them: what a key must be when an operation takes
-//! effect, and what it is then.
+//! The operations of one partition as search tasks: the state that each requires of its keys, and
+//! the state that it leaves.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use crate::check::history::{Done, Key, Op, Operation, Outcome, Value};
 
 /// Absent, as a value.
 pub(super) const ABSENT: u32 = 0;
-/// A revision that nobody saw.
+/// A revision that no operation saw.
 pub(super) const UNSEEN: u64 = 0;
 /// The end of time: an operation without an answer.
 pub(super) const NEVER: u64 = u64::MAX;
@@ -23,9 +23,9 @@ pub(super) struct Task {
     pub(super) deadline: u64,
     /// It did take effect.
     pub(super) mandatory: bool,
-    /// What must be so just before.
+    /// The preconditions.
     pub(super) wants: Vec<(usize, Want)>,
-    /// What becomes so; sorted by key, each key once.
+    /// The effects, sorted by key, each key once.
     pub(super) writes: Vec<(usize, u32)>,
     /// The revision of the change, once known.
     pub(super) revision: u64,
@@ -33,7 +33,7 @@ pub(super) struct Task {
     pub(super) snapshot: Option<u64>,
 }
 
-/// What an operation saw of one key, or needs of it.
+/// An operation's observation of one key, or its precondition on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Want {
     /// This value (or [`ABSENT`]).
@@ -57,7 +57,8 @@ pub(super) enum Belief {
     Whole,
     /// As if its answer had been lost.
     Unanswered,
-    /// As if it had never been asked (reads, and what was asked after the end of a prefix).
+    /// As if it had never been invoked. Used for reads, and for operations after the end of a
+    /// prefix.
     Nothing,
 }
 
@@ -117,7 +118,7 @@ impl Names {
         value.map_or(ABSENT, |value| self.intern(value))
     }
 
-    /// The task of an operation; none when it says nothing.
+    /// The task of an operation; `None` if it constrains nothing.
     pub(super) fn task(
         &mut self,
         at: usize,
@@ -194,7 +195,7 @@ impl Names {
             return;
         };
         match existed {
-            // Nothing changed: the revision is that of some change before.
+            // Nothing changed, so the revision belongs to an earlier change.
             Some(false) => task.wants.push((key, Want::Is(ABSENT))),
             Some(true) => {
                 task.wants.push((key, Want::Present));
@@ -244,7 +245,7 @@ impl Names {
             found.insert(self.number(key), seen);
         }
         task.snapshot = *revision;
-        // What the answer speaks of: the range, up to the last item if more was to come.
+        // The response covers the range, or only up to the last item if more items follow.
         let last = items.last().map(|(key, _, _)| key);
         let covered = |key: &Key| {
             let seen_part = match (more, last) {

@@ -123,7 +123,7 @@ fn a_false_refusal_is_found() {
     assert_broken(&script, &[0, 2]);
 }
 
-/// What was refused takes effect.
+/// A refused write takes effect.
 #[test]
 fn a_refused_write_that_took_effect_is_found() {
     let mut script = Script::new();
@@ -133,7 +133,7 @@ fn a_refused_write_that_took_effect_is_found() {
     assert!(text.contains("nobody can have written"), "{text}");
 }
 
-/// What is unknown may take effect late, once, or never.
+/// A write with an unknown outcome may take effect late, once, or never.
 #[test]
 fn an_unknown_write_may_take_effect_late() {
     let mut script = Script::new();
@@ -176,7 +176,7 @@ fn an_unknown_removal_is_spent_once() {
 
 /// Chains of unknown operations.
 #[test]
-fn an_unknown_change_may_rest_on_another() {
+fn an_unknown_change_may_depend_on_another() {
     let mut script = Script::new();
     script.info(0, put("a", 1));
     script.info(1, cas("a", Some(1), Some(2)));
@@ -221,7 +221,8 @@ fn a_scan_of_two_snapshots_is_found() {
     assert!(verdict(&script).is_violation());
 }
 
-/// A scan that ends early says nothing about the rest; one that does not, does.
+/// A scan that ends early constrains only the keys that it covered; a complete scan constrains its
+/// whole range.
 #[test]
 fn a_scan_speaks_of_its_range_only() {
     let part = |more| Done::Page {
@@ -281,7 +282,7 @@ fn revisions_are_unique() {
     assert!(verdict(&nobody).is_violation());
 }
 
-/// A failed compare-and-set may have met an unknown write that nobody else saw.
+/// A failed compare-and-set may have met an unknown write that no other operation saw.
 #[test]
 fn an_unseen_write_explains_a_refusal() {
     let mut script = Script::new();
@@ -382,7 +383,7 @@ fn shapes() -> [Shape; 4] {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(300) })]
 
-    /// What happened on a model is legal, whatever the seed.
+    /// A history generated from the model is legal for every seed.
     #[test]
     fn histories_of_a_model_are_legal(seed in any::<u64>()) {
         for shape in shapes() {
@@ -391,9 +392,9 @@ proptest! {
         }
     }
 
-    /// On tiny histories, right and wrong, the verdict is that of the obvious checker. The one
-    /// exception is the documented one: revisions that failed compare-and-sets saw of writes nobody
-    /// else saw.
+    /// On tiny histories, legal or not, the verdict equals that of the brute-force checker. The one
+    /// exception is documented: revisions of otherwise unseen writes that a failed compare-and-set
+    /// saw.
     #[test]
     fn tiny_histories_agree_with_brute_force(seed in any::<u64>(), wrong in any::<bool>()) {
         for shape in shapes() {
@@ -424,8 +425,8 @@ fn agree(history: &History) {
     assert!(agreed, "legal: {legal}, but {verdict}\n{}", listed.join("\n"));
 }
 
-/// Many more tiny histories than proptest draws, and how often a wrong answer is found and the
-/// exception is used.
+/// Runs many more tiny histories than proptest does, and counts how often a wrong response is
+/// detected and how often the exception applies.
 #[test]
 fn one_wrong_answer_is_mostly_found() {
     let (mut illegal, mut found, mut lenient) = (0, 0, 0);
@@ -459,9 +460,9 @@ fn one_wrong_answer_is_mostly_found() {
     assert!(found > 120 && unknown == 0, "{found} {unknown}");
 }
 
-/// Whole runs are judged in little time: the limit is many times what it takes.
+/// Whole runs are checked quickly. The limit is many times the usual duration.
 #[test]
-fn whole_runs_are_judged_quickly() {
+fn whole_runs_are_checked_quickly() {
     let cases = [(100, true, true), (200, true, true), (200, false, false)];
     for (info_permille, revisions, several) in cases {
         let shape = Shape {

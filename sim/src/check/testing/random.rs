@@ -7,18 +7,18 @@ use serde_json::Map;
 
 use crate::check::history::{Done, History, Key, Op, ProcessId, Recorder, Value};
 
-/// What to draw.
+/// The parameters of a generated history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(crate) operations: u64,
     pub(crate) processes: u64,
     pub(crate) partitions: u64,
     pub(crate) keys: u64,
-    /// A new key takes the place of one that was written so often.
+    /// A key is replaced by a new one after this number of writes.
     pub(crate) writes_per_key: u64,
     pub(crate) info_permille: u64,
     pub(crate) fail_permille: u64,
-    /// The answers tell revisions.
+    /// Responses include revisions.
     pub(crate) revisions: bool,
     /// Batches and scans as well.
     pub(crate) several: bool,

@@ -98,7 +98,7 @@ fn page(items: &[(&str, u64, u64)], more: bool, revision: u64) -> Done {
     Done::Page { items: items.iter().map(item).collect(), more, revision: Some(revision) }
 }
 
-/// What somebody is answered who knew everything up to a revision.
+/// Checks a response to a client that knew everything up to revision `least`.
 fn answer(op: &Op, done: &Done, least: u64) -> Option<&'static str> {
     let mut oracle = committed();
     let question = Question { group: G, at: 0, least, stuck: 0 };
@@ -155,12 +155,13 @@ fn each_false_answer_is_noticed() {
             Done::Deleted { existed: Some(false), revision: Some(3) },
             0,
         ),
-        // What is too old, was never so, or is not there yet.
+        // A value that is too old, never existed, or does not exist yet.
         (get("a", false), value(1, 1), 3),
         (get("a", false), value(3, 2), 0),
         (get("a", false), Done::Value(None), 1),
         (get("b", false), value(2, 2), 4),
-        // Pages that are out of range, too long, in the wrong order, of two moments, too old, wrong about more.
+        // Pages that are out of range, too long, in the wrong order, of two moments, too old, wrong
+        // about more.
         (scan(Some("b"), 9, false), page(&[("a", 3, 3), ("c", 5, 5)], false, 5), 0),
         (scan(None, 1, false), page(&[("a", 3, 3), ("c", 5, 5)], false, 5), 0),
         (scan(None, 9, true), page(&[("a", 3, 3), ("c", 5, 5)], false, 5), 0),
@@ -195,9 +196,9 @@ fn a_local_read_is_not_older_than_it_says() {
     }
 }
 
-/// What was told to one client is known to every one that asks later.
+/// A revision reported to one client is a lower bound for all later requests.
 #[test]
-fn what_was_told_is_known() {
+fn a_reported_revision_bounds_later_reads() {
     let mut oracle = committed();
     let early = oracle.on_question("p", 0);
     oracle.on_answer(&get("a", false), early, &value(3, 3), None);
@@ -218,9 +219,9 @@ fn what_was_certainly_not_done_is_not_committed() {
     }
 }
 
-/// A call ends without an answer when its time is over, or when the group has rightly forgotten its session.
+/// A call ends without a result only on timeout, or when its session has legitimately expired.
 #[test]
-fn nobody_gives_up_early_for_no_reason() {
+fn no_call_fails_early_without_a_reason() {
     let op = get("a", false);
     let fails = |failure: &Failure, waited: Nanos, forgets: bool| {
         let mut oracle = committed();
@@ -281,9 +282,9 @@ fn other_outcomes_are_noticed() {
     }
 }
 
-/// The directory is what was committed, not what somebody had written.
+/// Only committed registry tables count, not those that were merely written.
 #[test]
-fn a_table_that_nobody_agreed_on_is_noticed() {
+fn an_uncommitted_table_is_noticed() {
     let table = |version| Table {
         version,
         next_replica: ring_core::ids::ReplicaId(1),

@@ -1,4 +1,4 @@
-//! A shard's side of backups, as a second state machine sees it. A snapshot is only an index.
+//! The reference model of a shard's backups. A snapshot is modelled as an index.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use ring_core::shard::transaction::command::TransactionOutcome;
 
 use crate::coverage::{CoveragePoint, Reached};
 
-/// All backups that one shard has heard of.
+/// All backups known to one shard.
 #[derive(Debug, Default)]
 pub(in crate::oracle) struct Backups {
     /// By id: the shard time at which each hold ends.
@@ -97,7 +97,7 @@ impl Backups {
         self.pins.get(&id).is_some_and(|(first, last)| (*first..=*last).contains(&applied))
     }
 
-    /// Snapshots give way before holds, and of each the one that would end first.
+    /// Evicts a snapshot before a hold, choosing the one that would expire first.
     fn make_room(&mut self) {
         let is_full = self.holds.len() + self.snapshots.len() >= AT_ONCE;
         let among = if self.snapshots.is_empty() { &self.holds } else { &self.snapshots };
@@ -119,5 +119,5 @@ impl Backups {
 const HELD_FOR: u64 = 2_000_000_000;
 /// The same for a snapshot whose caller is silent.
 const PINNED_FOR: u64 = 300_000_000_000;
-/// Most backups under way.
+/// Maximum concurrent backups.
 const AT_ONCE: usize = 4;

@@ -1,11 +1,13 @@
-//! What is committed, applied once more by a state machine of the simulator's own. It is slow and obvious, keeps everything
-//! that ever was, and shares nothing with the one of core but the format of the log; so it knows what each
-//! command must do, what a read must find at any revision, and when a session may be forgotten (check TRUTH).
+//! The reference model: the simulator's own state machine, which applies every committed entry
+//! again. It is slow and simple, keeps all history, and shares only the entry format with core. It
+//! therefore knows the result of each command, the result of a read at any revision, and when a
+//! session may expire (check `TRUTH`).
 //!
-//! 1. What became of each item of an entry is what the rules say: who is answered that its reply or its session is
-//!    forgotten has waited for longer than groups remember.
-//! 2. A value is set once: all that clients write differs, so one that is set again was carried out twice.
-//! 3. What a store finds is what it must find at the index that it has applied.
+//! 1. Each item of an entry has the outcome that the rules prescribe. A reply or a session is
+//!    reported as forgotten only after the retention time.
+//! 2. A value is set once. All client values are distinct, so a repeated value means that a command
+//!    was applied twice.
+//! 3. A store's reads match the model at the store's applied index.
 //! 4. Neither shard time nor the version of entries ever falls along a log.
 
 use std::collections::BTreeMap;
@@ -33,25 +35,25 @@ use semaphore::Queues;
 use topic::Topics;
 use transaction::{Parts, Passage, Step};
 
-/// So many keys end in one entry; the rest of those that are over goes with the next.
+/// The maximum number of keys that expire in one entry. The remainder expires with the next.
 const ENDED_MAX: usize = 1000;
 /// A session that is idle for longer than this, in nanoseconds of shard time, is forgotten.
 const SESSION_MEMORY: u64 = 60_000_000_000;
 
 type Found<T = ()> = Result<T, String>;
 
-/// Everything that a group has been told, and what it knows therefore.
+/// The model of one group: its committed entries and the resulting state.
 #[derive(Debug, Default)]
 pub(super) struct Shard {
-    /// All that it has applied.
+    /// All applied entries.
     pub(super) entries: Vec<Entry>,
     /// The revision after each entry.
     revisions: Vec<u64>,
-    /// What became of the items of each entry.
+    /// The outcomes of the items of each entry.
     outcomes: Vec<Vec<Due>>,
     /// Shard time after each entry.
     stamps: Vec<u64>,
-    /// How many parts and decisions there were after each entry.
+    /// The numbers of participants and decisions after each entry.
     open: Vec<(u64, u64)>,
     version: u8,
     /// In the order in which they were opened.
@@ -61,7 +63,7 @@ pub(super) struct Shard {
     pub(super) strays: u64,
 }
 
-/// What commands change.
+/// The state that commands change.
 #[derive(Debug, Default)]
 struct Content {
     partitions: BTreeMap<Bytes, Keys>,
@@ -69,24 +71,24 @@ struct Content {
     parts: Parts,
     topics: Topics,
     backups: Backups,
-    /// Keys that end, with their partitions.
+    /// Expiring keys, with their partitions.
     endings: Vec<(End, Bytes, Bytes)>,
 }
 
-/// When a key ends. Those that are over go in this order, and by their names; shorter names of
-/// partitions come first.
+/// When a key expires. Expired keys are removed in this order and then by name, with shorter
+/// partition names first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum End {
-    /// With what somebody holds.
+    /// With the lease of this token.
     With(Token),
     /// At this shard time.
     At(u64),
 }
 
-/// What each key of a partition ever was.
+/// The history of each key of a partition.
 type Keys = BTreeMap<Bytes, Vec<Cell>>;
 
-/// What a key is from a revision on; without a value it is removed.
+/// The value of a key from a revision on; `None` if it was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cell {
     pub(super) revision: u64,
@@ -103,7 +105,7 @@ struct Session {
     wanted: Seq,
 }
 
-/// What an item must be answered.
+/// The expected outcome of an item.
 #[derive(Debug)]
 struct Due {
     outcome: ItemOutcome,
@@ -138,7 +140,7 @@ impl Shard {
         std::mem::take(&mut self.content.parts.steps)
     }
 
-    /// Keys that end at a time that is known, with their partitions. A locked key has no such time.
+    /// Keys with a known expiry time, with their partitions. A locked key has none.
     pub(super) fn endings(&self) -> impl Iterator<Item = (&Bytes, &Bytes, u64)> {
         let Content { queues, endings, parts, .. } = &self.content;
         let free = endings.iter().filter(|(_, of, key)| parts.locked_since(of, key).is_none());
@@ -169,7 +171,7 @@ impl Shard {
         self.open.push(self.content.parts.counts());
         self.stamps.resize(self.outcomes.len(), self.stamp());
         let revision = self.revision();
-        // Of an entry with data the revision is there already.
+        // An entry with data has already pushed its revision.
         if self.revisions.len() < self.outcomes.len() {
             self.revisions.push(revision);
         }
@@ -219,7 +221,7 @@ impl Shard {
                 }
             });
         }
-        // Those of leases that were given back just now.
+        // Expire the keys of leases that were just released.
         turn.end_keys(&mut self.content)?;
         self.revisions.push(turn.revision);
         Ok(due)
@@ -252,7 +254,7 @@ impl Shard {
         let outcome = match postcard::from_bytes::<Command<&[u8]>>(command) {
             Ok(command) if command.since() > turn.version => Outcome::Malformed,
             Ok(Command::Transaction(_)) => {
-                // Parts outlive their entry, so they own their bytes.
+                // Participants outlive their entry, so they own their bytes.
                 let Ok(Command::Transaction(step)) = postcard::from_bytes(command) else {
                     unreachable!("it was just read as one");
                 };
@@ -270,8 +272,8 @@ impl Shard {
         Ok(exactly(ItemOutcome::Done(outcome)))
     }
 
-    /// A store has applied entries up to an index, and says what became of their items. True when somebody is told that what
-    /// it wants to know is forgotten, and it is.
+    /// Checks the item outcomes that a store reports for entries up to `last`. Returns true if one
+    /// correctly reports a forgotten reply or session.
     pub(super) fn check_outcomes(
         &self,
         last: LogIndex,
@@ -280,7 +282,7 @@ impl Shard {
         let first = len_usize(last.0).saturating_sub(outcomes.len());
         let mut forgets = false;
         for (place, said) in (first..).zip(outcomes) {
-            // What nobody was to apply is another check's.
+            // Another check covers entries that should not have been applied.
             let Some(due) = self.outcomes.get(place) else { continue };
             if said.len() != due.len() {
                 return Err(format!("i{}: {} items are {said:?}", place + 1, due.len()));
@@ -296,7 +298,7 @@ impl Shard {
         Ok(forgets)
     }
 
-    /// A store that has applied everything up to an index was asked something.
+    /// Checks a read from a store at its applied index.
     pub(super) fn check_read(
         &self,
         group: GroupId,
@@ -348,7 +350,8 @@ impl Shard {
         if fits { Ok(()) } else { Err(format!("at {applied}, v{revision}: {query:?}: {answer:?}")) }
     }
 
-    /// Whether a page is the beginning of what was asked for, not more than that, and says rightly whether there is more.
+    /// Whether a page is the beginning of the requested range, is within the limit, and correctly
+    /// reports whether more follows.
     fn is_page(&self, scan: &Scan, page: &Page) -> bool {
         let range = (&scan.from[..], scan.to.as_deref());
         let due = self.range(&scan.partition, range, scan.reverse, page.revision.0);
@@ -369,13 +372,13 @@ impl Shard {
         cells.filter_map(|cell| cell.value.as_ref())
     }
 
-    /// What a key was, in order.
+    /// The history of a key, in order.
     pub(super) fn cells(&self, partition: &[u8], key: &[u8]) -> &[Cell] {
         let keys = self.content.partitions.get(partition);
         keys.and_then(|keys| keys.get(key)).map_or(&[], Vec::as_slice)
     }
 
-    /// What a key is at a revision, and since when.
+    /// The value of a key at a revision, and the revision that set it.
     pub(super) fn at(&self, partition: &[u8], key: &[u8], revision: u64) -> Option<(&Bytes, u64)> {
         present(self.cells(partition, key), revision)
     }
@@ -419,7 +422,7 @@ struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Removes keys that are over, each at a revision of its own.
+    /// Removes expired keys, each at its own revision.
     fn end_keys(&mut self, content: &mut Content) -> Found {
         let Content { partitions, queues, parts, endings, .. } = content;
         let is_over = |end: End| match end {
@@ -508,7 +511,7 @@ impl Turn<'_> {
                 Outcome::Written { revision: Revision(self.revision) }
             }
         };
-        // Whatever was written lives for ever now.
+        // The written keys no longer expire.
         if self.revision > before {
             let is_written = |key: &[u8]| {
                 let cell = keys.get(key).and_then(|cells| cells.last());
@@ -554,7 +557,7 @@ impl Turn<'_> {
     fn set(&self, keys: &mut Keys, key: Bytes, value: Option<Bytes>) -> Found {
         let cells = keys.entry(key.clone()).or_default();
         let before = cells.iter().find(|cell| value.is_some() && cell.value == value);
-        // The directory's value may be again what it was.
+        // The registry's value may return to an earlier one.
         if let Some(before) = before.filter(|_| self.group != GroupId::DIRECTORY) {
             let (before, now) = (before.revision, self.revision);
             return Err(format!(
@@ -569,7 +572,7 @@ impl Turn<'_> {
     }
 }
 
-/// What a key is now, and since which revision.
+/// The current value of a key, and the revision that set it.
 fn now(keys: &Keys, key: &[u8]) -> Option<(Bytes, u64)> {
     let Cell { revision, value } = keys.get(key)?.last()?.clone();
     Some((value?, revision))

@@ -1,5 +1,5 @@
-//! What the shards hold after a restore with another number of shards. The model moves its own
-//! state by its own placement, and never reads the backup's bytes.
+//! The model of a restore with another number of shards. It moves its own state by its own
+//! placement, and never reads the backup's bytes.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{Content, End, Shard};
 use crate::oracle::model::ring::shard_of;
 
 impl Shard {
-    /// Distributes the shards of a backup over `count` new ones, which are then to be refounded.
+    /// Distributes the shards of a backup over `count` new ones, which must then be restored.
     pub(in crate::oracle) fn reshard(
         old: BTreeMap<GroupId, Self>,
         count: u32,

@@ -1,4 +1,4 @@
-//! What a shard holds at one entry, and what a new cluster makes of that.
+//! The model of a shard's contents at one entry, and of a cluster restored from them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl Shard {
         partitions.flat_map(|(partition, keys)| keys.keys().map(move |key| (partition, key)))
     }
 
-    /// What a backup of it lists, in any order.
+    /// The items that a backup of this shard lists, in any order.
     pub(in crate::oracle) fn items(&self) -> Vec<Item<'_>> {
         let keys = self.keys().filter_map(|(partition, key)| {
             let (value, revision) = present(self.cells(partition, key), u64::MAX)?;
@@ -44,7 +44,7 @@ impl Shard {
         keys.chain(ends).chain(semaphores).chain(self.topics().items()).collect()
     }
 
-    /// Makes it the state after the first entry of a cluster that is founded at `wall_ms`.
+    /// Turns this into the state after the first entry of a cluster restored at `wall_ms`.
     pub(in crate::oracle) fn restore(
         &mut self,
         group: GroupId,
@@ -71,5 +71,5 @@ impl Shard {
     }
 }
 
-/// What a new cluster adds to its counters if its machine has no clock.
+/// The gap that a restored cluster adds to its counters if its machine has no clock.
 pub(super) const GAP: u64 = 1 << 40;

@@ -1,6 +1,6 @@
-//! A hash ring of the simulator's own, made from the list of members that live: it judges the one of core, so it shares
-//! nothing with that but the rules, which are those of `core/src/ring`. It is slow and obvious: each member writes down how
-//! far every slot is from it, and each slot looks for the nearest.
+//! The simulator's own hash ring, built from the list of live members. It checks core's ring, so it
+//! shares only the rules of `core/src/ring`. It is slow and simple: each member computes its
+//! distance to every slot, and each slot picks the nearest member.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,15 +13,15 @@ use crate::lock;
 
 /// How many slots there are.
 const SLOTS: u32 = 1 << 16;
-/// So many rings are remembered, of some MiB each: most runs have the same few.
+/// The number of cached rings, of a few MiB each. Most runs use the same few.
 const KNOWN_MAX: usize = 24;
-/// And so many of core's placements, of 256 KiB each.
+/// The number of cached core placements, of 256 KiB each.
 const PLACEMENTS_MAX: usize = 1024;
 
 /// Members and their weights, sorted by id.
 pub(crate) type Set = Vec<(MemberId, u16)>;
 
-/// Who owns which slot, and who comes next.
+/// The owner of each slot, and the order of its successors.
 #[derive(Debug)]
 pub(crate) struct Ring {
     members: Vec<Member>,
@@ -45,7 +45,7 @@ pub(crate) fn slot_of(name: &[u8]) -> usize {
     usize::from(top_16(XxHash64::oneshot(0, name)))
 }
 
-/// The group that holds a partition, of so many shards.
+/// The group that holds a partition in a cluster of `shards` shards.
 pub(crate) fn shard_of(partition: &[u8], shards: u32) -> GroupId {
     let slot = u32::from(top_16(XxHash64::oneshot(0, partition)));
     let place = u64::from(slot) * u64::from(shards) / u64::from(SLOTS);
@@ -62,7 +62,7 @@ pub(crate) fn placement_of(set: Set) -> Arc<Placement> {
     KNOWN.get(&set, || Placement::new(set.iter().copied()))
 }
 
-/// What was made of sets, for all runs of the process.
+/// A cache of values by member set, shared by all runs of the process.
 struct Known<T> {
     made: Mutex<BTreeMap<Set, Arc<T>>>,
     most: usize,
@@ -109,7 +109,7 @@ impl Ring {
         ring
     }
 
-    /// Each slot to the nearest member: right if everybody has room left.
+    /// Assigns each slot to the nearest member. This is correct if no member reaches its bound.
     fn give_to_the_nearest(&mut self) {
         let nearest = |slot: usize| {
             let places = 0..self.members.len();
@@ -127,7 +127,8 @@ impl Ring {
         u32::try_from(owned.count()).expect("at most all slots")
     }
 
-    /// All pairs of slot and member, the nearest first: each slot to the first member that has room.
+    /// Assigns each slot to the first member with room, taking all pairs of slot and member in
+    /// order of distance.
     fn give_by_distance(&mut self) {
         let distances = self.members.iter().enumerate().flat_map(|(place, member)| {
             let slots = member.distances.iter().enumerate();
@@ -150,7 +151,8 @@ impl Ring {
         self.owners = owners.into_iter().map(|owner| owner.expect("there is room")).collect();
     }
 
-    /// All members in line for a slot: its owner, then those that do not refuse it, then the others, the nearest first.
+    /// All members in line for a slot: its owner, then those that do not refuse it, then the
+    /// others, the nearest first.
     pub(crate) fn line(&self, slot: usize) -> Vec<MemberId> {
         let mut places: Vec<usize> = (0..self.members.len()).collect();
         places.sort_by_key(|place| {
@@ -162,7 +164,8 @@ impl Ring {
         places.into_iter().map(|place| self.members[place].id).collect()
     }
 
-    /// Whether a placement is this ring: all owners, and who comes behind some of them.
+    /// Whether a placement equals this ring in all owners, and in the successors of a sample of
+    /// slots.
     pub(crate) fn is(&self, placement: &Placement) -> bool {
         (0..=u16::MAX).all(|slot| {
             let place = usize::from(slot);
@@ -195,7 +198,8 @@ impl Member {
         let mut low = 0;
         for rank in 0..=u16::MAX {
             let high = low + (1 << 28) / u64::from(SLOTS - u32::from(rank));
-            // The slot of this rank: three rounds that lose nothing, so that each rank has a slot of its own.
+            // The slot of this rank: three rounds that lose nothing, so that each rank has a slot
+            // of its own.
             let mut slot = rank;
             for round in words[..6].chunks(2) {
                 slot = slot.wrapping_mul(round[0] | 1).wrapping_add(round[1]);
@@ -223,7 +227,8 @@ mod tests {
 
     use super::*;
 
-    /// Two ways to the same ring: founders, members with drawn ids, and weights that fill some of them up.
+    /// Both implementations agree for initial members, members with random ids, and weights at
+    /// which some members are full.
     #[test]
     fn both_rings_are_equal() {
         let mut rng = Rng::new(1);

@@ -1,5 +1,5 @@
-//! Semaphores, locks, elections and the leases of living keys, as a second state machine sees them:
-//! one list of every place that anybody ever had, with what became of it after each entry.
+//! The reference model of semaphores, locks, elections and the leases of ephemeral keys: one list
+//! of every place that ever existed, with its state after each entry.
 //!
 //! A place is a holding or waits to become one. Its token follows from its number in the list.
 
@@ -14,9 +14,9 @@ use ring_core::shard::semaphore::command::{
 
 /// A place in a queue lasts this long unless it is kept, in nanoseconds of shard time.
 const PLACE: u64 = 10_000_000_000;
-/// Most holders, and most busy names, that an answer tells of.
+/// The maximum numbers of holders and of busy names in a response.
 const REPORTED_MAX: (usize, usize) = (256, 16);
-/// Most acquires of one place that can be withdrawn.
+/// Maximum withdrawable acquires of one place.
 const CALLS_MAX: usize = 16;
 
 /// All places of a group.
@@ -25,7 +25,7 @@ pub(in crate::oracle) struct Queues {
     places: Vec<Place>,
     /// The token before the first place; 0 unless the cluster was restored.
     base: u64,
-    /// Those that are not over, in order.
+    /// The places that have not ended, in order.
     open: BTreeSet<usize>,
     /// How many permits each semaphore had, after which entry; 0: there was none.
     permits: BTreeMap<Bytes, Vec<(u64, u32)>>,
@@ -44,11 +44,11 @@ pub(in crate::oracle) struct Place {
     lease: u64,
     /// The acquires that can still be withdrawn; none: the place stays whatever is withdrawn.
     calls: Option<BTreeSet<u64>>,
-    /// What it was after each entry that changed it.
+    /// Its state after each entry that changed it.
     stages: Vec<(u64, Stage)>,
 }
 
-/// What a place is.
+/// The state of a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::oracle) enum Stage {
     Waits { ends: u64 },
@@ -74,7 +74,7 @@ impl Place {
         self.stages.last().expect("it begins as something").1
     }
 
-    /// What it was after an entry; none: it was not there yet.
+    /// Its state after an entry; `None` if it did not exist yet.
     fn stage_at(&self, index: u64) -> Option<Stage> {
         let known = self.stages.partition_point(|(at, _)| *at <= index);
         Some(self.stages[known.checked_sub(1)?].1)
@@ -82,7 +82,7 @@ impl Place {
 }
 
 impl Queues {
-    /// The next entry is applied at this shard time: first ends what is over.
+    /// Begins an entry at this shard time, and ends the expired places first.
     pub(super) fn begin(&mut self, index: u64, now: u64) {
         (self.index, self.now) = (index, now);
         let is_over = |place: &usize| self.places[*place].stage().ends() <= Some(now);
@@ -95,7 +95,7 @@ impl Queues {
         }
     }
 
-    /// Those that are not over, by token.
+    /// The places that have not ended, by token.
     pub(in crate::oracle) fn open(&self) -> impl Iterator<Item = (Token, &Place)> {
         self.open.iter().map(|&place| (self.token(place), &self.places[place]))
     }
@@ -139,7 +139,7 @@ impl Queues {
         self.base = token;
     }
 
-    /// Whether somebody holds this now.
+    /// Whether this token is held now.
     pub(super) fn is_held(&self, token: Token) -> bool {
         self.place(token).is_some_and(|place| place.stage().is_held())
     }
@@ -187,7 +187,7 @@ impl Queues {
         }
     }
 
-    /// Whoever waits longest has its turn, as long as there is room.
+    /// Grants the oldest waiters while there is room.
     fn grant(&mut self, name: &[u8]) {
         loop {
             let first = self.of(name).find(|&place| !self.places[place].stage().is_held());
@@ -199,7 +199,7 @@ impl Queues {
         }
     }
 
-    /// A place lasts on; never shorter than it would have.
+    /// Renews a place, never shortening it.
     fn renew(&mut self, place: usize) {
         let (lease, now) = (self.places[place].lease, self.now);
         let stage = match self.places[place].stage() {
@@ -210,7 +210,7 @@ impl Queues {
         self.set(place, stage);
     }
 
-    /// What its holder is told of a place.
+    /// The outcome reported to the holder of a place.
     fn told(&self, place: usize) -> SemaphoreOutcome {
         let (token, at) = (self.token(place), self.now);
         match self.places[place].stage() {
@@ -220,7 +220,7 @@ impl Queues {
         }
     }
 
-    /// What it is told of one that is over, or another's.
+    /// The outcome for a token that has ended or belongs to another holder.
     fn gone(&self, name: &[u8], token: Token) -> SemaphoreOutcome {
         let is_later =
             |&place: &usize| self.places[place].stage().is_held() && self.token(place) > token;
@@ -292,7 +292,7 @@ impl Queues {
         }
     }
 
-    /// A name that somebody uses stands for one kind of thing.
+    /// Reports a conflict if the name is in use as another kind.
     fn stands_for_other(&self, name: &[u8], kind: Kind) -> Option<SemaphoreOutcome> {
         let other = self.places[self.of(name).next()?].want.kind();
         (other != kind).then_some(SemaphoreOutcome::OtherKind(other))
@@ -347,7 +347,7 @@ impl Queues {
         self.told(place)
     }
 
-    /// Who asks twice has the same.
+    /// Handles a repeated acquire, which keeps the same place.
     fn acquire_again(
         &mut self,
         place: usize,
@@ -371,8 +371,7 @@ impl Queues {
         self.told(place)
     }
 
-    /// What a store that has applied everything up to an index must answer; shard time was `now`
-    /// there.
+    /// The expected response of a store at applied index `index` and shard time `now`.
     pub(super) fn answer(&self, query: &SemaphoreQuery, index: u64, now: u64) -> SemaphoreAnswer {
         match query {
             SemaphoreQuery::Await { token } => {

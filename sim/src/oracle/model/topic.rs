@@ -1,5 +1,5 @@
-//! A shard's topics and procs, as a second state machine sees them. It keeps every log and every
-//! claim, has no blocks and no indexes, and finds each place by walking along the topic.
+//! The reference model of a shard's topics and procs. It keeps every record and every claim, has no
+//! blocks or indexes, and finds each position by a linear scan.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,10 +24,10 @@ mod restore;
 /// Topic and name of a proc.
 pub(in crate::oracle) type ProcKey = (Bytes, Bytes);
 
-/// All that the topics of one shard ever were.
+/// The full history of the topics of one shard.
 #[derive(Debug, Default)]
 pub(in crate::oracle) struct Topics {
-    /// Every log, with the shard time of its commit.
+    /// Every record, with the shard time of its commit.
     pub(in crate::oracle) logs: BTreeMap<Bytes, Vec<(Log, u64)>>,
     /// Every claim, by topic and id.
     pub(in crate::oracle) claims: BTreeMap<(Bytes, ClaimId), Claim>,
@@ -40,7 +40,7 @@ pub(in crate::oracle) struct Topics {
     wall_ms: u64,
 }
 
-/// What questions find between two entries.
+/// The state that queries see between two entries.
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle) struct State {
     topics: BTreeMap<Bytes, Topic>,
@@ -66,7 +66,7 @@ pub(in crate::oracle) struct Proc {
     pub(in crate::oracle) next_claim: ClaimId,
     /// Claims before this one are of an earlier proc, or of an earlier cluster.
     first_claim: ClaimId,
-    /// Logs before this one were part of a failed claim.
+    /// Records before this one were part of a failed claim.
     suspect_until: u64,
     claim_ends: Option<u64>,
     lease_ends: Option<u64>,
@@ -82,7 +82,7 @@ pub(in crate::oracle) struct Claim {
     holder: u64,
 }
 
-/// What has become of a claim.
+/// The outcome of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::oracle) enum Fate {
     Open,
@@ -105,7 +105,7 @@ impl Topics {
         len_u64(self.past.len())
     }
 
-    /// All logs that a topic ever had.
+    /// All records that a topic ever had.
     pub(in crate::oracle) fn all(&self, topic: &[u8]) -> &[(Log, u64)] {
         self.logs.get(topic).map_or(&[], Vec::as_slice)
     }
@@ -119,7 +119,7 @@ impl Topics {
         logs.skip(len_usize(seqs.start)).map(|(log, _)| log)
     }
 
-    /// Shard time from the last entry to the next time-out or collection.
+    /// Shard time from the last entry to the next timeout or collection.
     pub(in crate::oracle) fn due_in(&self) -> Option<u64> {
         let procs = self.now.procs.values().flat_map(|proc| [proc.claim_ends, proc.lease_ends]);
         let all = procs.chain(self.now.topics.values().map(|topic| topic.collected_at));
@@ -195,7 +195,7 @@ impl Topics {
         }
     }
 
-    /// The ids that the `Append`s of a part get.
+    /// The ids that the `Append`s of a participant get.
     pub(super) fn ids_of(&self, ops: &[Op<Bytes>]) -> Vec<LogId> {
         let mut added: BTreeMap<&Bytes, u64> = BTreeMap::new();
         let mut ids = Vec::new();
@@ -208,7 +208,7 @@ impl Topics {
         ids
     }
 
-    /// Prepared logs keep the time of their prepare.
+    /// Prepared records keep the time of their prepare.
     pub(super) fn dated(&self, mut ops: Vec<Op<Bytes>>) -> Vec<Op<Bytes>> {
         for op in &mut ops {
             if let Op::Topic { op: TopicOp::Append { ms, .. }, .. } = op {
@@ -413,7 +413,7 @@ impl Topics {
         first
     }
 
-    /// Removes the oldest log for as long as it may go. Returns how many went.
+    /// Removes the oldest records while that is allowed. Returns their number.
     fn collect(&mut self, topic: &Bytes, excess: Excess) -> u64 {
         let kept = self.now.kept(topic);
         for seq in kept.clone() {
@@ -463,7 +463,7 @@ impl Topics {
 }
 
 impl State {
-    /// The `seq`s of the logs that a topic keeps.
+    /// The `seq`s of the records that a topic keeps.
     pub(in crate::oracle) fn kept(&self, topic: &[u8]) -> Range<u64> {
         self.topics.get(topic).map_or(0..0, |topic| topic.kept.clone())
     }

@@ -1,5 +1,5 @@
-//! A shard's side of transactions, as a second state machine sees it. It has no table of locks:
-//! each question goes through the operations of all prepared parts.
+//! The reference model of a shard's transactions. It has no lock table: each lookup scans the
+//! operations of all prepared participants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,17 @@ use ring_core::shard::transaction::command::{Op, TransactionCommand, Transaction
 use super::topic::ProcKey;
 use super::{Content, End, Found, Keys, Turn, now};
 
-/// What is open in one shard.
+/// The open participants and decisions of one shard.
 #[derive(Debug, Default)]
 pub(in crate::oracle) struct Parts {
     /// The shard time of each prepare, and its operations as [`as_keys`] gives them.
     prepared: BTreeMap<TxnId, (u64, Vec<Op<Bytes>>)>,
-    /// What each prepared part does if it commits.
+    /// The changes of each prepared participant if it commits.
     changes: BTreeMap<TxnId, Vec<Op<Bytes>>>,
-    /// The entry that carried out each part.
+    /// The entry that applied each participant.
     written_at: BTreeMap<TxnId, u64>,
     decided: BTreeSet<TxnId>,
-    /// Tries that an inquiry has found without a decision.
+    /// Attempts that an inquiry has found without a decision.
     barred: Vec<TxnId>,
     /// Until when keys and partitions refuse prepares.
     reserved_keys: BTreeMap<(Bytes, Bytes), u64>,
@@ -34,7 +34,7 @@ pub(in crate::oracle) struct Parts {
     pub(super) steps: Vec<Step>,
     /// How often a plain write had to wait.
     pub(in crate::oracle) writes_waited: u64,
-    /// Plain writes that failed at a stuck part.
+    /// Plain writes that failed on a stuck participant.
     pub(in crate::oracle) writes_failed: u64,
 }
 
@@ -46,7 +46,7 @@ pub(in crate::oracle) struct Step {
     pub(in crate::oracle) revision: u64,
 }
 
-/// What locks do to a plain write.
+/// The effect of locks on a plain write.
 pub(super) enum Passage {
     Free,
     Waits,
@@ -54,7 +54,7 @@ pub(super) enum Passage {
 }
 
 impl Parts {
-    /// How many parts and how many decisions there are.
+    /// The numbers of participants and of decisions.
     pub(super) fn counts(&self) -> (u64, u64) {
         (len_u64(self.prepared.len()), len_u64(self.decided.len()))
     }
@@ -63,29 +63,29 @@ impl Parts {
         self.prepared.keys().copied()
     }
 
-    /// The tries whose decisions are kept.
+    /// The attempts whose decisions are kept.
     pub(in crate::oracle) fn decided(&self) -> impl Iterator<Item = TxnId> {
         self.decided.iter().copied()
     }
 
-    /// All parts that were carried out.
+    /// All participants that were applied.
     pub(in crate::oracle) fn written(&self) -> impl Iterator<Item = TxnId> {
         self.written_at.keys().copied()
     }
 
-    /// When the oldest part was prepared that reads or writes a key.
+    /// The prepare time of the oldest participant that reads or writes a key.
     pub(super) fn locked_since(&self, partition: &[u8], key: &[u8]) -> Option<u64> {
         let parts = self.prepared.values();
         let locking = parts.filter(|(_, ops)| ops.iter().any(|op| covers(op, partition, key)));
         locking.map(|(since, _)| *since).min()
     }
 
-    /// Whether a prepared part changes a proc.
+    /// Whether a prepared participant changes a proc.
     pub(super) fn pins(&self, (topic, name): &ProcKey) -> bool {
         self.locked_since(&procs_of(topic), name).is_some()
     }
 
-    /// Whether the entries up to an index have carried out a part.
+    /// Whether the entries up to an index have applied a participant.
     pub(in crate::oracle) fn is_written(&self, txn: TxnId, index: u64) -> bool {
         self.written_at.get(&txn).is_some_and(|at| *at <= index)
     }
@@ -130,12 +130,13 @@ impl Parts {
             || released(op).is_some_and(|token| self.released().any(|other| other == token))
     }
 
-    /// The leases that prepared parts give back.
+    /// The leases that prepared participants release.
     fn released(&self) -> impl Iterator<Item = Token> {
         self.prepared.values().flat_map(|(_, ops)| ops).filter_map(released)
     }
 
-    /// A part that meets a lock wants the keys that only readers hold. Another one has them.
+    /// Marks the keys that only readers hold as wanted when a participant meets a lock. A
+    /// participant that meets none gets them.
     fn note_wanted(&mut self, ops: &[Op<Bytes>], stamp: u64) {
         let is_locked = ops.iter().any(|op| self.is_locked(op));
         for (of, key) in ops.iter().filter_map(written) {
@@ -269,7 +270,7 @@ impl Turn<'_> {
 }
 
 impl Content {
-    /// Whether a holder asks again for a lease that a prepared part gives back.
+    /// Whether the command acquires or renews a lease that a prepared participant releases.
     pub(super) fn is_being_released(&self, command: &SemaphoreCommand<&[u8]>) -> bool {
         let (SemaphoreCommand::Acquire(Acquire { name, holder, .. })
         | SemaphoreCommand::AcquireOnce { acquire: Acquire { name, holder, .. }, .. }
@@ -292,7 +293,7 @@ impl Content {
         })
     }
 
-    /// Why a part cannot be taken.
+    /// The reason why a participant cannot be accepted, if any.
     fn refusal(&self, ops: &[Op<Bytes>]) -> Option<TransactionOutcome> {
         if as_keys(ops).iter().any(|op| self.parts.is_locked(op)) {
             return Some(TransactionOutcome::Locked);
@@ -374,7 +375,7 @@ fn covers(op: &Op<Bytes>, of: &[u8], name: &[u8]) -> bool {
 
 const ENDS: &[u8] = b"ends of topics";
 const NAMES: &[u8] = b"names of procs";
-/// Nanoseconds after which a part lets plain writes fail.
+/// Nanoseconds after which plain writes fail on a prepared participant.
 const STUCK: u64 = 4_000_000_000;
 /// Nanoseconds for which the key of a waiting write refuses prepares.
 const KEY_RESERVED: u64 = 1_000_000_000;

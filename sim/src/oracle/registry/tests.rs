@@ -27,17 +27,17 @@ fn genesis() -> Genesis {
     }
 }
 
-/// The replica that the genesis gave a founder's machine.
+/// The replica that the genesis assigned to an initial member's machine.
 fn first(machine: usize) -> Replica {
     genesis().membership(G).on_member(member_id(machine)).expect("each founder has one")
 }
 
-/// One that the directory gave later.
+/// A replica that the registry assigned later.
 fn later(id: u64, machine: usize) -> Replica {
     Replica { id: ReplicaId(100 + id), member: member_id(machine) }
 }
 
-/// Three founders and a fourth machine; the founders have their replicas, and everyone has the first table.
+/// Three initial members with their replicas, and a fourth machine. All have the first table.
 fn cluster() -> Oracle {
     let mut oracle = Oracle::new(4);
     oracle.on_up(0, &genesis());
@@ -64,7 +64,8 @@ fn append(oracle: &mut Oracle, machine: usize, seq: u64, records: Vec<Record>) {
     oracle.on_stored(machine, LogSeq(seq));
 }
 
-/// A table that gives an order: the first two founders and the fourth machine; the third's replica retires.
+/// A table that orders replicas on the first two members and the fourth machine, and retires the
+/// third's.
 fn ordered(version: u64, settled: bool) -> Table {
     let mut table = Table::of_genesis(&genesis());
     table.version = version;
@@ -170,7 +171,7 @@ fn order_sees_a_voter_that_the_table_does_not_name() {
     goes_by(&mut oracle, 0, 1, &genesis().membership(G));
     assert_eq!(check(&oracle), Some("ORDER"), "whichever comes first");
 
-    // The same in the log of whoever leads in the highest term, and of nobody else.
+    // The same applies to the log of the leader of the highest term, and to no other.
     for (term, found) in [(1, Some("ORDER")), (0, None)] {
         let mut oracle = cluster();
         oracle.on_table(0, &ordered(2, true));
@@ -214,9 +215,9 @@ fn order_sees_a_voter_dropped_and_one_that_leaves() {
     assert_eq!(check(&oracle), Some("ORDER"));
 }
 
-/// Who did not know that it was registered leaves though it is named, but with nothing that it made.
+/// A member unaware of its registration may leave while named, if it has created no replica.
 #[test]
-fn order_lets_go_who_was_named_and_made_nothing() {
+fn order_lets_a_named_member_without_replicas_leave() {
     for (made, found) in [(false, None), (true, Some("ORDER"))] {
         let mut oracle = cluster();
         let mut shape = genesis().membership(G);
@@ -269,9 +270,9 @@ fn ready_sees_a_voter_that_lacks_what_was_applied() {
     }
 }
 
-/// Trap R22, and planted bug D7: what was dropped, or never made, promises nothing.
+/// Planted bug D7: a replica that was dropped, or never created, must not acknowledge anything.
 #[test]
-fn r22_sees_a_promise_of_a_replica_that_is_not_there() {
+fn r22_sees_an_ack_of_a_missing_replica() {
     let mut oracle = cluster();
     promise(&mut oracle, 2, first(2).id);
     assert_eq!(oracle.violation(), None);
@@ -294,7 +295,7 @@ fn r22_sees_a_promise_of_a_replica_that_is_not_there() {
     assert_eq!(check(&oracle), Some("R22"), "its disk was emptied");
 }
 
-/// Who has left may come back on its directory, on its machine.
+/// A member that has left may return with its data directory, on its own machine.
 #[test]
 fn r22_sees_a_member_in_two_places() {
     let mut oracle = cluster();
@@ -319,7 +320,8 @@ fn recover_sees_a_state_that_is_forgotten_before_the_log_says_so() {
     assert_eq!(check(&oracle), Some("RECOVER"), "written, but not durable");
 }
 
-/// One of three disks may be lost, and no second one until another replica has taken the place of the first.
+/// One of three disks may be lost, and no second one until another replica has taken the place of
+/// the first.
 #[test]
 fn disks_may_be_lost_as_long_as_every_membership_keeps_a_majority() {
     let mut oracle = cluster();

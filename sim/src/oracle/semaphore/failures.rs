@@ -1,8 +1,9 @@
 //! An acquire that fails changes nothing (check LEASE).
 //!
 //! 1. It takes nothing away: a lease is in its shard for as long as its holder counts on it.
-//! 2. It leaves nothing behind: when all is well, a place whose token no caller has received is
-//!    gone within seconds, however long its lease is. This needs the nodes that were asked to live.
+//! 2. It leaves nothing behind: in a healthy cluster, a place whose token no caller has received is
+//!    gone within seconds, however long its lease is. This requires the nodes that took the calls
+//!    to be alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use crate::world::clock::Nanos;
 pub(super) struct Acquires {
     /// The machines that each holder has asked.
     machines: BTreeMap<Seeker, BTreeSet<usize>>,
-    /// What the answered calls of the running processes got.
+    /// The leases granted to the calls of the running processes.
     granted: BTreeMap<(usize, RequestId), (String, Token)>,
     /// How many calls that were not cancelled have received each token of a name.
     received: BTreeMap<(String, Token), u64>,
@@ -41,7 +42,7 @@ impl Acquires {
         *self.received.entry((name.to_owned(), token)).or_default() += 1;
     }
 
-    /// The holder was told that an outcome is unknown.
+    /// An unknown outcome was reported to the holder.
     pub(super) fn on_unknown(&mut self, seeker: &Seeker) {
         self.excused.insert(seeker.clone());
     }
@@ -121,5 +122,5 @@ impl Oracle {
     }
 }
 
-/// How long a node may take to undo an acquire when all is well.
+/// How long a node may take to undo an acquire in a healthy cluster.
 const UNDO_MAX: Nanos = 5 * SECOND;

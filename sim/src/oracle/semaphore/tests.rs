@@ -10,7 +10,7 @@ use super::*;
 const G: GroupId = GroupId(1);
 const ALL: [bool; 3] = [true; 3];
 
-/// An oracle, and what its one group has been told.
+/// An oracle with one group, and the counters of its inputs.
 struct World {
     oracle: Oracle,
     index: u64,
@@ -43,7 +43,7 @@ impl World {
         self.apply(seconds, vec![Item::Command { session, seq, first: seq, command }]);
     }
 
-    /// Somebody gets a place for ten seconds.
+    /// Gives a holder a place for 10 s.
     fn place(&mut self, seconds: u64, (name, holder): (&str, &str), want: Want) {
         self.command(
             seconds,
@@ -153,7 +153,7 @@ fn each_lie_is_noticed() {
             world.place(1, ("l", "b"), Want::Shared);
             world.held(1, second, 2 * SECOND, 2);
         },
-        // Nobody has given it that place, or it was another's.
+        // The place was never granted, or belongs to another holder.
         |world, _| {
             let other = world.acquire((1, SECOND), ("e", "b"), (Want::Lead, false));
             world.held(1, other, 2 * SECOND, 2);
@@ -162,7 +162,7 @@ fn each_lie_is_noticed() {
             let other = world.acquire((1, SECOND), ("e", "b"), (Want::Lead, false));
             world.held(1, other, 2 * SECOND, 1);
         },
-        // It was over when it was told.
+        // The lease had expired when it was reported.
         |world, _| {
             world.place(1, ("e", "b"), Want::Lead);
             let other = world.acquire((1, SECOND), ("e", "b"), (Want::Lead, false));
@@ -176,7 +176,7 @@ fn each_lie_is_noticed() {
         },
         // A lease without an end.
         |world, _| world.look(1, 17),
-        // When all is well: who has gone stays, and whose turn it is does not hear of it.
+        // In a healthy cluster: a released place stays, and a granted waiter is not notified.
         |world, _| {
             world.oracle.be_quiet_about_leases(SECOND);
             let release = world.release(0, 2 * SECOND, "l", "a");
@@ -201,10 +201,9 @@ fn each_lie_is_noticed() {
     }
 }
 
-/// A process that is stopped does nothing with what it holds. When it goes on it must know that it
-/// has lost it.
+/// A stopped process does not use its leases. When it resumes, it must know that it has lost them.
 #[test]
-fn who_is_stopped_holds_nothing_until_it_goes_on() {
+fn a_stopped_process_holds_nothing_until_it_resumes() {
     for knows in [true, false] {
         let mut world = World::new();
         let first = world.acquire((0, 0), ("l", "a"), (Want::Exclusive, true));

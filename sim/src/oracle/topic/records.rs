@@ -1,13 +1,14 @@
-//! At the end of a run all logs are held against the calls that made them. No two bodies are equal.
+//! At the end of a run, checks all topic records against the calls that appended them. All bodies
+//! are distinct.
 //!
 //! | check | what must hold |
 //! |---|---|
-//! | LOG | each log is of one commit, and stands once |
-//! | | a commit stands whole and in order, or not at all, as its caller has heard |
-//! | | its logs have the ids that were told, and share their `ms` unless a topic was ahead |
-//! | | it stands behind all commits that were acknowledged before it began |
-//! | EFFECT | each log that a stage has passed has one output, in order, or is a dead letter |
-//! | | the dead-letter topic has exactly the logs that were buried |
+//! | LOG | each record belongs to one commit, and appears once |
+//! | | a commit appears whole and in order, or not at all, as reported to its caller |
+//! | | its records have the reported ids, and share their `ms` unless a topic was ahead |
+//! | | it follows all commits that were acknowledged before it began |
+//! | EFFECT | each record that a stage has passed has one output, in order, or is a dead letter |
+//! | | the dead-letter topic has exactly the records that were buried |
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ use ring_core::shard::topic::query::Log;
 use super::{Fate, Oracle, refusal_in};
 use crate::world::call::Ended;
 
-/// A call that adds logs.
+/// A call that appends records.
 #[derive(Debug, Default)]
 pub(super) struct Commit {
     /// Topics and bodies.
@@ -32,7 +33,7 @@ pub(super) struct Commit {
     is_denied: bool,
 }
 
-/// The id of each log, by topic and body.
+/// The id of each record, by topic and body.
 type Places<'a> = BTreeMap<(&'a Bytes, &'a Bytes), LogId>;
 type Found<T = ()> = Result<T, String>;
 
@@ -50,7 +51,8 @@ impl Commit {
         }
     }
 
-    /// Takes its logs out of `places`. Returns the first id of each part, if it has happened.
+    /// Removes its records from `places`. Returns the first id of each part, if the commit
+    /// happened.
     fn take<'a>(&'a self, places: &mut Places<'a>) -> Found<Vec<LogId>> {
         let mut firsts = Vec::new();
         for (topic, bodies) in &self.parts {
@@ -92,8 +94,9 @@ impl Oracle {
         let mut places = Places::new();
         let topics = self.all_topics().flat_map(|topics| &topics.logs);
         for (topic, logs) in topics.filter(|(topic, _)| *topic != dead_letters) {
-            // Only a restored cluster has logs after its first entry. No call of its own made them:
-            // its audits read each one, and TRUTH holds that against the old entries.
+            // Only a restored cluster has records after its first entry. No call of its own
+            // appended them: its audits read each one, and the reference model checks it against
+            // the old entries.
             let inherited = self.topics_of(topic).at(1).kept(topic).end;
             for (log, _) in logs.iter().filter(|(log, _)| log.id.seq >= inherited) {
                 if let Some(first) = places.insert((topic, &log.body), log.id) {
@@ -156,7 +159,7 @@ impl Oracle {
         }
     }
 
-    /// All logs that were buried, each with its proc.
+    /// All records that were buried, each with its proc.
     fn buried(&self) -> impl Iterator<Item = (&Bytes, &Log)> {
         self.all_topics().flat_map(|topics| {
             let claims = topics.claims.iter().filter(|(_, claim)| claim.fate == Fate::Buried);

@@ -9,7 +9,7 @@ const PARTICIPANT: GroupId = GroupId(1);
 const DECIDER: GroupId = GroupId(2);
 const SECOND: Nanos = 1_000_000_000;
 
-/// What happens to one call that puts a key in each of two shards. Steps name their try.
+/// A step of one call that puts a key in each of two shards. Steps name their attempt.
 enum Act {
     Prepare(u64),
     Decide(u64),

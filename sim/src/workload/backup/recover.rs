@@ -24,7 +24,8 @@ impl Operator {
         }
     }
 
-    /// What a member leaves, also one that has gone long ago. One disk in three is destroyed.
+    /// The data that a member leaves behind, even if it left long ago. One disk in three is
+    /// destroyed.
     fn remains(&mut self, machine: usize) -> Option<Remains<SimStore>> {
         if self.rng.chance(1, 3) {
             return None;

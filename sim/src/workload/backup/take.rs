@@ -1,4 +1,4 @@
-//! Makes the calls that a `Taker` asks for, and reads its file again.
+//! Makes the calls that a `Taker` requests, and reads the backup file back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -24,11 +24,11 @@ struct Job {
     home: usize,
     calls: Vec<(Asked, Pending)>,
     file: Vec<Bytes>,
-    /// The ids of its tries. They rise.
+    /// The ids of its attempts, in increasing order.
     ids: BTreeSet<u64>,
-    /// What was committed at its beginning.
+    /// The commit indexes when the backup began.
     begun: Vec<LogIndex>,
-    /// How often all machines together had started then.
+    /// The total number of machine starts when the backup began.
     starts: u64,
     /// The longest pause before one of its calls.
     hitch: Duration,
@@ -64,7 +64,7 @@ impl Operator {
         }
     }
 
-    /// When all is well a backup succeeds, and leaves no hold and no snapshot.
+    /// Takes a backup in a healthy cluster. It must succeed, and leave no hold and no snapshot.
     pub(crate) async fn back_up_quietly(mut self) {
         self.time_limit = QUIET_TIMEOUT;
         self.pause(Duration::from_secs(1)).await;
@@ -97,7 +97,7 @@ impl Operator {
         Some(Job { taker, home, calls, file, ids, begun, starts, hitch, replies_max: u64::MAX })
     }
 
-    /// Takes a backup and judges its file. None: the caller has died.
+    /// Takes a backup and checks its file. Returns `None` if the caller died.
     async fn run(&mut self, job: &mut Job) -> Option<Result<Summary, TakeError>> {
         let outcome = self.take(job).await;
         self.sim.say(job.home, format!("backup {:?}: {outcome:?}", job.ids));
@@ -203,5 +203,5 @@ fn read(mut file: Bytes) -> Result<(Vec<Piece>, Summary), FileError> {
     Ok((pieces, reader.summary()))
 }
 
-/// How long a step may take when all is well.
+/// The timeout of a step in a healthy cluster.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! What the users of topics do with procs, claims and subscriptions.
+//! The workload of procs, claims and subscriptions.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::world::clock::Nanos;
 use crate::world::net::nanos;
 
 impl TopicUser {
-    /// Works for the pipeline until `until`. Some logs always fail in the first stage.
+    /// Works for the pipeline until `until`. Some records always fail in the first stage.
     pub(crate) async fn process(mut self, until: Nanos) {
         while self.sim.now() < until {
             self.roam();
@@ -38,7 +38,7 @@ impl TopicUser {
         }
     }
 
-    /// Alone and without faults: takes all logs through the pipeline, and reads everything.
+    /// Takes all records through the pipeline and reads everything. Runs alone and without faults.
     pub(crate) async fn drain(mut self) {
         for (source, _) in self.scene.stages.clone() {
             let (procs, wait) = (vec![source.clone()], Duration::from_millis(500));
@@ -83,7 +83,7 @@ impl TopicUser {
         if let Some(claimed) = self.claim(vec![source.clone()], Duration::from_millis(200)).await {
             self.handle(&claimed).await;
         }
-        // A close lets the claims of other callers fail, which none may when all is well.
+        // A close makes other callers' claims fail, which is not allowed in a healthy cluster.
         let is_quiet = self.sim.oracle(|oracle| oracle.is_quiet());
         match self.rng.below(6) {
             0 if !is_quiet => drop(self.call(&Bytes::new(), TopicAction::Close).await),
@@ -168,7 +168,7 @@ impl TopicUser {
         self.sim.tracker(|tracker| tracker.reach(CoveragePoint::OldClaim));
     }
 
-    /// Drops a claim, fails it, gives it back, or acks it. An ack without an answer is repeated.
+    /// Drops, fails, releases or acks a claim. An unanswered ack is repeated.
     async fn end_somehow(&mut self, claimed: &Claimed) {
         let (token, id) = (&claimed.token, claimed.token.id);
         self.token = Some(token.clone());
@@ -178,7 +178,7 @@ impl TopicUser {
             (3, _) => {
                 return drop(self.end_claim(token, ProcOp::Return { id, holder: None }).await);
             }
-            // The ack races with the time-out.
+            // The ack races with the timeout.
             (4..=6, Some(until)) => {
                 let until = lock(&self.sim.machines[self.home].clock).true_time(until);
                 let left = until.saturating_sub(self.sim.now());
@@ -202,7 +202,8 @@ impl TopicUser {
         }
     }
 
-    /// A stage commits one output for each log with its ack, and sometimes sets a key, too.
+    /// Acks a claim. A stage commits one output per record with its ack, and sometimes sets a key
+    /// too.
     async fn ack(&mut self, Claimed { token, logs, .. }: &Claimed) -> Ended {
         let ClaimToken { topic, name, id } = token.clone();
         let Some((_, to)) = self.scene.stages.iter().find(|(source, _)| source.name == name) else {
@@ -213,7 +214,7 @@ impl TopicUser {
             Op::Topic { topic, op: TopicOp::Proc { name: name.clone(), op: ProcOp::Ack(id) } };
         let mut ops = vec![ack, append(to, outputs.collect())];
         if self.rng.chance(1, 3) {
-            // TRUTH fails a run in which a key gets the same value twice.
+            // The reference model fails a run in which a key gets the same value twice.
             let partition = pick(&mut self.rng, &self.scene.partitions);
             let key = String::from_utf8_lossy(&name);
             ops.push(self.put(&partition, &key, &logs[0].id.to_string()));

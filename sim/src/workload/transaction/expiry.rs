@@ -1,4 +1,4 @@
-//! Keys that expire while prepared parts lock them. Only mixed plans have this work.
+//! Keys that expire while prepared participants lock them. Only mixed plans have this work.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Transactor {
     /// The key expires within a few round trips: by its TTL, or with the lease of its node.
     async fn set_expiring(&mut self, key: &Key) -> Option<()> {
         let time = self.rng.duration(self.round_trip, 6 * self.round_trip);
-        // The release lets other calls of the node fail, which none may when all is well.
+        // The release makes the node's other calls fail, which is not allowed in a healthy cluster.
         let is_bound = !self.is_quiet && self.rng.chance(1, 2);
         let life = if is_bound { KeyLife::WithNode } else { KeyLife::For(time) };
         let value = Value::from(&*format!("v{}", self.number()));

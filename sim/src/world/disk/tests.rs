@@ -45,7 +45,8 @@ fn a_power_cut_never_touches_what_was_synced() {
     }
 }
 
-/// Each of the outcomes of an unsynced write appears: all kept, all lost, cut at a byte, cut at a sector, holes.
+/// Each of the outcomes of an unsynced write appears: all kept, all lost, cut at a byte, cut at a
+/// sector, holes.
 #[test]
 fn a_power_cut_tears_in_every_way() {
     let (mut all, mut none, mut sector, mut byte, mut hole) = (0, 0, 0, 0, 0);
@@ -124,7 +125,7 @@ fn a_sync_covers_only_what_was_written_before_it_began() {
     assert!(lost);
 }
 
-/// Trap W1: the sync that follows a failed one answers well and writes nothing of what the first one covered.
+/// A sync that follows a failed one succeeds, but writes nothing that the failed one covered.
 #[test]
 fn a_sync_after_a_failed_one_does_not_save_what_was_stranded() {
     let mut stranded = 0;
@@ -209,7 +210,7 @@ fn a_rolled_back_disk_is_the_earlier_one() {
     assert_eq!(disk.bytes(), 0);
 }
 
-/// A log on disk, each of these records in a batch of its own, all of it durable.
+/// A durable WAL with each of these records in its own batch.
 fn logged(records: impl IntoIterator<Item = Record>) -> Disk {
     let mut disk = Disk::new();
     let mut log = Log::new(&Tail::default(), 1 << 20);
@@ -235,7 +236,8 @@ fn content(disk: &Disk) -> BTreeMap<SegmentId, Bytes> {
     files.map(|(id, bytes)| (id.unwrap(), Bytes::from(bytes))).collect()
 }
 
-/// A misdirected write leaves an intact batch in the place of another one; whoever reads the log must notice.
+/// A misdirected write leaves an intact batch in the place of another. The WAL reader must detect
+/// it.
 #[test]
 fn a_misdirected_batch_is_found_where_it_does_not_belong() {
     let disk = logged((0..20).map(|birth| Record::Birth { birth: birth << 40 }));
@@ -251,9 +253,9 @@ fn a_misdirected_batch_is_found_where_it_does_not_belong() {
     assert_eq!(Disk::new().misdirect(&mut Rng::new(0)), None);
 }
 
-/// What is lost is often the last that the log says of a group, and another group's last stands there.
+/// The lost batch is often the last of its group, overwritten by the last of another group.
 #[test]
-fn a_misdirected_batch_may_replace_the_last_word_on_a_group() {
+fn a_misdirected_batch_may_replace_the_last_batch_of_a_group() {
     let vote = |group: u32| Record::Vote {
         group: GroupId(group),
         replica: ReplicaId(u64::from(group)),
@@ -262,7 +264,7 @@ fn a_misdirected_batch_may_replace_the_last_word_on_a_group() {
     };
     let births = |from: u64| (from..from + 20).map(|birth| Record::Birth { birth: birth << 40 });
     let disk = logged(births(1).chain([vote(1), vote(2), vote(1), vote(2)]).chain(births(50)));
-    // The two last words, in the order in which they were written.
+    // The last batches of the two groups, in write order.
     let last: Vec<u64> =
         disk.old_batches().iter().filter(|b| b.is_last_word).map(|b| b.offset).collect();
     assert_eq!(last.len(), 2);

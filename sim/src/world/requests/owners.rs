@@ -1,5 +1,5 @@
-//! Who is to handle a request for a key: judged by the simulator's ring of those who live, as far as the handler knows, and
-//! when all is well of those who do.
+//! Checks that the right node handles a request for a key. It uses the simulator's ring of the
+//! members that the handler considers alive or, in a healthy cluster, of those that are alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,30 +10,32 @@ use ring_core::wire::request::Ask;
 
 use crate::oracle::model::ring::{Ring, Set, slot_of};
 
-/// What a process knows of the owners of keys.
+/// A process's knowledge of the owners of keys.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
-    /// Whom the askers have passed over, by number and attempt.
+    /// The members that callers skipped, by request number and attempt.
     skipped: BTreeMap<(u64, u32), Vec<MemberId>>,
-    /// Who lived at the end of the last turn.
+    /// The live members at the end of the last turn.
     living: Set,
-    /// Versions of what that follows from.
+    /// The versions from which `living` was derived.
     of: Option<(u64, u64)>,
 }
 
-/// Of members that come or go in one turn any part may have been noticed when a request was looked at.
+/// The maximum number of membership changes in one turn for which all subsets are tried. Any subset
+/// may have been known when a request was handled.
 const CHANGES_MAX: usize = 5;
 
 impl Owners {
-    /// Somebody asks for what is for a key's owner.
+    /// Records an incoming request for a key's owner.
     pub(super) fn on_ask(&mut self, number: u64, ask: &Ask) {
         if !ask.skipped.is_empty() {
             self.skipped.insert((number, ask.attempt), ask.skipped.clone());
         }
     }
 
-    /// Whether a node may handle such a request: it owns the key, or comes next after those whom the asker could not
-    /// reach. `quiet`: who lives, where all was well when it was asked for.
+    /// Whether a node may handle such a request: it owns the key, or is next after the members that
+    /// the caller could not reach. `quiet` holds the live members if the cluster was healthy when
+    /// the request was made.
     pub(super) fn is_in_line(
         &self,
         node: &Node,
@@ -52,11 +54,11 @@ impl Owners {
         if let Some(living) = quiet {
             return owns(&living);
         }
-        // Whom this node itself could not reach it does not say.
+        // A node's own request does not list the members that it could not reach.
         is_own || owns(&self.living) || possible(&self.living, &living(node)).iter().any(owns)
     }
 
-    /// What was known when a node handled such a request, for people.
+    /// Describes the node's view when it handled such a request, for reports.
     pub(super) fn describe(&self, name: (u64, u32), node: &Node) -> String {
         let (before, now, skipped) = (&self.living, living(node), self.skipped.get(&name));
         format!("before its turn {before:?} lived, now {now:?}; passed over: {skipped:?}")
@@ -74,7 +76,8 @@ impl Owners {
     }
 }
 
-/// Who can own keys as far as a node knows, with their weights: who is registered to stay, and lives.
+/// The members that can own keys in a node's view, with their weights: those that are registered,
+/// staying and alive.
 fn living(node: &Node) -> Set {
     let view = node.view();
     let alive: BTreeSet<MemberId> = view.alive().collect();
@@ -86,7 +89,7 @@ fn living(node: &Node) -> Set {
     set
 }
 
-/// What may have been known at some moment between two.
+/// The member sets that may have been known between two moments.
 fn possible(before: &Set, after: &Set) -> Vec<Set> {
     let stay: Set = before.iter().copied().filter(|one| after.contains(one)).collect();
     let all = before.iter().chain(after).copied();

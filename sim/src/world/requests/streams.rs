@@ -1,4 +1,5 @@
-//! This process's ends of streams: writers that end well, give up or fall silent, readers that are quick, slow or idle.
+//! The stream ends of a process: writers that finish, cancel or fall silent, and readers that are
+//! quick, slow or idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,9 +19,10 @@ use crate::world::Sim;
 pub(super) struct Ends {
     writers: BTreeMap<StreamId, Writer>,
     readers: BTreeMap<StreamId, Reader>,
-    /// Writers that ended before anybody had begun to read: they may yet hear that nobody ever did.
+    /// Writers that finished before any reader began. They may still learn that none ever did.
     early: BTreeSet<StreamId>,
-    /// Ends that this process closed in this turn: core may have closed them just before, and says so in a moment.
+    /// Ends that this process closed in this turn. Core may have closed them just before, and
+    /// report it shortly.
     closed: BTreeSet<(StreamId, Half)>,
 }
 
@@ -29,9 +31,9 @@ struct Writer {
     pipe: Pipe,
     sent: u64,
     credit: u64,
-    /// It writes so much...
+    /// The number of bytes to write.
     total: u64,
-    /// ... and then does this.
+    /// The action after the last byte.
     then: Then,
     /// A write is under way.
     busy: bool,
@@ -48,17 +50,17 @@ enum Then {
 struct Reader {
     pipe: Pipe,
     came: u64,
-    /// How long it takes for what has come, about; none: it takes nothing.
+    /// The approximate delay before received bytes are consumed; `None` if they never are.
     pace: Option<Duration>,
-    /// It gives up when so much has come.
+    /// The reader cancels after this number of bytes.
     enough: Option<u64>,
 }
 
 type RequestTasks = Vec<(Duration, RequestTask)>;
 
-/// Whoever is willing waits for this long.
+/// The timeout of a cooperating end.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Most bytes of a stream, over which its window opens again and again.
+/// Maximum bytes of a stream: enough for its window to reopen repeatedly.
 const TOTAL_MAX: u64 = 1_300_000;
 
 impl Ends {
@@ -98,7 +100,7 @@ impl Ends {
         request_tasks
     }
 
-    /// The writer goes on soon, unless it does already.
+    /// Schedules the writer's next write, unless one is scheduled.
     fn stir(&mut self, stream: StreamId, rng: &mut Rng) -> Option<(Duration, RequestTask)> {
         let writer = self.writers.get_mut(&stream).filter(|writer| !writer.busy)?;
         writer.busy = true;
@@ -127,7 +129,7 @@ impl Ends {
         self.stir(stream, rng)
     }
 
-    /// Writes what is allowed, or ends.
+    /// Writes as much as the credit allows, or ends the direction.
     pub(super) fn write(
         &mut self,
         sim: &Sim,
@@ -153,7 +155,7 @@ impl Ends {
         }
         let room = left.min(writer.credit - writer.sent);
         if room == 0 {
-            return None; // more credit goes on
+            return None; // resumes when more credit arrives
         }
         let most = room.min(len_u64(STREAM_CHUNK_MAX));
         let bytes = if rng.chance(1, 2) { most } else { 1 + rng.below(most) };
@@ -224,7 +226,7 @@ impl Ends {
         node.stream_taken(stream, bytes);
     }
 
-    /// An end is given up, if it is open.
+    /// Cancels an end, if it is open.
     pub(super) fn leave(&mut self, sim: &Sim, node: &mut Node, stream: StreamId, half: Half) {
         if let Some(pipe) = self.close(stream, half) {
             let now = sim.now();
@@ -248,14 +250,15 @@ impl Ends {
         }
     }
 
-    /// Something is said of an end that this process does not have: right only in the turn in which it gave that up.
+    /// Checks an effect for an end that this process does not have. That is valid only in the turn
+    /// in which the process cancelled the end.
     fn over(&self, sim: &Sim, stream: StreamId, half: Half, what: &str) {
         if !self.closed.contains(&(stream, half)) {
             over(sim, stream, what);
         }
     }
 
-    /// The turn is over, and what core said in it was heard.
+    /// Ends a turn, after all of core's effects were handled.
     pub(super) fn end_turn(&mut self) {
         self.closed.clear();
     }
@@ -290,7 +293,7 @@ impl Ends {
     }
 }
 
-/// Who takes longer than this for what has come is slow.
+/// A reader with a longer delay than this counts as slow.
 const SLOW: Duration = Duration::from_millis(50);
 
 impl Writer {

@@ -1,4 +1,4 @@
-//! The obvious checker: tries every order of the operations, for histories of a handful.
+//! The brute-force checker for tiny histories: it tries every order of the operations.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ fn extend(operations: &[Operation<'_>], order: &mut Vec<usize>) -> bool {
 struct Run {
     /// Each key's value and which change set it.
     state: BTreeMap<Key, (Value, usize)>,
-    /// The revisions of the changes, as far as anybody saw them.
+    /// The revisions of the changes, where an operation saw them.
     changes: Vec<Option<u64>>,
     /// Change, and a revision that it did not have.
     not: Vec<(usize, u64)>,
@@ -91,7 +91,7 @@ impl Run {
         };
     }
 
-    /// Somebody saw the key at this revision; 0: absent.
+    /// Records that an operation saw the key at this revision; 0 means absent.
     fn saw(&mut self, key: &Key, revision: u64) {
         match self.state.get(key) {
             None => self.expect(revision == 0),

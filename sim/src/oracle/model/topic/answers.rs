@@ -1,4 +1,4 @@
-//! What a question about a topic must find in a state.
+//! The expected results of topic queries.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -14,7 +14,7 @@ use ring_core::shard::topic::query::{
 use super::{Proc, State, Topics};
 
 impl Topics {
-    /// Whether an answer is right after an entry. A page may end after any log.
+    /// Whether a response is correct after an entry. A page may end after any record.
     pub(in crate::oracle) fn fits(
         &self,
         index: u64,
@@ -34,7 +34,8 @@ impl Topics {
         self.answer(index, question, room) == said
     }
 
-    /// The answer after an entry, with up to `room` logs. `Again`: the question has to wait.
+    /// The response after an entry, with up to `room` records. `Again` means that the query must
+    /// wait.
     pub(in crate::oracle) fn answer(
         &self,
         index: u64,
@@ -147,7 +148,7 @@ impl State {
     }
 }
 
-/// Whether a log stands at or before the place that an offset names.
+/// Whether a record is at or before the position that an offset names.
 pub(super) fn leaves_out(offset: Offset, id: LogId) -> bool {
     matches!(offset, Offset::After(position) if compare(id, position).is_le())
 }
@@ -160,7 +161,7 @@ fn compare(id: LogId, position: Position) -> Ordering {
     }
 }
 
-/// Whether a log is on the `inner` side of a bound.
+/// Whether a record is on the `inner` side of a bound.
 fn is_within(id: LogId, bound: Bound<Position>, inner: Ordering) -> bool {
     match bound {
         Bound::Included(position) => compare(id, position) != inner.reverse(),

@@ -1,4 +1,4 @@
-//! Topics and procs in a backup, and in the cluster that is founded from it.
+//! Topics and procs in a backup, and in the cluster restored from it.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::{Fate, Topic, Topics};
 use crate::coverage::Reached;
 
 impl Topics {
-    /// What a backup lists.
+    /// The items that a backup lists.
     pub(in crate::oracle) fn items<'a>(&self) -> impl Iterator<Item = Item<'a>> {
         let topics = self.logs.keys().map(|name| {
             let kept = self.now.kept(name);
@@ -46,14 +46,14 @@ impl Topics {
         }
     }
 
-    /// What follows happens outside of any entry.
+    /// Clears the wall clock, for changes that happen outside any entry.
     pub(in crate::oracle) fn forget_wall_clock(&mut self) {
         self.wall_ms = 0;
     }
 
     /// Ends all claims and subscriptions. What is left is the state after the first entry.
     pub(in crate::oracle) fn restore(&mut self, raised: impl Fn(u64) -> u64) {
-        // The dead letters are still judged by their claims.
+        // The check of dead letters still needs their claims.
         self.claims.retain(|_, claim| claim.fate == Fate::Buried);
         self.claims.values_mut().for_each(|claim| claim.index = 0);
         self.state().procs.retain(|_, proc| proc.lease_ends.is_none());
