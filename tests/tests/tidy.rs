@@ -1,45 +1,114 @@
-//! What no compiler checks: comments fit a page, tables of modules are complete, and no document
-//! points to nothing.
-//!
-//! `tests/tidy.txt` lists sources with wide comments, and holes in tables. It may only shrink:
-//! `RING_WRITE_TIDY=1 cargo test -p tests --test tidy` takes out what has become tidy.
+//! What no compiler checks: the layers of each crate, the vocabulary, the width of comments,
+//! complete tables of modules, and the references of documents.
 
-use std::collections::BTreeSet;
-use std::env;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// The files whose table of modules gives each module a layer. A module may import from its own
+/// layer and from lower ones.
+const CRATE_ROOTS: [&str; 5] = [
+    "core/src/lib.rs",
+    "runtime/src/lib.rs",
+    "sim/src/lib.rs",
+    "ffi/src/lib.rs",
+    "cli/src/main.rs",
+];
+
+/// Paths that any layer may use.
+const BELOW_ALL_LAYERS: [&str; 3] = [
+    // An opaque pointer in the C options.
+    "export::transport::ring_transport_t",
+    // Raft's messages are plain data, which the registry and the WAL also store.
+    "raft::message",
+    // A shard charges each response with the size of its message.
+    "wire::Message>()",
+];
+
+/// Words that comments and documents no longer use, and what to write instead.
+const RETIRED: [(&str, &str); 13] = [
+    ("whoever somebody", "the noun: member, caller, peer or holder"),
+    ("refound refounds refounded refounding", "restore"),
+    ("keys_that_end key_that_ends living_key living_keys", "keys with a TTL, or ephemeral keys"),
+    ("beat beats", "heartbeat"),
+    ("lost_promise lost_promises", "lost acknowledged write"),
+    ("doubts succession contest", "data-loss rules, fast failover or duplicate member"),
+    ("chore chores", "resolver task"),
+    ("so_many", "the quantity, with its unit"),
+    ("give_back gives_back given_back gave_back", "release"),
+    ("turn_away turns_away turned_away lets_in", "reject or admit"),
+    ("mend mends mended time-out time-outs", "fix or timeout"),
+    ("processor_time in_good_order", "CPU time or cleanly"),
+    ("dice heir heirs", "RNG or restored cluster"),
+];
+
 #[test]
-fn sources_are_tidy() {
-    let listed: BTreeSet<String> = include_str!("../tidy.txt").lines().map(String::from).collect();
-    let mut found = BTreeSet::new();
+fn imports_point_down_the_layers() {
     let mut flaws = Vec::new();
-    let endings = ["rs", "c", "h", "js", "ts", "py"].map(|ending| format!(".{ending}"));
-    let is_source = |file: &String| endings.iter().any(|ending| file.ends_with(ending));
-    for file in files().into_iter().filter(is_source) {
+    let files = files();
+    for root in CRATE_ROOTS {
+        let layers = table_of_modules(&read(root));
+        let layer = |module: &str| layers.get(module).copied().flatten();
+        let (source, _) = root.rsplit_once('/').expect("a path");
+        for file in files.iter().filter(|file| file.ends_with(".rs") && !file.contains("/tests")) {
+            let Some(module) = file.strip_prefix(&format!("{source}/")).map(first_word) else {
+                continue;
+            };
+            if ["lib", "main", "bin", "model_check"].contains(&module) {
+                continue;
+            }
+            let Some(own) = layer(module) else {
+                flaws.push(format!("{root} gives `{module}` no layer"));
+                continue;
+            };
+            let code = production_code(&read(file));
+            for path in code.split("crate::").skip(1) {
+                let is_exempt = BELOW_ALL_LAYERS.iter().any(|low| path.starts_with(low));
+                let group = path.strip_prefix('{').and_then(|group| group.split(';').next());
+                let targets = group.map_or(vec![path], |group| group.split(',').collect());
+                let targets = targets.into_iter().map(|target| first_word(target.trim_start()));
+                let above = targets.filter(|target| !is_exempt && layer(target) > Some(own));
+                flaws.extend(above.map(|target| format!("{file} imports `{target}`")));
+            }
+        }
+    }
+    assert!(flaws.is_empty(), "these point up:\n{}", flaws.join("\n"));
+}
+
+#[test]
+fn no_retired_word_returns() {
+    let mut flaws = Vec::new();
+    for file in files() {
+        let text = match comment_marks(&file) {
+            Some(marks) => comments(&read(&file), marks),
+            None if file.ends_with(".md") => read(&file),
+            None => continue,
+        };
+        let text: String = prose(&text).split('`').step_by(2).collect::<Vec<_>>().join(" code ");
+        let words = text.split(|c: char| !c.is_alphanumeric() && !"-_".contains(c));
+        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+        let text = format!(" {} ", words.join(" ").to_lowercase());
+        for (retired, instead) in RETIRED {
+            let phrases = retired.split(' ').map(|phrase| phrase.replace('_', " "));
+            let found = phrases.filter(|phrase| text.contains(&format!(" {phrase} ")));
+            flaws.extend(found.map(|phrase| format!("{file}: \"{phrase}\": write {instead}")));
+        }
+    }
+    assert!(flaws.is_empty(), "retired words:\n{}", flaws.join("\n"));
+}
+
+#[test]
+fn comments_fit_and_tables_of_modules_are_complete() {
+    let mut flaws = Vec::new();
+    for file in files() {
+        let Some(marks) = comment_marks(&file) else { continue };
         let text = read(&file);
-        for module in unlisted_modules(&text) {
-            let flaw = format!("{file}: its table of modules lacks {module}");
-            flaws.extend((!listed.contains(&flaw)).then(|| flaw.clone()));
-            found.insert(flaw);
-        }
-        let marks: &[&str] = if file.ends_with(".py") { &["#"] } else { &["//", "/*", "*"] };
-        let wide = wide_comments(&text, marks);
-        if !listed.contains(&file) {
-            flaws.extend(wide.iter().map(|line| format!("{file}:{line}: a comment is too wide")));
-        }
-        if !wide.is_empty() {
-            found.insert(file);
-        }
+        let unlisted = unlisted_modules(&text).into_iter();
+        flaws.extend(unlisted.map(|module| format!("{file}: its table of modules lacks {module}")));
+        let wide = wide_comments(&text, marks).into_iter();
+        flaws.extend(wide.map(|line| format!("{file}:{line}: a comment is too wide")));
     }
     assert!(flaws.is_empty(), "not tidy:\n{}", flaws.join("\n"));
-    if env::var_os("RING_WRITE_TIDY").is_some() {
-        let left: String = listed.intersection(&found).map(|flaw| format!("{flaw}\n")).collect();
-        let written = fs::write(root().join("tests/tidy.txt"), left);
-        return written.expect("the checkout can be written");
-    }
-    let tidy: Vec<&str> = listed.difference(&found).map(|flaw| &**flaw).collect();
-    assert!(tidy.is_empty(), "tidy or gone; take them out of tests/tidy.txt:\n{}", tidy.join("\n"));
 }
 
 #[test]
@@ -73,6 +142,36 @@ fn the_readme_is_short_and_names_every_page() {
     }
 }
 
+/// What starts a comment line in this file, if it is a source file.
+fn comment_marks(file: &str) -> Option<&'static [&'static str]> {
+    match file.rsplit_once('.')?.1 {
+        "rs" => Some(&["//"]),
+        "c" | "h" | "js" | "ts" => Some(&["//", "/*", "* "]),
+        "py" => Some(&["#"]),
+        _ => None,
+    }
+}
+
+fn comments(text: &str, marks: &[&str]) -> String {
+    let is_comment = |line: &&str| marks.iter().any(|mark| line.trim_start().starts_with(mark));
+    text.lines().filter(is_comment).collect::<Vec<_>>().join("\n")
+}
+
+/// A Rust file without its comments, its test module and its hidden re-exports of old paths.
+fn production_code(text: &str) -> String {
+    let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(text);
+    let lines: Vec<&str> = text.lines().filter(|l| !l.trim_start().starts_with("//")).collect();
+    let code = lines.join("\n");
+    code.split(';')
+        .filter(|item| !item.contains("#[doc(hidden)]\npub use"))
+        .collect::<Vec<_>>()
+        .join(";")
+}
+
+fn first_word(text: &str) -> &str {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or(text)
+}
+
 /// Numbers of the comment lines that are wider than code may be.
 fn wide_comments(text: &str, marks: &[&str]) -> Vec<usize> {
     let is_wide = |line: &str| {
@@ -82,17 +181,12 @@ fn wide_comments(text: &str, marks: &[&str]) -> Vec<usize> {
     text.lines().zip(1..).filter(|(line, _)| is_wide(line)).map(|(_, number)| number).collect()
 }
 
-/// Modules that a file has, and the table of modules at its beginning has not.
+/// The modules that a file declares and its table of modules lacks.
 fn unlisted_modules(text: &str) -> Vec<String> {
-    let rows = || text.lines().filter_map(|line| line.strip_prefix("//! | ")?.split(" |").next());
-    if !rows().next().is_some_and(|head| ["module", "file", "part"].contains(&head)) {
+    let names = table_of_modules(text);
+    if names.is_empty() {
         return Vec::new();
     }
-    let names = rows().flat_map(|cell| cell.split('`').skip(1).step_by(2));
-    // [`mod@inspect`], `election.rs`, [`Encoder`] of the module `encoder`.
-    let name =
-        |name: &str| name.trim_start_matches("mod@").trim_end_matches(".rs").to_ascii_lowercase();
-    let names: BTreeSet<String> = names.map(name).collect();
     let mut unlisted = Vec::new();
     let mut is_for_tests = false;
     for line in text.lines() {
@@ -104,7 +198,8 @@ fn unlisted_modules(text: &str) -> Vec<String> {
             Some(("" | "pub " | "pub(crate) ", module)) => Some(module),
             Some(_) | None => None,
         });
-        if let Some(module) = module.filter(|module| !is_for_tests && !names.contains(*module)) {
+        if let Some(module) = module.filter(|module| !is_for_tests && !names.contains_key(*module))
+        {
             unlisted.push(module.to_owned());
         }
         is_for_tests = false;
@@ -112,7 +207,33 @@ fn unlisted_modules(text: &str) -> Vec<String> {
     unlisted
 }
 
-/// Whether a document has what another one links to: a file, a heading, or both.
+/// The modules in a file's table of modules, each with its layer if the table has that column.
+fn table_of_modules(text: &str) -> BTreeMap<String, Option<u8>> {
+    let mut modules = BTreeMap::new();
+    // The columns of the names and of the layers, while within such a table.
+    let mut columns = None;
+    for line in text.lines() {
+        let Some(row) = line.strip_prefix("//! |") else {
+            columns = None;
+            continue;
+        };
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let column = |heads: &[&str]| cells.iter().take(2).position(|cell| heads.contains(cell));
+        let Some((names, layers)) = columns else {
+            columns = column(&["module", "file", "part"]).map(|names| (names, column(&["layer"])));
+            continue;
+        };
+        let layer = layers.and_then(|column: usize| cells[column].parse().ok());
+        // [`mod@inspect`], `election.rs`, [`Encoder`] of the module `encoder`.
+        for name in cells[names].split('`').skip(1).step_by(2) {
+            let name = name.trim_start_matches("mod@").trim_end_matches(".rs");
+            modules.insert(name.trim_end_matches('/').to_ascii_lowercase(), layer);
+        }
+    }
+    modules
+}
+
+/// Whether the target of a link exists: its file and, if it names one, its heading.
 fn leads_somewhere(from: &str, link: &str) -> bool {
     let (path, heading) = link.split_once('#').unwrap_or((link, ""));
     let from = root().join(from);
@@ -129,7 +250,7 @@ fn leads_somewhere(from: &str, link: &str) -> bool {
     headings.any(|line| anchor(line.trim_start_matches('#').trim()) == heading)
 }
 
-/// What a heading is called in a link.
+/// The anchor of a heading.
 fn anchor(heading: &str) -> String {
     let letters = heading.to_lowercase().replace(' ', "-");
     letters.chars().filter(|c| c.is_alphanumeric() || ['-', '_'].contains(c)).collect()
@@ -148,8 +269,8 @@ fn is_path(span: &str) -> bool {
     span.contains('/') && span.chars().all(is_plain) && ending.is_some_and(|e| endings.contains(&e))
 }
 
-/// All files of the checkout, by their paths from the root, but for hidden ones and those that git
-/// is told to ignore by name.
+/// All files of the checkout, by their paths from the root, except hidden ones and those that a
+/// `.gitignore` names.
 fn files() -> Vec<String> {
     let root = root();
     let mut files = Vec::new();
