@@ -115,7 +115,10 @@ static void opens_that_fail(const char *dir) {
   CHECK_STATUS(ring_node_open(&o, NULL, &node, NULL), RING_INVALID);
   CHECK(seen.frees == 0);
 
-  /* The keys are of no use, and before that: everybody may read them. The name of their directory ends no line. */
+  /*
+   * The keys are of no use, and before that: everybody may read them. The name of their directory
+   * ends no line.
+   */
   char keys[4000];
   snprintf(keys, sizeof keys, "%s/a\nb", dir);
   CHECK(mkdir(dir, 0700) == 0 && mkdir(keys, 0700) == 0);
@@ -185,7 +188,10 @@ static void free_in_flight(void) {
   }
 }
 
-/* A client of another cluster: both sides say so. It is not up in time, and what is left of it is silent. */
+/*
+ * A client of another cluster: both sides say so. It is not up in time, and what is left of it is
+ * silent.
+ */
 static void refused_peer(const char *address) {
   struct seen here, there;
   ring_node_t *node = NULL, *client = NULL;
@@ -203,7 +209,7 @@ static void refused_peer(const char *address) {
   CHECK(s != RING_OK && there.frees == 1);
   CHECK(there.warnings >= 1 && strstr(there.warning, "its cluster is called \"ring\""));
   ring_node_free(node);
-  CHECK(here.frees == 1 && here.warnings >= 1 && strstr(here.warning, "it was refused, and told"));
+  CHECK(here.frees == 1 && here.warnings >= 1 && strstr(here.warning, "it was refused, because"));
 }
 
 /* A defect is logged where it is met, and as what ends the node. */

@@ -291,10 +291,10 @@ fn halves_of_two_times_are_noticed_by_a_check() {
     fs::rename(&older, data.join("store")).expect("the directory is ours");
     let problems = inspect_directory(&data).problems;
     let [found] = &problems[..] else { panic!("one problem: {problems:?}") };
-    assert!(found.problem.contains("the store is older than the log"), "{found:?}");
+    assert!(found.problem.contains("the store is older than the WAL"), "{found:?}");
     let opened = runtime.block_on(Node::open(one::options(&data)));
     let why = opened.expect_err("acknowledged writes are gone").to_string();
-    assert!(why.contains("the store is older than the log"), "{why}");
+    assert!(why.contains("the store is older than the WAL"), "{why}");
 }
 
 /// Files of another user are not damaged. The error names their owner, and does not advise to

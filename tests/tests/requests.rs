@@ -1,5 +1,5 @@
-//! Requests from the command line to real processes. That none is lost when members are killed, stopped or restarted is
-//! shown in `grow.rs`.
+//! Requests from the command line to real processes. That none is lost when members are killed,
+//! stopped or restarted is shown in `grow.rs`.
 
 use libring::{Data, Incoming, Node, Options, Response};
 use tests::members::Members;
@@ -20,7 +20,7 @@ fn the_command_line_asks() {
     assert!(leader.ok().contains("\"id\":"), "{leader:?}");
     let missing = members.run(&["request", "nobody/handles/this", "--key", "k"]);
     assert_eq!(missing.code, Some(5), "{missing:?}");
-    assert!(missing.stderr.contains("nobody handles this route"), "{missing:?}");
+    assert!(missing.stderr.contains("no handler has this route"), "{missing:?}");
     let nowhere = members.run(&["request", "monitoring/info"]);
     assert_eq!(nowhere.code, Some(2), "{nowhere:?}");
     let stranger = members.run(&["request", "monitoring/info", "--member", "nobody"]);

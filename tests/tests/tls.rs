@@ -175,8 +175,8 @@ fn a_dev_cluster_with_tls_is_found_with_its_keys() {
     // Keys of another cluster of the same name: each says what it sees.
     user.run("keys new strange --member dev-1 --client ops").ok();
     user.run(&format!("kv get greeting {connect} --keys strange/clients/ops --timeout 2s"))
-        .refused(3, &["its certificate is of another authority"]);
-    drop(dev.wait_line("refused this node's certificate as another authority's"));
+        .refused(3, &["its certificate is from another CA"]);
+    drop(dev.wait_line("refused this node's certificate as issued by another CA"));
     user.run(&format!("kv get greeting {connect} --keys nowhere"))
         .refused(2, &["nowhere/ca.pem", "ring keys new"]);
 
@@ -210,8 +210,8 @@ fn a_member_with_wrong_keys_stays_out_and_hurts_nobody() {
 
     // Of two members the one with the lower id dials: here the others dial c.
     let c = user.serve("c", "--keys strange/members/c");
-    drop(a.wait_line("its certificate is of another authority: make its keys where"));
-    drop(c.wait_line("refused this node's certificate, which is of another authority"));
+    drop(a.wait_line("its certificate is from another CA: make its keys where"));
+    drop(c.wait_line("refused this node's certificate, which is from another CA"));
     client("kv put k 2").ok();
     c.kill();
 

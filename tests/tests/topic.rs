@@ -73,9 +73,9 @@ fn flags_change_a_proc_and_leave_its_other_options() {
         json!([proc["reclaim_timeout_ms"], proc["max_reclaims"], proc["on_max_reclaims"]])
     };
     run("configure t p --max-reclaims 3 --dead-letter d --reclaim-timeout never").ok();
-    run("claim t p").refused(1, &["all logs are acked"]);
+    run("claim t p").refused(1, &["all records are acked"]);
     assert_eq!(rules(), json!([null, 3, "dead_letter"]));
-    run("claim t p --reclaim-timeout 10s").refused(1, &["all logs are acked"]);
+    run("claim t p --reclaim-timeout 10s").refused(1, &["all records are acked"]);
     assert_eq!(rules(), json!([10_000, 3, "dead_letter"]));
     let moved = run("configure t p --on-max-reclaims disable --offset :5");
     assert!(moved.stderr.contains("the offset :5 is ignored"), "{moved:?}");

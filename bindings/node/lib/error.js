@@ -13,7 +13,7 @@ const MEANINGS = {
   RING_AGAIN: 'too many calls are under way: wait for some of them',
   RING_CLOSED: 'the node is closed; nothing happened',
   RING_CANCELLED: 'cancelled; it did not happen',
-  RING_TIMEOUT: 'the time was up; it did not happen',
+  RING_TIMEOUT: 'timed out; it did not happen',
   RING_INVALID: 'an argument is malformed or exceeds a limit; nothing happened',
   RING_MISUSE: 'the request was answered before',
   RING_CONFLICT: 'the route has a handler on this node',

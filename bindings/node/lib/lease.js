@@ -236,7 +236,7 @@ class Lease {
   /** Another can have it soon, or has it. */
   lose() {
     this.#calls.leases.delete(this.holder);
-    const text = 'the lease is lost: another can have it now';
+    const text = 'the lease is lost: another holder can acquire it';
     const error = new RingError(RING_NOT_HELD, text, `lease of "${this.name}"`);
     this.#lost.abort(attach(error, this.#origin));
   }

@@ -147,7 +147,7 @@ function open(given) {
     calls.reader.onLine = (level, line, lost) => {
       if (lost)
         safely(() =>
-          log?.('warn', `${lost} lines of the log were lost: the event loop was too slow`),
+          log?.('warn', `${lost} lines of log output were lost: the event loop was too slow`),
         );
       safely(() => log?.(LEVELS[level - 1], line));
     };

@@ -125,7 +125,7 @@ class Partition {
     const ttl = options?.ttl;
     const isBound = options?.whileUp !== undefined && check.flag('whileUp', options.whileUp);
     if (isBound && ttl !== undefined)
-      throw check.invalid('ttl: it stands alone, without `whileUp`');
+      throw check.invalid('ttl: cannot be combined with `whileUp`');
     return this.#calls.run(
       isBound ? PUT_WHILE_UP : PUT,
       options,
@@ -221,7 +221,7 @@ class Partition {
    */
   #ranged(op, flags, { prefix, from = '', to = '', timeout }, more) {
     if (prefix !== undefined && (from !== '' || to !== '')) {
-      throw check.invalid('prefix: it stands alone, without `from` and `to`');
+      throw check.invalid('prefix: cannot be combined with `from` or `to`');
     }
     const [key, end] = [check.bytes('from', prefix ?? from), check.bytes('to', to)];
     if (timeout !== undefined) check.milliseconds('timeout', timeout);

@@ -25,7 +25,7 @@ function flattenProc(topic, name, options) {
   if (![undefined, 'disable', 'continue'].includes(onMaxReclaims))
     throw check.wrong('onMaxReclaims', "'disable' or 'continue'", onMaxReclaims);
   if (onMaxReclaims && deadLetter !== undefined)
-    throw check.invalid('deadLetter: it stands in place of `onMaxReclaims`');
+    throw check.invalid('deadLetter: cannot be combined with `onMaxReclaims`');
   if (reclaimTimeout !== undefined) check.milliseconds('reclaimTimeout', reclaimTimeout);
   const numbers = Float64Array.of(
     (options ? 0 : RING_PROC_EXISTING) | (onMaxReclaims === 'continue' ? RING_PROC_CONTINUE : 0),

@@ -381,7 +381,7 @@ function rangeOf(options) {
   };
   if (prefix === undefined) return range;
   if (from !== '' || to !== '')
-    throw check.invalid('prefix: it stands alone, without `from` and `to`');
+    throw check.invalid('prefix: cannot be combined with `from` or `to`');
   range.from = owned('prefix', prefix);
   const last = range.from.findLastIndex((byte) => byte < 0xff);
   range.to = Buffer.from(range.from.subarray(0, last + 1));

@@ -143,7 +143,7 @@ fn the_authority_forgets_no_certificate_and_no_revocation() {
 
     user.run("keys new other --member a").ok();
     user.run("keys revoke k --certificate other/members/a/certificate.pem")
-        .refused(2, &["another authority"]);
+        .refused(2, &["another CA"]);
     user.run("keys revoke k --certificate k/cluster").refused(7, &["no certificate"]);
     user.run("keys revoke k --client a").refused(2, &["no certificate of it"]);
     user.run("keys renew k --member z").refused(2, &["no certificate of it"]);

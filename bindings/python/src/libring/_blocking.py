@@ -246,7 +246,7 @@ class Background:
         loop = self.loop()
         if threading.current_thread() is self._thread:
             work.close()
-            raise RuntimeError("a function that gets the log must not wait for the node")
+            raise RuntimeError("a `log` callback must not wait for the node")
         future = asyncio.run_coroutine_threadsafe(work, loop)
         try:
             return future.result()

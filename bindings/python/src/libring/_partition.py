@@ -278,7 +278,7 @@ class Partition:
         first, last = to_view(start, "start"), to_view(end, "end")
         if prefix is not None:
             if len(first) or len(last):
-                raise TypeError("prefix: it stands alone, without `start` and `end`")
+                raise TypeError("prefix: cannot be combined with `start` or `end`")
             op.c.flags |= lib.RING_PREFIX
             first = to_view(prefix, "prefix")
         op.view(op.c.key, first)

@@ -38,7 +38,7 @@ def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFie
     if then not in (None, "disable", "continue"):
         raise ValueError(f'on_max_reclaims: "disable" or "continue" is wanted, not {then!r}')
     if then and dead_letter is not None:
-        raise TypeError("dead_letter: it stands in place of `on_max_reclaims`")
+        raise TypeError("dead_letter: cannot be combined with `on_max_reclaims`")
     tries = to_count(options.get("max_reclaims", 10), "max_reclaims", 1, 2**32 - 1)
     timeout = to_nanos(options.get("reclaim_timeout", 10), "reclaim_timeout") or -1
     return ProcFields(

@@ -202,7 +202,7 @@ def to_topics(topics: str | Iterable[str], name: str) -> list[str]:
     listed = [topics] if isinstance(topics, str) else list(topics)
     for topic in listed:
         if not TOPIC.fullmatch(to_text(topic, name)):
-            raise ValueError(f"{name}: {topic!r} is no name of letters, digits, _ and -")
+            raise ValueError(f"{name}: {topic!r} is not a name of letters, digits, _ and -")
     if len(set(listed)) < len(listed):
         raise ValueError(f"{name}: it names a topic twice")
     return listed

@@ -116,7 +116,7 @@ class End:
             self.core.streams.pop(self.id, None)
             for ways in (lib.RING_UP, lib.RING_DOWN):  # it may have one of them
                 lib.py_stream_reset(self.core.node, self.id, ways)
-            self.broken = self.broken or "this end gave the stream up"
+            self.broken = self.broken or "this end cancelled the stream"
             wake(self.reader)
             wake(self.writer)
 

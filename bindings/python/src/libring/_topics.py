@@ -80,7 +80,7 @@ class Scope:
         A log goes if it is `age` seconds old, or not among the newest `bytes` or `count`.
         """
         if age is None and bytes is None and count is None:
-            raise TypeError("gc: give `age`, `bytes` or `count`; age=0 is all that is acked")
+            raise TypeError("gc: give `age`, `bytes` or `count`; age=0 removes all acked records")
         op = limited(new_op(lib.RING_OP_GC, timeout, self._topic), age, bytes, count)
         return (await self._link().perform(op))[1]
 

@@ -303,7 +303,7 @@ def to_range(prefix: Data | None, start: Data, end: Data) -> tuple[bytes, bytes]
     if prefix is None:
         return first, stop
     if first or stop:
-        raise TypeError("prefix: it stands alone, without `start` and `end`")
+        raise TypeError("prefix: cannot be combined with `start` or `end`")
     first = to_bytes(prefix, "prefix")
     stem = first.rstrip(b"\xff")
     return first, stem and stem[:-1] + bytes([stem[-1] + 1])
