@@ -1,9 +1,9 @@
 /** A path, or a `file:` URL. */
 export type Path = string | URL;
 
-/** How far a call has come. */
+/** The progress of a backup, check, restore or recovery. */
 export interface Progress {
-  /** Bytes that were copied or read. */
+  /** Bytes copied or read so far. */
   bytes: number;
   percent: number;
 }
@@ -11,11 +11,14 @@ export interface Progress {
 export interface BackupOptions {
   /** Cancels the call, which rejects when it has cleaned up. */
   signal?: AbortSignal | undefined;
-  /** Called ten times a second at most. If it throws, the call ends with that error. */
+  /** Called at most ten times per second. If it throws, the call rejects with that error. */
   onProgress?: ((progress: Progress) => void) | undefined;
 }
 
-/** The first member of a new cluster. Open it with the same `data`, `name` and `cluster`. */
+/**
+ * Describes the first member of the new cluster. Open it with the same `data`, `name` and
+ * `cluster`.
+ */
 export interface RestoreOptions extends BackupOptions {
   /** A new or empty directory. */
   data: Path;
@@ -33,13 +36,13 @@ export interface ClusterRestoreOptions extends RestoreOptions {
 }
 
 export interface PartitionRestoreOptions extends BackupOptions {
-  /** The partition's name in the backup. Default: the same. */
+  /** The partition's name in the backup. Default: the name of the target partition. */
   source?: string | undefined;
-  /** The partition may hold keys. Those that the backup lacks are removed. */
+  /** Allows a non-empty target partition. Keys that are not in the backup are deleted. */
   replace?: boolean | undefined;
 }
 
-/** Where a backup comes from, and how much it holds. */
+/** The origin and size of a backup. */
 export interface BackupSummary {
   cluster: string;
   shards: number;
@@ -58,7 +61,7 @@ export interface BackupSummary {
   procs: number;
 }
 
-/** What a backup holds, sorted by name. */
+/** The contents of a backup, sorted by name. */
 export interface BackupListing {
   summary: BackupSummary;
   partitions: { name: string; keys: number; bytes: number }[];
@@ -75,23 +78,26 @@ export interface Recovered {
 
 export interface RecoveredShard {
   shard: number;
-  /** The directory with its newest state, if any has it. */
+  /** The data directory with the shard's newest state. Absent if no directory has the shard. */
   source?: string;
-  /** The last entry of that state. */
+  /** The Raft log index of that state. */
   index: number;
-  /** When that was written, in milliseconds since 1970, if the log still says it. */
+  /** When that entry was written, in milliseconds since 1970, if the WAL still has it. */
   lastAt?: number;
-  /** What the shard may lack. */
+  /** The data that the shard may have lost. */
   missing: 'nothing' | 'last_writes' | 'all';
-  /** Undecided transactions whose parts were dropped. */
+  /** Undecided transactions whose prepared changes were dropped. */
   dropped: string[];
 }
 
 /** Checks every byte of a backup. */
 export function checkBackup(file: Path, options?: BackupOptions): Promise<BackupSummary>;
-/** Checks a backup, and says what is in it. */
+/** Checks a backup and lists its contents. */
 export function listBackup(file: Path, options?: BackupOptions): Promise<BackupListing>;
-/** Founds a cluster of one member from a backup. */
+/** Bootstraps a one-member cluster from a backup. */
 export function restore(file: Path, options: ClusterRestoreOptions): Promise<BackupSummary>;
-/** Founds one from the directories of stopped members, which do not change. */
+/**
+ * Bootstraps a one-member cluster from the data directories of stopped members. The directories are
+ * not modified.
+ */
 export function recover(dirs: readonly Path[], options: RestoreOptions): Promise<Recovered>;

@@ -11,100 +11,108 @@ export * from './limits.js';
 export * from './topics.js';
 export * from './transport.js';
 
-/** A key or a value: bytes, or a text as UTF-8. */
+/** A key or a value: bytes, or a string encoded as UTF-8. */
 export type Bytes = string | Uint8Array | ArrayBuffer | ArrayBufferView;
-/** A member's id: a 64-bit number. `JSON.stringify` writes those in results as strings. */
+/** A 64-bit member id. `JSON.stringify` writes the ids in results as strings. */
 export type MemberId = bigint;
-/** The number of a change in a shard. It counts up from 1. */
+/** The sequence number of a change in a shard, starting at 1. */
 export type Revision = number;
 
 export type LogLevel = 'error' | 'warn' | 'info' | 'debug' | 'trace';
 
 /**
- * How a node is opened. Times are in milliseconds. Everything has a default: a cluster of one, in
- * `ring-data`.
+ * Options for opening a node. Times are in milliseconds. The defaults give a one-member cluster
+ * with its data in `ring-data`.
  */
 export interface Options {
   /** This member's own name, one of `members`. Default: `one`. */
   name?: string | undefined;
   /** The cluster's name. Default: `ring`. */
   cluster?: string | undefined;
-  /** A client joins, routes and calls, and owns nothing. */
+  /** Opens a client, which routes calls to members but stores no data and owns no keys. */
   client?: boolean | undefined;
-  /** Name and address of every member, this one included; the same on all. */
+  /** The name and address of every initial member, including this one. Must be equal on all. */
   members?: { [name: string]: string } | undefined;
-  /** Addresses of members to begin with, of a client or of a member that joins a cluster. */
+  /** Seed addresses, for a client or for a member that joins a cluster. */
   join?: string[] | undefined;
-  /** How many members found the cluster, where `members` does not say it. */
+  /** The number of initial members that bootstrap the cluster, if `members` is not set. */
   expect?: number | undefined;
-  /** Where others reach this member. */
+  /** The address at which other nodes reach this member. */
   advertise?: string | undefined;
-  /** This member's share of keys and shards beside the others', 1 to 65,535. Default: 1. */
+  /** This member's relative share of keys and shards, 1 to 65,535. Default: 1. */
   weight?: number | undefined;
-  /** The application's own data about this member. */
+  /** Application metadata about this member. */
   tags?: { [name: string]: string } | undefined;
-  /** Whether members find out by gossip who is alive. Default: true. */
+  /** Enables failure detection by gossip (SWIM). Default: true. */
   gossip?: boolean | undefined;
-  /** Where to listen, `host:port` or `unix:/path`. */
+  /** The listen address: `host:port` or `unix:/path`. */
   listen?: string | undefined;
-  /** Carries all connections in place of the node's own sockets. Addresses are then any texts. */
+  /** Replaces the node's sockets for all connections. Addresses can then be any strings. */
   transport?: import('./transport.js').Transport | undefined;
-  /** Where to serve metrics to Prometheus, `host:port`. */
+  /** The address of the Prometheus metrics endpoint: `host:port`. */
   metrics?: string | undefined;
-  /** The directory for the data. Default: `ring-data`. */
+  /** The data directory. Default: `ring-data`. */
   data?: string | undefined;
-  /** Keeps the data in memory alone. */
+  /** Keeps the data in memory only. */
   memory?: boolean | undefined;
-  /** The directory with this node's keys, as `ring keys` makes it. */
+  /** The directory with this node's TLS keys, as created by `ring keys`. */
   keys?: string | undefined;
   /** A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes. */
   secret?: string | Uint8Array | undefined;
-  /** Allows listening beyond this machine without keys or a secret. */
+  /** Allows listening on a non-local address without keys or a secret. */
   insecure?: boolean | undefined;
-  /** Turns requests without a handler away until `serve()` is called. */
+  /** Rejects requests that have no handler as retryable until `serve()` is called. */
   holdRequests?: boolean | undefined;
-  /** Number of shards. Default: 0, which means what the cluster has, and 16 for a new one. */
+  /** Number of shards. Default: 0, which means the cluster's number, or 16 for a new cluster. */
   shards?: number | undefined;
   /** Replicas of each shard of a new cluster. Default: 3. */
   replication?: number | undefined;
-  /** Most calls under way. Default: 65,536. */
+  /** Maximum number of calls in flight. Default: 65,536. */
   maxInflight?: number | undefined;
   /** Limits by name, such as `{ historyBytes: 16 << 20 }`. They override `maxInflight`. */
   limits?: import('./limits.js').Limits | undefined;
-  /** How long a call may take that does not say. Default: 10,000. */
+  /** The timeout of calls that do not set their own. Default: 10,000. */
   timeout?: number | undefined;
-  /** How long opening may take. Default: a member waits without end, a client for `timeout`. */
+  /** The timeout of `open`. Default: none for a member, `timeout` for a client. */
   openTimeout?: number | undefined;
-  /** What a member holds moves elsewhere when it was away for this long. Default: 300,000. */
+  /** Downtime after which a member's replicas move to other members. Default: 300,000. */
   replaceAfter?: number | undefined;
   /** Gossip: time between two probes. Default: 1,000. */
   probeInterval?: number | undefined;
-  /** Gossip: time for the answer to a probe. Default: three quarters of `probeInterval`. */
+  /** Gossip: timeout of a probe. Default: three quarters of `probeInterval`. */
   probeTimeout?: number | undefined;
-  /** Gossip: time between two full exchanges. Default: 30,000. */
+  /** Gossip: time between two full state exchanges. Default: 30,000. */
   syncInterval?: number | undefined;
-  /** Gossip: probe intervals until a suspect is dead that several members suspect. Default: 5. */
+  /**
+   * Gossip: the suspicion timeout, in probe intervals, once several members confirm the suspicion.
+   * Default: 5.
+   */
   suspicionMin?: number | undefined;
-  /** Gossip: factor on that while a single member suspects it. Default: 6. */
+  /**
+   * Gossip: multiplier for the suspicion timeout while no other member confirms the suspicion.
+   * Default: 6.
+   */
   suspicionMax?: number | undefined;
-  /** Told each line of the log; or a level, up to which lines are written to stderr. */
+  /**
+   * A function that receives each line of log output, or the most verbose level to write to stderr.
+   */
   log?: LogLevel | ((level: LogLevel, line: string) => void) | undefined;
-  /** The last level that a `log` function is told. Default: `info`. */
+  /** The most verbose level passed to a `log` function. Default: `info`. */
   logLevel?: LogLevel | undefined;
-  /** Told who is here while members that found a cluster wait for each other. */
+  /** Called with the members discovered so far, while the initial members wait for each other. */
   onGathering?: ((event: { found: string[]; expect: number }) => void) | undefined;
-  /** Gives up waiting for the node. */
+  /** Cancels opening. */
   signal?: AbortSignal | undefined;
 }
 
-/** What `open` takes: `join` may also be one address, or a readonly array. */
+/** The options of `open`. Here `join` may also be one address or a readonly array. */
 export interface OpenOptions extends Omit<Options, 'join'> {
   join?: string | readonly string[] | undefined;
 }
 
 /** Options of every call. */
 export interface CallOptions {
-  /** Milliseconds. Default: the node's. */
+  /** Milliseconds. Default: the node's `timeout`. */
   timeout?: number | undefined;
   /** Cancels the call. */
   signal?: AbortSignal | undefined;
@@ -116,8 +124,8 @@ export interface Found {
 }
 export interface FoundLocal extends Partial<Found> {
   /**
-   * Every write that was acknowledged more than so many milliseconds before is seen. Infinity: not
-   * known.
+   * A bound in milliseconds: the read reflects every write acknowledged earlier than this. Infinity
+   * if no bound is known.
    */
   staleness: number;
 }
@@ -126,11 +134,11 @@ export interface Item extends Found {
 }
 
 export interface PutOptions extends CallOptions {
-  /** The key ends after so many milliseconds, unless it is written again. Up to ten years. */
+  /** The key expires after this many milliseconds, unless it is written again. Up to ten years. */
   ttl?: number | undefined;
   /**
-   * The key lives as long as this node: it is removed when the node is closed, or was dead or cut
-   * off for ten seconds. The event `leaseLost` without a name says that it is to be put again.
+   * Makes the key ephemeral: it is deleted when this node closes, or has been dead or disconnected
+   * for ten seconds. A `leaseLost` event without a name means that the key must be put again.
    */
   whileUp?: boolean | undefined;
 }
@@ -141,7 +149,8 @@ export type Changed =
   | { type: 'delete'; key: Buffer; revision: Revision };
 
 /**
- * Which keys: all that begin with `prefix`, or those from `from` (inclusive) to `to` (exclusive).
+ * A key range: all keys that begin with `prefix`, or those from `from` (inclusive) to `to`
+ * (exclusive).
  */
 export interface RangeOptions extends CallOptions {
   prefix?: Bytes | undefined;
@@ -150,26 +159,28 @@ export interface RangeOptions extends CallOptions {
 }
 export interface ScanOptions extends RangeOptions {
   reverse?: boolean | undefined;
-  /** Most keys, 1 or more. Default: all. */
+  /** Maximum number of keys, at least 1. Default: no limit. */
   limit?: number | undefined;
-  /** Reads some replica: may be stale, needs no majority. */
+  /** Reads from any replica. The result may be stale, and no majority is needed. */
   local?: boolean | undefined;
 }
 export type TransactionScanOptions = Omit<ScanOptions, 'local' | keyof CallOptions>;
 export interface WatchOptions extends RangeOptions {
-  /** Tells what changed after this revision. Default: from now on. */
+  /** Reports changes after this revision. Default: the current revision. */
   after?: Revision | undefined;
 }
 
 export interface Scan extends AsyncIterableIterator<Item, undefined> {
   /** The revision of the state that was read, once the scan has ended. */
   revision: Revision | undefined;
-  /** Of a local scan, as with `getLocal`. */
+  /** The staleness bound of a local scan, as for `getLocal`. */
   staleness: number | undefined;
   return(): Promise<IteratorReturnResult<undefined>>;
 }
 export interface Watch extends AsyncIterableIterator<Changed, undefined> {
-  /** Resolves when the watch stands: every change after this revision is told. */
+  /**
+   * Resolves when the watch is established. Every change after the returned revision is reported.
+   */
   ready(): Promise<Revision>;
   return(): Promise<IteratorReturnResult<undefined>>;
 }
@@ -185,44 +196,50 @@ export interface PartitionInfo {
   appliedTerm: number;
 }
 
-/** How something is held, and how long its holder waits for its turn. */
+/** Options for acquiring a semaphore, a lock or a leadership. */
 export interface HoldOptions {
   /**
-   * Milliseconds for which it is held without being renewed, 100 to 86,400,000. So long others wait
-   * when the holder dies. Default: 10,000.
+   * The lease duration in milliseconds, 100 to 86,400,000. If the holder dies, waiters are blocked
+   * for up to this time. Default: 10,000.
    */
   lease?: number | undefined;
-  /** Milliseconds to wait. Default: the node's `timeout`; in an election: without end. */
+  /** Milliseconds to wait. Default: the node's `timeout`, or no limit in an election. */
   wait?: number | undefined;
-  /** Gives up waiting, and the place in the queue. */
+  /** Cancels the wait and leaves the queue. */
   signal?: AbortSignal | undefined;
 }
-/** What a holder has that renews it by itself. */
+/** The lease of a named holder, which must renew it explicitly. */
 export interface Holding {
-  /** Greater than that of any holder before. */
+  /** The fencing token, greater than that of every earlier holder. */
   token: number;
-  /** Milliseconds for which it may be relied on, from the answer on. */
+  /** Milliseconds for which the lease is valid, counted from the response. */
   left: number;
 }
 export interface Holders {
   name: string;
   kind: 'semaphore' | 'lock' | 'election';
-  /** How many can hold it at once; 0: it was destroyed, and is still held. */
+  /** The maximum number of holders. 0 if it was destroyed but is still held. */
   permits: number;
-  /** How many hold it. */
+  /** The number of holders. */
   active: number;
-  /** How many wait for it. */
+  /** The number of waiters. */
   waiting: number;
-  /** The first 256, and none of what `contended` tells. `value` is what they let others read. */
+  /**
+   * The first 256 holders; empty in results of `contended`. `value` is the holder's published
+   * value.
+   */
   holders: { holder: string; token: number; left: number; value: string }[];
 }
 export interface Leader {
-  /** What it lets others read. */
+  /** The value that the leader published. */
   value: Buffer;
-  /** Greater than that of any leader before. */
+  /** The fencing token, greater than that of every earlier leader. */
   token: number;
 }
-/** Tells who leads, first who does now; null: nobody. Leaders in between may be left out. */
+/**
+ * Yields the current leader and then each new one, or null when there is none. Short-lived leaders
+ * may be skipped.
+ */
 export interface Observer extends AsyncIterableIterator<Leader | null, undefined> {
   return(): Promise<IteratorReturnResult<undefined>>;
 }
@@ -235,33 +252,32 @@ export type Headers =
   | { [name: string]: Bytes }
   | [name: string, value: Bytes][]
   | ReadonlyMap<string, Bytes>;
-/** From the caller to the handler, the other way, or both. */
+/** The direction of a stream: caller to handler (`up`), handler to caller (`down`), or both. */
 export type Ways = 'up' | 'down' | 'both';
 
 export interface RequestOptions extends CallOptions {
   headers?: Headers | undefined;
-  /** Handled once at most: it is not sent again when a member is lost. */
+  /** At-most-once delivery: the request is not resent when a member is lost. */
   once?: boolean | undefined;
   /**
-   * The body of the response comes while it is written, and is read from the response as from a
-   * stream.
+   * Streams the response body: the caller reads it from the response while the handler writes it.
    */
   stream?: boolean | undefined;
-  /** Streams to open beside the request. */
+  /** Additional streams to open with the request. */
   streams?: { [name: string]: Ways } | undefined;
-  /** Takes streams that the response adds. */
+  /** Accepts streams that the handler adds to the response. */
   takeStreams?: boolean | undefined;
 }
 
-/** What requests and responses have in common. */
+/** The properties common to requests and responses. */
 export interface Message extends AsyncIterable<Buffer> {
-  /** The headers as texts. */
+  /** The headers as strings. */
   readonly headers: { [name: string]: string };
-  /** All headers, in their order, as bytes. */
+  /** All headers in order, with their values as bytes. */
   readonly rawHeaders: [name: string, value: Buffer][];
-  /** The body, unless it comes as a stream. */
+  /** The body, unless it is streamed. */
   readonly body: Buffer;
-  /** The body as a stream, whichever way it comes. */
+  /** The body as a stream, whether or not it was sent as one. */
   readonly readable: Readable;
   readonly streams: { [name: string]: Duplex };
   bytes(): Promise<Buffer>;
@@ -269,46 +285,46 @@ export interface Message extends AsyncIterable<Buffer> {
   json(): Promise<any>;
 }
 
-/** A response on its way, and the streams that its request opened. */
+/** A promise of a response, with the streams that the request opened. */
 export interface PendingResponse extends Promise<Message> {
   readonly streams: { [name: string]: Duplex };
 }
 
-/** A request as its handler has it. */
+/** A request as passed to its handler. */
 export interface Incoming extends Message {
   readonly node: RingNode;
   readonly route: string;
-  /** The key whose owner was asked for. */
+  /** The key by which the request was routed, if it was sent to a key's owner. */
   readonly key: Buffer | undefined;
-  /** The partition whose leader was asked for. */
+  /** The partition by which the request was routed, if it was sent to a partition's leader. */
   readonly partition: Partition | undefined;
-  /** Who asks. */
+  /** The node that sent the request. */
   readonly caller: MemberId;
-  /** Names the request in the whole cluster; the same in each of its attempts. */
+  /** A cluster-wide unique id, equal in all attempts of the request. */
   readonly id: string;
-  /** 1: it was certainly not handled before. More: perhaps. */
+  /** The attempt number. If it is above 1, the request may have been handled before. */
   readonly attempt: number;
-  /** Nobody waits for an answer. */
+  /** True if the caller expects no response. */
   readonly oneWay: boolean;
-  /** Milliseconds that the caller still waits. */
+  /** Milliseconds until the caller times out. */
   readonly timeLeft: number;
-  /** Aborted when nobody waits for the answer any more. */
+  /** Aborted when the caller no longer waits for the response. */
   readonly signal: AbortSignal;
   otherPartition(name: string): Partition;
 }
 
-/** The answer to a request. What is written to it is the body. */
+/** The response to a request. Data written to it forms the body. */
 export interface Answer extends Writable {
   headers: { [name: string]: Bytes };
   /** Adds a stream, for a caller with `takeStreams`. */
   addStream(name: string, ways: Ways): Duplex;
-  /** Answers with an error. */
+  /** Responds with an error. */
   fail(error: unknown): void;
 }
 
-/** Answers by what it returns, or by writing to the response. */
+/** Handles a request. It responds by returning a value or by writing to `response`. */
 export type Handler = (request: Incoming, response: Answer) => unknown;
-/** Fields that a request must have in its JSON body or its headers. A RegExp tests a text. */
+/** Fields that a request must have in its JSON body or its headers. A RegExp matches strings. */
 export type Pattern = { [field: string]: string | number | boolean | null | RegExp | Pattern };
 
 export interface Member {
@@ -347,7 +363,7 @@ export interface MemberStatus {
   }[];
   members: { id: MemberId; state: string }[];
   tags: [name: string, value: string][];
-  /** Why it was not let go when it was last told to leave. */
+  /** The reason why the member's last request to leave was refused. */
   stays: unknown;
 }
 
@@ -387,11 +403,11 @@ export interface Events {
   close: [];
 }
 
-/** A member of a cluster, or a client of one. `open` makes it. */
+/** A member or a client of a cluster. Created by `open`. */
 export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   private constructor();
   whoami(): MemberId;
-  /** The id of the cluster, a decimal number. It tells two clusters of one name apart. */
+  /** Returns the cluster's id as a decimal number. It distinguishes clusters with the same name. */
   clusterId(): string;
   members(options?: { clients?: false }): Member[];
   members(options: { clients: boolean }): (Member | ConnectedClient)[];
@@ -403,11 +419,11 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
     member: MemberId,
     options?: CallOptions & { force?: boolean | undefined },
   ): Promise<MemberStatus>;
-  /** Asks the cluster how many replicas each shard is to have. */
+  /** Reads the cluster's replication factor. */
   replication(options?: CallOptions): Promise<number>;
-  /** Sets how many replicas each shard is to have, 1 to 9. They move afterwards. */
+  /** Sets the replication factor, 1 to 9. Replicas are added or removed afterwards. */
   setReplication(replicas: number, options?: CallOptions): Promise<void>;
-  /** Copies the whole cluster to a file while calls go on. */
+  /** Writes an online backup of the whole cluster to a file. */
   backup(file: Path, options?: BackupOptions): Promise<BackupSummary>;
   slot(key: Bytes): number;
   owner(key: Bytes): MemberId | undefined;
@@ -425,18 +441,18 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   ): Promise<MemberId | undefined>;
   replica(key: Bytes, options?: { signal?: AbortSignal | undefined }): Promise<void>;
   partition(name: string): Partition;
-  /** Begins a transaction that the caller commits. The options hold for each of its calls. */
+  /** Begins a transaction that the caller commits. The options apply to each of its calls. */
   transaction(options?: CallOptions): Transaction;
   /**
-   * Runs a function in a transaction and commits it. If something that it read has changed, the
-   * function runs again, so it must have no other effects. No try begins after `timeout`.
+   * Runs a function in a transaction and commits it. On a conflict the function runs again, so it
+   * must have no side effects. No attempt starts after `timeout`.
    */
   transact<T>(
     work: (transaction: Transaction) => T | Promise<T>,
     options?: CallOptions,
   ): Promise<T>;
   topic(name: string): Topic;
-  /** Adds logs to any topics, all or none. */
+  /** Appends records to any topics atomically. */
   commit(logs: readonly NewLog[], options?: CallOptions): Promise<LogId[]>;
   commit(log: NewLog, options?: CallOptions): Promise<LogId>;
   topics(options?: CallOptions): Promise<TopicInfo[]>;
@@ -444,7 +460,7 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   /** As `topic.gc`, for every topic. */
   gc(options: PruneOptions): Promise<number>;
   findProc(name: string, options?: CallOptions): Promise<Proc>;
-  /** Claims from any of these procs. Those that have logs take turns. */
+  /** Claims records from any of these procs, rotating among those that have records. */
   available(procs: readonly Proc[], options?: ClaimOptions): Promise<Claim | undefined>;
   ack(token: string, options?: CallOptions): Promise<void>;
   ackCommit(
@@ -454,9 +470,15 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
   ): Promise<LogId[]>;
   reclaim(token: string, options?: CallOptions): Promise<void>;
   giveBack(token: string, options?: CallOptions): Promise<void>;
-  /** Until these procs (default: all) have acked all logs. Without `timeout` there is no limit. */
+  /**
+   * Waits until these procs (default: all) have acked all records. Without `timeout` it waits
+   * indefinitely.
+   */
   waitForProcs(names?: string | readonly string[], options?: CallOptions): Promise<void>;
-  /** Given the path or URL of a module, its default export runs on worker threads. */
+  /**
+   * Starts a processor. If `handler` is the path or URL of a module, the module's default export
+   * runs on worker threads.
+   */
   processor(
     name: string,
     options: Omit<ProcessorOptions, 'from' | 'to'> & {
@@ -465,11 +487,11 @@ export class RingNode extends EventEmitter<Events> implements AsyncDisposable {
     },
     handler: ProcessorHandler | string | URL,
   ): Promise<Processor>;
-  /** Without a number of permits the semaphore must exist. */
+  /** Returns a handle to a semaphore. If `permits` is omitted, the semaphore must exist. */
   semaphore(name: string, permits?: number): Semaphore;
   lock(name: string): Lock;
   election(name: string): Election;
-  /** What others wait for, the most wanted first. */
+  /** Lists the semaphores, locks and elections that have waiters, the most contended first. */
   contended(options?: CallOptions): Promise<Holders[]>;
   request(key: Bytes, route: string, body?: Body, options?: RequestOptions): PendingResponse;
   requestTo(
@@ -507,7 +529,7 @@ type Level<K, V> = import('abstract-level').AbstractLevel<string | Buffer | Uint
 
 type LevelOptions = { keyEncoding?: string | undefined; valueEncoding?: string | undefined };
 
-/** A named, ordered map of bytes to bytes, replicated. `node.partition(name)` makes it. */
+/** A named, ordered, replicated map of bytes to bytes. Created by `node.partition(name)`. */
 export class Partition {
   private constructor();
   readonly name: string;
@@ -525,7 +547,7 @@ export class Partition {
   scan(options?: ScanOptions): Scan;
   watch(options?: WatchOptions): Watch;
   info(options?: CallOptions): Promise<PartitionInfo>;
-  /** Writes a backup's keys into this partition, with new revisions. Says how many they are. */
+  /** Writes a backup's keys into this partition, with new revisions. Returns the number of keys. */
   restore(file: Path, options?: PartitionRestoreOptions): Promise<number>;
   request(route: string, body?: Body, options?: RequestOptions): PendingResponse;
   level<K = string, V = string>(options?: LevelOptions): Level<K, V>;
@@ -534,47 +556,55 @@ export class Partition {
 }
 
 /**
- * Reads and changes of any partitions. It commits only if all that it read is unchanged. Its reads
- * see its own changes. To drop it is to abort it.
+ * An optimistic transaction over any partitions. It commits only if everything that it read is
+ * unchanged. Its reads see its own writes. To abort it, drop it without committing.
  */
 export class Transaction {
   private constructor();
   get(partition: string, key: Bytes): Promise<Buffer | undefined>;
-  /** At most 4,096 keys. */
+  /** Reads a range of at most 4,096 keys. */
   scan(partition: string, options?: TransactionScanOptions): Promise<Omit<Item, 'revision'>[]>;
   put(partition: string, key: Bytes, value: Bytes): void;
   delete(partition: string, key: Bytes): void;
-  /** A condition on the key as it is before this transaction's changes. */
+  /** Adds a condition on the key's state before this transaction's changes. */
   expect(partition: string, key: Bytes, expect: Expect): void;
-  /** Gives a lease back with the commit. It commits only if the lease is still held. */
+  /**
+   * Releases a lease as part of the commit. The commit succeeds only if the lease is still held.
+   */
   release(lease: Lease): void;
   /** As `release`, for a holder of `semaphore.acquireAs`. */
   releaseAs(name: string, holder: string, token: number): void;
-  /** Adds a log with the commit, which resolves with the ids. */
+  /** Appends a record as part of the commit, which resolves with the record ids. */
   append(topic: string, body: LogBody): void;
-  /** Acks a claim with the commit. It commits only if the claim is still open. */
+  /** Acks a claim as part of the commit. The commit succeeds only if the claim is still open. */
   ack(token: string): void;
-  /** Makes all changes or none. Await all reads first. Not inside `node.transact`. */
+  /**
+   * Applies all changes atomically. Await all reads first. Do not call it inside `node.transact`.
+   */
   commit(): Promise<LogId[]>;
 }
 
-/** What only some can hold at once: others wait, and the first that came is the next. */
+/** The methods common to semaphores and locks. Waiters are served in FIFO order. */
 declare class Queue {
   protected constructor();
   readonly name: string;
   acquire(options?: HoldOptions): Promise<Lease>;
-  /** Does not wait; undefined: others hold it, or wait for it. */
+  /** Acquires without waiting. Returns undefined if no permit is free or there are waiters. */
   tryAcquire(options?: Omit<HoldOptions, 'wait'>): Promise<Lease | undefined>;
-  /** Runs a function under a lease, and gives that back. Rejects as soon as it is lost. */
+  /**
+   * Acquires a lease, runs a function and releases the lease. Rejects as soon as the lease is lost.
+   */
   run<T>(work: (lease: Lease) => T | Promise<T>, options?: HoldOptions): Promise<T>;
-  /** Undefined: there is none. A lock is there while somebody holds it. */
+  /**
+   * Returns the holders, or undefined if it does not exist. A lock exists only while it is held.
+   */
   read(options?: CallOptions): Promise<Holders | undefined>;
   /**
-   * Acquires for a named holder, which renews by itself, also from another process. A repeated call
-   * returns what the holder has.
+   * Acquires for a named holder, which must call `renew`, from this or any other process. The call
+   * is idempotent: repeating it returns the holder's current lease.
    */
   acquireAs(holder: string, options?: HoldOptions): Promise<Holding>;
-  /** Does not wait; undefined: others hold it, or wait for it. */
+  /** Acquires without waiting. Returns undefined if no permit is free or there are waiters. */
   tryAcquireAs(holder: string, options?: Omit<HoldOptions, 'wait'>): Promise<Holding | undefined>;
   renew(
     holder: string,
@@ -582,57 +612,62 @@ declare class Queue {
     options?: CallOptions & { lease?: number | undefined },
   ): Promise<Holding>;
   /**
-   * Without a token it releases the holder's current lease, whichever that is. False: the holder
-   * had nothing.
+   * Releases a named holder's lease; without a token, its current lease. Returns false if the
+   * holder had none.
    */
   release(holder: string, token?: number, options?: CallOptions): Promise<boolean>;
 }
 
-/** Some permits, which as many can hold at once. `node.semaphore(name, permits)` makes it. */
+/** A distributed counting semaphore. Created by `node.semaphore(name, permits)`. */
 export class Semaphore extends Queue {
   private constructor();
   create(options?: CallOptions): Promise<void>;
   destroy(options?: CallOptions): Promise<void>;
 }
 
-/** A lock that one holds alone, or several share. `node.lock(name)` makes it. */
+/** A distributed lock, exclusive or shared. Created by `node.lock(name)`. */
 export class Lock extends Queue {
   private constructor();
-  /** The same lock, for those who hold it beside others. */
+  /** The same lock in shared mode. */
   readonly shared: Lock;
 }
 
-/** At most one of those who stand for it leads. `node.election(name)` makes it. */
+/** A leader election: at most one candidate leads at a time. Created by `node.election(name)`. */
 export class Election {
   private constructor();
   readonly name: string;
-  /** Resolves when this node leads. All can read `value`. To resign, release the lease. */
+  /** Resolves when this node is elected, and publishes `value`. To resign, release the lease. */
   elect(value: Bytes, options?: HoldOptions): Promise<Lease>;
   observe(options?: { signal?: AbortSignal | undefined }): Observer;
   read(options?: CallOptions): Promise<Holders | undefined>;
 }
 
-/** A permit, a lock or a leadership that this node holds, and renews until it is released. */
+/**
+ * A permit, a lock or a leadership that this node holds. The node renews it until it is released.
+ */
 export class Lease implements AsyncDisposable {
   private constructor();
   readonly name: string;
-  /** The name that this node gave to its holder. */
+  /** The holder name that this node generated. */
   readonly holder: string;
-  /** Greater than that of any holder before: a resource can refuse those that are late. */
+  /**
+   * The fencing token, greater than that of every earlier holder. A resource can use it to reject
+   * stale holders.
+   */
   readonly token: number;
-  /** Milliseconds for which it may be relied on if it is not renewed; 0: it is lost or released. */
+  /** Milliseconds for which the lease is valid without renewal; 0 if it is lost or released. */
   readonly left: number;
   readonly isHeld: boolean;
-  /** Aborted when the lease is lost, a moment before another can have it. */
+  /** Aborted when the lease is lost, shortly before another holder can acquire it. */
   readonly signal: AbortSignal;
-  /** Runs a function under it, and gives it back. Rejects as soon as it is lost. */
+  /** Runs a function and then releases the lease. Rejects as soon as the lease is lost. */
   run<T>(work: (lease: Lease) => T | Promise<T>): Promise<T>;
-  /** False: it was lost before. */
+  /** Releases the lease. Returns false if it was already lost. */
   release(): Promise<boolean>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** The names of the failures in ring.h. */
+/** The names of the error statuses in ring.h. */
 export type ErrorCode =
   | 'RING_AGAIN'
   | 'RING_CLOSED'
@@ -671,20 +706,20 @@ export type ErrorCode =
   | 'RING_BAD_BACKUP'
   | 'RING_EXISTS';
 
-/** A call failed. */
+/** The error of a failed call. */
 export class RingError extends Error {
   private constructor();
-  /** The name of the status in ring.h: `RING_TIMEOUT`. */
+  /** The name of the status in ring.h, such as `RING_TIMEOUT`. */
   readonly code: ErrorCode;
-  /** It may have happened, or may still happen. False: it did not, and never will. */
+  /** True if the operation may have taken effect, or still may. If false, it never will. */
   readonly outcomeUnknown: boolean;
   /** RING_HANDLER_ERROR: the handler's code. */
   readonly handlerCode: number | undefined;
-  /** RING_INTERRUPTED: the key to scan again from; in reverse: to. */
+  /** RING_INTERRUPTED: the key at which to resume, as `from`, or as `to` in a reverse scan. */
   readonly resume: Buffer | undefined;
-  /** RING_COMPACTED: changes before this revision are forgotten. */
+  /** RING_COMPACTED: changes before this revision are no longer available. */
   readonly first: Revision | undefined;
-  /** RING_CONFLICT: how many permits the semaphore has. */
+  /** RING_CONFLICT: the semaphore's actual number of permits. */
   readonly permits: number | undefined;
   /** RING_CONFLICT of a transaction: the partition. */
   readonly partition: string | undefined;
@@ -692,7 +727,7 @@ export class RingError extends Error {
   readonly key: Buffer | undefined;
 }
 
-/** An error that a handler answers with: its code and its text reach the caller. */
+/** An error for a handler to respond with. The caller receives its code and message. */
 export class HandlerError extends Error {
   constructor(code: number, message: string);
   readonly code: number;

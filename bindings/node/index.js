@@ -22,6 +22,7 @@ module.exports = {
   Log,
   Partition,
   Proc,
+  Record: Log,
   RingError,
   RingNode,
   Semaphore,

@@ -1,12 +1,17 @@
 import type { Bytes, CallOptions, JsonValue, RingError } from './index.js';
 
-/** `{ms}-{seq}`. */
+/** The id of a record: `{ms}-{seq}`. */
 export type LogId = string;
-/** A place in a topic: `{ms}-{seq}`, `{ms}` or `:{seq}`. */
+/** A position in a topic: `{ms}-{seq}`, `{ms}` or `:{seq}`. */
 export type Position = string;
-/** `>`: at the first log. `$>`: at the next commit. A position: after it. */
+/**
+ * Where reading starts: at the first record (`>`), at the next commit (`$>`), or after a position.
+ */
 export type Offset = string;
-/** Bytes and text are stored as they are, of a log its body, and any other value as JSON. */
+/**
+ * The body of a record. Bytes and strings are stored unchanged, a `Log` contributes its body, and
+ * any other value is stored as JSON.
+ */
 export type LogBody = Bytes | Log | JsonValue | object;
 export interface NewLog {
   topic: string;
@@ -14,57 +19,57 @@ export interface NewLog {
 }
 
 export interface LogRangeOptions extends CallOptions {
-  /** The older end, also of `revrange`. */
+  /** The older bound, also for `revrange`. */
   start?: Position | undefined;
-  /** The newer end. */
+  /** The newer bound. */
   end?: Position | undefined;
-  /** Leaves out the logs at both ends, or at one. */
+  /** Excludes the record at both bounds, or at one. */
   exclusive?: boolean | 'start' | 'end' | undefined;
   limit?: number | undefined;
 }
-/** Which logs are removed: those that pass any limit, unless a proc has yet to ack them. */
+/** Selects records to remove: those that exceed any limit, unless a proc has yet to ack them. */
 export interface PruneOptions extends CallOptions {
-  /** Logs of at least this age, in milliseconds. */
+  /** Removes records of at least this age, in milliseconds. */
   age?: number | undefined;
-  /** The oldest logs, until the bodies of the others have this size at most. */
+  /** Removes the oldest records until the remaining bodies total at most this many bytes. */
   bytes?: number | undefined;
-  /** All but this number of the newest logs. */
+  /** Removes all but this number of the newest records. */
   count?: number | undefined;
 }
 export interface ProcOptions {
   /** Default: `>`. */
   offset?: Offset | undefined;
-  /** After how many failed claims in a row `onMaxReclaims` or `deadLetter` applies. Default: 10. */
+  /** Consecutive failed claims after which `onMaxReclaims` or `deadLetter` applies. Default: 10. */
   maxReclaims?: number | undefined;
-  /** Milliseconds after which a claim fails by itself, 100 to Infinity. Default: 10,000. */
+  /** Milliseconds after which an open claim times out, 100 to Infinity. Default: 10,000. */
   reclaimTimeout?: number | undefined;
-  /** Default: `disable`; of a subscription `continue`. */
+  /** Default: `disable`, or `continue` for a subscription. */
   onMaxReclaims?: 'disable' | 'continue' | undefined;
-  /** In place of `onMaxReclaims`: a log that always fails moves to this topic. */
+  /** A dead-letter topic for records that keep failing. Replaces `onMaxReclaims`. */
   deadLetter?: string | undefined;
 }
 export interface ClaimOptions extends CallOptions {
-  /** Most logs. Default: 1. */
+  /** Maximum number of records. Default: 1. */
   count?: number | undefined;
-  /** Milliseconds to wait for logs; `timeout` counts on top. Default: 0. */
+  /** Milliseconds to wait for records, in addition to `timeout`. Default: 0. */
   wait?: number | undefined;
 }
 export interface SubscribeOptions extends ProcOptions, CallOptions {
-  /** Most logs in a claim. Default: 1. */
+  /** Maximum number of records in a claim. Default: 1. */
   count?: number | undefined;
 }
 export interface ProcessorOptions extends ProcOptions {
-  /** With several topics each has a proc `{name}__{topic}`. */
+  /** The input topics. If there are several, each gets a proc named `{name}__{topic}`. */
   from: string | string[];
-  /** Each of these topics gets all of the output. */
+  /** The output topics. Each receives all of the output. */
   to?: string | string[] | undefined;
-  /** Most logs in one run. Default: 1. */
+  /** Maximum number of records in one run. Default: 1. */
   count?: number | undefined;
-  /** Most runs at once on this node. A proc has one at a time. Default: no other limit. */
+  /** Maximum concurrent runs on this node. Each proc has at most one. Default: no other limit. */
   concurrency?: number | undefined;
   /** The number of runs after which a worker thread is replaced. Default: never. */
   restartAfter?: number | undefined;
-  /** Gets each failure. Default: it is written to stderr. */
+  /** Called with each failure. Default: failures are written to stderr. */
   onError?: ((error: unknown, claim: Claim | undefined) => void) | undefined;
 }
 
@@ -72,7 +77,7 @@ export interface TopicInfo {
   topic: string;
   length: number;
   bytes: number;
-  /** The last log that was committed, kept or not. */
+  /** The id of the last committed record, even if it has been removed. */
   last: LogId;
   retention?: { age?: number; bytes?: number; count?: number; interval: number };
 }
@@ -81,20 +86,20 @@ export interface ProcInfo {
   name: string;
   offset: Offset;
   maxReclaims: number;
-  /** Left out: never. */
+  /** Absent if claims never time out. */
   reclaimTimeout?: number;
   onMaxReclaims: 'disable' | 'continue' | 'dead_letter';
   deadLetter?: string;
   disabled: boolean;
-  /** The `seq` of the first log that is not acked. */
+  /** The `seq` of the first unacked record. */
   next: number;
-  /** How many logs are not acked. */
+  /** The number of unacked records. */
   lag: number;
-  /** How many logs the open claim has. */
+  /** The number of records in the open claim. */
   claimed: number;
   /** The token of the open claim, with which any node can ack or reclaim it. */
   token?: string;
-  /** How many claims in a row have failed. */
+  /** The number of consecutive failed claims. */
   reclaims: number;
   /** Milliseconds since 1970. */
   createdAt: number;
@@ -103,24 +108,28 @@ export interface ProcInfo {
 }
 
 export interface Logs extends AsyncIterableIterator<Log, undefined> {
-  /** All that are left, in memory. */
+  /** Reads all remaining records into memory. */
   toArray(): Promise<Log[]>;
   return(): Promise<IteratorReturnResult<undefined>>;
 }
 export interface Tail extends Logs {
-  /** Resolves when its offset stands: `$>` has every log that is committed from now on. */
+  /**
+   * Resolves when the offset is fixed. With `$>`, every record committed afterwards is delivered.
+   */
   ready(): Promise<void>;
 }
-/** The next claim comes when the last one has ended. To leave the loop is to cancel it. */
+/**
+ * Yields the next claim once the previous one has ended. Leaving the loop cancels the subscription.
+ */
 export interface Subscription extends AsyncIterableIterator<Claim, undefined>, AsyncDisposable {
   readonly proc: Proc;
   cancel(options?: CallOptions): Promise<void>;
   return(): Promise<IteratorReturnResult<undefined>>;
 }
 
-/** What one run of a processor's handler gets. */
+/** The input of one run of a processor's handler. */
 export interface Batch extends Pick<Claim, 'logs' | 'topic' | 'token' | 'reclaims'> {
-  /** Aborted when the claim's time is over, or the node closes. */
+  /** Aborted when the claim times out or the node closes. */
   readonly signal: AbortSignal;
 }
 /** Returns nothing, one body, or an array of bodies or of promises; or yields bodies. */
@@ -128,13 +137,13 @@ export type ProcessorHandler = (batch: Batch) => unknown;
 export interface Processor extends AsyncDisposable {
   /** In the order of `from`. */
   readonly procs: Proc[];
-  /** Resolves when it has stopped: with an error if it did so by itself. */
+  /** Resolves when the processor has stopped, with the error if one caused the stop. */
   readonly ended: Promise<RingError | undefined>;
-  /** Claims no more logs, and waits for the runs under way. Its procs stay. */
+  /** Stops claiming records and waits for running handlers. The procs are not destroyed. */
   stop(): Promise<void>;
 }
 
-/** One entry of a topic. */
+/** One record of a topic. Also exported as `Record`. */
 export class Log {
   private constructor();
   readonly id: LogId;
@@ -145,40 +154,52 @@ export class Log {
   json(): any;
 }
 
-/** An ordered, replicated log. `node.topic(name)` makes it. */
+/** An ordered, replicated sequence of records. Created by `node.topic(name)`. */
 export class Topic {
   private constructor();
   readonly name: string;
-  /** Adds one log, also if the body is an array. */
+  /** Appends one record, even if the body is an array. */
   commit(body: LogBody, options?: CallOptions): Promise<LogId>;
-  /** Adds logs, all or none, with no other log between them. */
+  /** Appends records atomically and contiguously. */
   commitAll(bodies: readonly LogBody[], options?: CallOptions): Promise<LogId[]>;
   range(options?: LogRangeOptions): Logs;
-  /** The same logs as `range` with the same bounds, the newest first. */
+  /** Yields the same records as `range` with the same bounds, newest first. */
   revrange(options?: LogRangeOptions): Logs;
-  /** All logs from an offset on, also those to come. It keeps no log from being removed. */
+  /**
+   * Yields all records from an offset on, and waits for new ones. It does not prevent their
+   * removal.
+   */
   tail(options?: CallOptions & { offset?: Offset | undefined; limit?: number | undefined }): Tail;
   length(options?: CallOptions): Promise<number>;
   info(options?: CallOptions): Promise<TopicInfo>;
-  /** Removes logs once, and says how many. */
+  /** Removes records once, and returns the number removed. */
   gc(options: PruneOptions): Promise<number>;
-  /** Removes logs from now on, each within `interval` (default: 30,000). No limit: no rule. */
+  /**
+   * Sets the retention rule, which removes each record within `interval` (default: 30,000) of its
+   * exceeding a limit. With no limit given, clears the rule.
+   */
   retain(options?: PruneOptions & { interval?: number | undefined }): Promise<void>;
-  /** Its first claim creates the proc. An existing one takes these options and keeps the rest. */
+  /**
+   * Returns a handle to a proc, which its first claim creates. An existing proc takes the given
+   * options and keeps its others.
+   */
   proc(name: string, options?: ProcOptions): Proc;
   existingProc(name: string): Proc;
   procs(options?: CallOptions): Promise<ProcInfo[]>;
   subscribe(options?: SubscribeOptions): Promise<Subscription>;
 }
 
-/** A named reader of a topic. It hands out the next logs to one holder at a time. */
+/** A durable, named consumer of a topic. It delivers the next records to one holder at a time. */
 export class Proc {
   private constructor();
   readonly topic: string;
   readonly name: string;
-  /** Makes it now. One that exists keeps its place, and all of its other options are replaced. */
+  /**
+   * Creates the proc now. An existing proc keeps its position; all of its other options are
+   * replaced.
+   */
   create(options?: CallOptions): Promise<void>;
-  /** Undefined: there are no logs, or another claim is open. */
+  /** Claims the next records. Returns undefined if there are none, or if another claim is open. */
   claim(options?: ClaimOptions): Promise<Claim | undefined>;
   inspect(options?: CallOptions): Promise<ProcInfo>;
   disable(options?: CallOptions): Promise<void>;
@@ -186,24 +207,33 @@ export class Proc {
   destroy(options?: CallOptions): Promise<void>;
 }
 
-/** Logs that the caller alone holds, until it acks or reclaims them, or their time is over. */
+/**
+ * Records that the caller holds exclusively until it acks or reclaims them, or the claim times out.
+ */
 export class Claim {
   private constructor();
-  /** One at least, in order. */
+  /** The records, in order. Never empty. */
   readonly logs: Log[];
-  /** What ends the claim, from any node. */
+  /** The token with which any node can end the claim. */
   readonly token: string;
   readonly topic: string;
   readonly proc: string;
-  /** How many claims in a row have failed before this one. */
+  /** The number of consecutive failed claims before this one. */
   readonly reclaims: number;
-  /** Milliseconds for which it lasts at least. */
+  /** Milliseconds for which the claim is guaranteed to stay open. */
   readonly left: number;
   ack(options?: CallOptions): Promise<void>;
-  /** Acks and commits in one step. If it was acked before, it adds nothing and has no ids. */
+  /**
+   * Acks the claim and appends records atomically. If the claim was already acked, appends nothing
+   * and returns no ids.
+   */
   ackCommit(logs: NewLog | readonly NewLog[], options?: CallOptions): Promise<LogId[]>;
-  /** It has failed: its logs are handed out again. */
+  /** Marks the claim as failed. Its records are delivered again. */
   reclaim(options?: CallOptions): Promise<void>;
-  /** As `reclaim`, but it counts as no failure. */
+  /** Releases the claim like `reclaim`, without counting a failure. */
   giveBack(options?: CallOptions): Promise<void>;
 }
+
+// Aliases by export, so that TypeScript's own `Record` is not shadowed in this file.
+export { Log as Record };
+export type { LogId as RecordId, Logs as Records };

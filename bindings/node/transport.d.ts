@@ -1,11 +1,11 @@
 /// <reference types="node" />
 
-/** A stream of bytes in both directions: a `Duplex`, a socket, or one of `readable-stream`. */
+/** A bidirectional byte stream: a `Duplex`, a socket, or a stream of `readable-stream`. */
 export type TransportStream = NodeJS.ReadWriteStream;
 
 /**
- * Makes a connection to an address. A throw or a rejection is one failed attempt, and the node
- * tries again. `signal` aborts when the node gives the attempt up: after 5 s, or when it closes.
+ * Connects to an address. A throw or a rejection counts as one failed attempt, and the node
+ * retries. `signal` aborts when the node cancels the attempt: after 5 s, or when it closes.
  */
 export type Connect = (
   address: string,
@@ -13,8 +13,9 @@ export type Connect = (
 ) => TransportStream | Promise<TransportStream>;
 
 /**
- * Carries a node's connections over streams of yours. It serves one node at a time, and owns each
- * stream that it is given: it listens for its errors, calls its `unref`, and destroys it.
+ * Carries a node's connections over streams that the application provides. It serves one node at a
+ * time and owns each stream passed to it: it listens for the stream's errors, calls its `unref`,
+ * and destroys it.
  */
 export class Transport {
   constructor(connect: Connect);
