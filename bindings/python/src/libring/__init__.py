@@ -1,4 +1,4 @@
-"""libring makes a program a member of a cluster: replicated data, requests to the owner of a key.
+"""An embeddable cluster: replicated key-value data, locks, topics and requests routed by key.
 
     async with libring.open(memory=True) as node:
         users = node.partition("users")
@@ -111,6 +111,11 @@ from libring._values import Body, Data
 __version__: str = _ffi.string(_lib.ring_version()).decode()
 """The version of libring.so."""
 
+# Aliases with the standard term for the entries of a topic.
+Record = Log
+RecordId = LogId
+Records = Logs
+
 __all__ = [
     "Acked",
     "BackupListing",
@@ -176,6 +181,9 @@ __all__ = [
     "ProcOptions",
     "Processor",
     "Progress",
+    "Record",
+    "RecordId",
+    "Records",
     "Recovered",
     "RecoveredShard",
     "Request",

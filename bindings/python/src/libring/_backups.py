@@ -1,4 +1,4 @@
-"""Backups, and new clusters from what an old one has left."""
+"""Backups, and restoring or recovering a cluster."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from libring._values import to_count, to_known, to_text
 
 
 class NewMember(TypedDict, total=False):
-    """The first member of a new cluster. Open it with the same `data`, `name` and `cluster`."""
+    """Describes the first member of the new cluster. Open it with the same `data`, `name` and
+    `cluster`.
+    """
 
     data: Required[Path]
     """A new or empty directory."""
@@ -29,7 +31,7 @@ class NewMember(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True)
 class BackupSummary:
-    """Where a backup comes from, and how much it holds."""
+    """The origin and size of a backup."""
 
     cluster: str
     shards: int
@@ -52,43 +54,43 @@ class Size:
     """The size of a partition or of a topic."""
 
     count: int
-    """Keys or logs."""
+    """The number of keys or records."""
     bytes: int
 
 
 @dataclass(frozen=True, slots=True)
 class BackupListing:
-    """What a backup holds, by name."""
+    """The contents of a backup, by name."""
 
     summary: BackupSummary
     partitions: dict[str, Size]
     semaphores: dict[str, int]
-    """With their permits."""
+    """Each semaphore's number of permits."""
     topics: dict[str, Size]
     procs: dict[str, str]
-    """With their topics."""
+    """Each proc's topic."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveredShard:
-    """What a recovery has found of one shard."""
+    """The result of a recovery for one shard."""
 
     shard: int
     source: str | None
-    """The directory with its newest state, if any has it."""
+    """The data directory with the shard's newest state. Absent if no directory has the shard."""
     index: int
-    """The last entry of that state."""
+    """The Raft log index of that state."""
     last_ms: int | None
-    """When that was written, in milliseconds since 1970, if the log still says it."""
+    """When that entry was written, in milliseconds since 1970, if the WAL still has it."""
     missing: Literal["nothing", "last_writes", "all"]
-    """What the shard may lack."""
+    """The data that the shard may have lost."""
     dropped: list[str]
-    """Undecided transactions whose parts were dropped."""
+    """Undecided transactions whose prepared changes were dropped."""
 
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """What a recovery has found."""
+    """The result of a recovery."""
 
     cluster: str
     """The name of the new cluster."""
@@ -96,12 +98,12 @@ class Recovered:
 
 
 async def check_backup(file: Path, *, progress: OnProgress = None) -> BackupSummary:
-    """Checks every byte of a backup. `BadBackup` says what is wrong with it."""
+    """Checks every byte of a backup. Raises `BadBackup` if it is invalid."""
     return await check_job(file).run(progress)
 
 
 async def list_backup(file: Path, *, progress: OnProgress = None) -> BackupListing:
-    """Checks a backup, and says what is in it."""
+    """Checks a backup and lists its contents."""
     return await list_job(file).run(progress)
 
 
@@ -112,7 +114,7 @@ async def restore(
     progress: OnProgress = None,
     **member: Unpack[NewMember],
 ) -> BackupSummary:
-    """Founds a cluster of one member from a backup, and returns the summary of the backup.
+    """Bootstraps a one-member cluster from a backup, and returns the backup's summary.
 
     `shards` is 1 to 65536; by default as in the old cluster. The other keywords are those of
     `NewMember`.
@@ -123,7 +125,7 @@ async def restore(
 async def recover(
     dirs: Iterable[Path], *, progress: OnProgress = None, **member: Unpack[NewMember]
 ) -> Recovered:
-    """As `restore`, from the directories of stopped members. Nothing in them changes."""
+    """As `restore`, from the data directories of stopped members, which are not modified."""
     return await recover_job(dirs, member).run(progress)
 
 

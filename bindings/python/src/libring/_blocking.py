@@ -1,6 +1,7 @@
-"""How a thread without an event loop waits: on descriptors, never inside the library.
+"""Blocking calls for threads without an event loop.
 
-So signals are handled at once, and Ctrl-C ends every wait.
+Threads wait on descriptors, never inside the library, so signals are handled promptly and Ctrl-C
+interrupts every wait.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ T = TypeVar("T")
 
 
 class Turn:
-    """A queue for one operation at a time."""
+    """A completion queue for one operation at a time."""
 
     def __init__(self) -> None:
         self.queue = open_queue()
@@ -37,7 +38,7 @@ class Turn:
         self._events = Events(1)
 
     def wait(self) -> Answer:
-        """Waits for the operation's end."""
+        """Waits for the operation to complete."""
         events = self._events
         while lib.ring_cq_drain(self.queue, events.array, 1) != 1:
             self._poll.poll()
@@ -51,7 +52,7 @@ class Turn:
 
 
 class PolledFeed(Feed):
-    """A scan or a watch for a thread."""
+    """A scan or a watch that blocks its thread."""
 
     async def wait(self) -> None:
         poll = select.poll()
@@ -77,7 +78,7 @@ class Blocking:
         try:
             answer = pending.wait()
         except BaseException:
-            # Its queue goes with it: nobody else gets the late event.
+            # The queue is dropped, so that no later operation receives this one's event.
             lib.py_cancel(self.node, id)
             raise
         self._spare.append(pending)
@@ -98,9 +99,9 @@ class Blocking:
 
 
 class Relayed:
-    """Operations that a thread begins and waits for, while the node's loop gets their events.
+    """Operations that a thread submits and waits for, while the node's loop gets their events.
 
-    So what comes later finds a reader: the streams of a response.
+    The loop can then also dispatch later events, such as those of a response's streams.
     """
 
     def __init__(self, core: Core) -> None:
@@ -146,7 +147,7 @@ def now(work: Coroutine[Any, Any, T]) -> T:
 
 
 def step(items: Pages, work: Coroutine[Any, Any, T]) -> T:
-    """The next item. Whoever is interrupted may have lost some: no more follow."""
+    """Returns the next item. An interruption closes the iterator, since items may be lost."""
     try:
         return now(work)
     except StopAsyncIteration:
@@ -159,7 +160,7 @@ def step(items: Pages, work: Coroutine[Any, Any, T]) -> T:
 
 
 class Workers:
-    """Threads for functions that may block. They hold up no exit."""
+    """Daemon threads for functions that may block."""
 
     def __init__(self) -> None:
         self._jobs: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
@@ -167,7 +168,7 @@ class Workers:
         self._count = 0
 
     def submit(self, work: Callable[..., T], *arguments: Any) -> concurrent.futures.Future[T]:
-        """Only for one thread at a time."""
+        """Queues a function. Not thread-safe."""
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
 
         def job() -> None:
@@ -178,7 +179,7 @@ class Workers:
             except Exception as error:
                 future.set_exception(error)
             except BaseException as error:
-                # As itself it would end the loop that gets it.
+                # Passed on unwrapped, it would stop the event loop.
                 future.set_exception(RuntimeError(f"{type(error).__name__} on a thread of libring"))
 
         self._jobs.put(job)
@@ -194,7 +195,7 @@ class Workers:
 
 
 class Background:
-    """An event loop on a thread of this process, for what goes on while nobody calls."""
+    """An event loop on its own thread, for work that continues between calls."""
 
     def __init__(self) -> None:
         self.reset()
@@ -239,7 +240,7 @@ class Background:
             return self._loop
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Runs a coroutine there, and waits here. What interrupts the wait cancels it."""
+        """Runs a coroutine on the loop and waits for it. An interrupted wait cancels it."""
         if sys.is_finalizing():  # other threads no longer run
             work.close()
             raise error_of(lib.RING_CLOSED, "the interpreter is exiting; it did not happen")
@@ -255,18 +256,18 @@ class Background:
             raise
 
     def finish(self, work: Coroutine[Any, Any, object]) -> None:
-        """As `run`, for work that only ends something: the interpreter's exit has done that."""
+        """As `run`, for cleanup work. It is skipped while the interpreter exits."""
         if sys.is_finalizing():
             work.close()
         else:
             self.run(work)
 
     async def call(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Calls a function that may block, on a thread of its own."""
+        """Calls a function that may block, on a worker thread."""
         return await asyncio.wrap_future(self._workers.submit(work, *arguments))
 
     async def each(self, items: Iterator[T]) -> AsyncIterator[T]:
-        """What an iterator gives that may block."""
+        """Adapts a blocking iterator to an asynchronous one."""
         end = object()
         while (item := await self.call(next, items, end)) is not end:
             yield item

@@ -1,7 +1,7 @@
-"""A node of the C library on an event loop: operations go in, events come out of its queue.
+"""Binds a node of the C library to an event loop: submits operations, dispatches events.
 
-All of a node's own events have the same tag, so each node has a completion queue of its own. Its
-descriptor is watched by the loop. Python runs on the loop's thread alone, never on the library's.
+All node events have the same tag, so each node has its own completion queue, whose descriptor the
+loop watches. Python code runs only on the loop's thread, never on the library's threads.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from libring._subjects import describe
 from libring._values import Op
 
 Answer: TypeAlias = tuple[int, int, int, bytes, Fields | None]
-"""How an operation ended: status, `a` and `b` of its event, its data; of a request the fields."""
+"""A completion: the event's status, `a`, `b` and data, and the fields of a response."""
 
 if TYPE_CHECKING:
     from libring._leases import LeaseState
@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 
 class Told(NamedTuple):
-    """An event that is not the end of an operation."""
+    """An event copied out of a completion queue."""
 
     kind: int
     id: int
@@ -49,7 +49,7 @@ class Told(NamedTuple):
 
 
 class Events:
-    """Room for the events of one drain."""
+    """A buffer for the events of one drain."""
 
     def __init__(self, most: int) -> None:
         self.most = most
@@ -58,7 +58,7 @@ class Events:
 
 
 class Calls(Protocol):
-    """How operations are made: on an event loop, or on a thread that waits."""
+    """Performs operations, either on an event loop or on a blocked thread."""
 
     node: Any
 
@@ -76,7 +76,7 @@ class Consumer(Protocol):
 
 
 class Inbox:
-    """A queue for one operation or job, which ends with this object."""
+    """A completion queue for one operation or job. Dropping it cancels the operation."""
 
     queue = ffi.NULL  # for `__del__`, if none could be opened
 
@@ -87,7 +87,7 @@ class Inbox:
         self._events = Events(BATCH)
 
     def drain(self) -> list[Told]:
-        """The events that wait, a batch at most; `is_drained` says whether those were all."""
+        """Returns up to one batch of events. Sets `is_drained` if none remain."""
         events = self._events
         count = lib.ring_cq_drain(self.queue, events.array, events.most)
         if count == lib.RING_FORKED:
@@ -104,7 +104,7 @@ class Inbox:
             lib.ring_events_release(events.array, count)
 
     async def wait(self) -> None:
-        """Waits until events wait."""
+        """Waits until the queue has events."""
         loop = get_running_loop()
         readable: Future[None] = loop.create_future()
         loop.add_reader(self.fd, settle, readable)
@@ -122,10 +122,10 @@ class Inbox:
 
 
 class Feed(Inbox):
-    """An operation with a queue of its own, which ends with this object.
+    """An operation with its own completion queue. Dropping it cancels the operation.
 
-    The library fetches the next page of a scan or a watch when the page before was drained. So the
-    queue is drained only as fast as its events are used, and memory stays bounded.
+    The library fetches the next page of a scan or a watch once the previous page is drained. The
+    queue is drained only as fast as its events are consumed, so memory stays bounded.
     """
 
     def __init__(self, node: Any, op: Op) -> None:
@@ -136,7 +136,7 @@ class Feed(Inbox):
             raise refusal(self._id, op)
 
     def cancel(self) -> None:
-        """Ends the operation early; an event tells that to who waits."""
+        """Cancels the operation. Its completion event wakes any waiter."""
         lib.py_cancel(self._node, self._id)
 
 
@@ -146,7 +146,7 @@ def settle(future: Future[None]) -> None:
 
 
 def cut(at: int, size: int, head: int) -> tuple[bytes, bytes]:
-    """Copies what an event lends: its data from `head` on, and what stands before it."""
+    """Copies an event's data, split at offset `head`. Returns the tail, then the head."""
     if not size:
         return b"", b""
     view = buffer(cast(CHARS, at), size)
@@ -190,7 +190,7 @@ class Core:
         cores.add(self)
 
     def begin(self, split: int = 0) -> tuple[int, Any, Any]:
-        """A tag, the queue and the future for an operation that is to be submitted."""
+        """Returns the tag, the queue and the future for a new operation."""
         loop = self.loop
         if loop is None:
             return NOBODY, self.queue, None  # submitting fails, and that error names the call
@@ -211,13 +211,13 @@ class Core:
             raise
 
     def refused(self, tag: int, id: int, op: Op | None = None) -> RingError:
-        """Why an operation was not begun. `id` is what submitting it returned."""
+        """Returns the error of a rejected submission. `id` is the submission's return value."""
         self.futures.pop(tag, None)
         self.listeners.pop(tag, None)
         return refusal(id, op)
 
     async def perform(self, op: Op) -> Answer:
-        """Makes an operation that one event tells."""
+        """Performs an operation that completes with a single event."""
         tag, queue, future = self.begin()
         op.c.tag = tag
         id = lib.py_submit(self.node, queue, op.c)
@@ -232,7 +232,7 @@ class Core:
         return Feed(self.node, op)
 
     def listen(self, op: Op, listener: Callable[[Told], None]) -> int:
-        """Begins an operation that many events tell; its end is the last. Returns its id."""
+        """Submits an operation that emits several events, its completion last. Returns its id."""
         if self.loop is not None and get_running_loop() is not self.loop:
             raise self.misplaced()
         op.c.tag = tag = next(self.tags) + SPLIT
@@ -243,7 +243,7 @@ class Core:
         return id
 
     def drain(self) -> None:
-        """Hands out the events that wait, a batch at most: the loop comes back for more."""
+        """Dispatches up to one batch of events. The loop calls again if more remain."""
         events = self._events
         count = lib.ring_cq_drain(self.queue, events.array, events.most)
         if count <= 0:
@@ -262,7 +262,7 @@ class Core:
                     future = futures.pop(tag, None)
                     if future is not None:
                         if not future.done():
-                            # Its streams are known before their first events are handed out.
+                            # Registers the response's streams before their first events.
                             fields = Fields(self, head, is_caller=True) if head else None
                             future.set_result((status, a, b, data, fields))
                         continue
@@ -276,7 +276,7 @@ class Core:
             lib.ring_events_release(events.array, count)
 
     def _report(self, error: Exception) -> None:
-        """Says what failed for one event; those behind it are handed out all the same."""
+        """Reports a failure to dispatch one event. Later events are still dispatched."""
         if self.loop is not None:
             text = "libring: an event could not be handed out"
             self.loop.call_exception_handler({"message": text, "exception": error})
@@ -308,7 +308,7 @@ class Core:
         return self.loop.create_future()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Runs something beside what the user waits for."""
+        """Runs a coroutine as a background task."""
         if self.loop is None:
             raise self.misplaced()
         task = self.loop.create_task(work)
@@ -317,12 +317,12 @@ class Core:
         return task
 
     def lose_leases(self) -> None:
-        """The node ends: it holds nothing from now on."""
+        """Marks all leases as lost, because the node is stopping."""
         for lease in list(self.leases.values()):
             lease.lose()
 
     def release(self) -> None:
-        """Lets the queue and the log go, after the node. The loop stops watching them first."""
+        """Unregisters and frees the queue and the log reader, after the node has ended."""
         queue, self.queue = self.queue, ffi.NULL
         if not queue:
             return
@@ -340,7 +340,7 @@ class Core:
                 future.set_result((lib.RING_CLOSED, 0, 0, b"the node is closed", None))
 
     def stop(self) -> None:
-        """Ends the node at once; from any thread. Nothing that was acknowledged is lost."""
+        """Stops the node immediately, from any thread. No acknowledged write is lost."""
         lib.py_node_free(self.node)
         loop = self.loop
         if loop is None:
@@ -359,7 +359,7 @@ def runs_here(loop: AbstractEventLoop) -> bool:
 
 
 def refusal(id: int, op: Op | None) -> RingError:
-    """The exception for the operation that the library has just refused on this thread."""
+    """Returns the exception for the operation that the library just rejected on this thread."""
     status, error = id - 2**64, lib.py_refusal()
     if status in (lib.RING_INVALID, lib.RING_AGAIN) and status == error.code:
         return error_of(status, ffi.string(error.text))
@@ -374,10 +374,10 @@ async def in_thread(
     undo: Callable[[T], None],
     interrupt: Callable[[], object] | None = None,
 ) -> T:
-    """Does something that blocks on a thread of its own.
+    """Runs a blocking function on a new thread.
 
-    When nobody waits for the result any more `undo` gets it, on that thread or another.
-    With `interrupt`, which makes the work end soon, a cancelled caller waits until it is undone.
+    If the caller no longer waits, the result is passed to `undo`, on that thread or another. With
+    `interrupt`, which makes the work end early, a cancelled caller waits for `undo` to finish.
     """
     future: Future[T] = loop.create_future()
 
@@ -411,7 +411,7 @@ async def in_thread(
 
 
 def forget_parents() -> None:
-    """In a child of fork(): nodes are the parent's, whose threads are not here."""
+    """Disables the parent's nodes in a child of fork(), which lacks their threads."""
     for core in list(cores):
         core.loop = None
         lib.py_node_forked(core.node)
@@ -421,11 +421,11 @@ cores: Final[weakref.WeakSet[Core]] = weakref.WeakSet()
 os.register_at_fork(after_in_child=forget_parents)
 
 BATCH: Final = 256
-# Tags are even; with SPLIT the data of an event is cut in two, at its `a`.
+# Tags are even. Adding SPLIT makes `drain` split the event's data at offset `a`.
 SPLIT: Final = 1
-NOBODY: Final = 2  # the tag of operations whose end nobody waits for
+NOBODY: Final = 2  # the tag of operations whose completion is ignored
 FIRST_TAG: Final = 4
-# A status, seen as a uint64_t, is at least this; no id is.
+# A status cast to uint64_t is at least this value, and every id is below it.
 REFUSED: Final = 2**64 - 4096
 DONE: Final = lib.RING_EV_DONE
 STREAM_KINDS: Final = frozenset([lib.RING_EV_BODY, lib.RING_EV_WRITABLE])
@@ -439,7 +439,7 @@ OTHER_LOOP: Final = (
     "the node belongs to another event loop: open one on this loop, or use libring.sync in threads;"
     " with pytest-asyncio, give the fixture and its tests the same `loop_scope`"
 )
-# A ring_event_t: tag, id, kind, status, a, b, where its data is and how long, owner.
+# A ring_event_t: tag, id, kind, status, a, b, data pointer, data length, owner.
 EVENT: Final = struct.Struct("@QQIiQQPNP")
 unpack: Final = EVENT.iter_unpack
 CHARS: Final = ffi.typeof("char *")

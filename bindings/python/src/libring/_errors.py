@@ -1,4 +1,4 @@
-"""What can go wrong: one exception for each status of libring, all of them a `RingError`."""
+"""Exceptions: one subclass of `RingError` for each status of libring."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from libring._ring import ffi, lib
 class RingError(Exception):
     """A call failed.
 
-    `code` is the status, as `ring.h` numbers it, and `name` its name there ("RING_TIMEOUT").
-    `outcome_unknown` says that what was asked for may have happened, or may still happen. Where it
-    is false, nothing happened.
+    `code` is the status number in `ring.h`, and `name` is its name there, such as "RING_TIMEOUT".
+    If `outcome_unknown` is true, the operation may have taken effect, or still may. Otherwise it
+    had no effect.
     """
 
     outcome_unknown: bool = False
@@ -27,11 +27,11 @@ class RingError(Exception):
 
 
 class RingTimeout(RingError, TimeoutError):
-    """The time was up. Nothing happened."""
+    """The call timed out and had no effect."""
 
 
 class RingBusy(RingError):
-    """A limit is reached, which the message names: try again later."""
+    """A limit, which the message names, was reached. Try again later."""
 
 
 class RingClosed(RingError):
@@ -43,25 +43,25 @@ class RingForked(RingClosed):
 
 
 class RingHalted(RingError):
-    """The node met something that it must not go on with, and does nothing more."""
+    """The node halted after an unrecoverable error."""
 
 
 class RingPanicked(RingHalted):
-    """The node met a defect of libring, and does nothing more."""
+    """The node halted because of a bug in libring."""
 
     outcome_unknown = True
 
 
 class Cancelled(RingError):
-    """Somebody cancelled the operation, or the node was closed. Nothing happened."""
+    """The operation was cancelled, or the node was closed. It had no effect."""
 
 
 class InvalidArgument(RingError, ValueError):
-    """libring cannot use an argument: it is too large, say."""
+    """An argument is invalid, for example too large."""
 
 
 class Misuse(RingError):
-    """The call is not allowed now, as is a second answer to a request."""
+    """The call is not allowed in this state, for example a second response to a request."""
 
 
 class NotLeader(RingError):
@@ -69,10 +69,11 @@ class NotLeader(RingError):
 
 
 class Conflict(RingError):
-    """What is there does not fit.
+    """The call conflicts with the current state.
 
-    The route has a handler, the key another owner, or the semaphore another number of permits.
-    A transaction names the key that is not as it was read or expected; of a range, its first key.
+    The route already has a handler, the key has another owner, or the semaphore has a different
+    number of permits. For a transaction, `partition` and `key` name the key that differs from what
+    was read or expected; for a range, its first key.
     """
 
     partition: str | None = None
@@ -80,7 +81,7 @@ class Conflict(RingError):
 
 
 class Locked(RingError):
-    """A transaction kept a key locked for too long: try again later. Nothing happened."""
+    """A transaction kept a key locked for too long. The call had no effect; try again later."""
 
 
 class NotFound(RingError, LookupError):
@@ -88,23 +89,23 @@ class NotFound(RingError, LookupError):
 
 
 class Taken(RingTimeout):
-    """Others held it for as long as the caller would wait. The caller holds nothing."""
+    """The wait for other holders to release timed out. The caller holds nothing."""
 
 
 class NotHeld(RingError):
-    """The holder has nothing there: it was released before, or its lease had ended."""
+    """The holder has no lease: it was released earlier, or it expired."""
 
 
 class Fenced(NotHeld):
-    """The lease had ended, and another holder has had its turn since; or the claim has ended."""
+    """The lease expired and another holder has acquired it since, or the claim has ended."""
 
 
 class LeaseLost(NotHeld):
-    """A lease was lost before the block that ran under it had ended."""
+    """The lease was lost before the block that ran under it finished."""
 
 
 class NoTopic(NotFound):
-    """No log was ever committed to the topic."""
+    """No record was ever committed to the topic."""
 
 
 class NoProc(NotFound):
@@ -120,45 +121,45 @@ class Disabled(RingError):
 
 
 class Acked(RingError):
-    """The claim was acked before. Nothing happened this time."""
+    """The claim was already acked. This call had no effect."""
 
 
 class NoClaim(RingError):
-    """The proc has never given this claim."""
+    """The proc never issued this claim."""
 
 
 class Collected(RingError):
-    """Logs were removed before a range or a tail got to them."""
+    """Records were removed before a range or a tail reached them."""
 
 
 class Denied(RingError):
-    """The client's certificate does not give the right that the call needs."""
+    """The client's certificate lacks the permission that the call needs."""
 
 
 class BadBackup(RingError):
-    """The file is no backup, or it is cut off or damaged."""
+    """The file is not a backup, or is truncated or corrupt."""
 
 
 class Exists(RingError):
-    """The file, directory or partition holds something that would be lost. Nothing happened."""
+    """The target file, directory or partition holds data that would be lost. Nothing changed."""
 
 
 class OldCluster(RingError):
-    """The cluster still has members of an older release, which cannot do this."""
+    """The cluster still has members of an older release, which does not support this call."""
 
 
 class OutcomeUnknown(RingError):
-    """A write or a request may have happened, or may still happen."""
+    """The write or request may have taken effect, or still may."""
 
     outcome_unknown = True
 
 
 class SystemRefused(RingError, OSError):
-    """The system refused a file, a socket, a thread or a disk."""
+    """The operating system refused an operation on a file, a socket, a thread or a disk."""
 
 
 class NoHandler(RingError):
-    """The member that was asked has no handler for the route."""
+    """The target member has no handler for the route."""
 
 
 class StreamBroken(RingError):
@@ -166,7 +167,7 @@ class StreamBroken(RingError):
 
 
 class Unsupported(RingError):
-    """This kind of member does not do that."""
+    """This kind of node does not support the call."""
 
 
 class Interrupted(RingError):
@@ -178,9 +179,9 @@ class Interrupted(RingError):
 
 
 class Compacted(RingError):
-    """A watch asked for changes that are forgotten: those before revision `first`.
+    """A watch requested changes before revision `first`, which are no longer available.
 
-    Scan the partition, and watch on after the scan's revision.
+    Scan the partition, then watch from the scan's revision.
     """
 
     def __init__(self, text: str = "", *, code: int = 0, first: int = 0) -> None:
@@ -189,10 +190,10 @@ class Compacted(RingError):
 
 
 class HandlerError(RingError):
-    """An answer that is an error. A handler raises it, and its caller gets it.
+    """An error response. A handler raises it, and the caller receives it.
 
-    Unlike that of other errors, `code` is the handler's own: a number from 0 on. 0 stands for an
-    exception that a handler let pass.
+    Unlike in other errors, `code` is chosen by the handler and is non-negative. Code 0 is used for
+    an exception that the handler did not catch.
     """
 
     def __init__(self, code: int, text: str = "") -> None:
@@ -252,13 +253,13 @@ CLASSES: Final[dict[int, type[RingError]]] = {
 
 
 def status_name(status: int) -> str:
-    """A status as `ring.h` calls it."""
+    """Returns the name of a status in `ring.h`."""
     name: bytes = ffi.string(lib.ring_status_name(status))
     return name.decode()
 
 
 def error_of(status: int, text: bytes | str = b"") -> RingError:
-    """The exception for a status that carries nothing but a text."""
+    """Returns the exception for a status that carries only a message."""
     said = text if isinstance(text, str) else text.decode(errors="replace")
     kind = CLASSES.get(status, RingError)
     return kind(said or kind.__doc__ or status_name(status), code=status)

@@ -1,4 +1,4 @@
-"""What a node tells of itself and of the cluster."""
+"""Events about a node and its cluster."""
 
 from __future__ import annotations
 
@@ -18,36 +18,37 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Event:
-    """Something that happened. What a kind does not speak of has its default."""
+    """A node event. Fields that do not apply to its `kind` have their defaults."""
 
     kind: str
     member: int | None = None
     """The other member, if it is known."""
     name: str = ""
-    """That member's name. `lease_lost`: that of the semaphore, lock or election.
-    `proc_disabled`: that of the proc, which reads `topic`."""
+    """That member's name. For `lease_lost`, the name of the semaphore, lock or election. For
+    `proc_disabled`, the name of the proc, which reads `topic`.
+    """
     address: str = ""
-    """Where it is, or was expected."""
+    """The member's actual or expected address."""
     change: str = ""
     """`state`: "joined", "suspect", "recovered", "failed", "left" or "updated"."""
     is_up: bool = False
-    """`member`: it is connected. `ready`: a majority is."""
+    """`member`: the member is connected. `ready`: a majority is connected."""
     shard: int | None = None
     slots: tuple[range, ...] = ()
-    """`move`, `steal`: the slots that went or came."""
+    """`move`, `steal`: the slots that this member lost or gained."""
     found: tuple[str, ...] = ()
-    """`gathering`: the names of the members that are here."""
+    """`gathering`: the names of the members discovered so far."""
     expected: int = 0
-    """`gathering`: how many there are to be."""
+    """`gathering`: the number of members needed to bootstrap."""
     holder: str = ""
-    """`lease_lost`: the holder's name, that of `Lease.holder`."""
+    """`lease_lost`: the holder's name, as in `Lease.holder`."""
     token: int = 0
     """`lease_lost`: the lease's token."""
     topic: str = ""
     ms: int = 0
     """`topic_ahead`: by how many milliseconds the ids of `topic` are ahead of the clock."""
     text: str = ""
-    """What happened and what to do, for people."""
+    """A human-readable description, with the remedy."""
 
     def __repr__(self) -> str:
         told = [(field.name, getattr(self, field.name)) for field in fields(self)]
@@ -55,7 +56,7 @@ class Event:
 
 
 def to_event(told: Told) -> Event | None:
-    """An event of the library; None for a kind that this package does not know."""
+    """Converts an event of the library. Returns None for an unknown kind."""
     kind = KINDS.get(told.kind)
     if kind is None:
         return None
@@ -91,7 +92,7 @@ def to_event(told: Told) -> Event | None:
 
 
 class Inbox:
-    """The events that one listener has not taken. A slow one misses the oldest."""
+    """One listener's unread events. On overflow the oldest are dropped."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -128,7 +129,7 @@ class Events:
 
     @property
     def missed(self) -> int:
-        """How many were dropped because nobody took them in time."""
+        """The number of events dropped because they were not read in time."""
         return self._inbox.missed
 
     def __aiter__(self) -> Events:
@@ -145,7 +146,7 @@ class Events:
 
 
 class News:
-    """Hands a node's events to all who listen."""
+    """Distributes a node's events to all listeners."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -166,7 +167,7 @@ class News:
                 inbox.put(event)
 
     def events(self) -> Events:
-        """The first listener also gets what happened before."""
+        """Adds a listener. The first one also receives earlier events."""
         inbox, self._early = self._early or Inbox(self._core), None
         self.inboxes.add(inbox)
         return Events(self, inbox)

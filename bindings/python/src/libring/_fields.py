@@ -1,4 +1,4 @@
-"""What an event says of a request or a response beside its body, as `ring.h` lays it out."""
+"""Parses the fields of a request or a response, in the layout of `ring.h`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Fields:
-    """Headers, streams and the like. The ends of the streams are told of events from now on."""
+    """Headers, streams and routing fields. Parsing registers the streams for events."""
 
     __slots__ = ("route", "key", "partition", "headers", "ends", "id", "until", "one_way")
 

@@ -1,4 +1,4 @@
-"""Handlers of a node: by route, by a pattern of fields, and for the rest."""
+"""Request handlers: by route, by a pattern of fields, and as a fallback."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from libring._values import Body, Op, to_text
 Pattern: TypeAlias = Mapping[str, Any]
 """Fields of a JSON body or headers, each with the value that it must have.
 
-A regular expression tests a text, and a pattern the fields of an object.
+A regular expression matches strings, and a nested pattern matches an object.
 """
 
 Handler: TypeAlias = Callable[[Request], Awaitable[Response | Body] | Response | Body]
-"""Answers a request: with a body, or with a `Response` if there are headers, too."""
+"""Handles a request. Returns a body, or a `Response` to set headers as well."""
 
 
 class Handlers:
-    """Who answers the requests that come to a node.
+    """A node's request handlers.
 
-    Of the handlers that fit a request the one that was added first answers it.
+    If several handlers match a request, the one added first handles it.
     """
 
     def __init__(self, core: Core) -> None:
@@ -36,7 +36,7 @@ class Handlers:
         self._entries: list[tuple[str | Pattern, Handler]] = []
         self._routes: dict[str, Handler] = {}
         self._rest: Handler | None = None
-        # What the library hands out requests for: each route, and "" for all others.
+        # The id of the library's handler for each route; "" stands for all other routes.
         self._ids: dict[str, int] = {}
 
     def add(self, what: str | Pattern, handler: Handler) -> None:
@@ -61,7 +61,7 @@ class Handlers:
         self._rest = handler
 
     def remove(self, what: str | Pattern | None) -> bool:
-        """Removes a handler; false: there is none. Requests under way are still answered."""
+        """Removes a handler and returns whether it existed. Running requests still complete."""
         count = len(self._entries)
         if what is None:
             found, self._rest = self._rest is not None, None
@@ -110,7 +110,7 @@ class Handlers:
             if gone is None:
                 return
             gone.on_gone()
-            if told.a:  # its time is up: there is nothing to be answered
+            if told.a:  # it timed out, so no response is needed
                 del core.requests[told.id]
                 gone.give_up()
                 if gone.task is not None:
@@ -129,7 +129,7 @@ class Handlers:
 
 
 async def finish(request: Request, answer: Awaitable[Response | Body] | Response | Body) -> None:
-    """Waits for a handler, and answers with what it returns."""
+    """Waits for a handler and sends its result as the response."""
     try:
         result = await answer if isinstance(answer, Awaitable) else answer
         if isinstance(result, Response):
@@ -139,7 +139,7 @@ async def finish(request: Request, answer: Awaitable[Response | Body] | Response
         elif result is not None or not request.is_answered:
             request.answer(result)
     except asyncio.CancelledError:
-        # Its time is up; or the loop ends, and the caller is not to wait for that.
+        # The request timed out, or the loop is stopping. Do not leave the caller waiting.
         if not request.is_answered and not request.is_cancelled:
             request.fail(HandlerError(0, "the handler was cancelled"))
         raise
@@ -148,11 +148,11 @@ async def finish(request: Request, answer: Awaitable[Response | Body] | Response
 
 
 def fail(request: Request, error: Exception) -> None:
-    """Tells the caller that the handler failed; the log, too, unless the handler meant it."""
+    """Sends an error response, and logs the error unless it is a `HandlerError`."""
     if not isinstance(error, HandlerError):
         logger.error("the handler of route %r failed", request.route, exc_info=error)
         error = HandlerError(0, f"{type(error).__name__}: {error}")
-    with suppress(RingError):  # perhaps nobody waits
+    with suppress(RingError):  # the caller may be gone
         if not request.is_answered:
             request.fail(error)
 
@@ -162,7 +162,7 @@ def refuse(request: Request) -> Body:
 
 
 def to_fields(request: Request) -> dict[str, Any]:
-    """What patterns look at: the headers, and the fields of a JSON body, which win."""
+    """Returns the fields that patterns match: headers, overridden by the JSON body's fields."""
     fields: dict[str, Any] = {
         name: value.decode(errors="replace") for name, value in request.headers.items()
     }
@@ -174,7 +174,7 @@ def to_fields(request: Request) -> dict[str, Any]:
 
 
 def fits(pattern: Any, value: Any) -> bool:
-    """Whether a value is as a pattern says. It may have more fields."""
+    """Whether a value matches a pattern. Extra fields are allowed."""
     if isinstance(pattern, Mapping):
         if not isinstance(value, Mapping):
             return False

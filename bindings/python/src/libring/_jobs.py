@@ -1,4 +1,4 @@
-"""A job of the library with a queue of its own: a backup, a restore or a recovery."""
+"""Library jobs, each with its own completion queue: backup, restore and recovery."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ T = TypeVar("T")
 
 
 class Progress(NamedTuple):
-    """How far a call has come."""
+    """The progress of a backup, check, restore or recovery."""
 
     bytes: int
-    """Bytes that were copied or read."""
+    """Bytes copied or read so far."""
     percent: int
 
 
 OnProgress: TypeAlias = Callable[[Progress], object] | None
-"""Called ten times a second at most. If it raises, the call ends with that exception."""
+"""Called at most ten times per second. If it raises, the call fails with that exception."""
 
 Path: TypeAlias = str | os.PathLike[str]
 
@@ -54,7 +54,7 @@ class Job(Generic[T]):
             setattr(self._c, name, self._view(value) if isinstance(value, bytes) else value)
 
     async def run(self, progress: OnProgress) -> T:
-        """Does it while the event loop goes on."""
+        """Runs the job without blocking the event loop."""
         inbox = Inbox()
         try:
             self._start(inbox, progress)
@@ -70,7 +70,7 @@ class Job(Generic[T]):
         return self._result(end)
 
     def wait(self, progress: OnProgress) -> T:
-        """Does it while this thread waits."""
+        """Runs the job and blocks this thread."""
         inbox, poll = Inbox(), select.poll()
         try:
             poll.register(inbox.fd, select.POLLIN)
@@ -102,7 +102,7 @@ class Job(Generic[T]):
 
 
 def drain(inbox: Inbox, progress: OnProgress) -> Told | None:
-    """Reports the progress; returns the job's end once it has come."""
+    """Reports progress. Returns the job's completion event once it arrives."""
     for told in inbox.drain():
         if told.kind == DONE:
             return told

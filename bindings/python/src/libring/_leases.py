@@ -1,7 +1,7 @@
-"""What a node holds: permits, locks and leaderships, each until it is given back or lost.
+"""Leases on permits, locks and leaderships, each held until it is released or lost.
 
-The library renews a lease and tells when it is lost, by the name of its holder. So that name is
-drawn here before anything is asked for, and whoever gives up waiting can give up its place, too.
+The library renews a lease and reports its loss by holder name. That name is therefore generated
+here before the acquire is submitted, which also lets a cancelled waiter leave the queue.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class LeaseState:
-    """What is known of a lease, from the moment in which it is asked for."""
+    """The state of a lease, from the start of its acquire."""
 
     def __init__(self, node: Node, name: bytes) -> None:
         self.core: Core = node.core
@@ -32,34 +32,34 @@ class LeaseState:
         self.token = 0
         self.is_lost = False
         self.is_over = False
-        """It was given back."""
+        """The lease was released."""
         self.task: asyncio.Task[Any] | None = None
-        """What runs under it, and is cancelled when it is lost."""
+        """The task that runs under the lease. It is cancelled when the lease is lost."""
         self.ended = asyncio.Event()
         self.name = name
         self.core.leases[self.holder] = self
 
     def lose(self) -> None:
-        """It is lost, or the node ends. Only on the loop's thread."""
+        """Marks the lease as lost. Call it only on the loop's thread."""
         if self.is_lost:
             return
         self.is_lost = True
         self.ended.set()
         if self.task is not None:
             self.task.cancel()
-        if not self.token:  # somebody waits for it
+        if not self.token:  # the acquire is still pending
             self.give_back()
 
     def forget(self) -> None:
-        """Nothing more is told of it."""
+        """Stops tracking the lease."""
         self.is_over = True
         self.core.leases.pop(self.holder, None)
         if self.core.loop is not None:
-            with suppress(RuntimeError):  # the loop is closed, and nobody waits
+            with suppress(RuntimeError):  # the loop is closed, so it has no waiters
                 self.core.loop.call_soon_threadsafe(self.ended.set)
 
     def new_release(self) -> Op:
-        """The operation that gives it back, or the place in the queue."""
+        """Returns the operation that releases the lease, or leaves the queue."""
         self.forget()
         op = Op(lib.RING_OP_RELEASE)
         op.view(op.c.partition, self.name)
@@ -68,14 +68,14 @@ class LeaseState:
         return op
 
     def give_back(self) -> None:
-        """Gives it back, and does not wait for that."""
+        """Releases the lease without waiting."""
         if not self.is_over:
             op = self.new_release()
             op.c.tag = NOBODY
             lib.py_submit(self.core.node, self.core.queue, op.c)
 
     def give_up(self) -> None:
-        """A transaction may have given it back, so it counts as lost. From any thread."""
+        """Treats the lease as lost, since a transaction may have released it. Thread-safe."""
         self.give_back()
         if self.core.loop is not None:
             with suppress(RuntimeError):  # the loop is closed, and nothing runs under it
@@ -107,17 +107,17 @@ class Lease:
 
     @property
     def token(self) -> int:
-        """A fencing token: greater than that of any holder before."""
+        """The fencing token, greater than that of every earlier holder."""
         return self._state.token
 
     @property
     def holder(self) -> str:
-        """The name that the package gave to its holder."""
+        """The holder name that the package generated."""
         return self._state.holder.decode()
 
     @property
     def left(self) -> float:
-        """How many seconds it may be relied on if it is not renewed. 0: it is over."""
+        """Seconds for which the lease is valid without renewal; 0 if it is lost or released."""
         state = self._state
         if state.is_lost:
             return 0.0
@@ -126,33 +126,33 @@ class Lease:
 
     @property
     def is_held(self) -> bool:
-        """Whether it may still be relied on."""
+        """Whether the lease is still valid."""
         return self.left > 0
 
     async def lost(self) -> None:
-        """Waits until the lease is lost, a moment before others can have it; or is given back."""
+        """Waits until the lease is released, or is lost, shortly before others can acquire it."""
         if self._state.core.loop is not None:  # a child of fork() holds nothing
             await self._state.ended.wait()
 
     async def release(self) -> bool:
-        """Gives it back; returns when the next holder can have it. False: it was over before."""
+        """Releases the lease and waits for that. Returns False if it had already ended."""
         status, _, _, text, _ = await self._calls.perform(self._state.new_release())
         if status not in (0, lib.RING_NOT_HELD, lib.RING_FENCED):
             raise error_of(status, text)
         return status == 0
 
     def begin(self) -> None:
-        """A block is to run under it."""
+        """Checks that the lease is held before a block runs under it."""
         if not self.is_held:
             self._state.give_back()
             text = f'the lease of "{self.name}" was over before the block began'
             raise LeaseLost(text, code=lib.RING_NOT_HELD)
 
     async def end(self, error: BaseException | None) -> None:
-        """A block that ran under it has ended, perhaps with an error."""
+        """Releases the lease after a block, which may have raised `error`."""
         is_lost = self._state.is_lost
         if is_lost or error is not None:
-            self._state.give_back()  # whoever is interrupted does not want to wait
+            self._state.give_back()  # an interrupted caller must not wait
         elif not self._state.is_over:
             with suppress(RingError):  # what the block did counts, and the lease ends by itself
                 is_lost = not await self.release()
@@ -171,7 +171,7 @@ class Lease:
 
     async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
         task, self._state.task = self._state.task, None
-        # As asyncio.timeout() does it: if somebody else cancelled the task, too, it stays so.
+        # As in asyncio.timeout(): if other code also cancelled the task, it stays cancelled.
         if task is not None and self._state.is_lost:
             is_ours = task.uncancel() <= self._cancelling
             if is_ours and isinstance(error, asyncio.CancelledError):
@@ -190,7 +190,7 @@ class Lease:
 
 
 class Entered(Generic[T]):
-    """What was taken by `with`, for each task or thread: several may use one object at once."""
+    """The leases taken by `with`, per task or thread, so that several can share one object."""
 
     def __init__(self) -> None:
         self._taken: dict[object, list[T]] = {}
@@ -207,7 +207,7 @@ class Entered(Generic[T]):
 
 
 def new_holder(name: str) -> bytes:
-    """A name that no other holder has. It begins with the node's: so people see who it is."""
+    """Generates a unique holder name, prefixed with the node's name for diagnostics."""
     shown = name.encode()[:NAME_SHOWN].decode(errors="ignore")
     return f"{shown}/{secrets.token_hex(8)}".encode()
 

@@ -12,40 +12,40 @@ from libring._values import Duration, to_count, to_nanos
 class Limits(TypedDict, total=False):
     """Limits of a node. Sizes are in bytes, times in seconds.
 
-    The manual's page on configuration has the ranges. Those from `cursors` on have an effect only
-    on members.
+    The manual's page on configuration gives the ranges. The limits from `cursors` on apply only to
+    members.
     """
 
     value_bytes: int
-    """Longest value or record that this node writes. Default: 8 MiB."""
+    """Maximum size of a value or record that this node writes. Default: 8 MiB."""
     batch_ops: int
-    """Most operations in a batch. Default: 4,096."""
+    """Maximum operations in a batch. Default: 4,096."""
     batch_bytes: int
-    """Most bytes in a batch, a transaction or a commit of records. Default: 12 MiB."""
+    """Maximum bytes in a batch, a transaction or a commit of records. Default: 12 MiB."""
     calls: int
-    """Most calls under way, and most leases and claims held. Default: 65,536."""
+    """Maximum calls in flight, and maximum leases and claims held. Default: 65,536."""
     calls_bytes: int
-    """Most bytes of keys and values in calls under way. Default: 64 MiB."""
+    """Maximum bytes of keys and values in calls in flight. Default: 64 MiB."""
     requests: int
-    """Most requests that wait for a response. Default: 65,536."""
+    """Maximum requests awaiting a response. Default: 65,536."""
     requests_bytes: int
-    """Most bytes in requests that wait for a response. Default: 64 MiB."""
+    """Maximum bytes in requests awaiting a response. Default: 64 MiB."""
     tracks: int
-    """Most tracked keys. Default: 65,536."""
+    """Maximum tracked keys. Default: 65,536."""
     body_bytes: int
-    """Longest body of a request or a response. Default: 8 MiB."""
+    """Maximum size of a request or response body. Default: 8 MiB."""
     headers_bytes: int
-    """Most bytes of headers in a request or a response. Default: 64 KiB."""
+    """Maximum bytes of headers in a request or a response. Default: 64 KiB."""
     streams: int
-    """Most open ends of streams. Default: 1,024."""
+    """Maximum open stream ends. Default: 1,024."""
     cursor_ttl: Duration
     """Time after which an idle scan is interrupted. Default: 30."""
     cursors: int
-    """Most open scans. Default: 1,024."""
+    """Maximum open scans. Default: 1,024."""
     reads: int
-    """Most pending reads, and most waiting watches. Default: 65,536."""
+    """Maximum pending reads, and maximum waiting watches. Default: 65,536."""
     response_bytes: int
-    """Most bytes of responses queued on a connection. Default: 8 MiB."""
+    """Maximum bytes of responses queued on a connection. Default: 8 MiB."""
     history_bytes: int
     """Bytes of changes kept in memory for watches, for each shard. Default: 1 MiB."""
     history_time: Duration
@@ -53,13 +53,13 @@ class Limits(TypedDict, total=False):
     watch_bytes: int
     """Bytes of changes that open watches have yet to fetch, over all shards. Default: 64 MiB."""
     handlers: int
-    """Most requests handled at once. Default: 16,384."""
+    """Maximum requests handled at once. Default: 16,384."""
     handlers_bytes: int
-    """Most bytes in requests being handled and in their responses. Default: 64 MiB."""
+    """Maximum bytes in requests being handled and in their responses. Default: 64 MiB."""
     clients: int
-    """Most connected clients. Default: 1,024."""
+    """Maximum connected clients. Default: 1,024."""
     members: int
-    """Most members of the cluster. Default: 255."""
+    """Maximum members of the cluster. Default: 255."""
     log_bytes: int
     """Size of the WAL at which it is compacted. Default: 256 MiB."""
     transfer_bytes: int
@@ -67,7 +67,7 @@ class Limits(TypedDict, total=False):
 
 
 class Allowed(NamedTuple):
-    """The values of a limit; those of a time are in nanoseconds."""
+    """The allowed range of a limit. Times are in nanoseconds."""
 
     is_time: bool
     lowest: int

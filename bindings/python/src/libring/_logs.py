@@ -1,4 +1,4 @@
-"""Logs, their ids and their bodies."""
+"""Topic records, their ids and their bodies."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from libring._values import Data, Json, to_bytes, to_text
 
 
 class LogId(NamedTuple):
-    """Names a log within its topic. Its text is "{ms}-{seq}"."""
+    """The id of a record within its topic, written "{ms}-{seq}". Also exported as `RecordId`."""
 
     ms: int
-    """Milliseconds since 1970. Never falls along a topic."""
+    """Milliseconds since 1970. Never decreases within a topic."""
     seq: int
-    """Counts the logs of the topic from 0, without a gap."""
+    """The record's sequence number in the topic, from 0 and without gaps."""
 
     def __str__(self) -> str:
         return f"{self.ms}-{self.seq}"
 
 
 class Log(NamedTuple):
-    """One entry of a topic."""
+    """One record of a topic. Also exported as `Record`."""
 
     id: LogId
     body: bytes
@@ -36,7 +36,7 @@ class Log(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """What one run of a processor's handler gets: the fields of its claim."""
+    """The input of one run of a processor's handler: the fields of its claim."""
 
     logs: list[Log]
     topic: str
@@ -45,13 +45,13 @@ class Batch(NamedTuple):
 
 
 LogBody: TypeAlias = Data | Json | Log
-"""Bytes and text are stored as they are, of a log its body, and any other value as JSON."""
+"""A record's body. Bytes and text are stored as is, a `Log` as its body, other values as JSON."""
 
 NewLogs: TypeAlias = Iterable[tuple[str, LogBody]]
-"""Topics, each with a body."""
+"""Pairs of a topic and a body."""
 
 Position: TypeAlias = str | LogId
-"""A place in a topic: an id, "{ms}" or ":{seq}". An offset may also be ">" or "$>"."""
+"""A position in a topic: an id, "{ms}" or ":{seq}". An offset may also be ">" or "$>"."""
 
 
 def to_log_body(body: object) -> bytes:
@@ -67,7 +67,7 @@ def to_log_body(body: object) -> bytes:
 
 
 def to_bodies(output: object) -> list[bytes]:
-    """What a processor's handler has returned: nothing, one body, or a list of them."""
+    """Converts a processor handler's result: None, one body, or a list of bodies."""
     if isinstance(output, list):
         return [to_log_body(body) for body in output]
     return [] if output is None else [to_log_body(output)]
@@ -93,7 +93,7 @@ def to_token(token: str) -> bytes:
 
 
 def to_ids(data: bytes) -> list[LogId]:
-    """The ids in the end of a commit."""
+    """Parses the record ids in a commit's completion event."""
     return [LogId(ms, seq) for ms, seq in ID.iter_unpack(data)]
 
 

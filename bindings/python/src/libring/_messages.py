@@ -18,12 +18,12 @@ from libring._values import Body, Data, Json, Op, to_body, to_view
 
 
 class Message:
-    """What a request and a response have in common."""
+    """The base class of requests and responses."""
 
     __slots__ = ("body", "headers", "_ends")
 
     body: bytes
-    """The body. It is empty when the body came as a stream: `read()` has both."""
+    """The body, or empty if it is streamed. `read()` works in both cases."""
     headers: Mapping[str, bytes]
 
     def __init__(self, body: bytes, headers: Mapping[str, bytes], ends: dict[str, End]) -> None:
@@ -37,7 +37,7 @@ class Message:
         return list(self._ends)
 
     def stream(self, name: str) -> Stream:
-        """The end of a stream, once. Those that a handler does not take are given up."""
+        """Takes a stream, at most once. Streams that a handler does not take are reset."""
         end = self._ends.pop(name, None)
         if end is None:
             raise KeyError(f"there is no stream {name!r}, or it was taken before")
@@ -55,7 +55,7 @@ class Message:
                 yield chunk
 
     async def read(self) -> bytes:
-        """The whole body, also one that comes as a stream."""
+        """Reads the whole body, whether or not it is streamed."""
         if BODY in self._ends:
             self.body = await self.stream(BODY).read()
         return self.body
@@ -79,7 +79,7 @@ class Message:
 
 
 class Response(Message):
-    """An answer. A handler returns one to answer with headers."""
+    """A response. A handler returns one to set headers."""
 
     __slots__ = ("answer",)
 
@@ -93,7 +93,7 @@ class Response(Message):
 
     @classmethod
     def of(cls, fields: Fields | None, body: bytes) -> Response:
-        """What came from a handler."""
+        """Wraps a received response."""
         response = cls.__new__(cls)
         response.answer = None
         Message.__init__(response, body, {}, {})
@@ -109,7 +109,7 @@ class Response(Message):
 
 
 class Request(Message):
-    """What a handler is asked."""
+    """A request as passed to its handler."""
 
     __slots__ = ("route", "key", "partition", "id", "attempt", "one_way", "_core", "_request",
                  "_until", "_gone", "is_cancelled", "is_answered", "task")  # fmt: skip
@@ -119,17 +119,17 @@ class Request(Message):
         super().__init__(body, fields.headers, fields.ends)
         self.route = fields.route
         self.key = fields.key
-        """The key whose owner was asked."""
+        """The key by which the request was routed, if it was sent to a key's owner."""
         self.partition = fields.partition
-        """The partition whose leader was asked."""
+        """The partition, if the request was sent to a partition's leader."""
         self.id = fields.id
-        """Names the request in the whole cluster, the same in each attempt."""
+        """A cluster-wide unique id, equal in all attempts of the request."""
         self.attempt = attempt
-        """1: it was certainly not handled before."""
+        """The attempt number. If it is above 1, the request may have been handled before."""
         self.one_way = fields.one_way
-        """Nobody waits for an answer."""
+        """True if the caller expects no response."""
         self.is_cancelled = False
-        """Its caller has given up."""
+        """Whether the caller has stopped waiting."""
         self.is_answered = False
         self._core = core
         self._request = id
@@ -142,20 +142,20 @@ class Request(Message):
 
     @property
     def caller(self) -> int:
-        """The member or client that asks."""
+        """The member or client that sent the request."""
         return self.id[0]
 
     @property
     def time_left(self) -> float:
-        """How many seconds the caller still waits."""
+        """Seconds until the caller times out."""
         return max(0.0, self._until - time.monotonic())
 
     async def cancelled(self) -> None:
-        """Waits until its caller gives up."""
+        """Waits until the caller stops waiting for the response."""
         while not self.is_cancelled:
             if self._gone is None:
                 self._gone = self._core.new_future()
-            await asyncio.shield(self._gone)  # it is for all who wait
+            await asyncio.shield(self._gone)  # shared by all waiters
 
     def on_gone(self) -> None:
         self.is_cancelled = True
@@ -168,10 +168,10 @@ class Request(Message):
         headers: Mapping[str, Data] | None = None,
         streams: Mapping[str, str] | None = None,
     ) -> dict[str, Stream]:
-        """Answers now, while the handler goes on, with its streams for example.
+        """Responds now, so that the handler can continue, for example to use its streams.
 
-        A second answer is `Misuse`. `streams` opens more streams: their names, each with "up" (from
-        the caller), "down" (to it) or "both".
+        A second response raises `Misuse`. `streams` opens more streams; it maps each name to "up"
+        (from the caller), "down" (to the caller) or "both".
         """
         opened = {name: to_ways(ways) for name, ways in (streams or {}).items()}
         chunks: AsyncIterable[Data] | None = None
@@ -212,11 +212,11 @@ class Request(Message):
         return ends
 
     def answer(self, body: Data | Json) -> None:
-        """Answers with a body alone."""
+        """Responds with only a body."""
         self._answer(0, 0, to_body(body))
 
     def fail(self, error: HandlerError) -> None:
-        """Answers with an error."""
+        """Responds with an error."""
         self._answer(lib.RING_ERROR, error.code, error.text.encode(errors="replace"))
 
     def _answer(self, flags: int, code: int, view: Any) -> None:
@@ -234,7 +234,7 @@ class Request(Message):
 
 
 def to_ways(ways: str) -> int:
-    """The ways of a stream as C has them."""
+    """Converts a stream direction to its C flags."""
     if ways not in WAYS:
         raise ValueError(f"streams: {ways!r} is none of 'up', 'down' and 'both'")
     return WAYS[ways]

@@ -54,9 +54,9 @@ class Member:
     address: str = ""
     weight: int = 0
     standing: str = ""
-    """In the list of members: "Active", "Leaving" or "Lost"."""
+    """The member's standing in the registry: "Active", "Leaving" or "Lost"."""
     state: str | None = None
-    """What is thought of it: "alive", "suspect", "failed" or "left"."""
+    """The failure detector's view: "alive", "suspect", "failed" or "left"."""
     tags: dict[str, str] = field(default_factory=dict)
     connected: bool = False
     client: bool = False
@@ -78,7 +78,7 @@ class Opening:
 
     async def __aexit__(self, error: object, *_: object) -> None:
         if self._node is not None:
-            # Whoever is interrupted does not want to wait for long.
+            # After an exception, keep the wait short.
             await self._node.close(timeout=None if error is None else 1)
 
     async def _open(self) -> Node:
@@ -105,8 +105,8 @@ class Opening:
 def open(**options: Unpack[Options]) -> Opening:
     """Opens a node: `async with libring.open(...) as node:` or `node = await libring.open(...)`.
 
-    By default it is a cluster of one, with its data in the directory "ring-data". The options are
-    those of `Options`. A cancelled open ends when its port and its directory are free.
+    The defaults give a one-member cluster with its data in the directory "ring-data". See `Options`
+    for the keywords. A cancelled open ends once its port and its directory are free.
     """
     return Opening(options)
 
@@ -133,13 +133,13 @@ class Node(Topics):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    # Its life
+    # Lifecycle
 
     async def close(self, *, timeout: Duration | None = None) -> None:
         """Closes the node; it can be opened again later.
 
-        Requests that came here are answered first, and operations under way end, for `timeout`
-        seconds at most; without one each has its own. To close it twice does no harm.
+        Incoming requests and operations in flight complete first, for at most `timeout` seconds;
+        without it, each keeps its own timeout. Closing is idempotent.
         """
         core = self.core
         if core.loop is None:
@@ -166,7 +166,7 @@ class Node(Topics):
             if lib.py_node_close(core.node, queue, tag, nanos) == 0:
                 await pending
         finally:
-            # Also when the loop ends meanwhile: then it has to be quick.
+            # Also runs if the loop stops meanwhile, and must then be quick.
             await self._free()
 
     async def _free(self) -> None:
@@ -182,16 +182,16 @@ class Node(Topics):
             self._news.end()
 
     async def join(self, address: str) -> None:
-        """Dials one more address, again and again: one more way to the other members."""
+        """Adds a seed address, which the node keeps dialing to reach the other members."""
         op = Op(lib.RING_OP_JOIN)
         op.view(op.c.value, to_text(address, "address", most=4096))
         await self._perform(op)
 
     async def leave(self) -> None:
-        """Leaves the cluster; returns when what this member held is elsewhere.
+        """Leaves the cluster. Returns when this member's replicas have moved to other members.
 
-        The node can be closed then, and its directory deleted. `InvalidArgument` says why it must
-        stay, and it goes on as before.
+        The node can then be closed and its directory deleted. If it cannot leave, `InvalidArgument`
+        gives the reason and it remains a member.
         """
         events = self._news.events_from_now()
         await self.tell_to_leave(self._id)
@@ -203,37 +203,37 @@ class Node(Topics):
         raise error_of(lib.RING_CLOSED, "leave: the node was closed before it had left")
 
     async def tell_to_leave(self, member: int, *, force: bool = False) -> dict[str, Any]:
-        """Tells a member to leave; returns its status, as soon as it knows.
+        """Requests that a member leave. Returns its status once it has received the request.
 
-        With `force` it goes even if so many others are away that no majority is left. Those are
-        given up, and fewer replicas remain of what they held.
+        With `force` it leaves even if too many other members are down for a majority to remain.
+        Those are declared lost, and their shards keep fewer replicas.
         """
         op = Op(lib.RING_OP_LEAVE, lib.RING_FORCE if force else 0)
         op.c.target = to_count(member, "member", least=1)
         return to_object(await self._perform(op))
 
     async def replication(self, *, timeout: Duration | None = None) -> int:
-        """Asks the cluster how many replicas each shard is to have."""
+        """Reads the cluster's replication factor."""
         return (await self._perform(Op(lib.RING_OP_REPLICATION, timeout=to_nanos(timeout))))[1]
 
     async def set_replication(self, replicas: int, *, timeout: Duration | None = None) -> None:
-        """Sets how many replicas each shard is to have, 1 to 9. They move afterwards."""
+        """Sets the replication factor, 1 to 9. Replicas are added or removed afterwards."""
         op = Op(lib.RING_OP_SET_REPLICATION, timeout=to_nanos(timeout))
         op.c.limit = to_count(replicas, "replicas", least=1)
         await self._perform(op)
 
     async def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
-        """Copies the whole cluster to a file while calls go on."""
+        """Writes an online backup of the whole cluster to a file."""
         return await backup_job(self.core, file).run(progress)
 
-    # What it knows
+    # Cluster state
 
     def whoami(self) -> int:
         """This node's own id."""
         return self._id
 
     def cluster_id(self) -> int:
-        """The id of the cluster, which tells two clusters of one name apart."""
+        """The cluster's id, which distinguishes clusters with the same name."""
         return self._ask(Op(lib.RING_OP_CLUSTER_ID))[0]
 
     def members(self, *, clients: bool = False) -> list[Member]:
@@ -244,44 +244,44 @@ class Node(Topics):
     async def status(
         self, member: int | None = None, *, timeout: Duration | None = None
     ) -> dict[str, Any]:
-        """What a member says of itself; by default this one."""
+        """Returns the status of a member, by default this one."""
         op = Op(lib.RING_OP_STATUS, timeout=to_nanos(timeout))
         op.c.target = 0 if member is None else to_count(member, "member", least=1)
         return to_object(await self._perform(op))
 
     async def metrics(self) -> str:
-        """Numbers about this node, as Prometheus reads them."""
+        """Returns this node's metrics in the Prometheus text format."""
         return (await self._perform(Op(lib.RING_OP_METRICS)))[3].decode()
 
     def events(self) -> Events:
-        """What happens to the node and its cluster: `async for event in node.events():`.
+        """Yields events of the node and its cluster: `async for event in node.events():`.
 
-        The first listener also gets what happened since the node began to open.
+        The first listener also receives the events since the node began to open.
         """
         return self._news.events()
 
     # The ring
 
     def owner(self, key: Data) -> int | None:
-        """The member that answers requests for a key; None: there is none."""
+        """Returns the member that handles requests for a key, or None if there is none."""
         return next(iter(self.owners(key, 1)), None)
 
     def owners(self, key: Data, count: int) -> list[int]:
-        """The first members in line for a key, its owner first."""
+        """Returns a key's owner and its successors in order, `count` members at most."""
         op = Op(lib.RING_OP_OWNERS)
         op.view(op.c.key, to_view(key, "key"))
         op.c.limit = to_count(count, "count", least=1)
         return [id for (id,) in ID.iter_unpack(self._ask(op)[1])]
 
     def slot_owners(self, slot: int, count: int) -> list[int]:
-        """The first members in line for the keys of a slot, its owner first."""
+        """Returns a slot's owner and its successors in order, `count` members at most."""
         op = Op(lib.RING_OP_SLOT_OWNERS)
         op.c.target = to_count(slot, "slot", most=65_535)
         op.c.limit = to_count(count, "count", least=1)
         return [id for (id,) in ID.iter_unpack(self._ask(op)[1])]
 
     def next(self, key: Data, skip: Iterable[int] = ()) -> int | None:
-        """The first member in line for a key that is neither its owner nor one of `skip`."""
+        """Returns the first successor of a key's owner that is not in `skip`."""
         others = set(skip)
         for member in self.owners(key, len(others) + 2)[1:]:
             if member not in others:
@@ -297,14 +297,15 @@ class Node(Topics):
         return slot(key)
 
     def track(self, key: Data) -> Track:
-        """Waits until a key leaves this member: `new_owner = await node.track(key)`.
+        """Waits until a key moves to another member: `new_owner = await node.track(key)`.
 
-        `async for` tells meanwhile who is the next in line. `Conflict`: another member owns it.
+        `async for` yields the key's successor meanwhile. Raises `Conflict` if another member owns
+        the key.
         """
         return Track(self.core, key)
 
     async def replica(self, key: Data) -> None:
-        """Waits until this member becomes the owner of a key. `Conflict`: it owns it already."""
+        """Waits until this member owns a key. Raises `Conflict` if it already does."""
         op = Op(lib.RING_OP_REPLICA)
         op.view(op.c.key, to_view(key, "key"))
         await self._perform(op)
@@ -319,37 +320,37 @@ class Node(Topics):
         lease: Duration | None = None,
         wait: Duration | None = None,
     ) -> Semaphore:
-        """A semaphore by its name. With `permits` it is made at its first use.
+        """Returns a handle to a semaphore. With `permits`, its first use creates it.
 
-        `lease` says how long a holder that was cut off keeps what it has: 0.1 seconds to a day, 10
-        by default. `wait` says how long callers wait for their turn; by default the node's
-        `timeout`. A name that begins with "{partition}" lives in the shard of that partition.
+        `lease` is how long a disconnected holder keeps its permit: 0.1 seconds to a day, 10 by
+        default. `wait` is how long an acquire waits; by default the node's `timeout`. A name that
+        begins with "{partition}" is stored in the shard of that partition.
         """
         return Semaphore(self, self.core, name, permits, lease, wait)
 
     def lock(
         self, name: str, *, lease: Duration | None = None, wait: Duration | None = None
     ) -> Lock:
-        """A read/write lock by its name. Name and times are as with `semaphore`."""
+        """Returns a handle to a read/write lock. The arguments are as for `semaphore`."""
         return Lock(self, self.core, name, lease, wait)
 
     def election(
         self, name: str, *, lease: Duration | None = None, wait: Duration | None = None
     ) -> Election:
-        """An election by its name. It waits until it leads, unless `wait` is given."""
+        """Returns a handle to an election. Without `wait`, a candidate waits indefinitely."""
         return Election(self, self.core, name, lease, wait)
 
     async def contended(self) -> list[SemaphoreInfo]:
-        """The semaphores, locks and elections for which most wait, the first ones first."""
+        """Lists the semaphores, locks and elections with the most waiters, in descending order."""
         found = json.loads((await self._perform(Op(lib.RING_OP_HOLDERS)))[3])
         return [to_info(one) for one in found]
 
     # Transactions
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """Begins a transaction: `async with node.transaction() as t:`. It is tried once.
+        """Begins a transaction, without retries: `async with node.transaction() as t:`.
 
-        `timeout` is for each read and for the commit.
+        `timeout` applies to each read and to the commit.
         """
         return Transaction(self, self.core, timeout)
 
@@ -358,8 +359,8 @@ class Node(Topics):
     ) -> T:
         """Runs `work` in a transaction, commits it, and returns what `work` returned.
 
-        If something that it read has changed, `work` runs again, so it must have no other effects.
-        No try begins after `timeout`, and none after `OutcomeUnknown`.
+        If data that it read has changed, `work` runs again, so it must have no side effects. No
+        attempt starts after `timeout` or after `OutcomeUnknown`.
         """
         check_work(work)
         return await transact(self, self.core, work, timeout, asyncio.sleep)
@@ -367,7 +368,7 @@ class Node(Topics):
     # Partitions and requests
 
     def partition(self, name: str) -> Partition:
-        """A partition by its name."""
+        """Returns a handle to a partition."""
         return Partition(self, self.core, name)
 
     async def request(
@@ -380,11 +381,11 @@ class Node(Topics):
         once: bool = False,
         timeout: Duration | None = None,
     ) -> Response:
-        """Has a request handled by the owner of a key.
+        """Sends a request to the owner of a key, and returns the response.
 
-        `body` is bytes, text, JSON, or an async iterable, which is sent as a stream. A request
-        that may have been handled is sent again, to the next in line. With `once`, and when the
-        body is a stream, it ends with `OutcomeUnknown` instead.
+        `body` is bytes, text, JSON, or an async iterable, which is sent as a stream. A request that
+        may already have been handled is resent, to the owner's successor. With `once`, or with a
+        streamed body, the call raises `OutcomeUnknown` instead.
         """
         return await ask(
             self.core, self.core, 0, 0, to_view(key, "key"), route, body, headers, once, timeout
@@ -400,7 +401,7 @@ class Node(Topics):
         once: bool = False,
         timeout: Duration | None = None,
     ) -> Response:
-        """Has a request handled by a member, which may be this one."""
+        """Sends a request to a member, which may be this one, and returns the response."""
         to = to_count(member, "member", least=1)
         return await ask(
             self.core, self.core, lib.RING_TO_MEMBER, to, b"", route, body, headers, once, timeout
@@ -414,7 +415,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
     ) -> None:
-        """Sends a request to the owner of a key, once, and does not wait for an answer."""
+        """Sends a one-way request to the owner of a key, at most once."""
         op = new_request(lib.RING_ONE_WAY, 0, to_view(key, "key"), route, body, headers, None)
         await self._perform(op)
 
@@ -426,7 +427,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
     ) -> None:
-        """Sends a request to a member, once, and does not wait for an answer."""
+        """Sends a one-way request to a member, at most once."""
         to = to_count(member, "member", least=1)
         flags = lib.RING_ONE_WAY | lib.RING_TO_MEMBER
         await self._perform(new_request(flags, to, b"", route, body, headers, None))
@@ -441,9 +442,9 @@ class Node(Topics):
         streams: Mapping[str, str] | None = None,
         timeout: Duration | None = None,
     ) -> PendingRequest:
-        """As `request`, and returns at once: to use its streams while it is handled.
+        """As `request`, but returns immediately, so that streams can be used during handling.
 
-        `streams` names them, each with "up" (to the handler), "down" (from it) or "both".
+        `streams` maps each name to "up" (to the handler), "down" (from the handler) or "both".
         """
         op = new_request(lib.RING_STREAMS, 0, to_view(key, "key"), route, body, headers, timeout)
         return start(self.core, op, {name: to_ways(ways) for name, ways in (streams or {}).items()})
@@ -453,10 +454,10 @@ class Node(Topics):
     @overload
     def handle(self, route: str | Pattern) -> Callable[[H], H]: ...
     def handle(self, route: str | Pattern, handler: H | None = None) -> H | Callable[[H], H]:
-        """Adds a handler for a route: a function of the `Request`, or a decorator for one.
+        """Adds a handler, a function of the `Request`, for a route. Also usable as a decorator.
 
-        In place of the route a pattern may stand: fields of the JSON body, or headers, with the
-        values that they must have. Of several that fit a request the one added first answers it.
+        `route` may also be a pattern: required values of headers or of fields in the JSON body. If
+        several handlers match a request, the one added first handles it.
         """
         if handler is None:
             return lambda handler: self.handle(route, handler)
@@ -465,20 +466,20 @@ class Node(Topics):
         return handler
 
     def handle_rest(self, handler: H) -> H:
-        """Adds the handler for all requests that no other handler takes. Also a decorator."""
+        """Adds the fallback handler for unmatched requests. Also usable as a decorator."""
         check_handler(handler)
         self._handlers.add_rest(handler)
         return handler
 
     def unhandle(self, route: str | Pattern | None) -> bool:
-        """Removes the handler of a route or a pattern; None: that for the rest."""
+        """Removes the handler of a route or a pattern, or with None the fallback handler."""
         return self._handlers.remove(route)
 
     def serve(self) -> None:
-        """All handlers are there: ends what `hold_requests` began."""
+        """Declares that all handlers are registered, which ends `hold_requests`."""
         self._ask(Op(lib.RING_OP_SERVE))
 
-    # How it is done
+    # Internals
 
     def _link(self) -> Link:
         return Link(self, self.core)
@@ -490,7 +491,7 @@ class Node(Topics):
         return answer
 
     def _ask(self, op: Op) -> tuple[int, bytes]:
-        """What the node knows by itself: nobody waits."""
+        """Performs a synchronous query of the node's local state."""
         core = self.core
         out, error = ffi.new("ring_event_t *"), new_error()
         status = lib.py_call(core.node, op.c, out, error)
@@ -504,7 +505,7 @@ class Node(Topics):
 
 
 class Track:
-    """A key that this member owns, until it leaves. Dropped, it is tracked no more."""
+    """Tracks a key until it moves to another member. Dropping the object stops the tracking."""
 
     def __init__(self, core: Core, key: Data) -> None:
         op = Op(lib.RING_OP_TRACK, lib.RING_NEXT)
@@ -516,11 +517,11 @@ class Track:
         return self
 
     async def __anext__(self) -> int:
-        """The next in line: the present one, then each other that becomes it."""
-        heir = await self._state.next_heir()
-        if heir is None:
+        """Returns the key's successor: first the current one, then each new one."""
+        successor = await self._state.next_successor()
+        if successor is None:
             raise StopAsyncIteration
-        return heir
+        return successor
 
     def __await__(self) -> Generator[Any, Any, int | None]:
         return self._new_owner().__await__()
@@ -529,7 +530,7 @@ class Track:
         return await self._state.new_owner()
 
     def close(self) -> None:
-        """Tracks the key no more."""
+        """Stops tracking the key."""
         if self._state.end is None:
             lib.py_cancel(self._state.core.node, self._id)
 
@@ -539,17 +540,17 @@ class Track:
 
 
 class TrackState:
-    """What was told of a tracked key."""
+    """The events received for a tracked key."""
 
     def __init__(self, core: Core) -> None:
         self.core = core
-        self.heirs: list[int] = []
+        self.successors: list[int] = []
         self.end: Told | None = None
         self.waiting: list[asyncio.Future[None]] = []
 
     def on_event(self, told: Told) -> None:
         if told.kind == lib.RING_EV_NEXT:
-            self.heirs.append(told.a)
+            self.successors.append(told.a)
         else:
             self.end = told
         waiting, self.waiting = self.waiting, []
@@ -561,13 +562,13 @@ class TrackState:
         self.waiting.append(future)
         await future
 
-    async def next_heir(self) -> int | None:
-        while not self.heirs:
+    async def next_successor(self) -> int | None:
+        while not self.successors:
             if self.end is not None:
                 await self.new_owner()  # raises what went wrong
                 return None
             await self._more()
-        return self.heirs.pop(0)
+        return self.successors.pop(0)
 
     async def new_owner(self) -> int | None:
         while self.end is None:

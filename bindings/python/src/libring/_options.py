@@ -1,4 +1,4 @@
-"""How a node is opened, and where it logs."""
+"""Node options and log output."""
 
 from __future__ import annotations
 
@@ -23,78 +23,78 @@ Log: TypeAlias = logging.Logger | Callable[[int, str], object]
 
 
 class Options(TypedDict, total=False):
-    """How a node is opened. All are keywords of `open()`; times are in seconds."""
+    """The keywords of `open()`. Times are in seconds."""
 
     name: str
     """This member's own name, one of `members`; any name for a client. Default: "one"."""
     cluster: str
-    """The cluster's name: members of two names never talk. Default: "ring"."""
+    """The cluster's name. Nodes with different cluster names never connect. Default: "ring"."""
     client: bool
-    """A client calls, and holds nothing."""
+    """Opens a client, which makes calls but stores no data and owns no keys."""
     members: Mapping[str, str]
-    """Name and address ("host:port" or "unix:/path") of every member, the same on all."""
+    """The name and address ("host:port" or "unix:/path") of every initial member; equal on all."""
     join: str | Iterable[str]
-    """Addresses of members to begin with: of a client, or of a member that joins a cluster."""
+    """Seed addresses, for a client or for a member that joins a cluster."""
     expect: int
-    """Create the cluster once so many members have found each other through `join`."""
+    """Bootstraps the cluster once this number of members have discovered each other by `join`."""
     advertise: str
-    """Where others reach this member. Default: its address in `members`, or where it listens."""
+    """The address at which others reach this member. Default: that in `members`, or `listen`."""
     weight: int
-    """A member's share of the keys beside the others'. Default: 1."""
+    """This member's relative share of the keys. Default: 1."""
     tags: Mapping[str, str]
-    """What the others are told of this member, at most 32 names and values."""
+    """Application metadata about this member, visible to others: at most 32 names and values."""
     gossip: bool
-    """Whether members find out by gossip (UDP) who is alive; the same on all. Default: True."""
+    """Enables failure detection by gossip (SWIM over UDP); equal on all members. Default: True."""
     listen: str
-    """Where to listen. Default: at the own address of `members`."""
+    """The listen address. Default: this member's address in `members`."""
     transport: Transport
-    """Carries all connections in place of the node's own sockets. Addresses are then any texts."""
+    """Replaces the node's sockets for all connections. Addresses can then be any strings."""
     metrics: str
-    """Where to serve metrics to Prometheus, "host:port"; not encrypted. Default: nowhere."""
+    """The address of the unencrypted Prometheus metrics endpoint, "host:port". Default: none."""
     data: str | os.PathLike[str]
-    """The directory for the data, made when it is missing. Default: "ring-data"."""
+    """The data directory, created if it is missing. Default: "ring-data"."""
     memory: bool
-    """Keep the data in memory; it ends with the node."""
+    """Keeps the data in memory only. It is lost when the node closes."""
     keys: str | os.PathLike[str]
-    """The directory with this node's keys, as `ring keys` makes it: everything is encrypted."""
+    """The directory with this node's TLS keys, created by `ring keys`. Encrypts all traffic."""
     secret: Data
     """A secret that all members and clients share, in place of `keys`: 1 to 4,096 bytes."""
     insecure: bool
-    """Allow to listen beyond this machine without keys or a secret."""
+    """Allows listening on a non-local address without keys or a secret."""
     hold_requests: bool
-    """Turn requests without a handler away until `serve()`: their callers ask the next member."""
+    """Rejects requests without a handler until `serve()`, so that callers try the next member."""
     shards: int
-    """Number of shards. Default: 0, which means what the cluster has, and 16 for a new one."""
+    """Number of shards. Default: 0, which means the cluster's number, or 16 for a new cluster."""
     replication: int
     """Replicas of each shard of a new cluster. Default: 3."""
     max_inflight: int
-    """Most operations under way; one more is `RingBusy`. Default: 65,536."""
+    """Maximum operations in flight. Further ones raise `RingBusy`. Default: 65,536."""
     limits: Limits
     """Limits by name, such as `{"history_bytes": 16 << 20}`. They override `max_inflight`."""
     timeout: Duration
-    """How long a call may take that does not say. Default: 10."""
+    """The timeout of calls that do not set their own. Default: 10."""
     open_timeout: Duration
-    """How long opening may take. Default: as long as it takes; for a client `timeout`."""
+    """The timeout of opening. Default: none for a member, `timeout` for a client."""
     replace_after: Duration
-    """What a member holds moves elsewhere when it was away for this long. Default: 300."""
+    """Downtime after which a member's replicas move to other members. Default: 300."""
     probe_interval: Duration
     """Gossip: time between two probes of a member. Default: 1."""
     probe_timeout: Duration
-    """Gossip: a probe without an answer makes a suspect. Default: 3/4 of `probe_interval`."""
+    """Gossip: timeout of a probe, which raises a suspicion. Default: 3/4 of `probe_interval`."""
     sync_interval: Duration
-    """Gossip: time between two comparisons of all that two members know. Default: 30."""
+    """Gossip: time between two full state exchanges. Default: 30."""
     suspicion_min: int
-    """Gossip: probe intervals in which a suspect has to answer. Default: 5."""
+    """Gossip: the suspicion timeout, in probe intervals. Default: 5."""
     suspicion_max: int
-    """Gossip: factor on that time while only one member suspects. Default: 6."""
+    """Gossip: multiplier for that timeout while only one member suspects. Default: 6."""
     log: Log
-    """Where the node logs. Default: `logging.getLogger("libring")`."""
+    """The destination of log output. Default: `logging.getLogger("libring")`."""
     log_level: int
-    """The last level that is logged, as `logging` numbers it. Default: the logger's; or INFO."""
+    """The lowest `logging` level that is logged. Default: the logger's level, or INFO."""
 
 
 class NodeOptions:
-    """A `ring_options_t` with all that it points to, and the reading end of the log."""
+    """A `ring_options_t`, the memory that it points to, and the destination of log output."""
 
     def __init__(self, given: Options) -> None:
         unknown = set(given) - set(Options.__annotations__)
@@ -229,7 +229,7 @@ class NodeOptions:
         self.c.transport = core.connections.handle
 
     def open_log(self, loop: AbstractEventLoop) -> LogReader:
-        """Connects the node's log, right before it is opened."""
+        """Connects the node's log output. Called just before the node opens."""
         reader, writer = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         level, write = self._log
         lib.py_log_to(self.c, writer.detach(), to_ring_level(level))
@@ -237,7 +237,7 @@ class NodeOptions:
 
 
 class LogReader:
-    """Hands the lines of a node to Python, on the loop's thread: the library never runs Python."""
+    """Passes log lines to Python on the loop's thread, since the library never runs Python."""
 
     def __init__(
         self, loop: AbstractEventLoop, reader: socket.socket, write: Callable[[int, str], object]
@@ -249,7 +249,7 @@ class LogReader:
         loop.add_reader(reader, self.read)
 
     def read(self) -> None:
-        """Writes the lines that wait. If there are more the loop comes back."""
+        """Writes up to one batch of pending lines. The loop calls again if more remain."""
         for _ in range(LINES):
             try:
                 message = self._reader.recv(8192)
@@ -263,7 +263,7 @@ class LogReader:
             self._write(LEVELS.get(level, logging.INFO), line)
 
     def close(self) -> None:
-        """After the node: its last lines are here."""
+        """Writes the remaining lines. Called after the node has ended."""
         if not self._loop.is_closed():
             self.read()
             self._loop.remove_reader(self._reader)
@@ -283,7 +283,7 @@ def to_secret(value: Data) -> bytes:
 
 
 def to_ring_level(level: int) -> int:
-    """The last of the library's levels that is at least as grave as this one of `logging`."""
+    """Returns the library's most verbose level that is at least as severe as `level`."""
     fitting = [ring for ring, own in LEVELS.items() if own >= level]
     return max(fitting, default=lib.RING_LOG_ERROR)
 

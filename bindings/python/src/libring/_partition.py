@@ -26,19 +26,19 @@ class Value(NamedTuple):
 
     value: bytes
     revision: int
-    """When it last changed: it rises with each change in the partition's shard."""
+    """The revision of the key's last change. Revisions increase with each change in the shard."""
 
 
 class Local(NamedTuple):
-    """The value of a key as one replica has it."""
+    """The value of a key on one replica."""
 
     value: Value | None
     staleness: float | None
-    """Writes acknowledged more than this many seconds ago are seen. None: nothing is promised."""
+    """Writes acknowledged more than this many seconds ago are reflected. None: no known bound."""
 
 
 class Compared(NamedTuple):
-    """How a compare-and-set ended."""
+    """The result of a compare-and-set."""
 
     swapped: bool
     revision: int
@@ -54,7 +54,7 @@ class Item(NamedTuple):
 
 
 class Change(NamedTuple):
-    """What a watch tells. A key that was removed has no value."""
+    """A change reported by a watch. `value` is None if the key was deleted."""
 
     key: bytes
     value: bytes | None
@@ -62,7 +62,7 @@ class Change(NamedTuple):
 
 
 class Info(NamedTuple):
-    """Numbers about a partition."""
+    """Statistics of a partition."""
 
     shard: int
     replicas: list[int]
@@ -83,8 +83,8 @@ Changes: TypeAlias = (
 class Partition:
     """A named map. It exists as soon as something is written to it.
 
-    Keys and values are bytes; text becomes UTF-8. Calls see every write that ended before them,
-    whichever member made it. `timeout` is in seconds, and by default that of the node.
+    Keys and values are bytes; text is encoded as UTF-8. Calls see every write that completed before
+    them, through any member. `timeout` is in seconds and defaults to the node's.
     """
 
     def __init__(self, node: Node, calls: Calls, name: str) -> None:
@@ -135,7 +135,7 @@ class Partition:
     async def get_local(self, key: Data, *, timeout: Duration | None = None) -> Local:
         """As `get`, from any replica, this member's own first.
 
-        It needs no majority, may be stale, and says how stale.
+        It needs no majority. The result may be stale, and includes a bound on its staleness.
         """
         status, revision, age, value, _ = await self._op(lib_get, lib.RING_LOCAL, key, b"", timeout)
         if status not in (0, not_found):
@@ -154,9 +154,9 @@ class Partition:
     ) -> int:
         """Sets a key; returns the revision of the change.
 
-        With `ttl` the key is removed after so many seconds if it is not written again. With
-        `while_up` it lives as long as this node, and is removed when that is closed, or dead or cut
-        off for ten seconds.
+        With `ttl` the key expires after that many seconds unless it is written again. With
+        `while_up` the key is ephemeral: it is deleted when this node closes, or has been dead or
+        disconnected for ten seconds.
         """
         if ttl is None and not while_up:
             answer = await self._op(lib_put, 0, key, value, timeout)
@@ -192,7 +192,7 @@ class Partition:
     ) -> Compared:
         """Sets a key if it has this `revision`, or the value `expect`.
 
-        Revision 0 says that the key must not exist. A `value` of None removes the key.
+        Revision 0 means that the key must not exist. A `value` of None deletes the key.
         """
         if (revision is None) == (expect is None):
             raise TypeError("compare_and_set: give either `revision` or `expect`")
@@ -218,9 +218,9 @@ class Partition:
         *,
         timeout: Duration | None = None,
     ) -> int:
-        """Makes several changes at one revision: all or none. Returns the revision.
+        """Applies several changes atomically, and returns their common revision.
 
-        A change is a key and its new value; None removes the key. Of two on one key the later wins.
+        A change is a key and its new value; None deletes the key. The last change of a key wins.
         """
         op = self._new(lib.RING_OP_BATCH, 0, timeout)
         op.changes(changes.items() if isinstance(changes, Mapping) else changes)
@@ -260,10 +260,10 @@ class Partition:
         after: int | None = None,
         timeout: Duration | None = None,
     ) -> Watch:
-        """Tells what changes in a range of keys: `async for change in ...watch():`.
+        """Yields the changes in a range of keys: `async for change in ...watch():`.
 
-        It begins with the present, or after the revision `after`: of a scan, or of another watch.
-        `timeout` says how long it may be that nobody can be asked, 10 seconds at least.
+        It starts at the current revision, or after the revision `after`, such as that of a scan or
+        of another watch. `timeout` is how long the shard may be unreachable, at least 10 seconds.
         """
         op = self._range(lib.RING_OP_WATCH, prefix, start, end, timeout)
         if after is not None:
@@ -286,7 +286,7 @@ class Partition:
         return op
 
     async def info(self, *, timeout: Duration | None = None) -> Info:
-        """Numbers about the partition. Its keys are counted, which takes a while on a large one."""
+        """Returns statistics of the partition. It counts the keys, which is slow if it is large."""
         status, _, _, data, _ = await self._op(lib.RING_OP_INFO, 0, b"", b"", timeout)
         if status:
             raise error_of(status, data)
@@ -301,11 +301,11 @@ class Partition:
         replace: bool = False,
         progress: OnProgress = None,
     ) -> int:
-        """Writes a backup's keys into this partition, with new revisions; returns how many.
+        """Writes a backup's keys into this partition, with new revisions. Returns their number.
 
-        `source` is its name in the backup. It must be empty unless `replace` is given, which
-        removes the keys that the backup lacks. After `OutcomeUnknown` or a cancellation some keys
-        may have changed: repeat it with `replace`.
+        `source` is the partition's name in the backup. This partition must be empty unless
+        `replace` is set, which deletes the keys that are not in the backup. After `OutcomeUnknown`
+        or a cancellation some keys may have changed: repeat the call with `replace`.
         """
         return await partition_job(self._node.core, self.name, file, source, replace).run(progress)
 
@@ -318,13 +318,13 @@ class Partition:
         once: bool = False,
         timeout: Duration | None = None,
     ) -> Response:
-        """Has a request handled by the leader of the partition, beside its data."""
+        """Sends a request to the partition's leader, which has its data locally."""
         core, to = self._node.core, self._name
         return await ask(core, core, lib.RING_TO_LEADER, 0, to, route, body, headers, once, timeout)
 
 
 class Pages:
-    """What scans, watches and observers have in common: events that come a page at a time."""
+    """The base class of scans, watches and observers, whose events arrive in pages."""
 
     def __init__(self, calls: Calls, op: Op, owner: Partition | Node) -> None:
         self._calls = calls
@@ -356,7 +356,7 @@ class Pages:
         self._feed = None
 
     def close(self) -> None:
-        """Ends it. So does dropping it."""
+        """Ends the iteration. Dropping the object does the same."""
         if self._feed is not None:
             self._feed.cancel()
         self._end()
@@ -365,14 +365,14 @@ class Pages:
 class Scan(Pages):
     """A scan: an iterator over `Item`s, in the order of their keys.
 
-    It begins when the first one is asked for. `Interrupted` says where to go on when the snapshot
-    was lost.
+    It starts when the first item is requested. If its snapshot is lost it raises `Interrupted`,
+    which has the key at which to resume.
     """
 
     revision: int | None = None
     """The revision of the state that is read; known at the end."""
     staleness: float | None = None
-    """With `local`: as that of `Local`; known from the first item on."""
+    """With `local`, the bound of `Local.staleness`. Available from the first item on."""
 
     def __aiter__(self) -> Scan:
         return self
@@ -401,8 +401,8 @@ class Scan(Pages):
 class Watch(Pages):
     """A watch: an iterator over `Change`s, in the order in which they were committed.
 
-    It never ends by itself. `Compacted` says that changes are forgotten: scan, and watch again.
-    `async with` waits until it stands, and ends it.
+    It never ends by itself. `Compacted` means that changes are no longer available: scan, then
+    watch again. `async with` waits until the watch is established, and closes it on exit.
     """
 
     def __init__(self, calls: Calls, op: Op, partition: Partition) -> None:
@@ -413,14 +413,14 @@ class Watch(Pages):
 
     @property
     def revision(self) -> int | None:
-        """Everything up to this revision was told; None before the watch stands.
+        """The revision up to which all changes were yielded; None until the watch is ready.
 
-        Another watch goes on from here with `after`.
+        Pass it as `after` to resume in another watch.
         """
         return self._revision
 
     async def ready(self) -> int:
-        """Waits until the watch stands; returns the revision after which changes are told."""
+        """Waits until the watch is established. Returns the revision after which it reports."""
         if self._revision is None:
             told = await self._next()
             if told is None or told.kind != lib.RING_EV_WATCHING:
@@ -447,8 +447,8 @@ class Watch(Pages):
             raise StopAsyncIteration
         if told.kind not in (CHANGED, REMOVED):
             raise self._failed(told)
-        # The changes of one batch have one revision. It was told when another one begins, or when
-        # nothing of it can be left.
+        # The changes of one batch share a revision, which is complete when the next revision begins
+        # or the queue is empty.
         if told.b != self._last:
             self._revision, self._last = self._last, told.b
         if not self._told and self._begin().is_drained:

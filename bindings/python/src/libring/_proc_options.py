@@ -14,18 +14,18 @@ if TYPE_CHECKING:
 
 
 class ProcOptions(TypedDict, total=False):
-    """How a proc is made."""
+    """The options of a proc."""
 
     offset: Position
-    """">": at the first log, the default. "$>": at the next commit. A position: after it."""
+    """The start: the first record (">", default), the next commit ("$>"), or after a position."""
     max_reclaims: int
-    """After how many failed claims in a row `on_max_reclaims` applies. Default: 10."""
+    """Consecutive failed claims after which `on_max_reclaims` applies. Default: 10."""
     reclaim_timeout: Duration | None
-    """Seconds after which a claim fails by itself, 0.1 or more; None: never. Default: 10."""
+    """Seconds after which an open claim times out, at least 0.1; None: never. Default: 10."""
     on_max_reclaims: Literal["disable", "continue"] | None
-    """Default: "disable"; of a subscription "continue"."""
+    """Default: "disable", or "continue" for a subscription."""
     dead_letter: str | None
-    """In place of `on_max_reclaims`: a log that always fails moves to this topic."""
+    """A dead-letter topic for records that keep failing. Replaces `on_max_reclaims`."""
 
 
 def to_fields(topic: bytes, name: bytes, options: ProcOptions | None) -> ProcFields:

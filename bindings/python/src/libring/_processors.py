@@ -1,4 +1,4 @@
-"""Processors: handlers that claim logs by themselves, and commit their output with the ack."""
+"""Processors: handlers that claim records automatically and commit their output with the ack."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from libring._values import to_text
 
 
 class Processor:
-    """A handler at work on this node. `await` starts it; `async with` also stops it.
+    """A handler running on this node. `await` starts it; `async with` also stops it.
 
     `procs` are its procs, in the order of `source`, once it has started.
     """
@@ -36,7 +36,7 @@ class Processor:
         self._to = to
         self._count = count
         self._runners = runners
-        # Each loop, with the claim that it has in hand.
+        # Each claim loop, with the claim that it is processing.
         self._loops: dict[asyncio.Task[Any], Claim | None] = {}
         self._is_started = False
         self._stop = asyncio.Event()
@@ -70,20 +70,20 @@ class Processor:
         await self.stop()
 
     async def stop(self) -> None:
-        """Claims no more logs, and waits for the runs under way. Its procs stay."""
+        """Stops claiming records and waits for running handlers. The procs are not destroyed."""
         self._must_be_here()
         self._stop_claiming()
         await self.ended()
 
     async def ended(self) -> RingError | None:
-        """Waits until it has stopped. Returns the reason if it did so by itself."""
+        """Waits until the processor has stopped. Returns the error if one caused the stop."""
         self._must_be_here()
         if self._loops:
             await asyncio.wait(list(self._loops))
         return self._error
 
     def abandon(self) -> None:
-        """Stops at once: runs under way are cancelled, and their logs are given back."""
+        """Stops immediately: cancels running handlers and releases their claims."""
         self._must_be_here()
         self._stop.set()
         for loop, claim in self._loops.items():
@@ -92,7 +92,7 @@ class Processor:
                 self._give_back(claim)
 
     def _must_be_here(self) -> None:
-        """In a child of fork() its tasks never run."""
+        """Raises in a child of fork(), where the processor's tasks never run."""
         if (core := self._link.node.core).loop is None:
             raise core.misplaced()
 
@@ -139,18 +139,19 @@ class Processor:
                 return await self._ack(claim, await run(claim, runner))
             except Exception:
                 logger.exception("the processor of %s failed at %s", claim.proc, claim.logs[0].id)
-            # The claim is kept through the pause, so that other nodes do not use up the tries.
+            # Keep the claim during the backoff, so that other nodes do not use up the attempts.
             pause, left = min(PAUSE_FIRST * 2 ** min(claim.reclaims, 32), PAUSE_MAX), claim.left
             await self._pause(pause if left is None else min(pause, left))
             end = claim.reclaim
-        with suppress(RingError):  # whatever it meets has ended the claim, or the node
+        with suppress(RingError):  # any error here means that the claim or the node has ended
             await self._insist(end)
 
     async def _ack(self, claim: Claim, bodies: list[bytes]) -> None:
         logs = [(topic, body) for topic in self._to for body in bodies]
         patience = None
         if (left := claim.left) is not None:
-            # An outage of the output's shard is no fault of the logs. The first call counts.
+            # Release the claim before it times out, so that an outage of the output's shard does
+            # not count as a failure of the records. Of the ack and the release, the first wins.
             patience = asyncio.get_running_loop().call_later(left * 0.75, self._give_back, claim)
         try:
             await self._insist(lambda: claim.ack_commit(logs))
@@ -182,7 +183,7 @@ class Processor:
 
 
 async def run(claim: Claim, runner: Runner) -> list[bytes]:
-    """A run is a task of its own, so that one which ignores its cancellation holds nothing up."""
+    """Runs the handler in its own task, so that one that ignores cancellation blocks nothing."""
     batch = Batch(list(claim.logs), claim.topic, claim.token, claim.reclaims)
     task = asyncio.create_task(runner.run(batch))
     try:
@@ -198,7 +199,7 @@ async def run(claim: Claim, runner: Runner) -> list[bytes]:
 
 
 def to_topics(topics: str | Iterable[str], name: str) -> list[str]:
-    """A wrong name among the outputs would otherwise show only as a failure of every log."""
+    """Validates topic names. An invalid output name would otherwise fail every record."""
     listed = [topics] if isinstance(topics, str) else list(topics)
     for topic in listed:
         if not TOPIC.fullmatch(to_text(topic, name)):
@@ -209,6 +210,6 @@ def to_topics(topics: str | Iterable[str], name: str) -> list[str]:
 
 
 TOPIC: Final = re.compile(rb"(\{[^}]+\})?[\w-]+")
-# Seconds. The pause after a failure doubles from the first to the second.
+# The first and the maximum exponential backoff after a failure, in seconds.
 PAUSE_FIRST: Final = 0.02
 PAUSE_MAX: Final = 2.56

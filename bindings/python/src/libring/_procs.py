@@ -33,13 +33,13 @@ class ProcInfo:
     dead_letter: str | None
     disabled: bool
     next: int
-    """The `seq` of the first log that is not acked."""
+    """The `seq` of the first unacked record."""
     lag: int
-    """How many logs are not acked."""
+    """The number of unacked records."""
     claimed: int
-    """How many logs the open claim has."""
+    """The number of records in the open claim."""
     reclaims: int
-    """How many claims in a row have failed."""
+    """The number of consecutive failed claims."""
     created_ms: int
     """Milliseconds since 1970."""
     claimed_ms: int | None
@@ -49,7 +49,7 @@ class ProcInfo:
 
 
 class Link(NamedTuple):
-    """A node, which stays open while this is there, and how its operations are made."""
+    """A node, kept open by this reference, and the `Calls` that perform its operations."""
 
     node: Node
     calls: Calls
@@ -61,9 +61,9 @@ class Link(NamedTuple):
         return answer
 
     async def obtain(self, op: Op) -> Answer:
-        """Makes a claim or a subscription, in a queue of its own.
+        """Obtains a claim or a subscription through a dedicated completion queue.
 
-        If the caller is cancelled the queue is freed, and the library undoes what is in it.
+        If the caller is cancelled, the queue is freed and the library undoes any unread result.
         """
         feed = self.calls.feed(op)
         try:
@@ -77,7 +77,7 @@ class Link(NamedTuple):
         return end.status, end.a, end.b, end.head + end.data, None
 
     def tell(self, op: Op) -> None:
-        """Begins an operation for which nobody waits. From any thread."""
+        """Submits an operation without waiting for its completion. Thread-safe."""
         op.c.tag = NOBODY
         lib.py_submit(self.node.core.node, self.node.core.queue, op.c)
 
@@ -103,7 +103,7 @@ class Link(NamedTuple):
 
 
 class Proc:
-    """A named reader of a topic. It hands out the next logs to one holder at a time."""
+    """A durable, named consumer of a topic. It delivers records to one holder at a time."""
 
     def __init__(self, link: Link, topic: str, name: str, options: ProcOptions | None) -> None:
         self._link = link
@@ -117,7 +117,7 @@ class Proc:
         return f"<libring.Proc {self.name!r} of {self.topic!r}>"
 
     async def create(self, *, timeout: Duration | None = None) -> None:
-        """Makes it now. One that exists keeps its place; all its other options are replaced."""
+        """Creates the proc now. An existing one keeps its position; other options are replaced."""
         info = await self._find(timeout) if self._given.get("offset") else None
         await self._create(self._fields, timeout)
         if info is not None:
@@ -126,28 +126,28 @@ class Proc:
     async def claim(
         self, count: int = 1, *, wait: Duration = 0, timeout: Duration | None = None
     ) -> Claim | None:
-        """Claims up to `count` logs. It may be cancelled without loss.
+        """Claims up to `count` records. Cancelling the call loses none.
 
-        None: for `wait` seconds there were no logs, or another claim was open. The first claim
-        applies the given options to a proc that exists, which keeps its others.
+        Returns None if for `wait` seconds there were no records or another claim was open. The
+        first claim applies the given options to an existing proc, which keeps its other options.
         """
         return await self._link.claim([self], 0, count, wait, timeout)
 
     async def inspect(self, *, timeout: Duration | None = None) -> ProcInfo:
-        """Its state."""
+        """Returns the proc's state."""
         answer = await self._link.perform(self._new(lib.RING_OP_PROC_INSPECT, timeout))
         return to_proc_info(json.loads(answer[3]))
 
     async def disable(self, *, timeout: Duration | None = None) -> None:
-        """It hands out no more logs. An open claim goes on."""
+        """Stops the delivery of records. An open claim remains valid."""
         await self._link.perform(self._new(lib.RING_OP_PROC_DISABLE, timeout))
 
     async def resume(self, *, timeout: Duration | None = None) -> None:
-        """It hands out logs again, and counts failures from 0."""
+        """Resumes the delivery of records, and resets the failure count."""
         await self._link.perform(self._new(lib.RING_OP_PROC_RESUME, timeout))
 
     async def destroy(self, *, timeout: Duration | None = None) -> None:
-        """Removes it, ends its claim, and frees its name."""
+        """Deletes the proc, ends its claim, and frees its name."""
         await self._link.perform(self._new(lib.RING_OP_PROC_DESTROY, timeout))
 
     async def _find(self, timeout: Duration | None) -> ProcInfo | None:
@@ -156,7 +156,7 @@ class Proc:
         return None
 
     async def _apply(self, timeout: Duration | None) -> bool:
-        """Sets the given options of an existing proc, and keeps the rest. False: it is missing."""
+        """Applies the given options to an existing proc. Returns False if it does not exist."""
         info = await self._find(timeout)
         if info is None:
             return False
@@ -178,9 +178,10 @@ class Proc:
 
 
 class Claim:
-    """Logs that the caller alone holds, until it acks or reclaims them, or their time is over.
+    """Records that the caller holds exclusively until it acks or reclaims them, or times out.
 
-    `token` ends it from any node. `reclaims` says how many claims in a row have failed before.
+    Any node can end the claim with `token`. `reclaims` is the number of consecutive failed claims
+    before this one.
     """
 
     def __init__(self, link: Link, reclaims: int, left: int, data: bytes) -> None:
@@ -201,23 +202,23 @@ class Claim:
 
     @property
     def left(self) -> float | None:
-        """How many seconds it lasts at least; None: it has no time-out."""
+        """Seconds for which the claim is guaranteed to stay open; None if it has no timeout."""
         return None if self._until is None else max(0.0, self._until - time.monotonic())
 
     async def ack(self, *, timeout: Duration | None = None) -> None:
-        """The logs are done. `Fenced`: the claim has ended. It is safe to ask again."""
+        """Marks the records as processed. Safe to retry. Raises `Fenced` if the claim has ended."""
         await self.ack_commit((), timeout=timeout)
 
     async def ack_commit(self, logs: NewLogs, *, timeout: Duration | None = None) -> list[LogId]:
-        """Acks and commits in one step. If it was acked before, it adds nothing and has no ids."""
+        """Acks and appends atomically. If already acked, appends nothing and returns no ids."""
         return await self._link.commit(on_claim(lib.RING_OP_ACK, self.token, timeout), logs)
 
     async def reclaim(self, *, timeout: Duration | None = None) -> None:
-        """It has failed: its logs are handed out again."""
+        """Marks the claim as failed. Its records are delivered again."""
         await self._link.perform(on_claim(lib.RING_OP_RECLAIM, self.token, timeout))
 
     async def give_back(self, *, timeout: Duration | None = None) -> None:
-        """As `reclaim`, for logs that nobody has tried: it counts as no failure."""
+        """Releases unprocessed records like `reclaim`, without counting a failure."""
         await self._link.perform(on_claim(lib.RING_OP_GIVE_BACK, self.token, timeout))
 
 
@@ -244,9 +245,9 @@ def to_seconds(ms: int | None) -> float | None:
 # A claim's data, as ring_logs() of ring.h reads it.
 LENGTH: Final = struct.Struct("=Q")
 LOG_HEAD: Final = struct.Struct("=QQQ")
-# Errors that come of an outage or of load.
+# Transient errors, caused by an outage or by load.
 PASSING: Final = (RingBusy, RingTimeout, OutcomeUnknown, Locked)
-# Seconds: the wait of one call where logs are awaited without end.
+# Seconds that one long poll for records waits.
 LONG_WAIT: Final = 30
-# Seconds for which a node that closes tries to end its claims and subscriptions.
+# Seconds for which a closing node tries to end its claims and subscriptions.
 GIVE_BACK_TIME: Final = 1

@@ -46,7 +46,7 @@ async def ask(
     once: bool,
     timeout: Duration | None,
 ) -> Response:
-    """Makes a request and waits for the response; with a stream as its body only on the loop."""
+    """Sends a request and waits for the response. A streamed body requires the event loop."""
     flags |= lib.RING_STREAMS | (lib.RING_ONCE if once else 0)
     if isinstance(body, AsyncIterable):
         op = new_request(flags, member, to, route, None, headers, timeout)
@@ -84,7 +84,7 @@ def start(core: Core, op: Op, streams: Mapping[str, int]) -> PendingRequest:
 
 
 class PendingRequest:
-    """A request under way: `await` it for the response. Dropped before, it is cancelled."""
+    """A request in flight. `await` it for the response; dropping it earlier cancels it."""
 
     def __init__(
         self, core: Core, tag: int, future: asyncio.Future[Answer], id: int, ends: dict[str, End]
@@ -99,7 +99,7 @@ class PendingRequest:
         return self.response().__await__()
 
     async def response(self) -> Response:
-        """Waits for the response. Streams that were not taken go over to it."""
+        """Waits for the response, which takes over the streams that were not yet taken."""
         if self._core.loop is None:
             raise self._core.misplaced()
         answer = await self._core.end(self._tag, self._future, self._id)
@@ -109,7 +109,7 @@ class PendingRequest:
         return response
 
     def stream(self, name: str) -> Stream:
-        """The end of a stream, once."""
+        """Takes a stream, at most once."""
         if name not in self._ends:
             raise KeyError(f"there is no stream {name!r}, or it was taken before")
         end = self._ends.pop(name)
@@ -117,7 +117,7 @@ class PendingRequest:
         return Stream(end)
 
     def cancel(self) -> None:
-        """Gives the request up. Its handler is told."""
+        """Cancels the request and notifies its handler."""
         if not self._future.done():
             lib.py_cancel(self._core.node, self._id)
 
@@ -143,7 +143,7 @@ async def send(core: Core, pending: PendingRequest, chunks: AsyncIterable[Data])
 
 
 async def send_all(stream: Stream, chunks: AsyncIterable[Data]) -> None:
-    # A handler that does not want it says so in its answer.
+    # A handler that rejects the body reports that in its response.
     with suppress(RingError):
         await stream.write_all(chunks)
 

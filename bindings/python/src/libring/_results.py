@@ -1,4 +1,4 @@
-"""Results of callbacks that stand for work which has not ended: lazy iterators and futures."""
+"""Callback results that represent unfinished work: lazy iterators and futures."""
 
 from __future__ import annotations
 

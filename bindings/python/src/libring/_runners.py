@@ -1,4 +1,4 @@
-"""Where the handler of a processor runs: in a task, on a thread, or in a process."""
+"""Runs a processor's handler in a task, on a thread, or in a process."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Runner:
         self._has_output = has_output
 
     async def start(self) -> None:
-        """Gets ready for a run."""
+        """Prepares for a run."""
 
     async def run(self, batch: Batch) -> list[bytes]:
         try:
@@ -45,19 +45,19 @@ class Runner:
             else:
                 output = await on_thread(self._handler, batch)
             output = await complete(output)
-        except SystemExit as error:  # as itself it would end the event loop
+        except SystemExit as error:  # unwrapped, it would stop the event loop
             raise RuntimeError("the handler has called exit()") from error
         return to_bodies(output) if self._has_output else []
 
     def close(self) -> None:
-        """Ends what `start` began."""
+        """Frees the resources that `start` acquired."""
 
 
 class ProcessRunner(Runner):
-    """Runs a handler in a process, which is replaced when it dies, hangs or has had its runs.
+    """Runs a handler in a process, which is replaced when it dies, hangs or reaches `runs_max`.
 
-    The process leads a process group. A run that is cut off ends with all programs in that group,
-    which would otherwise work on the same logs as the next run.
+    The process leads a process group. Aborting a run kills the whole group, whose programs would
+    otherwise work on the same records as the next run.
     """
 
     def __init__(self, handler: BatchHandler, has_output: bool, runs_max: int | None) -> None:
@@ -77,7 +77,7 @@ class ProcessRunner(Runner):
             return
         self.close()
         ours, theirs = socket.socketpair()
-        # After fork() a child would have the locks of threads that it lacks.
+        # A forked child would inherit locks held by threads that it lacks.
         context = multiprocessing.get_context("spawn")
         process = context.Process(target=serve, args=(theirs,), name="libring", daemon=True)
         with ours, theirs:
@@ -133,7 +133,7 @@ class ProcessRunner(Runner):
 
 
 async def on_thread(handler: BatchHandler, batch: Batch) -> object:
-    """A pool would run out of threads when handlers hang."""
+    """Runs a handler on a new thread. A pool would be exhausted by handlers that hang."""
 
     def work() -> tuple[object, BaseException | None]:
         try:
@@ -163,7 +163,7 @@ def frame(message: object) -> bytes:
 
 
 def serve(channel: socket.socket) -> None:
-    """The handler's process. It gets the handler, then batches; a failure is answered as text."""
+    """The child's main function: receives the handler, then batches. Sends failures as text."""
     os.setsid()  # a mere process group would be stopped when it uses the terminal
     leave_signals_to_parent()
     running = threading.Event()

@@ -1,4 +1,4 @@
-"""Semaphores, locks and elections: who may do something now, in the whole cluster."""
+"""Distributed semaphores, locks and leader elections."""
 
 from __future__ import annotations
 
@@ -20,27 +20,27 @@ if TYPE_CHECKING:
 
 
 class Holding(NamedTuple):
-    """What a holder has that names itself, and renews by itself."""
+    """The lease of a named holder, which must renew it explicitly."""
 
     token: int
-    """A fencing token: greater than that of any holder before."""
+    """The fencing token, greater than that of every earlier holder."""
     left: float
-    """How many seconds it may be relied on, from the moment of the answer."""
+    """Seconds for which the lease is valid, counted from the response."""
 
 
 class Holder(NamedTuple):
-    """Who holds something."""
+    """One holder of a semaphore, a lock or a leadership."""
 
     name: str
     token: int
     left: float
-    """How many seconds its lease lasts if it is not renewed."""
+    """Seconds until its lease expires unless it is renewed."""
     value: str
-    """What a leader lets others read, as text."""
+    """The value that a leader published, as text."""
 
 
 class SemaphoreInfo(NamedTuple):
-    """Who holds a semaphore, a lock or an election, and how many wait."""
+    """The holders and the number of waiters of a semaphore, a lock or an election."""
 
     name: str
     kind: str
@@ -52,16 +52,16 @@ class SemaphoreInfo(NamedTuple):
 
 
 class Leader(NamedTuple):
-    """Who leads."""
+    """The leader of an election."""
 
     value: bytes
-    """What it lets others read: an address, say."""
+    """The value that the leader published, such as its address."""
     token: int
-    """Greater than that of any leader before."""
+    """The fencing token, greater than that of every earlier leader."""
 
 
 class Place:
-    """What semaphores, locks and elections have in common: a name, and times."""
+    """The base class of semaphores, locks and elections: a name, a lease duration and a wait."""
 
     def __init__(
         self, node: Node, calls: Calls, name: str, lease: Duration | None, wait: Duration | None
@@ -88,7 +88,7 @@ class Place:
         return answer
 
     async def read(self) -> SemaphoreInfo | None:
-        """Who holds it, and how many wait. None: there is no such semaphore, or nobody has it."""
+        """Returns the holders and waiter count; None for a missing semaphore or an unheld lock."""
         try:
             answer = await self._perform(self._new(lib.RING_OP_HOLDERS))
         except NotFound:
@@ -97,7 +97,7 @@ class Place:
 
 
 class Claim(Place):
-    """Something to hold: `async with` takes it for a block, and gives it back."""
+    """An acquirable resource. `async with` acquires it for a block and then releases it."""
 
     _flags = 0
     _permits = 0
@@ -124,7 +124,7 @@ class Claim(Place):
         try:
             answer = await self._calls.perform(self._new_acquire(state.holder, flags))
         except BaseException:
-            state.give_back()  # so that nobody behind it waits in vain
+            state.give_back()  # leave the queue, so that later waiters are not blocked
             raise
         status, token, _, text, _ = answer
         if status:
@@ -136,11 +136,11 @@ class Claim(Place):
         return Lease(self._node, self._calls, state)
 
     async def acquire(self) -> Lease:
-        """Waits for its turn. `Taken`: that did not come in time."""
+        """Waits in the queue and acquires. Raises `Taken` if the wait times out."""
         return await self._acquire(0)
 
     async def try_acquire(self) -> Lease | None:
-        """Takes it if it is free now; None: it is not."""
+        """Acquires without waiting. Returns None if that is not possible."""
         try:
             return await self._acquire(lib.RING_TRY)
         except Taken:
@@ -156,35 +156,35 @@ class Claim(Place):
 
 
 class NamedClaim(Claim):
-    """A semaphore or a lock, whose holders may also name themselves."""
+    """A semaphore or a lock, which also supports named holders."""
 
     async def acquire_as(self, holder: Data) -> Holding:
-        """Acquires for a holder that names itself, and has to `renew` its lease before it ends.
+        """Acquires for a named holder, which must `renew` its lease before it expires.
 
-        A holder that asks again gets what it has, also from another process. So two tasks must not
-        share a name.
+        The call is idempotent: repeating it, from any process, returns the holder's current lease.
+        Two tasks must therefore not share a name.
         """
         return await self._acquire_as(holder, 0)
 
     async def try_acquire_as(self, holder: Data) -> Holding | None:
-        """As `acquire_as`, without waiting. None: others hold it, or wait for it."""
+        """As `acquire_as`, without waiting. Returns None if it is taken or has waiters."""
         try:
             return await self._acquire_as(holder, lib.RING_TRY)
         except Taken:
             return None
 
     async def renew(self, holder: Data, token: int) -> Holding:
-        """Makes a lease last from now on; never shortens it. `NotHeld`: it is over."""
+        """Extends a lease from now; never shortens it. Raises `NotHeld` if it has ended."""
         op = self._of_holder(lib.RING_OP_RENEW, holder)
         op.c.expect = to_count(token, "token", least=1)
         op.c.lease_ns = self._lease
         return await self._hold(op)
 
     async def release(self, holder: Data, token: int | None = None) -> bool:
-        """Releases what a holder has; false: it had nothing.
+        """Releases a named holder's lease. Returns False if it had none.
 
-        Without a token it releases the holder's current lease, whichever that is.
-        `Fenced`: its lease had ended, and another holder has had its turn since.
+        Without a token it releases the holder's current lease. Raises `Fenced` if the lease expired
+        and another holder has acquired it since.
         """
         op = self._of_holder(lib.RING_OP_RELEASE, holder)
         if token is not None:
@@ -211,7 +211,7 @@ class NamedClaim(Claim):
 
 
 class Semaphore(NamedClaim):
-    """A semaphore: so many may hold it at once, and others wait, first come, first served.
+    """A distributed counting semaphore. Waiters are served in FIFO order.
 
     `async with semaphore as lease:` runs a block while it holds a permit; see `Lease`. Several
     tasks may use one object.
@@ -231,7 +231,7 @@ class Semaphore(NamedClaim):
             self._permits = to_count(permits, "permits", least=1, most=2**32 - 1)
 
     async def create(self) -> None:
-        """Makes it, unless it exists. `Conflict`: with another number of permits."""
+        """Creates the semaphore if needed. Raises `Conflict` if its number of permits differs."""
         if not self._permits:
             raise TypeError("create: the semaphore was named without a number of permits")
         op = self._new(lib.RING_OP_CREATE)
@@ -239,12 +239,12 @@ class Semaphore(NamedClaim):
         await self._perform(op)
 
     async def destroy(self) -> None:
-        """Removes it. Waiters get `NotFound`; permits that are out count until they end."""
+        """Deletes the semaphore. Waiters get `NotFound`; held permits count until they end."""
         await self._perform(self._new(lib.RING_OP_DESTROY))
 
 
 class Lock(NamedClaim):
-    """A read/write lock: one holds it alone, or several share it. First come, first served.
+    """A distributed read/write lock, exclusive or shared. Waiters are served in FIFO order.
 
     `async with lock as lease:` runs a block while it holds the lock; see `Lease`. Several tasks may
     use one object.
@@ -253,14 +253,14 @@ class Lock(NamedClaim):
     _flags = lib.RING_EXCLUSIVE
 
     def shared(self) -> Lock:
-        """The same lock, to be held beside others that share it."""
+        """Returns the same lock in shared mode."""
         lock = copy(self)
         lock._flags = lib.RING_SHARED
         return lock
 
 
 class Candidacy(Claim):
-    """Stands for election: `await` it, or use it in `async with`, which also resigns."""
+    """A candidacy in an election. `await` it, or use `async with`, which also resigns."""
 
     _flags = lib.RING_LEAD
 
@@ -269,7 +269,7 @@ class Candidacy(Claim):
 
 
 class Election(Place):
-    """An election: at most one of those that stand leads, and everybody can see which."""
+    """A leader election: at most one candidate leads, and any node can observe which."""
 
     def __init__(
         self, node: Node, calls: Calls, name: str, lease: Duration | None, wait: Duration | None
@@ -280,22 +280,22 @@ class Election(Place):
     def elect(self, value: Data = b"") -> Candidacy:
         """Stands for election: `async with election.elect(address) as lease:` runs as the leader.
 
-        Everybody can read the `value`. `lease = await election.elect(address)` leads until the
-        lease is released.
+        Any node can read `value`. `lease = await election.elect(address)` leads until the lease is
+        released.
         """
         candidacy = copy(self._candidacy)
         candidacy._value = to_view(value, "value")
         return candidacy
 
     def observe(self) -> Observer:
-        """Tells who leads, now and whenever that changes: `async for leader in ...observe():`."""
+        """Yields the current leader and each new one: `async for leader in ...observe():`."""
         return Observer(self._calls, self._new(lib.RING_OP_OBSERVE), self._node)
 
 
 class Observer(Pages):
-    """Who leads an election: an iterator over `Leader`s, with None while nobody leads.
+    """An iterator over an election's `Leader`s, which yields None while there is no leader.
 
-    It never ends by itself. A slow one misses leaders in between, never the last.
+    It never ends by itself. A slow reader may skip leaders, but never the latest.
     """
 
     def __aiter__(self) -> Observer:
@@ -308,7 +308,7 @@ class Observer(Pages):
         if told.kind != ELECTED:
             self._end()
             raise error_of(told.status, told.data)
-        # The data was cut at the token, as if that were the length of a key.
+        # The data was split at the token, which `drain` takes for the length of a key.
         return Leader(told.head + told.data, told.a) if told.a else None
 
 

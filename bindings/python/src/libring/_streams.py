@@ -1,7 +1,7 @@
-"""Streams of bytes beside a request, with back-pressure both ways.
+"""Byte streams attached to a request, with backpressure in both directions.
 
-A reader allows the other side a window of bytes, and more as it uses them up. A writer waits when
-the library takes no more. So neither side holds more than a window.
+A reader grants the other side a window of bytes, and more credit as it consumes them. A writer
+waits when the library accepts no more. Neither side buffers more than one window.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class End:
-    """What is known of this node's end of a stream."""
+    """The state of this node's end of a stream."""
 
     def __init__(self, core: Core, id: int, reads: bool, writes: bool) -> None:
         self.core = core
@@ -36,7 +36,7 @@ class End:
         core.streams[id] = self
 
     def want(self) -> None:
-        """Allows the first window."""
+        """Grants the first window of credit."""
         if self.reads and not self.is_wanted:
             self.is_wanted = True
             lib.py_stream_credit(self.core.node, self.id, WINDOW)
@@ -57,12 +57,12 @@ class End:
         self.forget()
 
     def forget(self) -> None:
-        """Nothing more is told of a stream whose ways have all ended."""
+        """Unregisters the stream once both directions have ended."""
         if not self.reads and not self.writes:
             self.core.streams.pop(self.id, None)
 
     async def read(self) -> bytes:
-        """The next bytes; none at the end."""
+        """Returns the next chunk, or empty bytes at the end."""
         if self.reader is not None:
             raise RuntimeError("another task reads this stream")
         self.want()
@@ -110,7 +110,7 @@ class End:
         return StreamBroken(self.broken, code=lib.RING_RESET)
 
     def reset(self) -> None:
-        """Gives up what has not ended."""
+        """Resets the directions that have not ended."""
         if self.reads or self.writes:
             self.reads = self.writes = False
             self.core.streams.pop(self.id, None)
@@ -124,7 +124,7 @@ class End:
 class Stream:
     """An end of a stream: read it with `async for`, write to it, or both.
 
-    One task reads and one writes at a time. A stream that is dropped before its end is given up.
+    At most one task may read and one write at a time. Dropping an unfinished stream resets it.
     """
 
     def __init__(self, end: End) -> None:
@@ -140,7 +140,7 @@ class Stream:
         return chunk
 
     async def read(self) -> bytes:
-        """Everything up to the end."""
+        """Reads the stream to its end."""
         return b"".join([chunk async for chunk in self])
 
     async def write(self, data: Data) -> None:
@@ -150,11 +150,11 @@ class Stream:
             await self._end.write(view, 0)
 
     async def finish(self, data: Data = b"") -> None:
-        """Writes the last bytes, and ends the stream well."""
+        """Writes the last bytes and ends the stream cleanly."""
         await self._end.write(to_view(data, "data"), 1)
 
     async def write_all(self, chunks: AsyncIterable[Data]) -> None:
-        """Writes all of an iterable and ends the stream; if it raises, the stream breaks."""
+        """Writes all chunks and ends the stream. If the iterable raises, the stream is reset."""
         try:
             async for chunk in chunks:
                 await self.write(chunk)
@@ -164,7 +164,7 @@ class Stream:
             raise
 
     def reset(self) -> None:
-        """Gives the stream up. The other side learns that it is broken."""
+        """Resets the stream. The other side sees it as broken."""
         self._end.reset()
 
     def __del__(self) -> None:

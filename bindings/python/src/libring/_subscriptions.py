@@ -1,4 +1,4 @@
-"""Subscriptions: procs without a name of their own, as iterators over claims."""
+"""Subscriptions: anonymous procs, used as iterators over claims."""
 
 from __future__ import annotations
 
@@ -79,13 +79,13 @@ class Subscription:
         raise StopAsyncIteration
 
     async def cancel(self) -> None:
-        """Removes it, and waits for that."""
+        """Deletes the subscription and waits for that."""
         if proc := self._end():
             with suppress(NoProc):
                 await proc.destroy()
 
     def abandon(self) -> None:
-        """Removes it, and does not wait."""
+        """Deletes the subscription without waiting."""
         if proc := self._end():
             self._link.tell(proc._new(lib.RING_OP_PROC_DESTROY, GIVE_BACK_TIME))
 
@@ -99,6 +99,6 @@ class Subscription:
             self._link.tell(proc._new(lib.RING_OP_PROC_DESTROY, None))
 
     def _end(self) -> Proc | None:
-        """The proc that is to be removed."""
+        """Marks the subscription as ended. Returns the proc to delete, if any."""
         was_over, self._is_over = self._is_over, True
         return None if was_over else self._proc

@@ -24,7 +24,7 @@ def check_backup(file: Path, *, progress: OnProgress = None) -> BackupSummary:
 
 
 def list_backup(file: Path, *, progress: OnProgress = None) -> BackupListing:
-    """Checks a backup, and says what is in it."""
+    """Checks a backup and lists its contents."""
     return list_job(file).wait(progress)
 
 
@@ -35,12 +35,12 @@ def restore(
     progress: OnProgress = None,
     **member: Unpack[NewMember],
 ) -> BackupSummary:
-    """Founds a cluster of one member from a backup. See `libring.restore`."""
+    """Bootstraps a one-member cluster from a backup. See `libring.restore`."""
     return restore_job(file, shards, member).wait(progress)
 
 
 def recover(
     dirs: Iterable[Path], *, progress: OnProgress = None, **member: Unpack[NewMember]
 ) -> Recovered:
-    """Founds one from the directories of stopped members. See `libring.recover`."""
+    """Bootstraps a cluster from the directories of stopped members. See `libring.recover`."""
     return recover_job(dirs, member).wait(progress)

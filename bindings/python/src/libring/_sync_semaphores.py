@@ -17,8 +17,9 @@ class Lease:
 
     A lease that is dropped while it is held is released, with a `RuntimeWarning`.
 
-    `with lease:` runs a block under it. A thread cannot be stopped when the lease is lost: ask
-    `is_held` before what must not be done without it. The block's end is `LeaseLost` then.
+    `with lease:` runs a block under it. A thread cannot be interrupted when the lease is lost, so
+    check `is_held` before each step that needs the lease. If it was lost, leaving the block raises
+    `LeaseLost`.
     """
 
     def __init__(self, lease: libring.Lease) -> None:
@@ -34,30 +35,30 @@ class Lease:
 
     @property
     def token(self) -> int:
-        """A fencing token: greater than that of any holder before."""
+        """The fencing token, greater than that of every earlier holder."""
         return self._lease.token
 
     @property
     def holder(self) -> str:
-        """The name that the package gave to its holder."""
+        """The holder name that the package generated."""
         return self._lease.holder
 
     @property
     def left(self) -> float:
-        """How many seconds it may be relied on if it is not renewed. 0: it is over."""
+        """Seconds for which the lease is valid without renewal; 0 if it is lost or released."""
         return self._lease.left
 
     @property
     def is_held(self) -> bool:
-        """Whether it may still be relied on."""
+        """Whether the lease is still valid."""
         return self._lease.is_held
 
     def lost(self) -> None:
-        """Waits until the lease is lost, a moment before others can have it; or is given back."""
+        """Waits until the lease is released, or is lost, shortly before others can acquire it."""
         background.finish(self._lease.lost())
 
     def release(self) -> bool:
-        """Gives it back; returns when the next holder can have it. False: it was over before."""
+        """Releases the lease and waits for that. Returns False if it had already ended."""
         return not sys.is_finalizing() and now(self._lease.release())
 
     def __enter__(self) -> Lease:
@@ -70,7 +71,7 @@ class Lease:
 
 
 class Blocks:
-    """What semaphores and locks have in common: `with` takes them, and gives them back."""
+    """The base class of semaphores and locks. `with` acquires and then releases."""
 
     def __init__(self, claim: NamedClaim) -> None:
         self._claim = claim
@@ -81,32 +82,32 @@ class Blocks:
         return f"<libring.sync.{type(self).__name__} {self.name!r}>"
 
     def acquire(self) -> Lease:
-        """Waits for its turn. `Taken`: that did not come in time."""
+        """Waits in the queue and acquires. Raises `Taken` if the wait times out."""
         return Lease(now(self._claim.acquire()))
 
     def try_acquire(self) -> Lease | None:
-        """Takes it if it is free now; None: it is not."""
+        """Acquires without waiting. Returns None if that is not possible."""
         lease = now(self._claim.try_acquire())
         return None if lease is None else Lease(lease)
 
     def read(self) -> SemaphoreInfo | None:
-        """Who holds it, and how many wait. None: there is no such semaphore, or nobody has it."""
+        """Returns the holders and waiter count; None for a missing semaphore or an unheld lock."""
         return now(self._claim.read())
 
     def acquire_as(self, holder: Data) -> Holding:
-        """Acquires for a holder that names itself, and has to `renew` its lease before it ends."""
+        """Acquires for a named holder, which must `renew` its lease before it expires."""
         return now(self._claim.acquire_as(holder))
 
     def try_acquire_as(self, holder: Data) -> Holding | None:
-        """As `acquire_as`, without waiting. None: others hold it, or wait for it."""
+        """As `acquire_as`, without waiting. Returns None if it is taken or has waiters."""
         return now(self._claim.try_acquire_as(holder))
 
     def renew(self, holder: Data, token: int) -> Holding:
-        """Makes a lease last from now on; never shortens it. `NotHeld`: it is over."""
+        """Extends a lease from now; never shortens it. Raises `NotHeld` if it has ended."""
         return now(self._claim.renew(holder, token))
 
     def release(self, holder: Data, token: int | None = None) -> bool:
-        """Releases what a holder has, without a token its current lease; false: it had nothing."""
+        """Releases a holder's lease, by default its current one. Returns False if it had none."""
         return now(self._claim.release(holder, token))
 
     def __enter__(self) -> Lease:
@@ -119,35 +120,35 @@ class Blocks:
 
 
 class Semaphore(Blocks):
-    """A semaphore: so many may hold it at once. See `libring.Semaphore`."""
+    """A distributed counting semaphore. See `libring.Semaphore`."""
 
     def __init__(self, semaphore: libring.Semaphore) -> None:
         super().__init__(semaphore)
         self._semaphore = semaphore
 
     def create(self) -> None:
-        """Makes it, unless it exists. `Conflict`: with another number of permits."""
+        """Creates the semaphore if needed. Raises `Conflict` if its number of permits differs."""
         now(self._semaphore.create())
 
     def destroy(self) -> None:
-        """Removes it. Waiters get `NotFound`; permits that are out count until they end."""
+        """Deletes the semaphore. Waiters get `NotFound`; held permits count until they end."""
         now(self._semaphore.destroy())
 
 
 class Lock(Blocks):
-    """A read/write lock: one holds it alone, or several share it. See `libring.Lock`."""
+    """A distributed read/write lock, exclusive or shared. See `libring.Lock`."""
 
     def __init__(self, lock: libring.Lock) -> None:
         super().__init__(lock)
         self._lock = lock
 
     def shared(self) -> Lock:
-        """The same lock, to be held beside others that share it."""
+        """Returns the same lock in shared mode."""
         return Lock(self._lock.shared())
 
 
 class Election:
-    """An election: at most one of those that stand leads, and everybody can see which."""
+    """A leader election: at most one candidate leads, and any node can observe which."""
 
     def __init__(self, election: libring.Election) -> None:
         self._election = election
@@ -157,20 +158,20 @@ class Election:
         return f"<libring.sync.Election {self.name!r}>"
 
     def elect(self, value: Data = b"") -> Lease:
-        """Waits until it leads: `with election.elect(address) as lease:`, which also resigns."""
+        """Waits until elected. `with election.elect(address) as lease:` also resigns on exit."""
         return Lease(now(self._election.elect(value).acquire()))
 
     def observe(self) -> Observer:
-        """Tells who leads, now and whenever that changes: `for leader in ...observe():`."""
+        """Yields the current leader and each new one: `for leader in ...observe():`."""
         return Observer(self._election.observe())
 
     def read(self) -> SemaphoreInfo | None:
-        """Who leads, and how many stand. None: nobody does."""
+        """Returns the leader and the number of candidates, or None if there are none."""
         return now(self._election.read())
 
 
 class Observer:
-    """An iterator over `Leader`s, with None while nobody leads. See `libring.Observer`."""
+    """An iterator over `Leader`s, with None while there is no leader. See `libring.Observer`."""
 
     def __init__(self, observer: libring.Observer) -> None:
         self._observer = observer
@@ -182,5 +183,5 @@ class Observer:
         return step(self._observer, self._observer.__anext__())
 
     def close(self) -> None:
-        """Ends it. So does dropping it."""
+        """Ends the iteration. Dropping the object does the same."""
         self._observer.close()

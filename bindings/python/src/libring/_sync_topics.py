@@ -20,7 +20,7 @@ U = TypeVar("U")
 def wrapping(
     method: Callable[Concatenate[Any, P], T], wrap: Callable[[T], U]
 ) -> Callable[Concatenate[Any, P], U]:
-    """A method of `_inner`, with its arguments and its documentation, whose result is wrapped."""
+    """Delegates a method to `_inner` and wraps its result. Keeps its signature and docstring."""
 
     def call(self: Any, /, *arguments: P.args, **keywords: P.kwargs) -> U:
         return wrap(method(self._inner, *arguments, **keywords))
@@ -32,12 +32,12 @@ def wrapping(
 def waiting(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Any, P], T]:
-    """An asynchronous method of `_inner`, which waits on the caller's thread."""
+    """Turns an asynchronous method of `_inner` into one that blocks the caller's thread."""
     return wrapping(method, now)
 
 
 class Claim:
-    """Logs that the caller alone holds. See `libring.Claim`."""
+    """Records that the caller holds exclusively. See `libring.Claim`."""
 
     def __init__(self, claim: libring.Claim) -> None:
         self._inner = claim
@@ -49,7 +49,7 @@ class Claim:
 
     @property
     def left(self) -> float | None:
-        """How many seconds it lasts at least; None: it has no time-out."""
+        """Seconds for which the claim is guaranteed to stay open; None if it has no timeout."""
         return self._inner.left
 
     ack = waiting(libring.Claim.ack)
@@ -64,7 +64,7 @@ def claimed(work: Coroutine[Any, Any, libring.Claim | None]) -> Claim | None:
 
 
 class Proc:
-    """A named reader of a topic. See `libring.Proc`."""
+    """A durable, named consumer of a topic. See `libring.Proc`."""
 
     def __init__(self, proc: libring.Proc) -> None:
         self._inner = proc
@@ -100,7 +100,7 @@ class Logs:
         self.close()
 
     def close(self) -> None:
-        """Ends it. So does dropping it."""
+        """Ends the iteration. Dropping the object does the same."""
         self._inner.close()
 
 
@@ -130,7 +130,7 @@ class Subscription:
 
 
 class Processor:
-    """A handler at work in the background. `with` stops it. See `libring.Processor`."""
+    """A handler running in the background. `with` stops it. See `libring.Processor`."""
 
     def __init__(self, processor: libring.Processor) -> None:
         node = processor._link.node
@@ -147,16 +147,16 @@ class Processor:
         background.finish(self._inner.__aexit__(error))
 
     def stop(self) -> None:
-        """Claims no more logs, and waits for the runs under way. Its procs stay."""
+        """Stops claiming records and waits for running handlers. The procs are not destroyed."""
         background.finish(self._inner.stop())
 
     def ended(self) -> libring.RingError | None:
-        """Waits until it has stopped. Returns the reason if it did so by itself."""
+        """Waits until the processor has stopped. Returns the error if one caused the stop."""
         return background.run(self._inner.ended())
 
 
 class Topic:
-    """An ordered, replicated log. See `libring.Topic`."""
+    """An ordered, replicated sequence of records. See `libring.Topic`."""
 
     def __init__(self, topic: libring.Topic) -> None:
         self._inner = topic
@@ -181,7 +181,7 @@ class Topic:
 
 
 class Linked(_topics.Topics):
-    """A node's calls about topics, made in another way than its own."""
+    """A node's topic calls, performed through a given `Link`."""
 
     def __init__(self, link: Link) -> None:
         self._to = link
@@ -209,7 +209,7 @@ class Topics:
     processor = wrapping(Linked.processor, Processor)
 
     def find_proc(self, name: str, *, timeout: Duration | None = None) -> Proc:
-        """The proc with this name, of whichever topic."""
+        """Finds the proc with this name, in any topic."""
         return Proc(now(self._inner.find_proc(name, timeout=timeout)))
 
     def available(
@@ -220,6 +220,6 @@ class Topics:
         wait: Duration = 0,
         timeout: Duration | None = None,
     ) -> Claim | None:
-        """As `Proc.claim`, from any of these procs. Those that have logs take turns."""
+        """As `Proc.claim`, from any of these procs, rotating among those that have records."""
         inner = [proc._inner if isinstance(proc, Proc) else proc for proc in procs]
         return claimed(self._inner.available(inner, count, wait=wait, timeout=timeout))

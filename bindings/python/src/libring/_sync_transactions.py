@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class Transaction:
-    """Reads and changes of any partitions, for one thread at a time. See `libring.Transaction`."""
+    """An optimistic transaction, for one thread at a time. See `libring.Transaction`."""
 
     def __init__(self, transaction: libring.Transaction) -> None:
         self._transaction = transaction
@@ -51,7 +51,7 @@ class Transaction:
         return now(scan)
 
     def put(self, partition: str, key: Data, value: Data) -> None:
-        """Sets a key. Of several changes of one key the last counts."""
+        """Sets a key. The last change of a key wins."""
         self._transaction.put(partition, key, value)
 
     def delete(self, partition: str, key: Data) -> None:
@@ -65,7 +65,7 @@ class Transaction:
         self._transaction.expect(partition, key, revision=revision, value=value)
 
     def release(self, lease: Lease) -> None:
-        """Gives a lease back with the commit. The transaction commits only if it is still held."""
+        """Releases a lease as part of the commit, which succeeds only if it is still held."""
         if not isinstance(lease, Lease):
             raise TypeError(f"lease: a libring.sync.Lease is wanted, not {type(lease).__name__}")
         self._transaction.release(lease._lease)
@@ -75,15 +75,15 @@ class Transaction:
         self._transaction.release_as(name, holder, token)
 
     def append(self, topic: str, body: LogBody) -> None:
-        """Adds a log to a topic with the commit, which returns the ids."""
+        """Appends a record to a topic as part of the commit, which returns the record ids."""
         self._transaction.append(topic, body)
 
     def ack(self, token: str) -> None:
-        """Acks a claim with the commit. The transaction commits only if the claim is still open."""
+        """Acks a claim as part of the commit, which succeeds only if the claim is still open."""
         self._transaction.ack(token)
 
     def commit(self) -> list[LogId]:
-        """Makes all changes or none, and ends the transaction either way."""
+        """Applies all changes atomically. The transaction ends whether or not this succeeds."""
         return now(self._transaction.commit())
 
 

@@ -1,4 +1,4 @@
-"""Topics: commits, ranges and tails, the removal of logs, and a node's calls about them."""
+"""Topics: commits, ranges, tails and retention, and a node's topic calls."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from libring._subscriptions import Subscription
 from libring._values import Duration, Op, ProcFields, to_count, to_nanos, to_nanos_or_zero, to_text
 
 Exclusive: TypeAlias = bool | Literal["start", "end"]
-"""Whether a range leaves out the logs at both of its ends, or at one."""
+"""Whether a range excludes the record at both of its bounds, or at one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """A topic's standing rule for the removal of logs. Times are in seconds."""
+    """A topic's retention rule. Times are in seconds."""
 
     age: float | None
     bytes: int | None
@@ -45,18 +45,18 @@ class Retention:
 
 @dataclass(frozen=True, slots=True)
 class TopicInfo:
-    """Numbers about a topic."""
+    """Statistics of a topic."""
 
     topic: str
     length: int
     bytes: int
     last: LogId
-    """The last log that was committed, kept or not."""
+    """The id of the last committed record, even if it has been removed."""
     retention: Retention | None
 
 
 class Scope:
-    """What can be asked of one topic and, of a node, of all topics."""
+    """Calls that apply to one topic or, on a node, to all topics."""
 
     _topic = b""
 
@@ -75,9 +75,9 @@ class Scope:
         count: int | None = None,
         timeout: Duration | None = None,
     ) -> int:
-        """Removes logs once, and says how many. Logs that a proc has yet to ack stay.
+        """Removes records once and returns their number. Records that a proc has yet to ack stay.
 
-        A log goes if it is `age` seconds old, or not among the newest `bytes` or `count`.
+        A record is removed if it is `age` seconds old, or not among the newest `bytes` or `count`.
         """
         if age is None and bytes is None and count is None:
             raise TypeError("gc: give `age`, `bytes` or `count`; age=0 is all that is acked")
@@ -89,7 +89,7 @@ class Scope:
 
 
 class Topic(Scope):
-    """An ordered, replicated log. It begins with its first commit."""
+    """An ordered, replicated sequence of records. Its first commit creates it."""
 
     def __init__(self, link: Link, name: str) -> None:
         self._to = link
@@ -100,7 +100,7 @@ class Topic(Scope):
         return f"<libring.Topic {self.name!r}>"
 
     async def commit(self, body: LogBody, *, timeout: Duration | None = None) -> LogId:
-        """Adds one log. Commits of one node to one topic keep the order in which they began."""
+        """Appends one record. One node's commits to a topic keep the order in which they began."""
         op = new_op(lib.RING_OP_COMMIT, timeout, self._topic)
         op.view(op.c.value, to_log_body(body))
         _, ms, seq, _, _ = await self._to.perform(op)
@@ -109,7 +109,7 @@ class Topic(Scope):
     async def commit_all(
         self, bodies: Iterable[LogBody], *, timeout: Duration | None = None
     ) -> list[LogId]:
-        """Adds logs, all of them or none, with no other log between them."""
+        """Appends records atomically and contiguously."""
         if isinstance(bodies, (str, bytes, bytearray, memoryview, Mapping)):
             raise TypeError(f"bodies: a list is wanted, not {type(bodies).__name__}")
         logs = ((self.name, body) for body in bodies)
@@ -124,7 +124,7 @@ class Topic(Scope):
         exclusive: Exclusive = False,
         timeout: Duration | None = None,
     ) -> Logs:
-        """The logs between two places, the oldest first."""
+        """Yields the records between two positions, oldest first."""
         if exclusive not in SKIPS:
             raise ValueError(f'exclusive: True, "start" or "end" is wanted, not {exclusive!r}')
         op = new_op(lib.RING_OP_RANGE, timeout, self._topic, to_position(start, "start"))
@@ -141,7 +141,7 @@ class Topic(Scope):
         exclusive: Exclusive = False,
         timeout: Duration | None = None,
     ) -> Logs:
-        """The same logs as `range` with the same bounds, the newest first."""
+        """Yields the same records as `range` with the same bounds, newest first."""
         logs = self.range(start, end, limit=limit, exclusive=exclusive, timeout=timeout)
         logs._op.c.flags = lib.RING_REVERSE
         return logs
@@ -149,18 +149,18 @@ class Topic(Scope):
     def tail(
         self, offset: Position = ">", *, limit: int | None = None, timeout: Duration | None = None
     ) -> Logs:
-        """All logs from an offset on, also those to come. It keeps no log from being removed."""
+        """Yields records from an offset on, and waits for more. It does not delay their removal."""
         op = new_op(lib.RING_OP_TAIL, timeout, self._topic, to_position(offset, "offset"))
         logs = Logs(self._to, op, limit)
         logs._begin()
         return logs
 
     async def length(self, *, timeout: Duration | None = None) -> int:
-        """How many logs it keeps."""
+        """Returns the number of stored records."""
         return (await self.info(timeout=timeout)).length
 
     async def info(self, *, timeout: Duration | None = None) -> TopicInfo:
-        """Its length, size, last id and retention. `NoTopic` before its first log."""
+        """Returns length, size, last id and retention. Raises `NoTopic` before the first commit."""
         return to_topic_info(await self._find(lib.RING_OP_TOPICS, timeout))
 
     async def retain(
@@ -172,21 +172,21 @@ class Topic(Scope):
         interval: Duration = 30,
         timeout: Duration | None = None,
     ) -> None:
-        """Lets the cluster do `gc` from now on. Without a limit the rule is taken away."""
+        """Sets the retention rule: the cluster runs `gc` periodically. No limit clears the rule."""
         op = limited(new_op(lib.RING_OP_RETAIN, timeout, self._topic), age, bytes, count)
         op.c.wait_ns = to_nanos(interval, "interval")
         await self._to.perform(op)
 
     def proc(self, name: str, **options: Unpack[ProcOptions]) -> Proc:
-        """A proc of this topic. Its first claim makes it, if it does not exist."""
+        """Returns a handle to a proc of this topic. Its first claim creates it if needed."""
         return Proc(self._to, self.name, name, options)
 
     def existing_proc(self, name: str) -> Proc:
-        """A proc of this topic that no claim makes."""
+        """Returns a handle to an existing proc of this topic. Claims do not create it."""
         return Proc(self._to, self.name, name, None)
 
     def subscribe(self, *, count: int = 1, **options: Unpack[ProcOptions]) -> Subscription:
-        """Follows the topic in claims of up to `count` logs, which the caller acks."""
+        """Follows the topic in claims of up to `count` records, which the caller acks."""
         return Subscription(self._to, self.name, count, options)
 
     def _link(self) -> Link:
@@ -196,7 +196,8 @@ class Topic(Scope):
 class Logs(Pages):
     """A range or a tail: an iterator over `Log`s, fetched page by page.
 
-    `async with` waits until the offset of a tail stands, and ends it.
+    `async with` waits until the offset of a tail is fixed, and closes the iterator on exit. Also
+    exported as `Records`.
     """
 
     def __init__(self, link: Link, op: Op, limit: int | None) -> None:
@@ -239,7 +240,7 @@ class Topics(Scope):
         return Topic(self._link(), name)
 
     async def commit(self, logs: NewLogs, *, timeout: Duration | None = None) -> list[LogId]:
-        """Adds logs to any topics, all or none: pairs of a topic and a body."""
+        """Appends records, given as pairs of a topic and a body, to any topics atomically."""
         return await self._link().commit(new_op(lib.RING_OP_COMMIT, timeout), logs)
 
     async def topics(self, *, timeout: Duration | None = None) -> list[TopicInfo]:
@@ -247,7 +248,7 @@ class Topics(Scope):
         return [to_topic_info(one) for one in await self._find(lib.RING_OP_TOPICS, timeout)]
 
     async def find_proc(self, name: str, *, timeout: Duration | None = None) -> Proc:
-        """The proc with this name, of whichever topic."""
+        """Finds the proc with this name, in any topic."""
         found = await self._find(lib.RING_OP_PROC_INSPECT, timeout, to_text(name, "name"))
         return Proc(self._link(), found["topic"], name, None)
 
@@ -259,7 +260,7 @@ class Topics(Scope):
         wait: Duration = 0,
         timeout: Duration | None = None,
     ) -> Claim | None:
-        """As `Proc.claim`, from any of these procs. Those that have logs take turns."""
+        """As `Proc.claim`, from any of these procs, rotating among those that have records."""
         listed = list(procs)
         if not all(isinstance(proc, Proc) for proc in listed):
             raise TypeError("procs: a list of `Proc`s is wanted")
@@ -286,9 +287,9 @@ class Topics(Scope):
     async def wait_for_procs(
         self, names: str | Iterable[str] = (), *, timeout: Duration | None = None
     ) -> None:
-        """Waits until these procs, by default all, have acked the last logs of their topics.
+        """Waits until these procs, by default all, have acked the last records of their topics.
 
-        One that is disabled or does not exist counts as done. Without `timeout` there is no limit.
+        A disabled or missing proc counts as done. Without `timeout` the wait has no limit.
         """
         op = new_op(lib.RING_OP_WAIT_FOR_PROCS, timeout)
         listed = [names] if isinstance(names, str) else names
@@ -308,12 +309,12 @@ class Topics(Scope):
         restart_after: int | None = None,
         **options: Unpack[ProcOptions],
     ) -> Processor:
-        """Runs `handler` on the logs of `source`, and commits its output to `to` with the ack.
+        """Runs `handler` on the records of `source`, and commits its output to `to` with the ack.
 
-        With several sources each has a proc "{name}__{topic}". A proc has one run at a time, the
-        processor `concurrency` at most. With `processes` the runs are in a pool of processes, each
-        of which is replaced after `restart_after` runs. A proc that exists takes the given options,
-        and keeps its others.
+        If there are several sources, each gets a proc "{name}__{topic}". Each proc has one run at a
+        time, and the processor at most `concurrency`. With `processes` the runs use a pool of
+        processes, each replaced after `restart_after` runs. An existing proc takes the given
+        options and keeps its others.
         """
         node = self._link().node
         link = Link(node, node.core)
@@ -342,7 +343,7 @@ class Topics(Scope):
 
 
 async def make_procs(name: str, sources: list[Topic], options: ProcOptions) -> list[Proc]:
-    """A topic goes on with its proc when its processor gains or loses other sources."""
+    """Creates or updates the procs. A topic keeps its proc when other sources come or go."""
     procs = []
     for topic in sources:
         long, known = f"{name}__{topic.name}", {info.name for info in await topic.procs()}
@@ -356,7 +357,7 @@ async def make_procs(name: str, sources: list[Topic], options: ProcOptions) -> l
 
 
 def limited(op: Op, age: Duration | None, size: int | None, count: int | None) -> Op:
-    """Says which logs an operation removes."""
+    """Sets the limits that select the records to remove."""
     if age is not None:
         op.c.more_flags |= lib.RING_BY_AGE
         op.c.age_ns = to_nanos_or_zero(age, "age")

@@ -1,4 +1,4 @@
-"""Transactions. Reads and changes are gathered here; the library gets them as one list of steps."""
+"""Transactions. Reads and changes are buffered here and submitted as one list of steps."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ Place: TypeAlias = tuple[bytes, bytes]
 
 
 class Transaction:
-    """Reads and changes of any partitions. It commits only if all that it read is unchanged.
+    """An optimistic transaction on any partitions. It commits only if its reads are unchanged.
 
-    Its reads see its own changes. It holds no lock before its commit; to drop it is to abort it.
-    `async with` commits it, unless the block raises.
+    Its reads see its own writes. It holds no locks before the commit, and dropping it aborts it.
+    `async with` commits it unless the block raises.
     """
 
     def __init__(self, node: Node, calls: Calls, timeout: Duration | None) -> None:
@@ -40,10 +40,10 @@ class Transaction:
         self._nanos = to_nanos(timeout)
         self._reads: dict[Place, Value | None] = {}  # what was found first
         self._scans: list[Step] = []
-        self._stated: list[Step] = []  # expectations, releases, logs and acks
+        self._stated: list[Step] = []  # expectations, releases, appends and acks
         self._ids: list[LogId] = []
         self._changes: dict[Place, bytes | None] = {}
-        self._leases: list[Lease] = []  # a lease that is dropped is given back
+        self._leases: list[Lease] = []  # kept, since a dropped lease is released
         self._reading = 0
         self._is_over = False
         self._is_lent = False  # `transact` commits it
@@ -80,8 +80,8 @@ class Transaction:
     ) -> list[tuple[bytes, bytes]]:
         """The keys of a range with their values, 4,096 at most.
 
-        The transaction commits only if nobody else has changed, added or removed a key since, as
-        far as the range was read.
+        The transaction commits only if no key in the part of the range that was read has since been
+        changed, added or deleted.
         """
         first, stop = to_range(prefix, start, end)
         name, _ = self._place(partition, first)
@@ -112,7 +112,7 @@ class Transaction:
         return sorted(shown, reverse=reverse)[:limit]
 
     def put(self, partition: str, key: Data, value: Data) -> None:
-        """Sets a key. Of several changes of one key the last counts."""
+        """Sets a key. The last change of a key wins."""
         self._changes[self._place(partition, key)] = to_bytes(value, "value")
 
     def delete(self, partition: str, key: Data) -> None:
@@ -124,7 +124,7 @@ class Transaction:
     ) -> None:
         """The key must have this `revision` or this `value`, before the transaction's changes.
 
-        Revision 0 says that the key must not exist.
+        Revision 0 means that the key must not exist.
         """
         step = Step(lib.RING_STEP_EXPECT, *self._place(partition, key))
         if revision is not None and value is None:
@@ -136,7 +136,7 @@ class Transaction:
         self._stated.append(step)
 
     def release(self, lease: Lease) -> None:
-        """Gives a lease back with the commit. The transaction commits only if it is still held."""
+        """Releases a lease as part of the commit, which succeeds only if it is still held."""
         if not isinstance(lease, Lease):
             raise TypeError(f"lease: a libring.Lease is wanted, not {type(lease).__name__}")
         self.release_as(lease.name, lease.holder, lease.token)
@@ -149,20 +149,21 @@ class Transaction:
         self._stated.append(step._replace(expect=to_count(token, "token", least=1)))
 
     def append(self, topic: str, body: LogBody) -> None:
-        """Adds a log to a topic with the commit, which returns the ids."""
+        """Appends a record to a topic as part of the commit, which returns the record ids."""
         self._must_be_open()
         step = Step(lib.RING_STEP_APPEND, to_text(topic, "topic"), b"", to_log_body(body))
         self._stated.append(step)
 
     def ack(self, token: str) -> None:
-        """Acks a claim with the commit. The transaction commits only if the claim is still open."""
+        """Acks a claim as part of the commit, which succeeds only if the claim is still open."""
         self._must_be_open()
         self._stated.append(Step(lib.RING_STEP_ACK, b"", to_token(token)))
 
     async def commit(self) -> list[LogId]:
-        """Makes all changes or none, and ends the transaction either way.
+        """Applies all changes atomically. The transaction ends whether or not this succeeds.
 
-        `Conflict` names a key that is not as it was read or expected. `NotHeld`: a lease had ended.
+        Raises `Conflict` if a key differs from what was read or expected, and `NotHeld` if a lease
+        has ended.
         """
         if self._is_lent:
             raise error_of(lib.RING_MISUSE, "`transact` commits its transaction itself")
@@ -199,7 +200,7 @@ class Transaction:
         return await self._send(self._stated + changes)
 
     async def _check_reads(self) -> Conflict | None:
-        """Ends it without its changes. One read alone cannot be of two moments."""
+        """Aborts the transaction and validates its reads. A single read is always consistent."""
         self._is_over = True
         if len(self._reads) + len(self._scans) > 1:
             with suppress(RingError):
@@ -263,7 +264,7 @@ async def transact(
             result = await work(transaction)
             check_ended(result, transaction)
         except Exception:
-            # An error may come of reads that show a state which never was.
+            # The error may result from reads of an inconsistent state.
             if (stale := await transaction._check_reads()) is None:
                 raise
         else:
@@ -271,7 +272,7 @@ async def transact(
                 return result
         finally:
             transaction._is_over = True
-        pause = DICE.uniform(0, longest)
+        pause = RNG.uniform(0, longest)
         if time.monotonic() + pause >= begun + (to_nanos(timeout) / 1e9 or node.timeout):
             raise stale
         await sleep(pause)
@@ -286,7 +287,7 @@ def check_work(work: object) -> None:
 
 
 def check_ended(result: object, transaction: object) -> None:
-    """Refuses a result that has yet to use the transaction: only a part of it would commit."""
+    """Rejects a result that would still use the transaction, since only a part would commit."""
     if unfinished := unfinished_users(result, transaction):
         for work in unfinished:
             if inspect.iscoroutine(work):
@@ -298,7 +299,7 @@ def check_ended(result: object, transaction: object) -> None:
 
 
 def to_range(prefix: Data | None, start: Data, end: Data) -> tuple[bytes, bytes]:
-    """The first key and the end. An empty end is that of the partition."""
+    """Returns the start and the end of a range. An empty end means the end of the partition."""
     first, stop = to_bytes(start, "start"), to_bytes(end, "end")
     if prefix is None:
         return first, stop
@@ -310,8 +311,8 @@ def to_range(prefix: Data | None, start: Data, end: Data) -> tuple[bytes, bytes]
 
 
 RANGE_KEYS_MAX: Final = 4096
-# Seconds. The longest pause after a conflict doubles from the first to the second.
+# The first and the maximum exponential backoff after a conflict, in seconds.
 PAUSE_FIRST: Final = 0.002
 PAUSE_MAX: Final = 0.25
-# Processes that seed `random` alike must not pause alike.
-DICE: Final = random.SystemRandom()
+# Processes that seed `random` identically must still get different jitter.
+RNG: Final = random.SystemRandom()

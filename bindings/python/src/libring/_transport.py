@@ -1,4 +1,4 @@
-"""A transport of the application: sockets of its own in place of the node's."""
+"""Custom transports: the application supplies the node's sockets."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Transport:
         if not callable(connect):
             raise TypeError(f"connect: a function is wanted, not {type(connect).__name__}")
         self.connect: Final = connect
-        # By process: in a child of fork() the parent's node is not there.
+        # Keyed by process id, since a child of fork() does not have the parent's node.
         self.users: Final[dict[int, Connections]] = {}
 
     def accept(self, sock: socket.socket) -> bool:
@@ -77,7 +77,7 @@ class Connections:
             return not lib.ring_transport_accept(self.handle, sock.fileno(), view(peer), ffi.NULL)
 
     def close(self) -> None:
-        """After the node has ended."""
+        """Frees the transport. Called after the node has ended."""
         if self._transport.users.get(self._pid) is self:
             del self._transport.users[self._pid]
         with self._lock:
@@ -144,7 +144,7 @@ def check_socket(value: object, name: str) -> socket.socket:
 
 
 def discard(late: object) -> None:
-    """Closes what `connect` returned after its attempt was given up."""
+    """Closes a result that `connect` returned after its attempt was cancelled."""
     if isinstance(late, socket.socket) or inspect.iscoroutine(late):
         late.close()
 

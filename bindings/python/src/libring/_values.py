@@ -1,4 +1,4 @@
-"""Arguments of users, checked and made ready for the library. Each error names the argument."""
+"""Validates user arguments and converts them for the library. Each error names the argument."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from libring._ring import ffi, lib
 
 Data: TypeAlias = str | bytes | bytearray | memoryview
-"""Bytes, or a text that becomes UTF-8."""
+"""Bytes, or text that is encoded as UTF-8."""
 
 Json: TypeAlias = Mapping[str, Any] | list[Any] | tuple[Any, ...] | int | float | None
-"""What becomes JSON; None is an empty body."""
+"""A value that is encoded as JSON. None is an empty body."""
 
 Body: TypeAlias = Data | Json | AsyncIterable[Data]
-"""The body of a request or of an answer; an iterable is sent as a stream."""
+"""The body of a request or a response. An iterable is sent as a stream."""
 
 Duration: TypeAlias = float | timedelta
 """A time: a number is in seconds."""
@@ -39,7 +39,7 @@ def to_view(value: Data, name: str) -> Any:
 
 
 def to_bytes(value: Data, name: str) -> bytes:
-    """Bytes that are kept for later: the caller cannot change them."""
+    """Returns an immutable copy, which the caller cannot change later."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value)
     return bytes(to_view(value, name))
@@ -56,7 +56,7 @@ def to_text(value: str, name: str, most: int = 255) -> bytes:
 
 
 def to_nanos(seconds: Duration | None, name: str = "timeout") -> int:
-    """A time for C; 0: as the node's options say."""
+    """Converts a duration to nanoseconds. None becomes 0, which selects the node's default."""
     if seconds is None:
         return 0
     if isinstance(seconds, timedelta):
@@ -76,7 +76,7 @@ def to_nanos_or_zero(seconds: Duration, name: str) -> int:
 
 
 def to_count(value: int, name: str, least: int = 0, most: int = 2**64 - 1) -> int:
-    """A whole number between two others."""
+    """Checks that a value is an integer from `least` to `most`."""
     if isinstance(value, bool) or not isinstance(value, int):
         raise TypeError(f"{name}: int is wanted, not {type(value).__name__}")
     if not least <= value <= most:
@@ -100,7 +100,7 @@ def to_body(value: Data | Json, name: str = "body") -> Any:
 
 
 def to_known(kind: type[Any], found: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that a class has: a newer library may tell more."""
+    """Keeps only the fields that a class has. A newer library may report more."""
     return {name: value for name, value in found.items() if name in kind.__slots__}
 
 

@@ -1,4 +1,4 @@
-"""libring for programs without an event loop: the same calls, which wait.
+"""The blocking API: the same calls as `libring`, for programs without an event loop.
 
     with libring.sync.open(memory=True) as node:
         users = node.partition("users")
@@ -31,13 +31,15 @@ from libring._sync_transactions import Transaction, transact
 from libring._values import Data, Duration, Json, to_count, to_view
 
 Body: TypeAlias = Data | Json | Iterator[Data]
-"""The body of a request or of an answer; an iterator is sent as a stream."""
+"""The body of a request or a response. An iterator is sent as a stream."""
 
 Handler: TypeAlias = "Callable[[Request], Response | Body]"
-"""Answers a request: with a body, or with a `Response` if there are headers, too."""
+"""Handles a request. Returns a body, or a `Response` to set headers as well."""
 
 H = TypeVar("H", bound=Handler)
 T = TypeVar("T")
+
+Records = Logs
 
 __all__ = [
     "Body",
@@ -54,6 +56,7 @@ __all__ = [
     "PendingRequest",
     "Proc",
     "Processor",
+    "Records",
     "Request",
     "Response",
     "Scan",
@@ -102,7 +105,7 @@ class Node(Topics):
         self.close(timeout=None if error is None else 1)
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Does what needs more than one event, or goes on in the background."""
+        """Runs work on the background loop: calls with several events, or that continue later."""
         if self._node.core.loop is None:
             work.close()
             raise self._node.core.misplaced()
@@ -113,27 +116,27 @@ class Node(Topics):
         background.finish(self._node.close(timeout=timeout))
 
     def join(self, address: str) -> None:
-        """Dials one more address, again and again: one more way to the other members."""
+        """Adds a seed address, which the node keeps dialing to reach the other members."""
         self._run(self._node.join(address))
 
     def leave(self) -> None:
-        """Leaves the cluster; returns when what this member held is elsewhere."""
+        """Leaves the cluster. Returns when this member's replicas have moved to other members."""
         self._run(self._node.leave())
 
     def tell_to_leave(self, member: int, *, force: bool = False) -> dict[str, Any]:
-        """Tells a member to leave; returns its status, as soon as it knows."""
+        """Requests that a member leave. Returns its status once it has received the request."""
         return self._run(self._node.tell_to_leave(member, force=force))
 
     def replication(self, *, timeout: Duration | None = None) -> int:
-        """Asks the cluster how many replicas each shard is to have."""
+        """Reads the cluster's replication factor."""
         return self._run(self._node.replication(timeout=timeout))
 
     def set_replication(self, replicas: int, *, timeout: Duration | None = None) -> None:
-        """Sets how many replicas each shard is to have, 1 to 9. They move afterwards."""
+        """Sets the replication factor, 1 to 9. Replicas are added or removed afterwards."""
         self._run(self._node.set_replication(replicas, timeout=timeout))
 
     def backup(self, file: Path, *, progress: OnProgress = None) -> BackupSummary:
-        """Copies the whole cluster to a file while calls go on."""
+        """Writes an online backup of the whole cluster to a file."""
         return backup_job(self._node.core, file).wait(progress)
 
     def whoami(self) -> int:
@@ -141,7 +144,7 @@ class Node(Topics):
         return self._node.whoami()
 
     def cluster_id(self) -> int:
-        """The id of the cluster, which tells two clusters of one name apart."""
+        """The cluster's id, which distinguishes clusters with the same name."""
         return self._node.cluster_id()
 
     def members(self, *, clients: bool = False) -> list[libring.Member]:
@@ -151,31 +154,31 @@ class Node(Topics):
     def status(
         self, member: int | None = None, *, timeout: Duration | None = None
     ) -> dict[str, Any]:
-        """What a member says of itself; by default this one."""
+        """Returns the status of a member, by default this one."""
         return self._run(self._node.status(member, timeout=timeout))
 
     def metrics(self) -> str:
-        """Numbers about this node, as Prometheus reads them."""
+        """Returns this node's metrics in the Prometheus text format."""
         return self._run(self._node.metrics())
 
     def events(self) -> Events:
-        """What happens to the node and its cluster: `for event in node.events():`."""
+        """Yields events of the node and its cluster: `for event in node.events():`."""
         return Events(self._run(soon(self._node.events)))
 
     def owner(self, key: Data) -> int | None:
-        """The member that answers requests for a key; None: there is none."""
+        """Returns the member that handles requests for a key, or None if there is none."""
         return self._node.owner(key)
 
     def owners(self, key: Data, count: int) -> list[int]:
-        """The first members in line for a key, its owner first."""
+        """Returns a key's owner and its successors in order, `count` members at most."""
         return self._node.owners(key, count)
 
     def slot_owners(self, slot: int, count: int) -> list[int]:
-        """The first members in line for the keys of a slot, its owner first."""
+        """Returns a slot's owner and its successors in order, `count` members at most."""
         return self._node.slot_owners(slot, count)
 
     def next(self, key: Data, skip: Iterable[int] = ()) -> int | None:
-        """The first member in line for a key that is neither its owner nor one of `skip`."""
+        """Returns the first successor of a key's owner that is not in `skip`."""
         return self._node.next(key, skip)
 
     def is_mine(self, key: Data) -> bool:
@@ -219,11 +222,11 @@ class Node(Topics):
         return Election(libring.Election(self._node, self._calls, name, lease, wait))
 
     def contended(self) -> list[SemaphoreInfo]:
-        """The semaphores, locks and elections for which most wait, the first ones first."""
+        """Lists the semaphores, locks and elections with the most waiters, in descending order."""
         return self._run(self._node.contended())
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """Begins a transaction: `with node.transaction() as t:`. It is tried once."""
+        """Begins a transaction, without retries: `with node.transaction() as t:`."""
         return Transaction(libring.Transaction(self._node, self._calls, timeout))
 
     def transact(self, work: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
@@ -231,7 +234,7 @@ class Node(Topics):
         return transact(self._node, self._calls, work, timeout)
 
     def partition(self, name: str) -> Partition:
-        """A partition by its name."""
+        """Returns a handle to a partition."""
         return Partition(self, name)
 
     def request(
@@ -244,7 +247,7 @@ class Node(Topics):
         once: bool = False,
         timeout: Duration | None = None,
     ) -> Response:
-        """Has a request handled by the owner of a key. See `libring.Node.request`."""
+        """Sends a request to the owner of a key. See `libring.Node.request`."""
         to = to_view(key, "key")
         return self._ask(0, 0, to, route, body, headers, once, timeout)
 
@@ -258,7 +261,7 @@ class Node(Topics):
         once: bool = False,
         timeout: Duration | None = None,
     ) -> Response:
-        """Has a request handled by a member, which may be this one."""
+        """Sends a request to a member, which may be this one, and returns the response."""
         to = to_count(member, "member", least=1)
         return self._ask(lib.RING_TO_MEMBER, to, b"", route, body, headers, once, timeout)
 
@@ -286,7 +289,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
     ) -> None:
-        """Sends a request to the owner of a key, once, and does not wait for an answer."""
+        """Sends a one-way request to the owner of a key, at most once."""
         self._run(self._node.fire(key, route, body, headers=headers))
 
     def fire_to(
@@ -297,7 +300,7 @@ class Node(Topics):
         *,
         headers: Mapping[str, Data] | None = None,
     ) -> None:
-        """Sends a request to a member, once, and does not wait for an answer."""
+        """Sends a one-way request to a member, at most once."""
         self._run(self._node.fire_to(member, route, body, headers=headers))
 
     def start_request(
@@ -310,7 +313,7 @@ class Node(Topics):
         streams: Mapping[str, str] | None = None,
         timeout: Duration | None = None,
     ) -> PendingRequest:
-        """As `request`, and returns at once. See `libring.Node.start_request`."""
+        """As `request`, but returns immediately. See `libring.Node.start_request`."""
 
         def start() -> libring.PendingRequest:
             return self._node.start_request(
@@ -332,17 +335,17 @@ class Node(Topics):
         return handler
 
     def handle_rest(self, handler: H) -> H:
-        """Adds the handler for all requests that no other handler takes. Also a decorator."""
+        """Adds the fallback handler for unmatched requests. Also usable as a decorator."""
         check_handler(handler)
         self._run(soon(self._node.handle_rest, on_thread(handler)))
         return handler
 
     def unhandle(self, route: str | Pattern | None) -> bool:
-        """Removes the handler of a route or a pattern; None: that for the rest."""
+        """Removes the handler of a route or a pattern, or with None the fallback handler."""
         return self._run(soon(self._node.unhandle, route))
 
     def serve(self) -> None:
-        """All handlers are there: ends what `hold_requests` began."""
+        """Declares that all handlers are registered, which ends `hold_requests`."""
         self._node.serve()
 
 
@@ -362,7 +365,7 @@ class Partition:
         return now(self._partition.get(key, timeout=timeout))
 
     def get_local(self, key: Data, *, timeout: Duration | None = None) -> Local:
-        """As `get`, from any replica: it may be stale, and says how stale."""
+        """As `get`, from any replica. The result may be stale, and has a bound on its staleness."""
         return now(self._partition.get_local(key, timeout=timeout))
 
     def put(
@@ -396,7 +399,7 @@ class Partition:
         return now(compare(key, value, revision=revision, expect=expect, timeout=timeout))
 
     def batch(self, changes: Changes, *, timeout: Duration | None = None) -> int:
-        """Makes several changes at one revision: all or none. Returns the revision."""
+        """Applies several changes atomically, and returns their common revision."""
         return now(self._partition.batch(changes, timeout=timeout))
 
     def scan(
@@ -431,12 +434,12 @@ class Partition:
         after: int | None = None,
         timeout: Duration | None = None,
     ) -> Watch:
-        """Tells what changes in a range of keys. See `libring.Partition.watch`."""
+        """Yields the changes in a range of keys. See `libring.Partition.watch`."""
         watch = self._partition.watch
         return Watch(watch(prefix=prefix, start=start, end=end, after=after, timeout=timeout))
 
     def info(self, *, timeout: Duration | None = None) -> Info:
-        """Numbers about the partition. Its keys are counted."""
+        """Returns statistics of the partition. It counts the keys."""
         return now(self._partition.info(timeout=timeout))
 
     def restore(
@@ -447,7 +450,7 @@ class Partition:
         replace: bool = False,
         progress: OnProgress = None,
     ) -> int:
-        """Writes a backup's keys into this partition, with new revisions; returns how many."""
+        """Writes a backup's keys into this partition, with new revisions. Returns their number."""
         return partition_job(self._node._node.core, self.name, file, source, replace).wait(progress)
 
     def request(
@@ -459,7 +462,7 @@ class Partition:
         once: bool = False,
         timeout: Duration | None = None,
     ) -> Response:
-        """Has a request handled by the leader of the partition, beside its data."""
+        """Sends a request to the partition's leader, which has its data locally."""
         to = self.name.encode()
         return self._node._ask(lib.RING_TO_LEADER, 0, to, route, body, headers, once, timeout)
 
@@ -477,7 +480,7 @@ class Scan:
 
     @property
     def staleness(self) -> float | None:
-        """With `local`: as that of `Local`; known from the first item on."""
+        """With `local`, the bound of `Local.staleness`. Available from the first item on."""
         return self._scan.staleness
 
     def __iter__(self) -> Scan:
@@ -487,7 +490,7 @@ class Scan:
         return step(self._scan, self._scan.__anext__())
 
     def close(self) -> None:
-        """Gives the rest up. So does dropping it."""
+        """Ends the scan. Dropping it does the same."""
         self._scan.close()
 
 
@@ -499,11 +502,11 @@ class Watch:
 
     @property
     def revision(self) -> int | None:
-        """Everything up to this revision was told."""
+        """The revision up to which all changes were yielded."""
         return self._watch.revision
 
     def ready(self) -> int:
-        """Waits until the watch stands; returns the revision after which changes are told."""
+        """Waits until the watch is established. Returns the revision after which it reports."""
         return now(self._watch.ready())
 
     def __iter__(self) -> Watch:
@@ -532,7 +535,7 @@ class Events:
 
     @property
     def missed(self) -> int:
-        """How many were dropped because nobody took them in time."""
+        """The number of events dropped because they were not read in time."""
         return self._events.missed
 
     def __iter__(self) -> Events:
@@ -546,7 +549,7 @@ class Events:
 
 
 class Track:
-    """A key that this member owns, until it leaves: an iterator over the next in line."""
+    """Tracks a key until it moves to another member, and iterates over its successors."""
 
     def __init__(self, track: libring.Track) -> None:
         self._track = track
@@ -555,10 +558,10 @@ class Track:
         return self
 
     def __next__(self) -> int:
-        heir = background.run(next_or_none(self._track))
-        if heir is None:
+        successor = background.run(next_or_none(self._track))
+        if successor is None:
             raise StopIteration
-        return heir
+        return successor
 
     def wait(self) -> int | None:
         """Waits until the key has left; returns the new owner, None if there is none."""
@@ -569,7 +572,7 @@ class Track:
         return background.run(wait())
 
     def close(self) -> None:
-        """Tracks the key no more."""
+        """Stops tracking the key."""
         self._track.close()
 
 
@@ -589,7 +592,7 @@ class Stream:
         return chunk
 
     def read(self) -> bytes:
-        """Everything up to the end."""
+        """Reads the stream to its end."""
         return background.run(self._stream.read())
 
     def write(self, data: Data) -> None:
@@ -597,11 +600,11 @@ class Stream:
         background.run(self._stream.write(data))
 
     def finish(self, data: Data = b"") -> None:
-        """Writes the last bytes, and ends the stream well."""
+        """Writes the last bytes and ends the stream cleanly."""
         background.run(self._stream.finish(data))
 
     def write_all(self, chunks: Iterable[Data]) -> None:
-        """Writes all of an iterable and ends the stream; if it raises, the stream breaks."""
+        """Writes all chunks and ends the stream. If the iterable raises, the stream is reset."""
         try:
             for chunk in chunks:
                 self.write(chunk)
@@ -611,19 +614,19 @@ class Stream:
             raise
 
     def reset(self) -> None:
-        """Gives the stream up. The other side learns that it is broken."""
+        """Resets the stream. The other side sees it as broken."""
         background.finish(soon(self._stream.reset))
 
 
 class Both:
-    """What a request and a response have in common."""
+    """The base class of requests and responses."""
 
     def __init__(self, message: Message) -> None:
         self._message = message
 
     @property
     def body(self) -> bytes:
-        """The body. It is empty when the body came as a stream: `read()` has both."""
+        """The body, or empty if it is streamed. `read()` works in both cases."""
         return self._message.body
 
     @property
@@ -636,17 +639,17 @@ class Both:
         return self._message.streams
 
     def stream(self, name: str) -> Stream:
-        """The end of a stream, once. Those that a handler does not take are given up."""
+        """Takes a stream, at most once. Streams that a handler does not take are reset."""
         return Stream(self._message.stream(name))
 
     def __iter__(self) -> Iterator[bytes]:
-        """The parts of a body that may come as a stream."""
+        """Yields the chunks of the body, whether or not it is streamed."""
         parts = aiter(self._message)
         while (part := background.run(next_or_none(parts))) is not None:
             yield part
 
     def read(self) -> bytes:
-        """The whole body, also one that comes as a stream."""
+        """Reads the whole body, whether or not it is streamed."""
         return background.run(self._message.read())
 
     def text(self) -> str:
@@ -659,7 +662,7 @@ class Both:
 
 
 class Response(Both):
-    """An answer. A handler returns one to answer with headers."""
+    """A response. A handler returns one to set headers."""
 
     def __init__(self, body: Body = None, headers: Mapping[str, Data] | None = None) -> None:
         self.response = libring.Response(to_async(body), headers)
@@ -667,14 +670,14 @@ class Response(Both):
 
     @classmethod
     def of(cls, response: libring.Response) -> Response:
-        """What came from a handler."""
+        """Wraps a received response."""
         own = cls.__new__(cls)
         own.response = own._message = response
         return own
 
 
 class Request(Both):
-    """What a handler is asked. See `libring.Request`."""
+    """A request as passed to its handler. See `libring.Request`."""
 
     def __init__(self, request: libring.Request) -> None:
         super().__init__(request)
@@ -692,16 +695,16 @@ class Request(Both):
 
     @property
     def time_left(self) -> float:
-        """How many seconds the caller still waits."""
+        """Seconds until the caller times out."""
         return self._request.time_left
 
     @property
     def is_cancelled(self) -> bool:
-        """Its caller has given up."""
+        """Whether the caller has stopped waiting."""
         return self._request.is_cancelled
 
     def cancelled(self) -> None:
-        """Waits until its caller gives up."""
+        """Waits until the caller stops waiting for the response."""
         background.run(self._request.cancelled())
 
     def respond(
@@ -711,37 +714,37 @@ class Request(Both):
         headers: Mapping[str, Data] | None = None,
         streams: Mapping[str, str] | None = None,
     ) -> dict[str, Stream]:
-        """Answers now, while the handler goes on. See `libring.Request.respond`."""
+        """Responds now, so that the handler can continue. See `libring.Request.respond`."""
         answer = self._request.respond(to_async(body), headers=headers, streams=streams)
         return {name: Stream(stream) for name, stream in background.run(answer).items()}
 
 
 class PendingRequest:
-    """A request under way. Dropped before its response came, it is cancelled."""
+    """A request in flight. Dropping it before its response arrives cancels it."""
 
     def __init__(self, pending: libring.PendingRequest) -> None:
         self._pending = pending
 
     def response(self) -> Response:
-        """Waits for the response. Streams that were not taken go over to it."""
+        """Waits for the response, which takes over the streams that were not yet taken."""
         return Response.of(background.run(self._pending.response()))
 
     def stream(self, name: str) -> Stream:
-        """The end of a stream, once."""
+        """Takes a stream, at most once."""
         return Stream(self._pending.stream(name))
 
     def cancel(self) -> None:
-        """Gives the request up. Its handler is told."""
+        """Cancels the request and notifies its handler."""
         self._pending.cancel()
 
 
 def to_async(body: Body) -> libring.Body:
-    """An iterator may block: another thread asks it for its items."""
+    """Converts a body. An iterator may block, so a worker thread reads it."""
     return background.each(body) if isinstance(body, Iterator) else body
 
 
 def on_thread(handler: Handler) -> Callable[[libring.Request], Coroutine[Any, Any, Any]]:
-    """A handler for the loop, which runs another one on a thread."""
+    """Wraps a blocking handler in an asynchronous one that runs it on a worker thread."""
 
     def answer(request: libring.Request) -> libring.Response | libring.Body:
         answer = handler(Request(request))
